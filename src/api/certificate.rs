@@ -15,7 +15,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_cluster::accounts::authority::{is_private, Issued, LOCAL_ZONES};
+use pinfold_cluster::accounts::authority::{is_private, IssuedCertificate, LOCAL_ZONES};
 use pinfold_cluster::Cluster;
 use pinfold_config::PeerFolder;
 use pinfold_net::lan;
@@ -49,8 +49,8 @@ pub(super) struct BoardCertificate {
 /// A board's own certificate, and the shared one if it has that.
 #[derive(Clone, PartialEq)]
 pub(super) struct CertificateSet {
-    pub(super) own: Issued,
-    pub(super) shared: Option<Issued>,
+    pub(super) own: IssuedCertificate,
+    pub(super) shared: Option<IssuedCertificate>,
     cluster_name: String,
     floating: Option<IpAddr>,
 }
@@ -81,7 +81,7 @@ impl ResolvesServerCert for ByName {
     }
 }
 
-fn key_of(issued: &Issued) -> Option<Arc<CertifiedKey>> {
+fn key_of(issued: &IssuedCertificate) -> Option<Arc<CertifiedKey>> {
     let chain = [&issued.certificate].into_iter().chain(&issued.intermediate);
     let chain =
         chain.map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok()).collect::<Option<_>>()?;
@@ -164,7 +164,7 @@ impl BoardCertificate {
         }
     }
 
-    async fn check(&self, known: Option<Issued>) -> Result<CertificateSet> {
+    async fn check(&self, known: Option<IssuedCertificate>) -> Result<CertificateSet> {
         let (accounts, naming) = (self.cluster.accounts(), self.cluster.naming());
         let authority = accounts.authority().await?;
         self.renew_shared().await;

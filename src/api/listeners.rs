@@ -15,7 +15,7 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
-use pinfold_cluster::{Cluster, OpenPage, Page};
+use pinfold_cluster::{Cluster, OpenPage, PageEndpoint};
 use pinfold_config::{
     host_port, reach, Api, Config, Env, HttpListener, ListenerSpec, PeerFolder, RestApiConfig,
 };
@@ -205,7 +205,7 @@ impl Listeners {
             _ => None,
         };
         let page = page.map(|listen| {
-            self.cluster.naming().open(Page {
+            self.cluster.naming().open(PageEndpoint {
                 scheme: http.scheme(),
                 listen,
                 is_announced: everywhere.is_some(),

@@ -11,7 +11,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::{cid, exact_cid, is_key};
 use pinfold_base::input::value::duration;
-use pinfold_cluster::{Keep, PinOptions};
+use pinfold_cluster::{KeptOptions, PinOptions};
 use pinfold_state::PinMode;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,16 +58,16 @@ impl Query {
             metadata,
             pin_update,
             origins: origins.map(parse_origin).collect::<Result<_>>()?,
-            keep: if self.flag("keep", false)? { self.left_open() } else { Keep::default() },
+            keep: if self.flag("keep", false)? { self.left_open() } else { KeptOptions::default() },
         })
     }
 
     /// What `keep=true` (pinfold's own) leaves as it is on a pin that exists: the options that are not named. One that is
     /// named without a value is the default again. An expiry goes unless it is named: an old one would delete what
     /// somebody has just asked to keep.
-    fn left_open(&self) -> Keep {
+    fn left_open(&self) -> KeptOptions {
         let open = |names: &[&str]| !self.pairs().any(|(name, _)| names.contains(&name));
-        Keep {
+        KeptOptions {
             name: open(&["name"]),
             mode: open(&["mode"]),
             replication_min: open(&["replication", "replication-min"]),
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_pin_keeps_what_is_not_named_when_it_is_asked_to() {
-        assert_eq!(options("name=x").expect("options").keep, Keep::default());
+        assert_eq!(options("name=x").expect("options").keep, KeptOptions::default());
         let keep = options("keep=true&name=&replication=2&expire-in=").expect("options").keep;
         assert!(keep.mode && keep.metadata && keep.origins && keep.shard_size);
         assert!(!options("keep=true").expect("options").keep.expiry);

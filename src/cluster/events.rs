@@ -28,7 +28,7 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 
 /// Where a subscriber begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum SubscriptionStart {
     Now,
     Behind(LogPosition),
     /// It heard something that this cluster knows nothing of.
@@ -37,7 +37,7 @@ pub enum Start {
 
 /// What a subscriber hears.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Event {
+pub enum ClusterEvent {
     /// A pin was put, moved or removed.
     Change(LogPosition, StateEvent),
     /// People are told this.
@@ -103,7 +103,7 @@ impl EventService {
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Unavailable`] when [`MAX_SUBSCRIPTIONS`] do already, or this peer stops.
-    pub async fn subscribe(self: &Arc<Self>, start: Start) -> Result<Subscription> {
+    pub async fn subscribe(self: &Arc<Self>, start: SubscriptionStart) -> Result<Subscription> {
         let journal = self.local.consensus.journal();
         journal.widen();
         let mut subscription = {
@@ -126,9 +126,9 @@ impl EventService {
         };
         self.subscriptions.news.notify(usize::MAX);
         match start {
-            Start::Now => {}
-            Start::Behind(place) if self.has_reached(place).await => subscription.place = place,
-            Start::Behind(_) | Start::Unknown => subscription.missed = true,
+            SubscriptionStart::Now => {}
+            SubscriptionStart::Behind(place) if self.has_reached(place).await => subscription.place = place,
+            SubscriptionStart::Behind(_) | SubscriptionStart::Unknown => subscription.missed = true,
         }
         Ok(subscription)
     }
@@ -200,7 +200,7 @@ impl Subscription {
     }
 
     /// What has happened since the last time, as soon as there is something; `None` when the peer stops.
-    pub async fn next(&mut self) -> Option<Vec<Event>> {
+    pub async fn next(&mut self) -> Option<Vec<ClusterEvent>> {
         loop {
             let news = self.service.subscriptions.news.listen();
             let mut heard = Vec::new();
@@ -213,14 +213,15 @@ impl Subscription {
             };
             match changes {
                 MissedChanges::Changes(changes) => {
-                    heard.extend(changes.into_iter().map(|(place, event)| Event::Change(place, event)));
+                    heard
+                        .extend(changes.into_iter().map(|(place, event)| ClusterEvent::Change(place, event)));
                 }
-                MissedChanges::Unknown(end) => heard.push(Event::Missed(end)),
+                MissedChanges::Unknown(end) => heard.push(ClusterEvent::Missed(end)),
             }
-            if let Some(Event::Change(place, _) | Event::Missed(place)) = heard.last() {
+            if let Some(ClusterEvent::Change(place, _) | ClusterEvent::Missed(place)) = heard.last() {
                 self.place = *place;
             }
-            heard.extend(self.notices()?.into_iter().map(Event::Notice));
+            heard.extend(self.notices()?.into_iter().map(ClusterEvent::Notice));
             if !heard.is_empty() {
                 return Some(heard);
             }

@@ -54,35 +54,39 @@ mod settings;
 mod tests;
 
 pub use accounts::named_tokens::NewToken;
-pub use accounts::users::{AccountService, Legacy};
+pub use accounts::users::{AccountService, FolderDisposal};
 pub use audit::AuditLog;
 pub use backup::BackupService;
-pub use events::{Event, EventService, LogPosition, Start, Subscription, MAX_SUBSCRIPTIONS};
-pub use files::add::{AddOptions, AddPart, PartKind, Preserve, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES};
-pub use files::bulk::{Imported, Planned, Refused};
+pub use events::{
+    ClusterEvent, EventService, LogPosition, Subscription, SubscriptionStart, MAX_SUBSCRIPTIONS,
+};
+pub use files::add::{
+    AddOptions, AddPart, PartKind, PreservedAttributes, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES,
+};
+pub use files::bulk::{ImportSummary, PlannedPin, RefusedLine};
 pub use files::FileService;
 pub use health::at_risk::{FileAtRisk, RiskFilter};
-pub use health::content::{ContentHealth, Group, Named};
-pub use health::overview::{names, things, Attention, Concern, Overview};
+pub use health::content::{ContentHealth, NamedPinTally, PinTally};
+pub use health::overview::{names, things, Overview, Problem, ProblemKind};
 pub use health::HealthService;
 pub use local::{LocalPeer, TreeTotals};
 pub use membership::joining::{join, JoinReply, JoinRequest};
-pub use membership::trust::{Introduction, JoinHandler, Welcome};
+pub use membership::trust::{GuestReply, GuestRequest, JoinHandler};
 pub use membership::witness::join as join_as_witness;
 pub use membership::{content_key, founding, MembershipService};
-pub use metrics::{Informer, Measure, MetricsService, NotReady};
-pub use naming::{NameService, OpenPage, Page};
+pub use metrics::{Informer, MetricSource, MetricsService, NotReady};
+pub use naming::{NameService, OpenPage, PageEndpoint};
 pub use pinfold_raft::journal::ExpiredPins;
-pub use pins::holding::Holding;
-pub use pins::options::{Keep, PinOptions};
-pub use pins::standing::{ReplicaSummary, RequestStatus};
+pub use pins::health::PinHealth;
+pub use pins::options::{KeptOptions, PinOptions};
+pub use pins::summary::{ReplicaSummary, RequestStatus};
 
 pub use placement::copies::StoreOf;
 pub use placement::repin::{MoveProgress, PeerShare};
 pub use placement::scrub::{BoardScrub, ScrubStatus};
 pub use placement::PlacementService;
 pub use principal::Principal;
-pub use publishing::{PublicNetwork, PublishingService, Target};
+pub use publishing::{PublicNetwork, PublishingService, ResolvedPath};
 pub use settings::ClusterSettings;
 
 use accounts::secrets::SecretService;
@@ -105,7 +109,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(15);
 pub const RPC_PROTOCOL: &str = pinfold_net::rpc::PROTOCOL;
 
 /// Everything a [`Cluster`] works with.
-pub struct Parts {
+pub struct ClusterParts {
     pub me: PeerId,
     pub name: String,
     /// Calls to the other peers.
@@ -146,7 +150,7 @@ struct Services {
 
 impl Cluster {
     /// Starts answering the other peers, and starts the workers.
-    pub fn start(parts: Parts) -> Cluster {
+    pub fn start(parts: ClusterParts) -> Cluster {
         let local = LocalPeer::new(parts);
         let metrics = MetricsService::new(&local);
         let naming = NameService::new(&local, &metrics);

@@ -15,13 +15,13 @@ use std::time::Duration;
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 /// Where a service registers its answers.
-pub(super) type Calls<'r, Service> = HandlerRegistry<'r, Arc<Service>>;
+pub(super) type Handlers<'r, Service> = HandlerRegistry<'r, Arc<Service>>;
 
 pub(super) fn cid_of(bytes: &[u8]) -> Result<Cid> {
     Cid::try_from(bytes).map_err(|e| Error::invalid(format!("a peer sent an invalid CID: {e}")))
 }
 
-pub(super) enum Next<T> {
+pub(super) enum NextItem<T> {
     Item(T),
     /// Nothing for [`SIGN_OF_LIFE`].
     Beat,
@@ -29,11 +29,11 @@ pub(super) enum Next<T> {
 }
 
 /// The next item, but nothing for too long.
-pub(super) async fn next_or_beat<T: Send>(items: &async_channel::Receiver<T>) -> Next<T> {
-    let item = async { items.recv().await.map_or(Next::End, Next::Item) };
+pub(super) async fn next_or_beat<T: Send>(items: &async_channel::Receiver<T>) -> NextItem<T> {
+    let item = async { items.recv().await.map_or(NextItem::End, NextItem::Item) };
     smol::future::or(item, async {
         runtime::sleep(SIGN_OF_LIFE).await;
-        Next::Beat
+        NextItem::Beat
     })
     .await
 }

@@ -3,7 +3,7 @@
 mod fixture;
 
 use crate::Principal;
-use crate::{Holding, PinOptions};
+use crate::{PinHealth, PinOptions};
 use fixture::{cid, until, Fixture};
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
@@ -23,7 +23,9 @@ fn a_pin_is_allocated_and_held_until_it_is_unpinned() {
     let Fixture { cluster, ipfs, .. } = &Fixture::start();
     let pin = block_on(cluster.pins().pin(cid(1), one_copy())).unwrap();
     assert_eq!(pin.allocations, [cluster.local().me()]);
-    until("it is held", || matches!(block_on(cluster.pins().holding(&cid(1))), Ok(Some((_, Holding::Held)))));
+    until("it is held", || {
+        matches!(block_on(cluster.pins().holding(&cid(1))), Ok(Some((_, PinHealth::Held))))
+    });
 
     block_on(cluster.pins().unpin(cid(1))).unwrap();
     until("the node has let it go", || ipfs.script().pins.is_empty());

@@ -11,7 +11,7 @@ use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::Shortfall;
-use pinfold_cluster::files::{LockRequest, Locks, Placed, Taken};
+use pinfold_cluster::files::{LockRequest, Locks, OnConflict, PlacedEntry};
 use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use pinfold_state::tree::{EntrySetting, Folder};
 use std::sync::OnceLock;
@@ -47,7 +47,7 @@ impl DavCall {
         Attributes { mode: None, mtime: seconds.map(|seconds| (seconds, 0)) }
     }
 
-    fn placed(&self, placed: &Placed) -> Response {
+    fn placed(&self, placed: &PlacedEntry) -> Response {
         let status = if placed.existed { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
         let time = if self.given_time().is_empty() { "" } else { "accepted" };
         let copies = placed.shortfall.map(|shortfall| shortfall.to_string()).unwrap_or_default();
@@ -75,7 +75,7 @@ impl DavCall {
             return refuse(StatusCode::METHOD_NOT_ALLOWED, "a folder has this name: choose another one");
         }
         let seen = current.as_ref().map(|current| current.node.expected());
-        let taken = if self.is_conditional() { Taken::Expect(seen) } else { Taken::Replace };
+        let taken = if self.is_conditional() { OnConflict::Expect(seen) } else { OnConflict::Replace };
         let target = self.files.target(&self.path, taken).map_err(unplaced)?;
         self.pass(
             current.as_ref(),
@@ -85,7 +85,7 @@ impl DavCall {
         let length = ["x-expected-entity-length", "content-length"]
             .iter()
             .find_map(|name| self.call.header(name)?.parse().ok());
-        self.files.room(&target)?.take(length.unwrap_or(0))?;
+        self.files.quota_budget(&target)?.take(length.unwrap_or(0))?;
         let expected = ExpectedChecksums::of(&self.call.headers)?;
         let (checksums, began) = (OnceLock::new(), Instant::now());
         let content = expected.verify(exactly(std::mem::take(&mut self.call.body), length), &checksums);
@@ -99,7 +99,7 @@ impl DavCall {
     }
 
     /// The file is stored by now, so a failure must not reach the client: rclone would delete it.
-    pub(super) async fn continue_deleted(&self, placed: &Placed, upload: Duration) {
+    pub(super) async fn continue_deleted(&self, placed: &PlacedEntry, upload: Duration) {
         if placed.existed {
             return;
         }
@@ -108,7 +108,7 @@ impl DavCall {
         }
     }
 
-    async fn set_given_time(&self, path: &TreePath, placed: &Placed) -> Answer<()> {
+    async fn set_given_time(&self, path: &TreePath, placed: &PlacedEntry) -> Answer<()> {
         if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
             self.files.set(&self.files.get(path)?, vec![EntrySetting::Modified(time)]).await?;
         }
@@ -123,7 +123,7 @@ impl DavCall {
         if self.files.find(&self.path)?.is_some() {
             return exists();
         }
-        let target = self.files.target(&self.path, Taken::Refuse).map_err(unplaced)?;
+        let target = self.files.target(&self.path, OnConflict::Refuse).map_err(unplaced)?;
         self.pass(None, &[(&self.path, Reach::Name)]).await?;
         let placed = match self.files.make_folder(&target, Folder::default()).await {
             Err(error) if error.kind() == Kind::Conflict => return exists(),
@@ -157,14 +157,14 @@ impl DavCall {
             );
         }
         let taken = match self.call.header("overwrite") {
-            None | Some("T" | "t") => Taken::Replace,
-            Some("F" | "f") => Taken::Refuse,
+            None | Some("T" | "t") => OnConflict::Replace,
+            Some("F" | "f") => OnConflict::Refuse,
             Some(_) => return refuse(StatusCode::BAD_REQUEST, "the Overwrite header must be T or F"),
         };
         // People mean "into the folder", but RFC 4918 would replace it. That is done only on request, and if it has no files.
         let is_requested = self.call.headers.contains_key("overwrite");
         let is_meant_into =
-            moves && taken == Taken::Replace && destination.ends_with('/') && !from.node.is_folder();
+            moves && taken == OnConflict::Replace && destination.ends_with('/') && !from.node.is_folder();
         if is_meant_into
             && self
                 .files

@@ -8,7 +8,7 @@ use hyper::header::HeaderValue;
 use hyper::StatusCode;
 use pinfold_base::error::Kind;
 use pinfold_base::input::path::TreePath;
-use pinfold_cluster::files::{Lock, LockRequest, Locks, Taken};
+use pinfold_cluster::files::{Lock, LockRequest, Locks, OnConflict};
 use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl DavCall {
     pub(super) async fn lock(mut self) -> Answer {
         let (body, current) = (self.body().await?, self.files.find(&self.path)?);
         // This also refuses the top folder, whose lock would reach into everybody's private one.
-        let target = self.files.target(&self.path, Taken::Refuse).map_err(unplaced)?;
+        let target = self.files.target(&self.path, OnConflict::Refuse).map_err(unplaced)?;
         current.as_ref().map_or(Ok(()), |current| self.files.check_write(current))?;
         let locks = self
             .pass(

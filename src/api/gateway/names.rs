@@ -14,7 +14,7 @@ use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, X_CO
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::input::content::{exact_cid, from_label, ContentPath, ContentRoot};
-use pinfold_cluster::Target;
+use pinfold_cluster::ResolvedPath;
 use pinfold_ipfs::public::{ipns, names};
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ impl Gateway {
             .await)
     }
 
-    async fn target(&self, request: &Request, name: &str) -> pinfold_base::Result<Target> {
+    async fn target(&self, request: &Request, name: &str) -> pinfold_base::Result<ResolvedPath> {
         let target = self
             .cluster
             .network()

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::{self, exact_cid};
 use pinfold_base::input::{percent, raw};
-use pinfold_cluster::Target;
+use pinfold_cluster::ResolvedPath;
 use pinfold_ipfs::ipld::{self, Value};
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
@@ -29,7 +29,7 @@ pub(super) struct GatewayPath {
     pub(super) names: Vec<BString>,
     pub(super) ends_in_slash: bool,
     /// What the root stands for, if it is a name.
-    target: Option<Box<Target>>,
+    target: Option<Box<ResolvedPath>>,
     /// Whether the name is the request's host.
     pub(super) is_website: bool,
 }
@@ -60,7 +60,12 @@ impl GatewayPath {
     }
 
     /// The same below a name.
-    pub(super) fn named(name: &str, target: Target, below: &str, is_website: bool) -> Result<GatewayPath> {
+    pub(super) fn named(
+        name: &str,
+        target: ResolvedPath,
+        below: &str,
+        is_website: bool,
+    ) -> Result<GatewayPath> {
         let path = GatewayPath::new(&target.root.to_string(), below)?;
         Ok(GatewayPath { root_text: name.to_owned(), target: Some(Box::new(target)), is_website, ..path })
     }

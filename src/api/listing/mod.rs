@@ -91,7 +91,7 @@ impl Listing {
     }
 
     fn add(&mut self, cid: &Cid, created: &[Timestamp], stand: ReplicaSummary) -> Result<()> {
-        if created.is_empty() || !self.wanted.takes_standing(stand.standing) {
+        if created.is_empty() || !self.wanted.takes_standing(stand.status) {
             return Ok(());
         }
         let key = cid.to_bytes();
@@ -210,13 +210,13 @@ impl Listings {
         let make = move |pin: &Pin| {
             Some((pin.cid, wanted.of(pin, &view))).filter(|(_, created)| !created.is_empty())
         };
-        let plain = if part.wanted.files_of.is_none() { pins.plain_with_standing().await? } else { None };
+        let plain = if part.wanted.files_of.is_none() { pins.plain_with_summaries().await? } else { None };
         let mut pages = match plain {
             Some(plain) => {
                 let page = plain.iter().filter_map(|(pin, stand)| Some((make(pin)?, *stand)));
                 futures::stream::iter([Ok(page.collect())]).boxed()
             }
-            None => pins.with_standing(make).await?,
+            None => pins.with_summaries(make).await?,
         };
         while let Some(page) = pages.next().await.transpose()? {
             for ((cid, created), stand) in page {

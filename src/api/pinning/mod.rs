@@ -164,7 +164,7 @@ impl Pinning {
         part.wanted.files_of = Some(call.principal.viewer.clone());
         let (count, found) = self.listings.page(&pins, part).await?;
         let shown =
-            |found: FoundPin| Pinning::shown(&pins, &found.pin, found.request, found.stand.standing, None);
+            |found: FoundPin| Pinning::shown(&pins, &found.pin, found.request, found.stand.status, None);
         let results = found.into_iter().map(shown);
         middleware::json(StatusCode::OK, &Page { count, results: results.collect() })
     }
@@ -195,7 +195,7 @@ impl Pinning {
         // After the question: what the answer is about is the pin as it is now.
         let pin = pins.get(&which.cid).await?;
         let request = request_of(&pin, which.id, &pins).ok_or_else(|| Error::not_found("no such request"))?;
-        let standing = pins.replica_summary(&pin, &said).standing;
+        let standing = pins.replica_summary(&pin, &said).status;
         middleware::json(StatusCode::OK, &Pinning::shown(&pins, &pin, request, standing, Some(&said)))
     }
 

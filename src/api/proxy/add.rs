@@ -13,8 +13,8 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::boolean;
 use pinfold_base::types::AddedOutput;
-use pinfold_cluster::files::Taken;
-use pinfold_cluster::{AddOptions, AddPart, Preserve};
+use pinfold_cluster::files::OnConflict;
+use pinfold_cluster::{AddOptions, AddPart, PreservedAttributes};
 use pinfold_ipfs::unixfs::Attributes;
 use serde::Serialize;
 use std::collections::HashMap;
@@ -95,9 +95,9 @@ impl Proxy {
         files.prepare().await?;
         let is_folder = text.is_empty() || text.ends_with('/');
         let target = if is_folder {
-            files.target_in(&path, Taken::Refuse)
+            files.target_in(&path, OnConflict::Refuse)
         } else {
-            files.target(&path, Taken::Refuse)
+            files.target(&path, OnConflict::Refuse)
         }?;
         options.also_pins = !std::mem::take(&mut options.no_pin);
         options.into = Some((files.principal().clone(), target));
@@ -175,7 +175,7 @@ fn options(query: &Query) -> Result<AddOptions> {
     // What ipfs-cluster calls a mode is one of the pin.
     let mut options = add_options(&query.without(&["mode"]))?;
     options.preserve = preserve(query)?;
-    options.import.attributes = options.preserve != Preserve::default();
+    options.import.attributes = options.preserve != PreservedAttributes::default();
     options.import.clone().settle()?;
     options.no_pin |= !query.flag("pin", true)?;
     options.only_hash = query.flag("only-hash", false)?;
@@ -186,7 +186,7 @@ fn options(query: &Query) -> Result<AddOptions> {
 }
 
 /// Which modes and times are kept. One for all files goes before those that the client sends with each.
-fn preserve(query: &Query) -> Result<Preserve> {
+fn preserve(query: &Query) -> Result<PreservedAttributes> {
     let mode = query.get("mode").map(|text| {
         // As Go reads a number: the ipfs command turns 0644 into 420.
         let octal =
@@ -201,7 +201,7 @@ fn preserve(query: &Query) -> Result<Preserve> {
     if seconds.is_none() && nanos > 0 {
         return Err(Error::invalid("option \"mtime-nsecs\" requires \"mtime\" to be provided as well"));
     }
-    Ok(Preserve {
+    Ok(PreservedAttributes {
         mode: mode.is_none() && query.flag("preserve-mode", false)?,
         mtime: seconds.is_none() && query.flag("preserve-mtime", false)?,
         all: Attributes { mode, mtime: seconds.map(|seconds| (seconds, nanos)) },

@@ -18,7 +18,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content;
 use pinfold_base::types::json;
 use pinfold_cluster::files::PinView;
-use pinfold_cluster::Holding;
+use pinfold_cluster::PinHealth;
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
 use serde::Serialize;
@@ -147,7 +147,7 @@ impl Proxy {
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
         let pin = files.pins()?.find(&cid)?.filter(|pin| files.is_pinned(pin));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
-            if call.composite && !matches!(files.pins()?.holding(&cid).await?, Some((_, Holding::Held))) {
+            if call.composite && !matches!(files.pins()?.holding(&cid).await?, Some((_, PinHealth::Held))) {
                 return Err(not_pinned());
             }
             return Ok(show.line(pin));
@@ -183,7 +183,7 @@ async fn held(pins: &PinView, info: &pinfold_base::types::GlobalPinInfo) -> Resu
         Err(error) if error.kind() == Kind::NotFound => return Ok(None),
         pin => pin?,
     };
-    Ok((Holding::of(&pin, info) == Holding::Held).then_some(pin))
+    Ok((PinHealth::of(&pin, info) == PinHealth::Held).then_some(pin))
 }
 
 async fn lines_of(lines: BoxStream<'static, Result<Line>>) -> Result<Response> {

@@ -15,7 +15,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONNECTION, CONTENT_TYPE};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{AddedOutput, Shortfall};
-use pinfold_cluster::{AddOptions, AddPart, Preserve};
+use pinfold_cluster::{AddOptions, AddPart, PreservedAttributes};
 use pinfold_ipfs::unixfs::hash::function;
 use pinfold_ipfs::unixfs::{Chunker, ImportSettings, Layout};
 use pinfold_state::PinMode;
@@ -143,7 +143,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
         pin,
         import,
         archive,
-        preserve: Preserve::default(),
+        preserve: PreservedAttributes::default(),
         wrap,
         progress: query.flag("progress", false)?,
         local: query.flag("local", false)?,

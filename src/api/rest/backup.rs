@@ -8,7 +8,7 @@ use crate::http::Response;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, PinListReader};
-use pinfold_cluster::backup::{Extra, PinRules, SavedAccounts};
+use pinfold_cluster::backup::{ExtraLine, PinRules, SavedAccounts};
 use serde::de::DeserializeOwned;
 
 /// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
@@ -59,7 +59,8 @@ impl Rest {
                 Some(piece) => list.push(piece)?,
                 None => list.end()?,
             }
-            let extras: Vec<Result<Extra>> = std::iter::from_fn(|| list.next_entry()).map(extra).collect();
+            let extras: Vec<Result<ExtraLine>> =
+                std::iter::from_fn(|| list.next_entry()).map(extra).collect();
             Ok::<_, Error>(stream::iter(extras))
         });
         let skipped = self.cluster.backups().restore_linked(extras.try_flatten().boxed()).await?;
@@ -83,7 +84,7 @@ fn parsed<T: DeserializeOwned>(line: &[u8]) -> Result<T> {
     })
 }
 
-fn extra(entry: ListEntry) -> Result<Extra> {
+fn extra(entry: ListEntry) -> Result<ExtraLine> {
     let parsed = match &entry {
         ListEntry::Object { bytes, .. } => serde_json::from_slice(bytes).ok(),
         _ => None,

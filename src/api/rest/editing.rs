@@ -8,7 +8,7 @@ use crate::serving::preview::{picture_type, SMALL};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::{FileStat, FolderAccess};
-use pinfold_cluster::files::{Files, Placed, Taken, Target};
+use pinfold_cluster::files::{Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_cluster::AddOptions;
 use pinfold_state::tree::{EntrySetting, Folder, FolderForm, ReplicationFactors};
 use serde::{Deserialize, Deserializer};
@@ -42,18 +42,18 @@ pub(super) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> 
     T::deserialize(from).map(Some)
 }
 
-fn taken(call: &RestCall, default: Taken) -> Result<Taken> {
+fn taken(call: &RestCall, default: OnConflict) -> Result<OnConflict> {
     match call.query.get("taken") {
         None => Ok(default),
-        Some("refuse") => Ok(Taken::Refuse),
-        Some("keep") => Ok(Taken::KeepBoth),
-        Some("replace") => Ok(Taken::Replace),
+        Some("refuse") => Ok(OnConflict::Refuse),
+        Some("keep") => Ok(OnConflict::KeepBoth),
+        Some("replace") => Ok(OnConflict::Replace),
         Some(other) => Err(Error::invalid(format!("taken={other} must be refuse, keep or replace"))),
     }
 }
 
 /// The answer to a move or a restore.
-pub(super) fn placement(placed: &Placed) -> serde_json::Value {
+pub(super) fn placement(placed: &PlacedEntry) -> serde_json::Value {
     let mut answer = serde_json::json!({ "path": placed.path });
     if let Some(id) = placed.remnant {
         answer["left_in_removed"] = format!("{id:016x}").into();
@@ -75,7 +75,7 @@ impl Rest {
             Some(form(&mut call, r#"{"move":"PATH"} or {"copy":"PATH"}"#).await?)
         };
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
-        let target = || files.target(&path, taken(&call, Taken::Refuse)?);
+        let target = || files.target(&path, taken(&call, OnConflict::Refuse)?);
         let found = |path: &str| files.get(&TreePath::parse(path)?);
         let made = match source {
             Some(Source::Move(from)) => {
@@ -184,7 +184,7 @@ impl Rest {
             files.make_folders(&path, FolderForm::default()).await?;
         } else if let Some(own) = own.as_ref().filter(|_| takes_name && self.cluster.local().has_claims()) {
             files.make_folders(&path, FolderForm::default()).await?;
-            files.target_in(&path, Taken::Refuse)?;
+            files.target_in(&path, OnConflict::Refuse)?;
             Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
             current = files.find(&whole)?.map(|trail| trail.node.expected());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
@@ -192,10 +192,15 @@ impl Rest {
         {
             return Ok(());
         }
-        let taken =
-            if options.replace.is_some() { Taken::Expect(current) } else { taken(call, Taken::KeepBoth)? };
-        options.into =
-            Some((call.principal.clone(), Target { name: own, merge, ..files.target_in(&path, taken)? }));
+        let taken = if options.replace.is_some() {
+            OnConflict::Expect(current)
+        } else {
+            taken(call, OnConflict::KeepBoth)?
+        };
+        options.into = Some((
+            call.principal.clone(),
+            WriteTarget { name: own, merge, ..files.target_in(&path, taken)? },
+        ));
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue, ACCEPT, CACHE_CONTROL, C
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::files::Files;
-use pinfold_cluster::{Cluster, Event, LogPosition, Start, Subscription};
+use pinfold_cluster::{Cluster, ClusterEvent, LogPosition, Subscription, SubscriptionStart};
 use pinfold_state::{Event as StateEvent, Member, Pin};
 use serde::Serialize;
 use serde_json::{json, Value};
@@ -132,13 +132,13 @@ fn mark(cluster: u64) -> String {
 }
 
 /// Where to begin. A browser comes back with the header while its address stays as it was: the header counts.
-fn start(call: &RestCall, mark: &str) -> Result<Start> {
+fn start(call: &RestCall, mark: &str) -> Result<SubscriptionStart> {
     if let Some(id) = call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
         // An error would keep a browser from ever trying again.
-        return Ok(id.to_str().ok().and_then(|id| read_id(id, mark)).unwrap_or(Start::Unknown));
+        return Ok(id.to_str().ok().and_then(|id| read_id(id, mark)).unwrap_or(SubscriptionStart::Unknown));
     }
     match call.query.get("after").filter(|id| !id.is_empty()) {
-        None => Ok(Start::Now),
+        None => Ok(SubscriptionStart::Now),
         Some(id) => read_id(id, mark).ok_or_else(|| {
             Error::invalid(format!("after={id} is not an event id; event ids look like 1045.{mark}.0"))
         }),
@@ -146,7 +146,7 @@ fn start(call: &RestCall, mark: &str) -> Result<Start> {
 }
 
 /// What an id stands for: `ENTRY.MARK.STEP`, or only the beginning of it, which is behind the whole entry.
-fn read_id(id: &str, mark: &str) -> Option<Start> {
+fn read_id(id: &str, mark: &str) -> Option<SubscriptionStart> {
     let number =
         |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten();
     let mut parts = id.trim().splitn(3, '.');
@@ -157,9 +157,9 @@ fn read_id(id: &str, mark: &str) -> Option<Start> {
         None => LogPosition::LAST,
     };
     Some(if of.is_none_or(|of| of == mark) {
-        Start::Behind(LogPosition { index, step })
+        SubscriptionStart::Behind(LogPosition { index, step })
     } else {
-        Start::Unknown
+        SubscriptionStart::Unknown
     })
 }
 
@@ -197,26 +197,29 @@ impl Teller {
         out
     }
 
-    fn tell(&self, heard: &[Event]) -> String {
+    fn tell(&self, heard: &[ClusterEvent]) -> String {
         let (members, mut out) = (self.cluster.local().consensus().members(), String::new());
         for event in heard {
             match event {
-                Event::Change(place, StateEvent::File(file)) => {
+                ClusterEvent::Change(place, StateEvent::File(file)) => {
                     if self.of_files && self.files.hears(file) {
                         self.form.write(&mut out, Some(&self.id(*place)), "file", &json!(file));
                     }
                 }
-                Event::Change(..) | Event::Notice(_) if self.files.principal().is_limited() => {}
+                ClusterEvent::Change(..) | ClusterEvent::Notice(_) if self.files.principal().is_limited() => {
+                }
                 // The entries of a pin may have gone, or be yet to come. One with a name was added for all to see.
-                Event::Change(_, event)
+                ClusterEvent::Change(_, event)
                     if event.pin().is_some_and(|pin| pin.name.is_empty() && !self.files.shows(pin)) => {}
-                Event::Change(place, event) => {
+                ClusterEvent::Change(place, event) => {
                     if let Some((name, data)) = change(event, &members) {
                         self.form.write(&mut out, Some(&self.id(*place)), name, &data);
                     }
                 }
-                Event::Notice(notice) => self.form.write(&mut out, None, "notice", &self.redacted(notice)),
-                Event::Missed(place) => {
+                ClusterEvent::Notice(notice) => {
+                    self.form.write(&mut out, None, "notice", &self.redacted(notice))
+                }
+                ClusterEvent::Missed(place) => {
                     let what =
                         "too many events have passed for this board to remember: fetch the full pin list \
                         again (GET /allocations)";
@@ -265,11 +268,15 @@ mod tests {
 
     #[test]
     fn an_id_is_read_as_far_as_it_goes() {
-        let behind = |index, step| Some(Start::Behind(LogPosition { index, step }));
+        let behind = |index, step| Some(SubscriptionStart::Behind(LogPosition { index, step }));
         assert_eq!(read_id("1045.0badcafe.3", "0badcafe"), behind(1045, 3));
         assert_eq!(read_id("1045.0badcafe", "0badcafe"), behind(1045, LogPosition::LAST));
         assert_eq!(read_id("1045", "0badcafe"), behind(1045, LogPosition::LAST));
-        assert_eq!(read_id("1045.00000000.3", "0badcafe"), Some(Start::Unknown), "another cluster's");
+        assert_eq!(
+            read_id("1045.00000000.3", "0badcafe"),
+            Some(SubscriptionStart::Unknown),
+            "another cluster's"
+        );
         for bad in ["", ".", "+1", "-1", "a", "1.0badcafe.", "1.0badcafe.2.3", "99999999999999999999"] {
             assert_eq!(read_id(bad, "0badcafe"), None, "{bad}");
         }

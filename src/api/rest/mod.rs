@@ -56,7 +56,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::boolean;
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
-use pinfold_cluster::{Cluster, Concern, Overview};
+use pinfold_cluster::{Cluster, Overview, ProblemKind};
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
 
@@ -115,7 +115,11 @@ impl Rest {
             let is_new = |concern| {
                 matches!(
                     concern,
-                    Concern::Disk | Concern::Clock | Concern::Colocated | Concern::Page | Concern::Name
+                    ProblemKind::Disk
+                        | ProblemKind::Clock
+                        | ProblemKind::Colocated
+                        | ProblemKind::Page
+                        | ProblemKind::Name
                 )
             };
             overview.attention.retain(|item| !is_new(item.concern));

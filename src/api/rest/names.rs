@@ -194,7 +194,7 @@ fn named(
     stand: ReplicaSummary,
 ) -> NamedContent {
     let status =
-        RequestStatus::ALL.iter().find(|(known, _)| *known == stand.standing).map_or("", |(_, name)| *name);
+        RequestStatus::ALL.iter().find(|(known, _)| *known == stand.status).map_or("", |(_, name)| *name);
     NamedContent {
         name,
         cid,

@@ -23,7 +23,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{percent, raw};
-use pinfold_cluster::files::Visit;
+use pinfold_cluster::files::LinkAccess;
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 
 /// A page of names needs its style and the viewer, a picture or a film only itself: the page in which a browser shows it is
@@ -65,9 +65,9 @@ impl Rest {
         }
         let prefix = call.prefix()?;
         let (link, blocks) = match self.cluster.files().visit(id)? {
-            Some(Visit::Upload(folder)) if inside.is_empty() => return upload_page(&call, &folder),
-            Some(Visit::Upload(_)) | None => return Err(over()),
-            Some(Visit::Look(top)) => {
+            Some(LinkAccess::Upload(folder)) if inside.is_empty() => return upload_page(&call, &folder),
+            Some(LinkAccess::Upload(_)) | None => return Err(over()),
+            Some(LinkAccess::View(top)) => {
                 let node = top.find(&TreePath::of(inside)?)?.ok_or_else(over)?;
                 if !node.is_folder() || call.query.get("format").is_some() {
                     return self.download(&call, &top.files, &node).await;
@@ -77,7 +77,7 @@ impl Rest {
                     .map(|found| found.map(|(name, node)| listed(&name, &node)));
                 return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, entries.boxed()));
             }
-            Some(Visit::Pinned(link, blocks)) => (link, Blocks::of(blocks, FIRST_BLOCKS)),
+            Some(LinkAccess::Pinned(link, blocks)) => (link, Blocks::of(blocks, FIRST_BLOCKS)),
         };
         let mut path = ContentPath::from(link.cid);
         path.names = link.path.split('/').filter(|name| !name.is_empty()).map(raw::bytes).collect();

@@ -109,7 +109,7 @@ impl Rest {
             self.direct_upload(&call, &mut options).await?;
             // The length of a form is more than that of its files.
             if let Some((_, target)) = options.into.as_ref().filter(|_| !is_form) {
-                self.files(&call).room(target)?.take(length)?;
+                self.files(&call).quota_budget(target)?.take(length)?;
             }
             self.files(&call).add(options, parts).await
         };

@@ -8,7 +8,7 @@ use pinfold_base::input::login::fold;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
 use pinfold_base::types::Role;
-use pinfold_cluster::{Legacy, NewToken};
+use pinfold_cluster::{FolderDisposal, NewToken};
 use serde::Deserialize;
 
 const NEW_USER: &str = r#"{"name": "ann", "password": "…", "role": "member"}"#;
@@ -114,9 +114,9 @@ impl Rest {
 
     pub(super) async fn remove_user(&self, call: &RestCall) -> Result<Response> {
         let legacy = match (switch(call, "remove-folder")?, call.query.get("give-to")) {
-            (false, None) => Legacy::Keep,
-            (true, None) => Legacy::Remove,
-            (false, Some(heir)) => Legacy::GiveTo(heir.to_owned()),
+            (false, None) => FolderDisposal::Keep,
+            (true, None) => FolderDisposal::Remove,
+            (false, Some(heir)) => FolderDisposal::GiveTo(heir.to_owned()),
             (true, Some(_)) => {
                 return Err(Error::invalid("remove-folder and give-to cannot be combined: choose one"))
             }

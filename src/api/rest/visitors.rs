@@ -17,7 +17,7 @@ use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::input::percent;
-use pinfold_cluster::files::{DropBox, Visit};
+use pinfold_cluster::files::{DropBox, LinkAccess};
 use ring::hmac;
 
 const COOKIE: &str = "pinfold-link";
@@ -83,7 +83,7 @@ begin(title)
         let is_form = call
             .header("content-type")
             .is_none_or(|media| media.starts_with("application/x-www-form-urlencoded"));
-        let is_upload = matches!(self.cluster.files().visit(link)?, Some(Visit::Upload(_)));
+        let is_upload = matches!(self.cluster.files().visit(link)?, Some(LinkAccess::Upload(_)));
         let has_body = call.header("content-length").is_some_and(|length| length != "0")
             || call.headers.contains_key("transfer-encoding");
         if is_upload && has_body && !(is_form && self.cluster.files().link_password(link)?.is_some()) {
@@ -124,7 +124,7 @@ begin(title)
         if let Some(refusal) = self.locked(link, &call).await? {
             return Ok(dressed(refusal));
         }
-        let Some(Visit::Upload(folder)) = self.cluster.files().visit(link)? else { return Err(over()) };
+        let Some(LinkAccess::Upload(folder)) = self.cluster.files().visit(link)? else { return Err(over()) };
         let Some(length) = call.header("content-length").and_then(|length| length.parse().ok()) else {
             return Ok(self.failed(
                 StatusCode::LENGTH_REQUIRED,

@@ -62,7 +62,7 @@ pub fn sha256(certificate: &str) -> Result<String> {
 
 /// Certificate and key are PEM.
 #[derive(Serialize, Deserialize)]
-pub struct Authority {
+pub struct CertificateAuthority {
     /// The name and key of what signs the boards' certificates.
     name: String,
     key: String,
@@ -75,7 +75,7 @@ pub struct Authority {
 
 /// The certificate of a board, or of the cluster's name. Certificates and key are PEM.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Issued {
+pub struct IssuedCertificate {
     pub certificate: String,
     pub key: String,
     /// The root that it leads to.
@@ -86,8 +86,8 @@ pub struct Issued {
     valid_from: i64,
 }
 
-impl Issued {
-    pub(super) fn parse(secret: &str) -> Result<Issued> {
+impl IssuedCertificate {
+    pub(super) fn parse(secret: &str) -> Result<IssuedCertificate> {
         serde_json::from_str(secret)
             .map_err(|_| Error::corrupt("the certificate of the cluster's name is damaged"))
     }
@@ -97,28 +97,33 @@ impl Issued {
     }
 }
 
-impl Authority {
-    pub fn generate() -> Result<Authority> {
-        let root = Authority::without_intermediate()?;
+impl CertificateAuthority {
+    pub fn generate() -> Result<CertificateAuthority> {
+        let root = CertificateAuthority::without_intermediate()?;
         let root_key = KeyPair::from_pem(&root.key).map_err(failed)?;
-        let mut root_params = Authority::params(&root.name);
+        let mut root_params = CertificateAuthority::params(&root.name);
         root_params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
         let certificate = root_params.self_signed(&root_key).map_err(failed)?.pem();
 
         let (name, key) = (format!("{} issuer", root.name), KeyPair::generate().map_err(failed)?);
-        let mut params = Authority::params(&name);
+        let mut params = CertificateAuthority::params(&name);
         params.use_authority_key_identifier_extension = true;
         let intermediate = params.signed_by(&key, &Issuer::new(root_params, root_key)).map_err(failed)?.pem();
-        Ok(Authority { name, key: key.serialize_pem(), certificate, intermediate: Some(intermediate) })
+        Ok(CertificateAuthority {
+            name,
+            key: key.serialize_pem(),
+            certificate,
+            intermediate: Some(intermediate),
+        })
     }
 
     /// For a cluster with boards that would not send an intermediate to their clients.
-    pub fn without_intermediate() -> Result<Authority> {
+    pub fn without_intermediate() -> Result<CertificateAuthority> {
         let key = KeyPair::generate().map_err(failed)?;
         // A device may trust several clusters, and tells their authorities apart by name.
         let name = format!("pinfold cluster {}", HEXLOWER.encode(&Sha256::digest(key.public_key_raw())[..4]));
-        let certificate = Authority::params(&name).self_signed(&key).map_err(failed)?.pem();
-        Ok(Authority { name, certificate, key: key.serialize_pem(), intermediate: None })
+        let certificate = CertificateAuthority::params(&name).self_signed(&key).map_err(failed)?.pem();
+        Ok(CertificateAuthority { name, certificate, key: key.serialize_pem(), intermediate: None })
     }
 
     fn params(name: &str) -> CertificateParams {
@@ -137,7 +142,7 @@ impl Authority {
         params
     }
 
-    pub(super) fn parse(secret: &str) -> Result<Authority> {
+    pub(super) fn parse(secret: &str) -> Result<CertificateAuthority> {
         serde_json::from_str(secret)
             .map_err(|_| Error::corrupt("the key of the certificate authority is damaged"))
     }
@@ -150,10 +155,10 @@ impl Authority {
     /// A certificate for these host names and addresses, unless `current` will do.
     pub fn renew(
         &self,
-        current: Option<&Issued>,
+        current: Option<&IssuedCertificate>,
         names: &[String],
         now: Timestamp,
-    ) -> Result<Option<Issued>> {
+    ) -> Result<Option<IssuedCertificate>> {
         // A board without a clock starts in 1970. It knows that it is at least as late as its release and its certificate.
         let released = Timestamp::released().secs;
         let now = if now < Timestamp::EARLIEST {
@@ -161,7 +166,7 @@ impl Authority {
         } else {
             now.secs
         };
-        let will_do = |current: &Issued| {
+        let will_do = |current: &IssuedCertificate| {
             current.authority == self.certificate
                 && current.covers(names)
                 && (current.valid_from..current.valid_from + LIFE - RENEW).contains(&now)
@@ -169,7 +174,7 @@ impl Authority {
         (!current.is_some_and(will_do)).then(|| self.issue(names, now - BACKDATE)).transpose()
     }
 
-    fn issue(&self, names: &[String], valid_from: i64) -> Result<Issued> {
+    fn issue(&self, names: &[String], valid_from: i64) -> Result<IssuedCertificate> {
         let at = |secs| OffsetDateTime::from_unix_timestamp(secs).map_err(failed);
         let mut params = CertificateParams::new(names).map_err(failed)?;
         params.distinguished_name = common_name(names.first().map_or("localhost", String::as_str));
@@ -178,10 +183,12 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        let issuer =
-            Issuer::new(Authority::params(&self.name), KeyPair::from_pem(&self.key).map_err(failed)?);
+        let issuer = Issuer::new(
+            CertificateAuthority::params(&self.name),
+            KeyPair::from_pem(&self.key).map_err(failed)?,
+        );
         let key = KeyPair::generate().map_err(failed)?;
-        Ok(Issued {
+        Ok(IssuedCertificate {
             certificate: params.signed_by(&key, &issuer).map_err(failed)?.pem(),
             key: key.serialize_pem(),
             authority: self.certificate.clone(),
@@ -215,15 +222,15 @@ mod tests {
     }
 
     fn renewed(
-        authority: &Authority,
-        current: Option<&Issued>,
+        authority: &CertificateAuthority,
+        current: Option<&IssuedCertificate>,
         name: &str,
         now: Timestamp,
-    ) -> Option<Issued> {
+    ) -> Option<IssuedCertificate> {
         authority.renew(current, &[name.to_owned()], now).expect("signed")
     }
 
-    fn is_accepted(issued: &Issued, now: Timestamp) -> bool {
+    fn is_accepted(issued: &IssuedCertificate, now: Timestamp) -> bool {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
         let mut roots = RootCertStore::empty();
         roots.add(der(&issued.authority)).expect("a root");
@@ -248,12 +255,12 @@ mod tests {
 
     #[test]
     fn it_can_vouch_only_for_local_names_and_private_addresses() {
-        for authority in [Authority::generate(), Authority::without_intermediate()] {
+        for authority in [CertificateAuthority::generate(), CertificateAuthority::without_intermediate()] {
             vouches_only_for_local_names(&authority.expect("generated"));
         }
     }
 
-    fn vouches_only_for_local_names(authority: &Authority) {
+    fn vouches_only_for_local_names(authority: &CertificateAuthority) {
         let local = ["attic.local", "192.168.1.7", "172.31.0.1", "100.100.1.1", "fd00::1", "::1"];
         for name in local.into_iter().chain(["bank.example", "notlocal", "172.32.0.1", "2001:db8::1"]) {
             let issued = renewed(authority, None, name, day(0)).expect("the first");
@@ -264,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_only_when_it_has_to_be() {
-        let [authority, successor] = [(); 2].map(|()| Authority::generate().expect("generated"));
+        let [authority, successor] = [(); 2].map(|()| CertificateAuthority::generate().expect("generated"));
         let first = renewed(&authority, None, "10.0.0.1", day(100));
         let is_renewed = |by, name, now| renewed(by, first.as_ref(), name, now).is_some();
         assert!(!is_renewed(&authority, "10.0.0.1", day(800)));
@@ -276,7 +283,8 @@ mod tests {
 
     #[test]
     fn a_clock_in_1970_makes_a_certificate_for_today() {
-        let (authority, unset) = (Authority::generate().expect("generated"), Timestamp::from_secs(60));
+        let (authority, unset) =
+            (CertificateAuthority::generate().expect("generated"), Timestamp::from_secs(60));
         assert!(is_accepted(&renewed(&authority, None, "a.local", unset).expect("the first"), day(700)));
         let later = renewed(&authority, None, "a.local", day(2_000));
         assert!(renewed(&authority, later.as_ref(), "a.local", unset).is_none());

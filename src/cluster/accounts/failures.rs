@@ -15,16 +15,16 @@ const ALARM: usize = 10;
 const QUIET: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
-pub struct Failures(Mutex<Option<Streak>>);
+pub struct LoginFailures(Mutex<Option<FailureStreak>>);
 
-struct Streak {
+struct FailureStreak {
     /// Folded name and address of the first [`ALARM`] failures.
     first: Vec<(Option<String>, Option<IpAddr>)>,
     summary: FailedLogins,
     last: Instant,
 }
 
-impl Failures {
+impl LoginFailures {
     /// `name` is `None` for a token. `from` is `None` on a Unix socket.
     pub fn failed(&self, name: Option<&str>, from: Option<SocketAddr>) {
         let ip = from.map(|from| from.ip().to_canonical());
@@ -38,7 +38,11 @@ impl Failures {
         if first.len() < ALARM {
             first.push((name.map(login::fold), ip));
         }
-        *streak = Some(Streak { first, summary: FailedLogins { count, who, address }, last: Instant::now() });
+        *streak = Some(FailureStreak {
+            first,
+            summary: FailedLogins { count, who, address },
+            last: Instant::now(),
+        });
         drop(streak);
         // Passwords are rate-limited and tokens are not, so only the lines for tokens may be folded as repetitions.
         match name {
@@ -70,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_login_forgives_its_own_typos_and_nothing_else() {
-        let failures = Failures::default();
+        let failures = LoginFailures::default();
         let [ann, eve] = [1, 2].map(|n| Some(SocketAddr::from(([127, 0, 0, n], 1))));
         for _ in 0..ALARM {
             failures.failed(Some("Ann"), ann);

@@ -24,10 +24,10 @@ pub mod tokens;
 pub(crate) mod users;
 mod vault;
 
-pub use failures::Failures;
+pub use failures::LoginFailures;
 pub use vault::{fingerprint, Vault};
 
-use authority::Authority;
+use authority::CertificateAuthority;
 use parking_lot::Mutex;
 use pinfold_base::advice::elsewhere;
 use pinfold_base::error::{Error, Result};
@@ -39,8 +39,8 @@ use std::sync::Arc;
 
 pub struct Accounts {
     pub vault: Vault,
-    pub failures: Failures,
-    pub usage: tokens::Usage,
+    pub failures: LoginFailures,
+    pub usage: tokens::TokenUsage,
     state: Arc<dyn StateStore>,
     /// The row as it was last read, and what it decodes to.
     decoded: Mutex<(Option<Vec<u8>>, Arc<Roster>)>,
@@ -82,11 +82,11 @@ impl Accounts {
     }
 
     /// `None` until a board needs one.
-    pub fn authority(&self) -> Result<Option<Authority>> {
+    pub fn authority(&self) -> Result<Option<CertificateAuthority>> {
         let Some(wanted) = self.roster()?.authority else { return Ok(None) };
         let secret = self.vault.get(&wanted);
         let secret = secret.ok_or_else(|| missing("the certificate authority", "`pinfold change-secret`"))?;
-        Authority::parse(&secret).map(Some)
+        CertificateAuthority::parse(&secret).map(Some)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use super::fingerprint;
 use crate::local::LocalPeer;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_channel::Receiver;
 use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -32,9 +32,9 @@ const FETCH: Method<BTreeSet<Fingerprint>, Vec<String>> = Method::of_holders("cl
 const REFRESH: Method<(), ()> = Method::of_holders("cluster.refresh_secrets", ANSWER);
 
 /// Secrets of proposals that may still commit. Its lock is held while the vault is pruned.
-pub(crate) type Proposed = parking_lot::Mutex<Vec<Fingerprint>>;
+pub(crate) type ProposedSecrets = parking_lot::Mutex<Vec<Fingerprint>>;
 
-pub(crate) fn answers(calls: &Calls<'_, SecretService>) {
+pub(crate) fn answers(calls: &Handlers<'_, SecretService>) {
     calls.one(&FETCH, |service, caller, wanted| {
         Box::pin(async move {
             // The caller may have been stolen while this board was off.
@@ -57,7 +57,7 @@ pub(crate) fn answers(calls: &Calls<'_, SecretService>) {
 /// Commits changes that refer to secrets, and carries the secrets to the other boards.
 pub struct SecretService {
     local: Arc<LocalPeer>,
-    proposed: Proposed,
+    proposed: ProposedSecrets,
 }
 
 impl SecretService {

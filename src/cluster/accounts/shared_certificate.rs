@@ -3,7 +3,7 @@
 //! A browser without the authority accepts one certificate for each name, byte for byte, so the boards cannot each sign their
 //! own. It names nothing that belongs to one board, and travels like the other secrets.
 
-use super::authority::{Authority, Issued};
+use super::authority::{CertificateAuthority, IssuedCertificate};
 use super::fingerprint;
 use super::users::AccountService;
 use crate::naming;
@@ -21,11 +21,11 @@ const CHECK: Duration = Duration::from_secs(3_600);
 
 impl AccountService {
     /// The certificate, if this board has it and it is good for the cluster's present addresses.
-    pub fn shared_certificate(&self) -> Result<Option<Issued>> {
+    pub fn shared_certificate(&self) -> Result<Option<IssuedCertificate>> {
         let shared = SharedAddress::read(&*self.local.state)?;
         let secret = shared.certificate_by(self.local.accounts().roster()?.authority);
         let secret = secret.and_then(|secret| self.local.accounts().vault.get(&secret));
-        let issued = secret.as_deref().map(Issued::parse).transpose()?;
+        let issued = secret.as_deref().map(IssuedCertificate::parse).transpose()?;
         let hosts = naming::shared_hosts(&*self.local.state)?;
         Ok(issued.filter(|issued| issued.covers(&hosts)))
     }
@@ -45,14 +45,14 @@ impl AccountService {
         let current = match shared.certificate_by(Some(by)).map(|secret| vault.get(&secret)) {
             // It is on its way here.
             Some(None) => return Ok(()),
-            secret => secret.flatten().as_deref().map(Issued::parse).transpose()?,
+            secret => secret.flatten().as_deref().map(IssuedCertificate::parse).transpose()?,
         };
         let hosts = naming::shared_hosts(&*local.state)?;
         if !local.leads() && current.as_ref().is_some_and(|current| current.covers(&hosts)) {
             return Ok(());
         }
         let renewed = runtime::unblock(move || {
-            Authority::parse(&authority)?.renew(current.as_ref(), &hosts, Timestamp::now())
+            CertificateAuthority::parse(&authority)?.renew(current.as_ref(), &hosts, Timestamp::now())
         });
         let Some(issued) = renewed.await? else { return Ok(()) };
         let secret = serde_json::to_string(&issued).map_err(|error| Error::internal(error.to_string()))?;

@@ -57,13 +57,13 @@ impl Accounts {
 
 /// When each token was last used at this board.
 #[derive(Default)]
-pub struct Usage {
+pub struct TokenUsage {
     last: Mutex<BTreeMap<Fingerprint, i64>>,
-    /// Notified when [`Usage::unreplicated`] has something.
+    /// Notified when [`TokenUsage::unreplicated`] has something.
     pub news: Notify,
 }
 
-impl Usage {
+impl TokenUsage {
     pub fn note(&self, token: &Token) {
         let now = Timestamp::now().secs;
         self.last.lock().insert(token.secret, now);

@@ -1,11 +1,11 @@
 //! Adding, changing and removing users, ending sessions, and creating the certificate authority.
 
-use super::authority::Authority;
+use super::authority::CertificateAuthority;
 use super::secrets::SecretService;
 use super::shared_certificate::CertificateRenewal;
 use crate::{AuditLog, Principal};
 
-use crate::files::{FileService, Taken, Target};
+use crate::files::{FileService, OnConflict, WriteTarget};
 use crate::local::LocalPeer;
 use async_trait::async_trait;
 use pinfold_base::advice::elsewhere;
@@ -41,7 +41,7 @@ async fn hash(password: String) -> Result<String> {
 
 /// What becomes of a removed user's private folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Legacy {
+pub enum FolderDisposal {
     /// It stays under another name, for the admins to hand over or remove. An empty one goes to Removed.
     Keep,
     Remove,
@@ -143,7 +143,7 @@ impl AccountService {
         log::info!(target: "accounts", "user {name:?} was added");
         let old_home = old_home.filter(|_| tree.checks_claims() == Ok(true));
         if let Some(old) = &old_home {
-            let settled = Box::pin(self.settle_home(old.id, Legacy::Keep)).await;
+            let settled = Box::pin(self.settle_home(old.id, FolderDisposal::Keep)).await;
             settled.context("the user was added, but the folder of an earlier one still has their name")?;
         }
         if let Err(error) = files.make_homes().await {
@@ -237,21 +237,21 @@ impl AccountService {
         self.local.accounts().roster()?.check_other_admin(key).map(|()| true)
     }
 
-    pub async fn remove_user(&self, by: &Principal, name: &str, legacy: Legacy) -> Result<()> {
+    pub async fn remove_user(&self, by: &Principal, name: &str, legacy: FolderDisposal) -> Result<()> {
         by.check_admin("remove users")?;
         self.local.check_writable()?;
         let key = fold(name);
         let keeps_admin = self.check_last_admin(by, &key, false).await?;
         let fate = match &legacy {
-            Legacy::Keep => String::new(),
-            Legacy::Remove => " and their folder".to_owned(),
-            Legacy::GiveTo(heir) => format!(", and gave their folder to {heir:?}"),
+            FolderDisposal::Keep => String::new(),
+            FolderDisposal::Remove => " and their folder".to_owned(),
+            FolderDisposal::GiveTo(heir) => format!(", and gave their folder to {heir:?}"),
         };
-        if legacy == Legacy::Keep && !self.local.has_roles() {
+        if legacy == FolderDisposal::Keep && !self.local.has_roles() {
             self.secrets.change_roster(RosterChange::RemoveUser { key }).await?;
         } else {
             self.local.consensus().majority().await?;
-            if let Legacy::GiveTo(heir) = &legacy {
+            if let FolderDisposal::GiveTo(heir) = &legacy {
                 self.local.accounts().roster()?.user(&fold(heir))?;
                 if fold(heir) == key {
                     return Err(Error::invalid(
@@ -272,20 +272,21 @@ impl AccountService {
     }
 
     /// Frees the name of a removed user's folder.
-    async fn settle_home(&self, home: EntryId, legacy: Legacy) -> Result<()> {
+    async fn settle_home(&self, home: EntryId, legacy: FolderDisposal) -> Result<()> {
         let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
         let Some(home) = tree.trail(home)?.filter(|home| home.area() == ROOT) else { return Ok(()) };
         match legacy {
-            Legacy::Keep if !tree.is_empty(home.node.id)? => {}
-            Legacy::Keep | Legacy::Remove => return files.trash(&home).await,
-            Legacy::GiveTo(heir) => {
+            FolderDisposal::Keep if !tree.is_empty(home.node.id)? => {}
+            FolderDisposal::Keep | FolderDisposal::Remove => return files.trash(&home).await,
+            FolderDisposal::GiveTo(heir) => {
                 let access =
                     FolderAccess { owner: Some(heir), ..home.node.access().cloned().unwrap_or_default() };
                 files.set(&home, vec![EntrySetting::Access(Some(access))]).await?;
             }
         }
         let name = Name::new(&format!("{} (removed)", home.node.name)).or_else(|_| Name::new("removed"))?;
-        let target = Target { folder: ROOT, name: Some(name), taken: Taken::KeepBoth, merge: false };
+        let target =
+            WriteTarget { folder: ROOT, name: Some(name), taken: OnConflict::KeepBoth, merge: false };
         files.rename(home, &target).await.map(drop)
     }
 
@@ -312,7 +313,7 @@ impl AccountService {
     }
 
     /// The certificate authority; the first board that needs one creates it.
-    pub async fn authority(&self) -> Result<Authority> {
+    pub async fn authority(&self) -> Result<CertificateAuthority> {
         if self.local.is_witness() {
             return Err(Error::forbidden(
                 "a witness gets no certificate from the cluster: set ssl_cert_file instead",
@@ -347,8 +348,11 @@ impl AccountService {
     }
 
     async fn create_authority(&self, replace: bool) -> Result<()> {
-        let new =
-            if self.local.has_roles() { Authority::generate() } else { Authority::without_intermediate() };
+        let new = if self.local.has_roles() {
+            CertificateAuthority::generate()
+        } else {
+            CertificateAuthority::without_intermediate()
+        };
         self.secrets
             .add_secret(new?.to_secret()?, |secret| RosterChange::SetAuthority { secret, replace })
             .await

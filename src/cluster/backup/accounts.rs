@@ -1,7 +1,7 @@
 //! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links, public marks and the
 //! cluster's address.
 
-use super::format::{PublicEntry, Secrets, Sharing};
+use super::format::{PublicEntry, SavedSecrets, SavedSharing};
 use super::BackupService;
 use crate::accounts::fingerprint;
 use pinfold_base::clock::Timestamp;
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 /// The body of `POST /restore/accounts`.
 #[derive(Default, Serialize, Deserialize)]
 pub struct SavedAccounts {
-    pub sharing: Sharing,
-    pub secrets: Secrets,
+    pub sharing: SavedSharing,
+    pub secrets: SavedSecrets,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ impl BackupService {
         Ok(report)
     }
 
-    async fn restore_marks(&self, sharing: &Sharing, report: &mut AccountsReport) -> Result<()> {
+    async fn restore_marks(&self, sharing: &SavedSharing, report: &mut AccountsReport) -> Result<()> {
         let publicity = self.local.publicity()?;
         for entry in &sharing.public {
             let what = format!("the public mark of {:?}", entry.path);
@@ -122,7 +122,7 @@ impl BackupService {
     }
 
     /// What a person has chosen for this cluster stays.
-    async fn restore_address(&self, sharing: &Sharing, report: &mut AccountsReport) -> Result<()> {
+    async fn restore_address(&self, sharing: &SavedSharing, report: &mut AccountsReport) -> Result<()> {
         let state = &*self.local.state;
         let chosen = ClusterName::read(state)?.filter(|name| name.is_chosen).map(|name| name.label);
         let floating = SharedAddress::read(state)?.floating;
@@ -154,7 +154,7 @@ impl BackupService {
         &self,
         name: &str,
         key: &NameKey,
-        secrets: &Secrets,
+        secrets: &SavedSecrets,
         report: &mut AccountsReport,
     ) -> Result<()> {
         let what = format!("the IPNS key {name:?}");
@@ -188,7 +188,7 @@ impl BackupService {
         }
     }
 
-    async fn restore_roster(&self, secrets: &Secrets, report: &mut AccountsReport) -> Result<()> {
+    async fn restore_roster(&self, secrets: &SavedSecrets, report: &mut AccountsReport) -> Result<()> {
         let here = self.local.accounts().roster()?;
         let mut new = Roster { sign_outs: secrets.roster.sign_outs.clone(), ..Roster::default() };
         new.rights = Rights {
@@ -239,7 +239,7 @@ impl BackupService {
     }
 }
 
-fn secret(secrets: &Secrets, wanted: &Fingerprint) -> Result<String> {
+fn secret(secrets: &SavedSecrets, wanted: &Fingerprint) -> Result<String> {
     let found = secrets.vault.iter().find(|secret| fingerprint(secret) == *wanted);
     found
         .cloned()

@@ -26,15 +26,15 @@ pub fn check_format(format: u32) -> Result<()> {
     )))
 }
 
-/// The first line of the answer to `GET /backup`. The pin list follows, then the [`Extra`]s.
+/// The first line of the answer to `GET /backup`. The pin list follows, then the [`ExtraLine`]s.
 #[derive(Serialize, Deserialize)]
-pub struct Head {
-    pub snapshot: Snapshot,
-    pub secrets: Option<Secrets>,
+pub struct BackupHeader {
+    pub snapshot: SnapshotInfo,
+    pub secrets: Option<SavedSecrets>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Snapshot {
+pub struct SnapshotInfo {
     pub format: u32,
     /// Of the board that took it.
     pub release: String,
@@ -43,7 +43,7 @@ pub struct Snapshot {
     pub applied: u64,
     pub taken: Timestamp,
     pub left_out: Vec<LeftOut>,
-    pub sharing: Sharing,
+    pub sharing: SavedSharing,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl LeftOut {
 
 /// What is shown to strangers, or taken from them. Marks on pins are in the pin list.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Sharing {
+pub struct SavedSharing {
     pub links: Vec<SavedLink>,
     pub public: Vec<PublicEntry>,
     /// Whether boards may share all content.
@@ -81,7 +81,7 @@ pub struct SavedLink {
     pub name: String,
     pub made: Timestamp,
     pub until: Timestamp,
-    /// The pin that it shows, and the path in it. A link to a file has [`Extra::Linked`] entries instead.
+    /// The pin that it shows, and the path in it. A link to a file has [`ExtraLine::Linked`] entries instead.
     pub pin: Option<(StoredCid, String)>,
 }
 
@@ -93,7 +93,7 @@ pub struct PublicEntry {
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Secrets {
+pub struct SavedSecrets {
     pub roster: Roster,
     /// Of IPNS names.
     pub keys: BTreeMap<String, NameKey>,
@@ -103,10 +103,10 @@ pub struct Secrets {
     pub addresses: BTreeMap<u64, LinkProof>,
 }
 
-impl Secrets {
+impl SavedSecrets {
     /// Whether they differ in nothing but when tokens were last used.
-    pub fn is_like(&self, other: &Secrets) -> bool {
-        let unused = |secrets: &Secrets| {
+    pub fn is_like(&self, other: &SavedSecrets) -> bool {
+        let unused = |secrets: &SavedSecrets| {
             let mut secrets = secrets.clone();
             secrets.roster.tokens.values_mut().for_each(|token| token.last_used = None);
             secrets
@@ -118,7 +118,7 @@ impl Secrets {
 /// A line with a part of the file tree for which the pin list has no place.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Extra {
+pub enum ExtraLine {
     /// Records of a tree without any pin, as `POST /tree` takes them.
     Tree(Vec<EntryRecord>),
     /// An entry of a share link, after that of its folder.
@@ -134,7 +134,7 @@ pub enum Extra {
     OnlyLinked(StoredCid),
 }
 
-impl Extra {
+impl ExtraLine {
     /// Tells such a line from one of the pin list.
     pub fn is_line(line: &[u8]) -> bool {
         [&b"{\"tree\":"[..], b"{\"linked\":", b"{\"only_linked\":"]

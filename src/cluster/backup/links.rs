@@ -1,7 +1,7 @@
 //! Share links in a backup, and back under the same addresses.
 
 use super::accounts::AccountsReport;
-use super::format::{Extra, SavedLink};
+use super::format::{ExtraLine, SavedLink};
 use super::BackupService;
 use crate::files::link_addresses::derived_proof;
 use futures::{Stream, TryStreamExt as _};
@@ -41,7 +41,7 @@ pub(super) fn saved(tree: &Tree) -> Result<Vec<SavedLink>> {
 }
 
 /// The entries of links to files.
-pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<Extra>> + Send {
+pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<ExtraLine>> + Send {
     let walk = tree.walk(LINKED);
     let tree = tree.clone();
     // The files of a folder share its pin, which is judged once for all of them.
@@ -52,7 +52,7 @@ pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<Extra>> + Send
     })
 }
 
-fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result<Vec<Extra>> {
+fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result<Vec<ExtraLine>> {
     *node.entry = tree.with_present_keeper(*node.entry)?;
     let pins = PinReader::new(tree.0.clone());
     let mut extras = Vec::new();
@@ -64,11 +64,11 @@ fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result
         if pins.get(&cid.0)?.is_some_and(|pin| pin.is_only_filed()) {
             owns.push(cid);
             if !tree.any_user(&cid.0, |user| Ok(is_in_export(&user)))? {
-                extras.push(Extra::OnlyLinked(cid));
+                extras.push(ExtraLine::OnlyLinked(cid));
             }
         }
     }
-    extras.push(Extra::Linked {
+    extras.push(ExtraLine::Linked {
         folder: node.folder,
         terms: node.terms.link.clone(),
         entry: node.entry,
@@ -79,13 +79,16 @@ fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result
 
 impl BackupService {
     /// Adds the entries of links to files that the tree lacks. Returns how many were skipped for lack of their pin.
-    pub async fn restore_linked(&self, mut extras: impl Stream<Item = Result<Extra>> + Unpin) -> Result<u64> {
+    pub async fn restore_linked(
+        &self,
+        mut extras: impl Stream<Item = Result<ExtraLine>> + Unpin,
+    ) -> Result<u64> {
         let tree = self.local.tree();
         let mut batch = OpBatch::default();
         let mut folders = HashSet::from([LINKED]);
         let mut skipped = 0;
         while let Some(extra) = extras.try_next().await? {
-            let Extra::Linked { folder, mut entry, terms, owns } = extra else { continue };
+            let ExtraLine::Linked { folder, mut entry, terms, owns } = extra else { continue };
             let mut has_pins = true;
             for cid in entry.pins() {
                 has_pins &= self.local.find(&cid)?.is_some();

@@ -23,7 +23,8 @@ mod snapshot;
 pub use accounts::{AccountsReport, SavedAccounts};
 pub use finish::{FinishReport, InterimPin};
 pub use format::{
-    check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT, FORMAT_WITHOUT_LIMITS,
+    check_format, BackupHeader, ExtraLine, LeftOut, SavedSecrets, SavedSharing, SnapshotInfo, FORMAT,
+    FORMAT_WITHOUT_LIMITS,
 };
 pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
 

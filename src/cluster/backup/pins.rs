@@ -4,9 +4,9 @@
 //! the blocks go to the pin's own holders, which keep them from garbage collection until the pin is committed. A pin that
 //! fails does not stop the others.
 
-use super::placement::Placement;
+use super::placement::RestorePlacement;
 use super::BackupService;
-use crate::files::add::Storing;
+use crate::files::add::BlockUpload;
 use crate::files::Files;
 use crate::Principal;
 use crate::{AddPart, PinOptions};
@@ -76,7 +76,7 @@ pub struct FailedPin {
 }
 
 /// A line on its way into the state.
-struct Line {
+struct PendingLine {
     index: usize,
     json: Value,
     pin: Pin,
@@ -86,7 +86,7 @@ struct Line {
     has_content: bool,
 }
 
-impl Line {
+impl PendingLine {
     fn number(&self) -> u64 {
         self.index as u64 + 1
     }
@@ -103,18 +103,18 @@ impl Line {
 }
 
 /// Pins whose blocks go to the same boards.
-struct Group {
-    storing: Storing,
-    lines: Vec<Line>,
+struct PinGroup {
+    upload: BlockUpload,
+    lines: Vec<PendingLine>,
 }
 
-struct Restoring {
+struct PinRestore {
     service: Arc<BackupService>,
     files: Files,
     rules: PinRules,
-    placement: Placement,
-    groups: BTreeMap<Vec<PeerId>, Group>,
-    without_content: Vec<Line>,
+    placement: RestorePlacement,
+    groups: BTreeMap<Vec<PeerId>, PinGroup>,
+    without_content: Vec<PendingLine>,
     waiting_bytes: usize,
     report: PinsReport,
 }
@@ -130,17 +130,17 @@ impl BackupService {
         self.local.check_writable()?;
         by.check_admin("restore pins")?;
         self.local.catch_up().await?;
-        let mut restoring = Box::new(Restoring {
+        let mut restoring = Box::new(PinRestore {
             service: self.clone(),
             files: self.files.view(by),
             rules,
-            placement: Placement::measure(self).await,
+            placement: RestorePlacement::measure(self).await,
             groups: BTreeMap::new(),
             without_content: Vec::new(),
             waiting_bytes: 0,
             report: PinsReport::default(),
         });
-        let mut parts = Parts { stream: parts.fuse().boxed(), next: None };
+        let mut parts = FormParts { stream: parts.fuse().boxed(), next: None };
         let mut index = 0;
         while let Some(name) = parts.next_part().await? {
             if name != PIN_PART || index == MAX_PINS {
@@ -163,8 +163,8 @@ impl BackupService {
     }
 }
 
-impl Restoring {
-    async fn take(&mut self, index: usize, text: &Bytes, parts: &mut Parts) -> Result<()> {
+impl PinRestore {
+    async fn take(&mut self, index: usize, text: &Bytes, parts: &mut FormParts) -> Result<()> {
         let has_content = parts.take_if(CONTENT_PART);
         let mut line = self.read_line(index, text)?;
         if !has_content || self.is_held_by_full_boards(&line).await? {
@@ -179,7 +179,7 @@ impl Restoring {
         let holders = self.place(&mut line, size.unwrap_or(0)).await?;
         let mut group = match self.groups.remove(&holders) {
             Some(group) => group,
-            None => Group { storing: self.begin(&holders).await?, lines: Vec::new() },
+            None => PinGroup { upload: self.begin(&holders).await?, lines: Vec::new() },
         };
         let mut dag = car::CompletenessCheck::of(&[root]);
         let read = loop {
@@ -187,7 +187,7 @@ impl Restoring {
             if let Err(error) = dag.add(&next) {
                 break Err(error);
             }
-            if let Err(error) = group.storing.sink().put(next).await {
+            if let Err(error) = group.upload.sink().put(next).await {
                 self.fail(&group.lines, &error);
                 return Err(error);
             }
@@ -210,7 +210,7 @@ impl Restoring {
     }
 
     /// Whether a line's content is there already, on boards that would refuse its blocks.
-    async fn is_held_by_full_boards(&self, line: &Line) -> Result<bool> {
+    async fn is_held_by_full_boards(&self, line: &PendingLine) -> Result<bool> {
         let is_closed = |existing: &Pin| !self.placement.has_room_for(existing);
         if line.replaces() || !line.existing.as_ref().is_some_and(is_closed) {
             return Ok(false);
@@ -219,7 +219,7 @@ impl Restoring {
         Ok(status.peer_map.values().any(|board| board.status == TrackerStatus::Pinned))
     }
 
-    fn read_line(&self, index: usize, text: &Bytes) -> Result<Line> {
+    fn read_line(&self, index: usize, text: &Bytes) -> Result<PendingLine> {
         let not_a_pin = || Error::invalid("the line is not a pin");
         let mut pin = Pin::from_json(&transfer::read_object(None, text)?.ok_or_else(not_a_pin)?)?;
         let mut json: Value = serde_json::from_slice(text).map_err(|_| not_a_pin())?;
@@ -240,11 +240,11 @@ impl Restoring {
             }
         }
         let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
-        Ok(Line { index, json, pin, is_public, existing, has_content: false })
+        Ok(PendingLine { index, json, pin, is_public, existing, has_content: false })
     }
 
     /// Who gets the blocks of a line, which names them from now on. Empty means everybody.
-    async fn place(&mut self, line: &mut Line, size: u64) -> Result<Vec<PeerId>> {
+    async fn place(&mut self, line: &mut PendingLine, size: u64) -> Result<Vec<PeerId>> {
         let holders = match &line.existing {
             Some(existing) => self.placement.current(existing)?,
             None => {
@@ -257,7 +257,7 @@ impl Restoring {
         Ok(holders)
     }
 
-    async fn begin(&self, holders: &[PeerId]) -> Result<Storing> {
+    async fn begin(&self, holders: &[PeerId]) -> Result<BlockUpload> {
         let (replication_min, replication_max) = match holders.len() {
             0 => (-1, -1),
             count => (1, i32::try_from(count).unwrap_or(i32::MAX)),
@@ -265,10 +265,10 @@ impl Restoring {
         let user_allocations = holders.to_vec();
         let options =
             PinOptions { replication_min, replication_max, user_allocations, ..PinOptions::default() };
-        Storing::begin(&self.service.files, options).await
+        BlockUpload::begin(&self.service.files, options).await
     }
 
-    fn fail(&mut self, lines: &[Line], error: &Error) {
+    fn fail(&mut self, lines: &[PendingLine], error: &Error) {
         self.report
             .failed
             .extend(lines.iter().map(|line| FailedPin { index: line.index, error: error.clone() }));
@@ -279,9 +279,9 @@ impl Restoring {
         self.waiting_bytes = 0;
         let mut ready = std::mem::take(&mut self.without_content);
         let mut leases = Vec::new();
-        for Group { storing, lines } in std::mem::take(&mut self.groups).into_values() {
+        for PinGroup { upload, lines } in std::mem::take(&mut self.groups).into_values() {
             let Some(first) = lines.first() else { continue };
-            match storing.finish(first.pin.cid).await {
+            match upload.finish(first.pin.cid).await {
                 Ok((_, lease)) => {
                     leases.push(lease);
                     ready.extend(lines);
@@ -292,12 +292,14 @@ impl Restoring {
         // Any pin that exists does what a provisional one would.
         ready.retain(|line| !self.rules.provisional || line.existing.is_none());
         // Importing would add a plain pin to what only requests keep.
-        let is_requested = |line: &Line| {
+        let is_requested = |line: &PendingLine| {
             self.rules.requests && line.pin.only_requested && !line.is_new() && !line.replaces()
         };
-        let (mut pinned, ready): (Vec<Line>, Vec<Line>) = ready.into_iter().partition(is_requested);
+        let (mut pinned, ready): (Vec<PendingLine>, Vec<PendingLine>) =
+            ready.into_iter().partition(is_requested);
         self.report.unchanged += pinned.len() as u64;
-        let (replacing, adding): (Vec<Line>, Vec<Line>) = ready.into_iter().partition(Line::replaces);
+        let (replacing, adding): (Vec<PendingLine>, Vec<PendingLine>) =
+            ready.into_iter().partition(PendingLine::replaces);
         pinned.extend(self.import(adding, self.rules.options.clone()).await?);
         pinned.extend(self.import(replacing, PinOptions::default()).await?);
         for lease in leases {
@@ -316,7 +318,7 @@ impl Restoring {
     }
 
     /// Commits lines as `POST /pins` does; those that it took.
-    async fn import(&mut self, mut lines: Vec<Line>, options: PinOptions) -> Result<Vec<Line>> {
+    async fn import(&mut self, mut lines: Vec<PendingLine>, options: PinOptions) -> Result<Vec<PendingLine>> {
         if lines.is_empty() {
             return Ok(lines);
         }
@@ -364,7 +366,12 @@ impl Restoring {
 }
 
 /// Does what importing a line leaves undone. Returns whether its public mark was withheld.
-async fn complete(service: &BackupService, files: &Files, rules: &PinRules, line: &Line) -> Result<bool> {
+async fn complete(
+    service: &BackupService,
+    files: &Files,
+    rules: &PinRules,
+    line: &PendingLine,
+) -> Result<bool> {
     let cid = line.pin.cid;
     let Some(stored) = service.local.find(&cid)? else { return Ok(false) };
     if rules.requests {
@@ -384,7 +391,7 @@ async fn complete(service: &BackupService, files: &Files, rules: &PinRules, line
 }
 
 /// Brings back the requests of the pinning service and the versions of names, under the same ids.
-async fn restore_requests(service: &BackupService, line: &Line, stored: &Pin) -> Result<()> {
+async fn restore_requests(service: &BackupService, line: &PendingLine, stored: &Pin) -> Result<()> {
     let mut missing = line.pin.requests.clone();
     missing.retain(|saved| stored.requests.iter().all(|known| known.id != saved.id));
     // Importing has made a plain pin, which would outlive the requests.
@@ -418,13 +425,13 @@ fn damaged(error: Error) -> Error {
 }
 
 /// The parts of a form, one after the other.
-struct Parts {
+struct FormParts {
     stream: BoxStream<'static, Result<AddPart>>,
     /// The name of the next part, once the current one has been read to its end.
     next: Option<BString>,
 }
 
-impl Parts {
+impl FormParts {
     /// More of the current part.
     async fn piece(&mut self) -> Result<Option<Bytes>> {
         if self.next.is_none() {

@@ -15,7 +15,7 @@ const FREE_SPACE: &str = "freespace";
 /// With less room than this, a board may refuse a batch of blocks.
 const NEARLY_FULL: u64 = 4 << 20;
 
-pub(super) struct Placement {
+pub(super) struct RestorePlacement {
     service: Arc<BackupService>,
     /// Free bytes of the boards that told them.
     room: HashMap<PeerId, u64>,
@@ -23,12 +23,12 @@ pub(super) struct Placement {
     chosen: HashMap<(i32, i32), Vec<PeerId>>,
 }
 
-impl Placement {
-    pub(super) async fn measure(service: &Arc<BackupService>) -> Placement {
+impl RestorePlacement {
+    pub(super) async fn measure(service: &Arc<BackupService>) -> RestorePlacement {
         let stores = service.placement.stores().await.into_iter().filter(|store| store.limit > 0);
         let room = stores
             .filter_map(|store| Some((store.peer.parse().ok()?, store.limit.saturating_sub(store.used))));
-        Placement { service: service.clone(), room: room.collect(), chosen: HashMap::new() }
+        RestorePlacement { service: service.clone(), room: room.collect(), chosen: HashMap::new() }
     }
 
     /// Whether any holder of a pin takes blocks.

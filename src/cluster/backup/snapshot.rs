@@ -1,7 +1,9 @@
 //! Everything that a backup holds, read at one position of the log.
 
 use super::format::FORMAT_WITHOUT_LIMITS;
-use super::format::{Extra, Head, LeftOut, PublicEntry, Secrets, Sharing, Snapshot, FORMAT};
+use super::format::{
+    BackupHeader, ExtraLine, LeftOut, PublicEntry, SavedSecrets, SavedSharing, SnapshotInfo, FORMAT,
+};
 use super::{links, BackupService};
 use crate::accounts::Vault;
 use crate::Principal;
@@ -34,7 +36,7 @@ const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
 
 impl BackupService {
-    /// The lines of a backup with what the caller may see: a [`Head`], the pin list, and [`Extra`]s.
+    /// The lines of a backup with what the caller may see: a [`BackupHeader`], the pin list, and [`ExtraLine`]s.
     pub async fn backup(
         self: &Arc<Self>,
         by: &Principal,
@@ -57,8 +59,8 @@ impl BackupService {
         Ok(runtime::unblocked(lines.await?).inspect(move |_| _ = &reader).boxed())
     }
 
-    fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<Head> {
-        let mut snapshot = Snapshot {
+    fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<BackupHeader> {
+        let mut snapshot = SnapshotInfo {
             format: if *viewer == Viewer::Board && has_limits(tree)? {
                 FORMAT
             } else {
@@ -69,7 +71,7 @@ impl BackupService {
             applied: tree.0.applied().index,
             taken: Timestamp::now().trunc(),
             left_out: vec![LeftOut::new("boards", BOARDS)],
-            sharing: Sharing::default(),
+            sharing: SavedSharing::default(),
         };
         if *viewer == Viewer::Board {
             snapshot.sharing = sharing(tree)?;
@@ -78,9 +80,9 @@ impl BackupService {
         }
         if !with_secrets {
             snapshot.left_out.push(LeftOut::new("secrets", SECRETS));
-            return Ok(Head { snapshot, secrets: None });
+            return Ok(BackupHeader { snapshot, secrets: None });
         }
-        let mut secrets = Secrets {
+        let mut secrets = SavedSecrets {
             roster: Roster::decode(Roster::row(&*tree.0)?.as_deref())?,
             keys: PublicSettings::read(&*tree.0)?.keys,
             vault: Vec::new(),
@@ -90,15 +92,20 @@ impl BackupService {
             let text = format!("{what}, whose secret has not reached this board: start the other boards");
             snapshot.left_out.push(LeftOut::new("missing_secret", text));
         }
-        Ok(Head { snapshot, secrets: Some(secrets) })
+        Ok(BackupHeader { snapshot, secrets: Some(secrets) })
     }
 }
 
-fn lines(head: &Head, tree: &Tree, viewer: Viewer) -> Result<impl Iterator<Item = Result<Vec<u8>>> + Send> {
+fn lines(
+    head: &BackupHeader,
+    tree: &Tree,
+    viewer: Viewer,
+) -> Result<impl Iterator<Item = Result<Vec<u8>>> + Send> {
     let mut list = tree.export(viewer.clone()).peekable();
     // The list carries the tree in the lines of its pins.
     let records = list.peek().is_none().then(|| tree.records(viewer.clone()));
-    let records = records.into_iter().flatten().map(|record| record.map(|record| Extra::Tree(vec![record])));
+    let records =
+        records.into_iter().flatten().map(|record| record.map(|record| ExtraLine::Tree(vec![record])));
     let linked = (viewer == Viewer::Board).then(|| links::entries(tree));
     let extras = records.chain(linked.into_iter().flatten()).map(|extra| json::to_vec(&extra?));
     Ok([Ok(json::to_vec(head)?)].into_iter().chain(list).chain(extras))
@@ -114,7 +121,7 @@ fn has_limits(tree: &Tree) -> Result<bool> {
     Ok(has)
 }
 
-fn sharing(tree: &Tree) -> Result<Sharing> {
+fn sharing(tree: &Tree) -> Result<SavedSharing> {
     let publicity = PublicSettings::read(&*tree.0)?;
     let mut public = Vec::new();
     for id in publicity.entries {
@@ -124,7 +131,7 @@ fn sharing(tree: &Tree) -> Result<Sharing> {
     let followed = FollowedNames::read(&*tree.0)?.into_names();
     let name = ClusterName::read(&*tree.0)?.filter(|name| name.is_chosen).map(|name| name.label);
     let floating = SharedAddress::read(&*tree.0)?.floating;
-    Ok(Sharing {
+    Ok(SavedSharing {
         links: links::saved(tree)?,
         public,
         everything: publicity.everything,
@@ -135,7 +142,7 @@ fn sharing(tree: &Tree) -> Result<Sharing> {
 }
 
 /// Copies the secrets that are referred to, and drops whatever lacks its secret. Returns what was dropped.
-fn fill_vault(secrets: &mut Secrets, vault: &Vault) -> Vec<String> {
+fn fill_vault(secrets: &mut SavedSecrets, vault: &Vault) -> Vec<String> {
     let mut dropped = Vec::new();
     let mut copy = |fingerprint: &Fingerprint, what: String| {
         let secret = vault.get(fingerprint);

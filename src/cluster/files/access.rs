@@ -1,7 +1,7 @@
 //! Private folders, who may change permissions, and what permissions mean for the pins behind files.
 
-use super::place::Arrival;
-use super::{now, Files, Taken, Target};
+use super::place::IncomingEntry;
+use super::{now, Files, OnConflict, WriteTarget};
 use crate::{AddOptions, Principal};
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -63,12 +63,12 @@ impl Files {
     pub(crate) async fn make_homes(&self) -> Result<()> {
         for (key, user) in &self.service.local.accounts().roster()?.users {
             let arrival = match self.home(key)? {
-                Some(node) if node.folder == REMOVED => Arrival::moved(node),
+                Some(node) if node.folder == REMOVED => IncomingEntry::moved(node),
                 Some(_) => continue,
                 None => {
                     let Some(id) = home_ids(key).find(|id| self.tree.node(*id) == Ok(None)) else { continue };
                     let access = Some(FolderAccess { owner: Some(key.clone()), ..FolderAccess::default() });
-                    Arrival::created(Entry::new(
+                    IncomingEntry::created(Entry::new(
                         id,
                         "",
                         EntryKind::Folder(Folder { access, ..Folder::default() }),
@@ -86,7 +86,7 @@ impl Files {
             self.place(
                 &[],
                 &arrival,
-                &Target { folder: ROOT, name: Some(name), taken: Taken::KeepBoth, merge: false },
+                &WriteTarget { folder: ROOT, name: Some(name), taken: OnConflict::KeepBoth, merge: false },
             )
             .await?;
         }

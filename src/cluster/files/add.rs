@@ -1,17 +1,16 @@
 //! `add`: uploaded files to blocks on the allocated peers to a pin.
 //!
-//! The importer runs here, once, and every block goes to the holders ([`Storing`]). An add that fails leaves nothing behind that
+//! The importer runs here, once, and every block goes to the holders ([`BlockUpload`]). An add that fails leaves nothing behind that
 //! the next garbage collection does not free, on any holder ([`holder`]).
 
-use super::{folder_body, FileService, Files, Placed, Target};
+use super::{folder_body, FileService, Files, PlacedEntry, WriteTarget};
 use crate::{PinOptions, Principal};
 use bstr::ByteSlice as _;
 use bstr::{BStr, BString};
 use bytes::Bytes;
-use filing::Filing;
 use futures::stream::BoxStream;
 use futures::StreamExt;
-use holder::Committing;
+use holder::PendingCommit;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
@@ -24,18 +23,19 @@ use pinfold_state::{Pin, PinMode, RequestId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tree_upload::TreeUpload;
 
 mod archive;
+mod block_upload;
 mod blocks;
-mod filing;
+mod fanout;
 mod holder;
-mod spread;
-mod storing;
 #[cfg(test)]
 mod tests;
+mod tree_upload;
 
+pub(crate) use block_upload::BlockUpload;
 pub(crate) use holder::answers;
-pub(crate) use storing::Storing;
 
 /// Between two progress lines of a file.
 const PROGRESS_BYTES: u64 = 262_144;
@@ -60,7 +60,7 @@ pub struct AddOptions {
     /// The upload is one CAR archive, whose blocks are taken as they are.
     pub archive: bool,
     /// Keep modes and times of the files where the client sends them.
-    pub preserve: Preserve,
+    pub preserve: PreservedAttributes,
     /// Wrap everything in a folder.
     pub wrap: bool,
     pub progress: bool,
@@ -71,7 +71,7 @@ pub struct AddOptions {
     /// gives way to an older one, see `pin.keep`) is pinned beside it.
     pub replace: Option<String>,
     /// Who puts it where in the file tree; `None` only pins it.
-    pub into: Option<(Principal, Target)>,
+    pub into: Option<(Principal, WriteTarget)>,
     /// Who uploads it, if an expiring upload is to change that person's added entries of the same content, as a pin does.
     pub uploader: Option<Principal>,
     /// Whether it becomes an added entry there, which an unpin ends, and not an ordinary file.
@@ -84,7 +84,7 @@ pub struct AddOptions {
 
 /// Which attributes of its files an upload keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Preserve {
+pub struct PreservedAttributes {
     /// The modes that the client sends.
     pub mode: bool,
     /// The times that the client sends.
@@ -118,14 +118,14 @@ pub enum AddPart {
 
 /// A folder of the upload while it is being received.
 #[derive(Default)]
-struct Folder {
+struct UploadFolder {
     attributes: Attributes,
-    folders: BTreeMap<BString, Folder>,
+    folders: BTreeMap<BString, UploadFolder>,
     entries: Entries,
 }
 
-impl Folder {
-    fn at(&mut self, path: &BStr) -> Result<&mut Folder> {
+impl UploadFolder {
+    fn at(&mut self, path: &BStr) -> Result<&mut UploadFolder> {
         let mut folder = self;
         for (depth, name) in path.split_str("/").filter(|n| !n.is_empty()).enumerate() {
             if depth >= MAX_DEPTH {
@@ -194,7 +194,7 @@ impl FileService {
 
         self.local.check_clock(options.pin.expire_at).await?;
         let import = options.import.clone().or(self.import_settings().await).settle()?;
-        let filing = Filing::of(self, &mut options)?;
+        let tree_upload = TreeUpload::of(self, &mut options)?;
         // A folder that demands several boards overrules the client.
         options.local &= options.pin.min_boards <= 1;
         // Asked before the upload: who looked at the same version and is faster has the name.
@@ -203,24 +203,24 @@ impl FileService {
         }
         let replaced = match &options.replace {
             Some(name) => {
-                let known = if filing.is_some() { None } else { self.pins.holder_of(name).await? };
+                let known = if tree_upload.is_some() { None } else { self.pins.holder_of(name).await? };
                 log::info!(target: "adder", "starting an upload that replaces {name:?}");
                 known
             }
             None => None,
         };
-        let storing = Storing::for_add(self, &options).await?;
+        let upload = BlockUpload::for_add(self, &options).await?;
         let (lines, out) = async_channel::bounded(LINES_AHEAD);
-        let mut import = Import {
+        let mut import = UploadImport {
             service: self.clone(),
             import,
             options,
-            holders: storing.holders(),
-            storing,
+            holders: upload.holders(),
+            upload,
             lines: lines.clone(),
             shortfall: None,
             replaced,
-            filing,
+            tree_upload,
             entries: 0,
             roots: Vec::new(),
         };
@@ -248,24 +248,24 @@ impl FileService {
     }
 }
 
-struct Import {
+struct UploadImport {
     service: Arc<FileService>,
     options: AddOptions,
     import: ImportOptions,
     holders: Vec<String>,
-    storing: Storing,
+    upload: BlockUpload,
     shortfall: Option<Shortfall>,
     /// What had the name that this upload takes.
     replaced: Option<RequestId>,
     lines: async_channel::Sender<Result<AddedOutput>>,
-    filing: Option<Box<Filing>>,
+    tree_upload: Option<Box<TreeUpload>>,
     entries: usize,
     /// What is finished and lies in no folder, as it came. Names may repeat: each is pinned by itself.
     roots: Vec<(BString, ImportedDag)>,
 }
 
 /// A file being received.
-struct Current {
+struct CurrentFile {
     path: BString,
     attributes: Attributes,
     importer: FileImporter,
@@ -273,20 +273,20 @@ struct Current {
     told: u64,
 }
 
-impl Import {
+impl UploadImport {
     async fn run(&mut self, mut parts: BoxStream<'static, Result<AddPart>>) -> Result<()> {
-        let mut root = Folder::default();
-        let mut current: Option<Current> = None;
+        let mut root = UploadFolder::default();
+        let mut current: Option<CurrentFile> = None;
         while let Some(part) = parts.next().await {
             match part? {
                 AddPart::Data(data) => {
                     let Some(file) = &mut current else {
                         return Err(Error::invalid("the upload has content outside of a file"));
                     };
-                    if let Some(filing) = &mut self.filing {
-                        filing.room.take(data.len() as u64)?;
+                    if let Some(tree_upload) = &mut self.tree_upload {
+                        tree_upload.budget.take(data.len() as u64)?;
                     }
-                    file.importer.push(&data, self.storing.sink()).await?;
+                    file.importer.push(&data, self.upload.sink()).await?;
                     file.bytes += data.len() as u64;
                     if self.options.progress && file.bytes - file.told >= PROGRESS_BYTES {
                         file.told = file.bytes;
@@ -307,20 +307,20 @@ impl Import {
                     match kind {
                         PartKind::File => {
                             let importer = FileImporter::new(self.import.clone(), self.kept(attributes));
-                            current = Some(Current { path, attributes, importer, bytes: 0, told: 0 });
+                            current = Some(CurrentFile { path, attributes, importer, bytes: 0, told: 0 });
                         }
                         PartKind::Directory => {
                             // A folder without a name is the thing that is added: what follows is in it.
                             self.options.wrap |= path.is_empty();
                             root.at(path.as_ref())?.attributes = self.kept(attributes);
-                            if let Some(filing) = &mut self.filing {
-                                filing.folder(path.as_ref())?.1 = attributes;
+                            if let Some(tree_upload) = &mut self.tree_upload {
+                                tree_upload.folder(path.as_ref())?.1 = attributes;
                             }
                         }
                         PartKind::Symlink(target) => {
                             let mtime = self.kept(attributes).mtime;
                             let link =
-                                unixfs::build_symlink(&self.import, &target, mtime, self.storing.sink())
+                                unixfs::build_symlink(&self.import, &target, mtime, self.upload.sink())
                                     .await?;
                             self.note(
                                 path.as_ref(),
@@ -346,29 +346,31 @@ impl Import {
     }
 
     fn kept(&self, sent: Attributes) -> Attributes {
-        let Preserve { mode, mtime, all } = self.options.preserve;
+        let PreservedAttributes { mode, mtime, all } = self.options.preserve;
         Attributes {
             mode: sent.mode.filter(|_| mode).or(all.mode),
             mtime: sent.mtime.filter(|_| mtime).or(all.mtime),
         }
     }
 
-    async fn end_file(&mut self, root: &mut Folder, file: Current) -> Result<()> {
+    async fn end_file(&mut self, root: &mut UploadFolder, file: CurrentFile) -> Result<()> {
         if self.options.progress && (file.bytes > file.told || file.bytes == 0) {
             let line = progress(file.path.as_ref(), file.bytes);
             self.tell(line).await?;
         }
-        let done = file.importer.finish(self.storing.sink()).await?;
+        let done = file.importer.finish(self.upload.sink()).await?;
         self.note(file.path.as_ref(), EntryKind::File, &done, file.attributes)?;
         self.place(root, file.path.as_ref(), done).await
     }
 
     fn note(&mut self, path: &BStr, body: EntryKind, done: &ImportedDag, about: Attributes) -> Result<()> {
-        self.filing.as_mut().map_or(Ok(()), |filing| filing.note(path, self.options.wrap, body, done, about))
+        self.tree_upload
+            .as_mut()
+            .map_or(Ok(()), |tree_upload| tree_upload.note(path, self.options.wrap, body, done, about))
     }
 
     /// Puts something finished into its folder and tells the client, unless it is a root.
-    async fn place(&mut self, root: &mut Folder, path: &BStr, done: ImportedDag) -> Result<()> {
+    async fn place(&mut self, root: &mut UploadFolder, path: &BStr, done: ImportedDag) -> Result<()> {
         let (folder, name) = path.rsplit_once_str("/").unwrap_or((b"", path));
         if folder.is_empty() && !self.options.wrap {
             self.roots.push((name.into(), done));
@@ -381,7 +383,7 @@ impl Import {
 
     /// Builds the folders, waits for the holders, pins the roots. A root is told to the client only when it is
     /// pinned, so that its line means what it says.
-    async fn end(&mut self, root: Folder) -> Result<()> {
+    async fn end(&mut self, root: UploadFolder) -> Result<()> {
         let mut roots = std::mem::take(&mut self.roots);
         if self.options.wrap {
             let done = self.build(root, BString::default()).await?;
@@ -414,20 +416,20 @@ impl Import {
     }
 
     /// Waits until enough holders have all blocks.
-    async fn stored(&mut self) -> Result<Committing> {
-        let committing = self.storing.flush().await?;
-        (self.holders, self.shortfall) = (self.storing.holders(), committing.shortfall);
+    async fn stored(&mut self) -> Result<PendingCommit> {
+        let committing = self.upload.flush().await?;
+        (self.holders, self.shortfall) = (self.upload.holders(), committing.shortfall);
         Ok(committing)
     }
 
     /// Builds a folder, its folders first.
     fn build(
         &mut self,
-        folder: Folder,
+        folder: UploadFolder,
         path: BString,
     ) -> futures::future::BoxFuture<'_, Result<ImportedDag>> {
         Box::pin(async move {
-            let Folder { attributes, folders, mut entries } = folder;
+            let UploadFolder { attributes, folders, mut entries } = folder;
             for (name, inner) in folders {
                 let inner_path: BString =
                     if path.is_empty() { name.clone() } else { [&path[..], b"/", &name].concat().into() };
@@ -436,17 +438,17 @@ impl Import {
                 entries.add(name.as_ref(), &target)?;
             }
             let done =
-                unixfs::build_directory(&self.import, &entries, attributes, self.storing.sink()).await?;
+                unixfs::build_directory(&self.import, &entries, attributes, self.upload.sink()).await?;
             self.note(path.as_ref(), folder_body(&done.cid, attributes), &done, attributes)?;
             Ok(done)
         })
     }
 
     /// Commits a root; its place, if it went into the file tree.
-    async fn pin(&mut self, root: &ImportedDag) -> Result<Option<Placed>> {
-        let mut pin = Pin { mode: PinMode::Recursive, ..self.storing.pin(root.cid)? };
-        if let Some(filing) = &mut self.filing {
-            let placed = filing.commit(&self.service, pin.clone(), &self.options.pin).await?;
+    async fn pin(&mut self, root: &ImportedDag) -> Result<Option<PlacedEntry>> {
+        let mut pin = Pin { mode: PinMode::Recursive, ..self.upload.pin(root.cid)? };
+        if let Some(tree_upload) = &mut self.tree_upload {
+            let placed = tree_upload.commit(&self.service, pin.clone(), &self.options.pin).await?;
             if self.options.also_pins {
                 self.service.pins.pin_uploaded(pin, self.options.pin.keep).await?;
             }

@@ -21,9 +21,9 @@ const SAVE_EVERY: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs
 
 /// Log indexes, each with the least time that has passed since it was applied; oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Marks(Vec<(u64, Duration)>);
+pub(super) struct AgeMarks(Vec<(u64, Duration)>);
 
-impl Marks {
+impl AgeMarks {
     /// The least time that has passed since this index was applied.
     pub(super) fn age(&self, index: u64) -> Duration {
         self.0
@@ -56,11 +56,11 @@ impl Marks {
 
 /// What this peer has measured; clone is cheap.
 #[derive(Clone, Default)]
-pub(super) struct Ages(Arc<Mutex<Measured>>);
+pub(super) struct RemovalAges(Arc<Mutex<AgeSample>>);
 
 #[derive(Default)]
-struct Measured {
-    marks: Marks,
+struct AgeSample {
+    marks: AgeMarks,
     /// The moment that the marks are as of.
     at: Option<Instant>,
     /// The saved marks that were last read.
@@ -72,7 +72,7 @@ struct Measured {
 
 impl Files {
     /// The marks as of now. Saves them when that is due.
-    pub(super) async fn ages(&self, ages: &Ages, longest: Duration) -> Result<Marks> {
+    pub(super) async fn ages(&self, ages: &RemovalAges, longest: Duration) -> Result<AgeMarks> {
         let from = self.tree.note(LeaderNote::Ages)?;
         let applied = self.tree.0.applied().index;
         let (marks, is_due) = {
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn an_age_is_never_too_high_and_at_most_hours_too_low() {
         let (step, month) = (HOUR / 2, HOUR * 24 * 30);
-        let mut marks = Marks::default();
+        let mut marks = AgeMarks::default();
         for index in 1..=3_000 {
             marks.advance(step);
             marks.add([(index, Duration::ZERO)], month);
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn the_marks_of_two_leaders_give_the_better_bound() {
-        let mut marks = Marks(vec![(10, HOUR * 2), (30, HOUR)]);
+        let mut marks = AgeMarks(vec![(10, HOUR * 2), (30, HOUR)]);
         marks.add([(20, HOUR * 5), (25, HOUR / 2)], HOUR * 100);
         assert_eq!(
             [5, 20, 21, 30, 31].map(|index| marks.age(index)),

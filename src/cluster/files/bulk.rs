@@ -15,14 +15,14 @@
 //! line before which everything is done. It must never hold more than the batches under way, whatever the length of the
 //! list, nor go on reading faster than the majority commits.
 
-mod given;
+mod overrides;
 mod preview;
 
-pub use preview::Planned;
+pub use preview::PlannedPin;
 
 use super::{FileService, Files};
 use crate::Principal;
-use crate::{Keep, PinOptions};
+use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
 use libp2p::PeerId;
@@ -57,7 +57,7 @@ pub const MAX_REFUSED: u64 = 1_000;
 const HOLDER_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refused {
+pub struct RefusedLine {
     /// Its number, from 1.
     pub line: u64,
     pub error: String,
@@ -65,7 +65,7 @@ pub struct Refused {
 
 /// What became of a list, as `POST /pins` answers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Imported {
+pub struct ImportSummary {
     /// Lines that are not blank.
     pub lines: u64,
     /// Pins that were not there before.
@@ -76,21 +76,21 @@ pub struct Imported {
     pub unchanged: u64,
     pub refused: u64,
     /// The first [`MAX_TOLD`] of them.
-    pub errors: Vec<Refused>,
+    pub errors: Vec<RefusedLine>,
     /// Lines that are neither pins nor wrong, and may have been meant otherwise: the first [`MAX_TOLD`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notes: Vec<Note>,
+    pub notes: Vec<LineNote>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
+pub struct LineNote {
     /// Its number, from 1.
     pub line: u64,
     pub text: String,
 }
 
-impl Imported {
-    fn add(&mut self, other: Imported) {
+impl ImportSummary {
+    fn add(&mut self, other: ImportSummary) {
         self.lines += other.lines;
         self.added += other.added;
         self.changed += other.changed;
@@ -105,7 +105,7 @@ impl Imported {
     fn refuse(&mut self, line: u64, error: &Error) {
         self.refused += 1;
         if self.errors.len() < MAX_TOLD {
-            self.errors.push(Refused { line, error: error.message().to_owned() });
+            self.errors.push(RefusedLine { line, error: error.message().to_owned() });
         }
     }
 
@@ -129,47 +129,47 @@ struct Importer {
 }
 
 /// A pin that may be committed, and where it comes from.
-struct Ready {
+struct ReadyPin {
     line: u64,
     pin: Pin,
     new: bool,
 }
 
 /// A pin of which holders must be asked before some of them lose it.
-struct Asks {
-    ready: Ready,
+struct ShrinkingPin {
+    ready: ReadyPin,
     existing: Pin,
 }
 
 #[derive(Default)]
-struct Checked {
-    ready: Vec<Ready>,
-    asks: Vec<Asks>,
+struct CheckedBatch {
+    ready: Vec<ReadyPin>,
+    asks: Vec<ShrinkingPin>,
     /// Lines that change added entries, by their numbers.
     repins: Vec<(u64, Cid, PinOptions)>,
     /// Whether one of them has an expiry of its own.
     expires: bool,
-    told: Imported,
+    told: ImportSummary,
 }
 
 /// A batch whose commit is under way.
-struct Flight {
+struct PendingBatch {
     last: u64,
     cids: HashSet<Cid>,
-    task: smol::Task<Result<Imported>>,
+    task: smol::Task<Result<ImportSummary>>,
 }
 
 /// Batches under way, in the order of the lines, and what came of those before.
 #[derive(Default)]
-struct Flights {
-    under_way: VecDeque<Flight>,
-    total: Imported,
+struct PendingBatches {
+    under_way: VecDeque<PendingBatch>,
+    total: ImportSummary,
     /// Everything up to this line is done.
     upto: u64,
     failed: Option<Error>,
 }
 
-impl Flights {
+impl PendingBatches {
     /// Waits until at most `left` batches are under way.
     async fn land(&mut self, left: usize) -> Result<()> {
         while self.under_way.len() > left {
@@ -187,7 +187,7 @@ impl Flights {
         self.failed.clone().map_or(Ok(()), Err)
     }
 
-    fn have(&self, checked: &Checked) -> bool {
+    fn have(&self, checked: &CheckedBatch) -> bool {
         checked.cids().any(|cid| self.under_way.iter().any(|flight| flight.cids.contains(cid)))
     }
 }
@@ -198,7 +198,12 @@ impl FileService {
     ///
     /// # Errors
     /// What ended it early, with the last line that is done.
-    pub async fn import<S>(self: &Arc<Self>, by: Principal, lines: S, options: PinOptions) -> Result<Imported>
+    pub async fn import<S>(
+        self: &Arc<Self>,
+        by: Principal,
+        lines: S,
+        options: PinOptions,
+    ) -> Result<ImportSummary>
     where
         S: Stream<Item = Result<ListEntry>> + Unpin,
     {
@@ -209,11 +214,11 @@ impl FileService {
         self.metrics.until_settled(fewest).await;
         // A line is left out when its pin is there already: that must not be one whose removal was acknowledged.
         self.local.catch_up().await?;
-        let mut flights = Flights::default();
+        let mut flights = PendingBatches::default();
         let ended =
             self.take_all(lines, Arc::new(Importer { files: self.view(by), options }), &mut flights).await;
         let landed = flights.land(0).await;
-        let Flights { total, upto, .. } = flights;
+        let PendingBatches { total, upto, .. } = flights;
         let first = total.errors.first().map(|r| format!("line {}: {}", r.line, r.error)).unwrap_or_default();
         match ended.and(landed) {
             Ok(()) if total.refused > 0 && total.refused == total.lines => {
@@ -239,7 +244,7 @@ impl FileService {
         self: &Arc<Self>,
         entries: S,
         importer: Arc<Importer>,
-        flights: &mut Flights,
+        flights: &mut PendingBatches,
     ) -> Result<()>
     where
         S: Stream<Item = Result<ListEntry>> + Unpin,
@@ -267,7 +272,7 @@ impl FileService {
             let service = self.clone();
             let files = importer.files.clone();
             let task = runtime::spawn(async move { service.commit_batch(checked, files).await });
-            flights.under_way.push_back(Flight { last, cids, task });
+            flights.under_way.push_back(PendingBatch { last, cids, task });
             if refused >= MAX_REFUSED && refused > lines / 2 {
                 return Err(Error::invalid(format!(
                     "{refused} of {lines} lines were rejected: this is not a list of pins with one CID or one JSON \
@@ -303,18 +308,18 @@ impl FileService {
         self: &Arc<Self>,
         batch: Arc<Vec<ListEntry>>,
         importer: Arc<Importer>,
-    ) -> Result<Checked> {
+    ) -> Result<CheckedBatch> {
         let service = self.clone();
         runtime::unblock(move || service.check_now(&batch, &importer)).await
     }
 
-    fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<Checked> {
+    fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<CheckedBatch> {
         let Importer { files, options } = importer;
         let members = self.local.holder_ids();
         let candidates = self.metrics.candidates();
-        let keeps = options.keep != Keep::default();
+        let keeps = options.keep != KeptOptions::default();
         let now = Timestamp::now();
-        let mut checked = Checked { ready: Vec::with_capacity(batch.len()), ..Checked::default() };
+        let mut checked = CheckedBatch { ready: Vec::with_capacity(batch.len()), ..CheckedBatch::default() };
         // What earlier lines of this batch bring, by position in `ready`.
         let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
         for entry in batch {
@@ -333,7 +338,7 @@ impl FileService {
                 }
                 ListEntry::Pin { pin, .. } => self.listed(pin, options),
                 ListEntry::Note { text, .. } => {
-                    checked.told.notes.push(Note { line, text: text.clone() });
+                    checked.told.notes.push(LineNote { line, text: text.clone() });
                     continue;
                 }
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
@@ -362,7 +367,7 @@ impl FileService {
             if let Some(old) = existing.as_ref().filter(|old| files.is_listed_entry(old)) {
                 if !keeps {
                     checked.repins.push((line, cid, PinOptions::of(pin)));
-                } else if given::apply(old, &pin, options) != *old || !files.keeps_for_good(old) {
+                } else if overrides::apply(old, &pin, options) != *old || !files.keeps_for_good(old) {
                     checked.repins.push((line, cid, options.clone()));
                 } else {
                     checked.told.unchanged += 1;
@@ -371,14 +376,14 @@ impl FileService {
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
                 let kept = as_it_is(old, &pin);
-                pin = given::apply(&kept, &pin, options);
+                pin = overrides::apply(&kept, &pin, options);
                 if pin == *old {
                     checked.told.unchanged += 1;
                     continue;
                 }
                 if pin == kept {
                     drafted.insert(cid, checked.ready.len());
-                    checked.ready.push(Ready { line, pin, new });
+                    checked.ready.push(ReadyPin { line, pin, new });
                     continue;
                 }
             }
@@ -390,16 +395,16 @@ impl FileService {
                 continue;
             }
             checked.expires |= !pin.expire_at.is_zero();
-            let ready = Ready { line, pin, new };
+            let ready = ReadyPin { line, pin, new };
             // An earlier line of this batch is about to change it, and what it will be is not known yet.
             let open = checked.asks.iter().any(|asks| asks.ready.pin.cid == cid);
             match settle(ready, existing, open, options, &candidates) {
-                Ok(Settled::Unchanged) => checked.told.unchanged += 1,
-                Ok(Settled::Ready(ready)) => {
+                Ok(PinDecision::Unchanged) => checked.told.unchanged += 1,
+                Ok(PinDecision::Ready(ready)) => {
                     drafted.insert(cid, checked.ready.len());
                     checked.ready.push(*ready);
                 }
-                Ok(Settled::Asks(asks)) => checked.asks.push(*asks),
+                Ok(PinDecision::Asks(asks)) => checked.asks.push(*asks),
                 Err(error) => checked.told.refuse(line, &error),
             }
         }
@@ -472,8 +477,8 @@ impl FileService {
 
     /// Commits what was checked. A batch that the state refuses as a whole (somebody pinned otherwise meanwhile) is
     /// brought pin by pin.
-    async fn commit_batch(&self, checked: Checked, files: Files) -> Result<Imported> {
-        let Checked { mut ready, asks, repins, mut told, .. } = checked;
+    async fn commit_batch(&self, checked: CheckedBatch, files: Files) -> Result<ImportSummary> {
+        let CheckedBatch { mut ready, asks, repins, mut told, .. } = checked;
         for (line, cid, options) in repins {
             match Box::pin(files.pin(cid, options)).await {
                 Ok(_) => told.changed += 1,
@@ -482,7 +487,7 @@ impl FileService {
             }
         }
         let candidates = if asks.is_empty() { Vec::new() } else { self.metrics.candidates() };
-        for Asks { ready: mut one, existing } in asks {
+        for ShrinkingPin { ready: mut one, existing } in asks {
             let current = self.placement.holders_to_keep(&existing, one.pin.replication_max).await;
             match allocated(&mut one.pin, &current, &[], &candidates) {
                 Ok(()) => ready.push(one),
@@ -516,8 +521,8 @@ impl FileService {
     }
 }
 
-impl Imported {
-    fn count(&mut self, ready: &Ready) {
+impl ImportSummary {
+    fn count(&mut self, ready: &ReadyPin) {
         if ready.new {
             self.added += 1
         } else {
@@ -526,7 +531,7 @@ impl Imported {
     }
 }
 
-impl Checked {
+impl CheckedBatch {
     fn cids(&self) -> impl Iterator<Item = &Cid> {
         let pins = self.ready.iter().chain(self.asks.iter().map(|asks| &asks.ready));
         pins.map(|ready| &ready.pin.cid).chain(self.repins.iter().map(|(_, cid, _)| cid))
@@ -541,25 +546,25 @@ fn as_it_is(old: &Pin, wanted: &Pin) -> Pin {
 }
 
 /// What is to be done about a pin.
-enum Settled {
+enum PinDecision {
     Unchanged,
-    Ready(Box<Ready>),
-    Asks(Box<Asks>),
+    Ready(Box<ReadyPin>),
+    Asks(Box<ShrinkingPin>),
 }
 
 /// Compares a pin with what is there, and allocates it.
 fn settle(
-    mut ready: Ready,
+    mut ready: ReadyPin,
     existing: Option<Pin>,
     open: bool,
     options: &PinOptions,
     candidates: &[Candidate],
-) -> Result<Settled> {
+) -> Result<PinDecision> {
     let pin = &mut ready.pin;
     let Some(existing) = existing else {
         let named = std::mem::take(&mut pin.allocations);
         allocated(pin, &named, &options.user_allocations, candidates)?;
-        return Ok(Settled::Ready(Box::new(ready)));
+        return Ok(PinDecision::Ready(Box::new(ready)));
     };
     if existing.mode == PinMode::Recursive && pin.mode == PinMode::Direct {
         return Err(Error::conflict(
@@ -569,7 +574,7 @@ fn settle(
     let most = usize::try_from(pin.replication_max).unwrap_or(usize::MAX);
     let shrinks = existing.is_everywhere() != pin.is_everywhere() || existing.allocations.len() > most;
     if (shrinks || open) && !pin.is_everywhere() {
-        return Ok(Settled::Asks(Box::new(Asks { ready, existing })));
+        return Ok(PinDecision::Asks(Box::new(ShrinkingPin { ready, existing })));
     }
     let named = std::mem::take(&mut pin.allocations);
     let current = if named.is_empty() { existing.allocations.clone() } else { named };
@@ -577,7 +582,7 @@ fn settle(
     let requests = existing.requests.clone();
     let same =
         !open && Pin { timestamp: existing.timestamp, requests, ..pin.clone() }.as_stored() == existing;
-    Ok(if same { Settled::Unchanged } else { Settled::Ready(Box::new(ready)) })
+    Ok(if same { PinDecision::Unchanged } else { PinDecision::Ready(Box::new(ready)) })
 }
 
 /// Gives a pin its holders.
@@ -594,7 +599,7 @@ fn allocated(
 }
 
 /// How many of these fit one command.
-fn fitting(ready: &[Ready]) -> usize {
+fn fitting(ready: &[ReadyPin]) -> usize {
     let mut bytes = 0;
     let mut count = 0;
     for one in ready.iter().take(Command::MAX_BATCH) {

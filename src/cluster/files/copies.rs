@@ -3,7 +3,7 @@
 use super::claim_check::needs_pin;
 use super::{FileService, Files};
 use crate::placement::blocks::ASK_ROOTS;
-use crate::placement::copies::{Copies, HolderStatus};
+use crate::placement::copies::{CopyCounts, HolderStatus};
 use crate::{PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
 use libp2p::PeerId;
@@ -114,16 +114,13 @@ impl Files {
             pins = self.pins_of(&now)?;
         }
         let Some(pins) = pins else {
-            return Ok(ReplicaSummary { standing: RequestStatus::Failed, copies: 0, wanted: boards });
+            return Ok(ReplicaSummary { status: RequestStatus::Failed, copies: 0, wanted: boards });
         };
-        let stands = self.stands(&pins).await;
-        let worst =
-            stands.into_iter().min_by_key(|stand| (stand.standing == RequestStatus::Pinned, stand.copies));
-        Ok(worst.unwrap_or(ReplicaSummary {
-            standing: RequestStatus::Pinned,
-            copies: boards,
-            wanted: boards,
-        }))
+        let stands = self.summaries_of(&pins).await;
+        let worst = stands
+            .into_iter()
+            .min_by_key(|summary| (summary.status == RequestStatus::Pinned, summary.copies));
+        Ok(worst.unwrap_or(ReplicaSummary { status: RequestStatus::Pinned, copies: boards, wanted: boards }))
     }
 
     /// Whether any board has all of a pin. `known` remembers the answers.
@@ -131,13 +128,14 @@ impl Files {
         if let Some(has_copy) = known.get(&pin.cid) {
             return *has_copy;
         }
-        let has_copy = self.stands(std::slice::from_ref(pin)).await.iter().all(|stand| stand.copies > 0);
+        let has_copy =
+            self.summaries_of(std::slice::from_ref(pin)).await.iter().all(|summary| summary.copies > 0);
         known.insert(pin.cid, has_copy);
         has_copy
     }
 
     /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each board.
-    pub(super) async fn stands(&self, pins: &[Pin]) -> Vec<ReplicaSummary> {
+    pub(super) async fn summaries_of(&self, pins: &[Pin]) -> Vec<ReplicaSummary> {
         let (consensus, mut asked) = (self.service.local.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
         let members = consensus.members();
         for member in members.iter().filter(|member| consensus.answers(member)) {
@@ -146,8 +144,8 @@ impl Files {
             }
         }
         let held = self.service.placement.held_by(asked).await;
-        let stand = |pin: &Pin| {
-            let said = members.iter().filter(|member| member.is_to_hold(pin)).map(|member| {
+        let summary = |pin: &Pin| {
+            let reported = members.iter().filter(|member| member.is_to_hold(pin)).map(|member| {
                 match held.get(&(member.peer_id, pin.cid)) {
                     Some(CopyState::Pinned) => TrackerStatus::Pinned,
                     Some(CopyState::Coming) => TrackerStatus::Pinning,
@@ -155,11 +153,11 @@ impl Files {
                     Some(CopyState::Unknown) | None => TrackerStatus::ClusterError,
                 }
             });
-            ReplicaSummary::of(Copies::of(
+            ReplicaSummary::of(CopyCounts::of(
                 pin.replication_min,
-                said.map(|status| HolderStatus { status, attempts: 0 }),
+                reported.map(|status| HolderStatus { status, attempts: 0 }),
             ))
         };
-        pins.iter().map(stand).collect()
+        pins.iter().map(summary).collect()
     }
 }

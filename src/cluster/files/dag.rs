@@ -1,6 +1,6 @@
 //! Between entries and UnixFS: a folder's CID on request, and entries for a folder that has one.
 
-use super::{new_entry, Files, Outline, Placed, Target};
+use super::{new_entry, Files, PlacedEntry, Subtree, WriteTarget};
 use crate::MAX_ENTRIES;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -60,17 +60,17 @@ fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
 
 impl Files {
     pub(super) fn blocks(&self) -> Result<Arc<dyn BlockGetter>> {
-        Ok(Arc::new(Impatient(self.service.local.ipfs().block_reader(true)?)))
+        Ok(Arc::new(TimeoutGetter(self.service.local.ipfs().block_reader(true)?)))
     }
 
     /// The CID of anything. The blocks of a folder that has changed are built here, and last until garbage is collected.
     pub async fn content(&self, node: &Node) -> Result<ImportedDag> {
-        let mut sink = Local { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
+        let mut sink = LocalSink { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
         let done = self.build(node, &mut sink).await?;
         sink.flush().await.map(|()| done)
     }
 
-    fn build<'a>(&'a self, node: &'a Node, sink: &'a mut Local) -> BoxFuture<'a, Result<ImportedDag>> {
+    fn build<'a>(&'a self, node: &'a Node, sink: &'a mut LocalSink) -> BoxFuture<'a, Result<ImportedDag>> {
         Box::pin(async move {
             if let Some(ContentRef { cid, dag_size }) = node.content {
                 return Ok(ImportedDag { cid: cid.0, dag_size, file_size: node.size });
@@ -88,24 +88,24 @@ impl Files {
     }
 
     /// Gives existing content a place in the tree.
-    pub async fn link(&self, cid: Cid, target: &Target) -> Result<Placed> {
+    pub async fn link(&self, cid: Cid, target: &WriteTarget) -> Result<PlacedEntry> {
         self.principal.check_admin("reach content by its CID")?;
-        let outline = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
+        let subtree = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
         let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
         let pin = Box::pin(self.placed_with_content(pin)).await?;
-        Box::pin(self.graft(self.keeping(&pin)?, outline, target, false)).await
+        Box::pin(self.insert_subtree(self.claim_ops(&pin)?, subtree, target, false)).await
     }
 
     /// Entries for everything in a DAG, all kept by the pin of its root.
-    pub(super) async fn outline_of_dag(&self, cid: Cid, mut since: i64, most: usize) -> Result<Outline> {
+    pub(super) async fn outline_of_dag(&self, cid: Cid, mut since: i64, most: usize) -> Result<Subtree> {
         let blocks = self.blocks()?;
         let block = blocks.get(&cid).await?;
         let links = if cid.codec() == DAG_PB { PbNode::decode(&block)? } else { PbNode::default() };
         let found = unixfs::Node::read(&cid, block.clone())?.entry("".into(), cid);
-        let mut outline = Outline::default();
-        (*outline.top, outline.keeper) =
+        let mut subtree = Subtree::default();
+        (*subtree.top, subtree.keeper) =
             (listed(found, links.cumulative_size(&block), since)?, Some(StoredCid(cid)));
-        let mut folders = Vec::from_iter(outline.top.is_folder().then_some((cid, outline.top.id, 1)));
+        let mut folders = Vec::from_iter(subtree.top.is_folder().then_some((cid, subtree.top.id, 1)));
         while let Some((cid, folder, depth)) = folders.pop() {
             if depth >= MAX_DEPTH {
                 return Err(too_deep());
@@ -119,7 +119,7 @@ impl Files {
             );
             let mut links = futures::StreamExt::boxed(links.try_buffered(AT_ONCE));
             while let Some((dag_size, found)) = links.try_next().await? {
-                if outline.len() >= most {
+                if subtree.len() >= most {
                     return Err(Error::too_large(format!(
                         "the folder has more than {most} entries: take it in parts"
                     )));
@@ -129,18 +129,18 @@ impl Files {
                 let cid = found.cid;
                 let entry = listed(found, dag_size, since)?;
                 folders.extend(entry.is_folder().then_some((cid, entry.id, depth + 1)));
-                outline.add(folder, entry)?;
+                subtree.add(folder, entry)?;
             }
         }
-        Ok(outline)
+        Ok(subtree)
     }
 }
 
 /// Gives up on a block that nobody sends.
-struct Impatient(Arc<dyn BlockGetter>);
+struct TimeoutGetter(Arc<dyn BlockGetter>);
 
 #[async_trait]
-impl BlockGetter for Impatient {
+impl BlockGetter for TimeoutGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         match inline_content(cid) {
             Some(content) => Ok(Bytes::copy_from_slice(content)),
@@ -154,12 +154,12 @@ impl BlockGetter for Impatient {
 }
 
 /// Stores blocks in this peer's node.
-struct Local {
+struct LocalSink {
     ipfs: Arc<dyn Ipfs>,
     blocks: Vec<Block>,
 }
 
-impl Local {
+impl LocalSink {
     async fn flush(&mut self) -> Result<()> {
         match std::mem::take(&mut self.blocks) {
             none if none.is_empty() => Ok(()),
@@ -169,7 +169,7 @@ impl Local {
 }
 
 #[async_trait]
-impl BlockSink for Local {
+impl BlockSink for LocalSink {
     async fn put(&mut self, block: Block) -> Result<()> {
         self.blocks.push(block);
         match self.blocks.len() {

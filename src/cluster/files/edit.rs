@@ -1,7 +1,7 @@
 //! Changes that bring no new content.
 
-use super::place::Arrival;
-use super::{new_entry, new_id, Files, Placed, Taken, Target};
+use super::place::IncomingEntry;
+use super::{new_entry, new_id, Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_state::tree::{EntryId, EntryKind, Folder, FolderForm, Lookup as _, NodePath, Op, Viewer, ROOT};
@@ -10,8 +10,8 @@ use pinfold_state::tree::{EntryId, EntryKind, Folder, FolderForm, Lookup as _, N
 const COPY_ATTEMPTS: usize = 3;
 
 impl Files {
-    pub async fn make_folder(&self, target: &Target, folder: Folder) -> Result<Placed> {
-        self.place(&[], &Arrival::created(new_entry("", EntryKind::Folder(folder))?), target).await
+    pub async fn make_folder(&self, target: &WriteTarget, folder: Folder) -> Result<PlacedEntry> {
+        self.place(&[], &IncomingEntry::created(new_entry("", EntryKind::Folder(folder))?), target).await
     }
 
     /// Creates whichever folders of a path are missing.
@@ -27,7 +27,7 @@ impl Files {
                 continue;
             }
             match self
-                .make_folder(&self.target(&part, Taken::Refuse)?, Folder { form, ..Folder::default() })
+                .make_folder(&self.target(&part, OnConflict::Refuse)?, Folder { form, ..Folder::default() })
                 .await
             {
                 Err(error) if error.kind() == Kind::Conflict && exists(&part)? => {}
@@ -37,10 +37,10 @@ impl Files {
         Ok(())
     }
 
-    pub async fn rename(&self, from: NodePath, to: &Target) -> Result<Placed> {
+    pub async fn rename(&self, from: NodePath, to: &WriteTarget) -> Result<PlacedEntry> {
         self.check_movable(&from, to.folder)?;
         let first = self.check_way(&from, to)?;
-        self.place(&first, &Arrival::moved(from.node), to).await
+        self.place(&first, &IncomingEntry::moved(from.node), to).await
     }
 
     pub(super) fn check_movable(&self, from: &NodePath, folder: EntryId) -> Result<()> {
@@ -52,7 +52,7 @@ impl Files {
     }
 
     /// Copies records; the content is shared. Unless `deep`, a folder's copy is empty.
-    pub async fn copy(&self, from: &NodePath, to: &Target, deep: bool) -> Result<Placed> {
+    pub async fn copy(&self, from: &NodePath, to: &WriteTarget, deep: bool) -> Result<PlacedEntry> {
         let mut from = from.clone();
         let mut attempts = 1;
         loop {
@@ -67,30 +67,32 @@ impl Files {
         }
     }
 
-    async fn copy_once(&self, from: &NodePath, to: &Target, deep: bool) -> Result<Placed> {
+    async fn copy_once(&self, from: &NodePath, to: &WriteTarget, deep: bool) -> Result<PlacedEntry> {
         let first = self.check_way(from, to)?;
         let user = if let Viewer::User(user) = &self.principal.viewer { Some(user) } else { None };
         // A member's shares the quota of their private folder.
         let member =
             user.filter(|_| !self.principal.is_admin() && to.folder == ROOT && from.node.access().is_some());
         let id = member.map_or_else(new_id, |user| self.id_for_copy(user))?;
-        let mut outline = self.outline_of(&from.node, id, deep).await?;
+        let mut subtree = self.outline_of(&from.node, id, deep).await?;
         // The copy of a restricted folder is as restricted, and belongs to whoever made it.
         if let (EntryKind::Folder(Folder { access: Some(access), quota, .. }), Some(user)) =
-            (&mut outline.top.body, user)
+            (&mut subtree.top.body, user)
         {
             access.owner = Some(user.clone());
             quota.take_if(|_| member.is_some());
         }
-        self.graft(first, outline, to, false).await
+        self.insert_subtree(first, subtree, to, false).await
     }
 
     /// Refuses a move or copy into itself or over a folder above it; returns what else the change needs.
-    fn check_way(&self, from: &NodePath, to: &Target) -> Result<Vec<Op>> {
+    fn check_way(&self, from: &NodePath, to: &WriteTarget) -> Result<Vec<Op>> {
         let folder = self.folder_of(to)?;
         let key = to.name.as_ref().map_or(&from.node.key, |name| &name.key);
         let is_above = from.above.iter().any(|above| above.folder == to.folder && above.key == *key);
-        if folder.nodes().any(|above| above.id == from.node.id) || is_above && to.taken != Taken::KeepBoth {
+        if folder.nodes().any(|above| above.id == from.node.id)
+            || is_above && to.taken != OnConflict::KeepBoth
+        {
             return Err(Error::invalid(format!(
                 "{:?} cannot go into itself, or replace a folder that contains it: choose another place",
                 from.path()

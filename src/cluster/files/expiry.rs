@@ -3,7 +3,7 @@
 //! It is the leader's task. The members' clocks decide when to propose; the log decides what is removed.
 
 use super::FileService;
-use crate::pins::versions::Older;
+use crate::pins::versions::OlderVersion;
 use crate::Principal;
 use async_trait::async_trait;
 use futures::TryStreamExt as _;
@@ -14,15 +14,15 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_state::{Command, Outcome, PinChange};
 use std::sync::Arc;
 
-pub(super) struct Expiry {
+pub(super) struct ExpiryJob {
     service: Arc<FileService>,
     /// An applied index, and the earliest expiry of all claims as of then.
     known: Option<(u64, Option<Timestamp>)>,
 }
 
-impl Expiry {
+impl ExpiryJob {
     pub(super) fn new(service: &Arc<FileService>) -> Self {
-        Expiry { service: service.clone(), known: None }
+        ExpiryJob { service: service.clone(), known: None }
     }
 
     async fn expire(&mut self) -> Result<()> {
@@ -37,7 +37,7 @@ impl Expiry {
         let mut next = None;
         let mut older = Vec::new();
         while let Some(pin) = pins.try_next().await? {
-            older.extend(Older::of(&pin));
+            older.extend(OlderVersion::of(&pin));
             if pin.expire_at.is_zero() || pin.only_requested {
                 continue;
             }
@@ -59,7 +59,7 @@ impl Expiry {
 }
 
 #[async_trait]
-impl Worker for Expiry {
+impl Worker for ExpiryJob {
     fn name(&self) -> String {
         "pin-expiry".into()
     }

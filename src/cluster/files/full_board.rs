@@ -1,8 +1,8 @@
 //! Making room on a board that is nearly full. It gives up its own copies of the oldest removed files, once other boards have
 //! verified theirs. Only what no other board holds is deleted early.
 
-use super::ages::Ages;
-use super::retention::Now;
+use super::ages::RemovalAges;
+use super::retention::RetentionClock;
 use super::{FileService, Files};
 use crate::StoreOf;
 use cid::Cid;
@@ -25,11 +25,11 @@ const LOOKS: u32 = 10;
 const TOLD: i64 = 24 * 3_600;
 
 /// For how many looks each board has been nearly full.
-pub(super) type Pressure = HashMap<PeerId, u32>;
+pub(super) type SpacePressure = HashMap<PeerId, u32>;
 
 /// How a full board gets rid of a removed file.
 #[derive(Clone, Copy, PartialEq)]
-enum Remedy {
+enum Eviction {
     /// Other boards keep its pin.
     DropCopy,
     /// The same for a file whose folder's pin is still needed, so it first gets a pin of its own.
@@ -41,7 +41,7 @@ enum Remedy {
 
 /// Operations that free space, and the pins of which the board is to give up its copy after them.
 #[derive(Default)]
-struct Plan {
+struct EvictionPlan {
     ops: Vec<Op>,
     copies: BTreeSet<Cid>,
 }
@@ -61,7 +61,7 @@ impl FileService {
 
 impl Files {
     /// Frees space on a board that has been nearly full for a while.
-    pub(super) async fn make_room(&self, ages: &Ages, pressure: &mut Pressure) -> Result<()> {
+    pub(super) async fn make_room(&self, ages: &RemovalAges, pressure: &mut SpacePressure) -> Result<()> {
         if self.tree.is_empty(REMOVED)? {
             pressure.clear();
             return Ok(());
@@ -89,8 +89,8 @@ impl Files {
         if self.service.is_receiving(board).await {
             return Ok(());
         }
-        let now = Now { marks, wall: self.service.local.confirmed_time().await? };
-        let plan = self.plan_room(board, excess, &now, &[Remedy::DropCopy, Remedy::DropPart]).await?;
+        let now = RetentionClock { marks, wall: self.service.local.confirmed_time().await? };
+        let plan = self.plan_room(board, excess, &now, &[Eviction::DropCopy, Eviction::DropPart]).await?;
         if plan.copies.is_empty() {
             return self.delete_early(board, excess, &now).await;
         }
@@ -116,8 +116,8 @@ impl Files {
         self.commit_all(agreed.into_iter().map(dropping).collect()).await
     }
 
-    async fn delete_early(&self, board: PeerId, excess: u64, now: &Now) -> Result<()> {
-        let mut ops = self.plan_room(board, excess, now, &[Remedy::Delete]).await?.ops;
+    async fn delete_early(&self, board: PeerId, excess: u64, now: &RetentionClock) -> Result<()> {
+        let mut ops = self.plan_room(board, excess, now, &[Eviction::Delete]).await?.ops;
         if ops.is_empty() {
             return Ok(());
         }
@@ -149,11 +149,11 @@ impl Files {
         &self,
         board: PeerId,
         mut excess: u64,
-        now: &Now,
-        remedies: &[Remedy],
-    ) -> Result<Plan> {
-        let mut plan = Plan::default();
-        let mut judged = HashMap::<Cid, Remedy>::new();
+        now: &RetentionClock,
+        remedies: &[Eviction],
+    ) -> Result<EvictionPlan> {
+        let mut plan = EvictionPlan::default();
+        let mut judged = HashMap::<Cid, Eviction>::new();
         let mut removed = self.removed();
         while let Some((origin, top)) = removed.try_next().await?.filter(|_| excess > 0) {
             if !now.may_squeeze(&top) || !self.is_dispensable(&origin, &top).await? {
@@ -174,10 +174,10 @@ impl Files {
                 }
                 excess = excess.saturating_sub(file.size);
                 match remedy {
-                    Remedy::DropCopy => drop(plan.copies.insert(pin.cid)),
-                    Remedy::DropPart => self.plan_own_pin(&mut plan, &file, &pin)?,
-                    Remedy::Delete => plan.ops.push(Op::Discard(file.expected())),
-                    Remedy::Nothing => {}
+                    Eviction::DropCopy => drop(plan.copies.insert(pin.cid)),
+                    Eviction::DropPart => self.plan_own_pin(&mut plan, &file, &pin)?,
+                    Eviction::Delete => plan.ops.push(Op::Discard(file.expected())),
+                    Eviction::Nothing => {}
                 }
             }
         }
@@ -185,7 +185,7 @@ impl Files {
     }
 
     /// The new pin begins on the holders of the folder's, which the leader then prunes.
-    fn plan_own_pin(&self, plan: &mut Plan, file: &Node, folder: &Pin) -> Result<()> {
+    fn plan_own_pin(&self, plan: &mut EvictionPlan, file: &Node, folder: &Pin) -> Result<()> {
         let Some(mut own) = self.tree.trail(file.id)?.map(|file| self.own_pin(&file)).transpose()?.flatten()
         else {
             return Ok(());
@@ -202,7 +202,7 @@ impl Files {
     }
 
     /// False for a file of an added folder whose bytes the board also keeps for something that must stay.
-    async fn frees_space(&self, file: &Node, pin: &Pin, board: PeerId, now: &Now) -> Result<bool> {
+    async fn frees_space(&self, file: &Node, pin: &Pin, board: PeerId, now: &RetentionClock) -> Result<bool> {
         let own =
             file.cid().filter(|cid| *cid != pin.cid).map(|cid| self.service.local.find(&cid)).transpose()?;
         match own.flatten() {
@@ -212,20 +212,20 @@ impl Files {
         }
     }
 
-    async fn remedy(&self, pin: &Pin, board: PeerId, now: &Now) -> Result<Remedy> {
+    async fn remedy(&self, pin: &Pin, board: PeerId, now: &RetentionClock) -> Result<Eviction> {
         if !pin.is_allocated_to(&board) || !pin.is_only_filed() {
-            return Ok(Remedy::Nothing);
+            return Ok(Eviction::Nothing);
         }
         Ok(match (self.need_of(pin.cid, now).await?, self.holders_of(pin) > 1) {
-            ((_, true), _) => Remedy::Nothing,
-            ((true, _), true) => Remedy::DropPart,
-            ((false, _), true) => Remedy::DropCopy,
-            (_, false) => Remedy::Delete,
+            ((_, true), _) => Eviction::Nothing,
+            ((true, _), true) => Eviction::DropPart,
+            ((false, _), true) => Eviction::DropCopy,
+            (_, false) => Eviction::Delete,
         })
     }
 
     /// Whether entries that a full board must leave alone need some of a pin's content, and whether one needs all of it.
-    async fn need_of(&self, pin: Cid, now: &Now) -> Result<(bool, bool)> {
+    async fn need_of(&self, pin: Cid, now: &RetentionClock) -> Result<(bool, bool)> {
         let (tree, now) = (self.tree.clone(), now.clone());
         runtime::unblock(move || {
             let mut needs_some = false;

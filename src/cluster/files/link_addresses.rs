@@ -66,8 +66,9 @@ impl FileService {
     }
 
     /// The id in the word of a link, if this cluster made that word.
-    pub fn link_id(&self, said: &str) -> Result<Option<u64>> {
-        let Some(id) = BASE32.decode(said.as_bytes()).ok().filter(|bytes| bytes.len() == ID + PROOF) else {
+    pub fn link_id(&self, encoded: &str) -> Result<Option<u64>> {
+        let Some(id) = BASE32.decode(encoded.as_bytes()).ok().filter(|bytes| bytes.len() == ID + PROOF)
+        else {
             return Ok(None);
         };
         let (id, proof) = id.split_at(ID);

@@ -3,7 +3,7 @@
 
 use super::access::audited;
 use super::link_addresses::check_life;
-use super::{link_to_pin, new_id, now, FileService, Files, Outline};
+use super::{link_to_pin, new_id, now, FileService, Files, Subtree};
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -97,21 +97,21 @@ impl Files {
         self.check_room_for_link()?;
         // Random, because logs tell links apart by their first characters, and lower than the ids of its contents.
         let id = FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1);
-        let mut outline = Outline::default();
+        let mut subtree = Subtree::default();
         if follow {
-            *outline.top =
+            *subtree.top =
                 Entry::new(id, &what.node.name, EntryKind::Pointer(self.principal.viewer.clone()), now())
         } else {
-            outline = self.outline_of(&what.node, id, true).await?
+            subtree = self.outline_of(&what.node, id, true).await?
         }
-        outline.top.origin = Some(what.origin(now(), false));
-        outline.top.expires = Some(Timestamp::now().plus(options.life).unix_nanos());
-        let mut link = outline.kept_top();
+        subtree.top.origin = Some(what.origin(now(), false));
+        subtree.top.expires = Some(Timestamp::now().plus(options.life).unix_nanos());
+        let mut link = subtree.kept_top();
         let target = LinkTarget { line: what.node.line, id: what.node.id };
         link.terms.link = self.link_terms(&options, follow.then_some(target));
         let terms = link.terms.link.clone().map(|terms| Op::Set(id, EntrySetting::Link(terms)));
         let mut batch = OpBatch::default();
-        self.stage(&mut batch, outline).await?;
+        self.stage(&mut batch, subtree).await?;
         batch.push([Op::moving(&link, LINKED, Name::new(&link.name)?)].into_iter().chain(terms));
         self.commit(batch.take()).await?;
         let kind = if options.upload.is_some() { "an upload link" } else { "a link" };

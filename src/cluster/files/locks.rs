@@ -3,7 +3,7 @@
 //! A new leader starts without any. Tokens name their term, so that a client whose lock went with the old leader can still save.
 
 use super::{FileService, Files};
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
@@ -67,9 +67,9 @@ impl Locks {
 }
 
 #[derive(Default)]
-pub(crate) struct LockTable(Mutex<Vec<Held>>);
+pub(crate) struct LockTable(Mutex<Vec<HeldLock>>);
 
-struct Held {
+struct HeldLock {
     lock: Lock,
     path: TreePath,
     term: u64,
@@ -86,26 +86,26 @@ impl LockTable {
             LockRequest::Clear => all.retain(|held| !held.path.is_within(path)),
             LockRequest::Take(lock) => {
                 all.retain(|held| held.lock.token != lock.token);
-                let bytes = |lock: &Lock| size_of::<Held>() + lock.path.len() + lock.owner.len();
+                let bytes = |lock: &Lock| size_of::<HeldLock>() + lock.path.len() + lock.owner.len();
                 if all.iter().map(|held| bytes(&held.lock)).sum::<usize>() + bytes(&lock) > MAX_BYTES {
                     return Err(Error::unavailable(
                         "too many files are locked: close some, or try again later",
                     ));
                 }
                 let own = TreePath::parse(&lock.path)?;
-                let conflicts = |held: &Held| {
+                let conflicts = |held: &HeldLock| {
                     let below = own.is_within(&held.path);
                     let above = held.path.is_within(&own);
                     (below && (above || held.lock.deep) || above && lock.deep)
                         && !(lock.shared && held.lock.shared)
                 };
                 if !all.iter().any(conflicts) {
-                    all.push(Held { lock, path: own, term, since: Instant::now() });
+                    all.push(HeldLock { lock, path: own, term, since: Instant::now() });
                 }
             }
         }
         let near = all.iter().filter(|held| held.path.is_within(path) || path.is_within(&held.path));
-        let left = |held: &Held| Lock {
+        let left = |held: &HeldLock| Lock {
             life: held.lock.life.saturating_sub(held.since.elapsed()),
             ..held.lock.clone()
         };
@@ -113,7 +113,7 @@ impl LockTable {
     }
 }
 
-pub(crate) fn answers(calls: &Calls<'_, FileService>) {
+pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
     calls.one(&LOCKS, |service, _, (path, request)| {
         Box::pin(async move { here(service, &TreePath::parse(&path)?, request) })
     });

@@ -125,7 +125,7 @@ impl Files {
                     pins.push(pin);
                 }
             }
-            let summaries = keepers.into_iter().zip(self.stands(&pins).await);
+            let summaries = keepers.into_iter().zip(self.summaries_of(&pins).await);
             stored.extend(summaries.filter(|(_, summary)| summary.copies > 0).map(|(keeper, _)| keeper));
             open.retain(|keeper, _| !stored.contains(keeper));
             if open.is_empty() || Instant::now() >= until {

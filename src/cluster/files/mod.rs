@@ -10,14 +10,14 @@
 //! | `manifest` | what a merge need not send again |
 //! | `saving` | programs that save by renaming |
 //! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
-//! | `outline` | a folder that is built aside and then appears at once |
+//! | `subtree` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
 //! | `removed`, `restoring` | who sees what in Removed, and versions; bringing something back |
 //! | `rewind` | taking a folder back in time |
 //! | `import` | merging the tree of a backup into this one |
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
 //! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
-//! | `visit` | what the visitor of a link may see or upload |
+//! | `link_access` | what the visitor of a link may see or upload |
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `actions` | what a caller may do with an entry |
@@ -26,7 +26,7 @@
 //! | `public` | marks for the public network |
 //! | `copies` | how many copies files have |
 //! | `upgrade` | named pins become entries |
-//! | `upkeep` | the leader's workers |
+//! | `leader_jobs` | the leader's workers |
 //! | `review` | the leader makes pins match what their entries need |
 //! | `claim_check` | the leader verifies that a pin covers every entry |
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
@@ -48,12 +48,13 @@ mod edit;
 mod expiry;
 mod full_board;
 mod import;
+mod leader_jobs;
+mod link_access;
 pub(crate) mod link_addresses;
 mod links;
 mod locks;
 mod manifest;
 mod moving;
-mod outline;
 mod pin_links;
 mod pin_view;
 mod pinning;
@@ -70,25 +71,24 @@ mod saving;
 mod scope;
 mod settings;
 mod split;
+mod subtree;
 mod unpinning;
 mod upgrade;
-mod upkeep;
-mod visit;
 mod write;
 
 pub(super) use dag::{entry_of, folder_body};
-pub use import::{Change, ChangeKind, SavedContent, SavedEntry, TreeReport, TreeRules};
+pub use import::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
+pub use link_access::{DropBox, LinkAccess, SharedEntry};
 pub use links::LinkOptions;
 pub use locks::{Lock, LockRequest, Locks};
 pub use manifest::{ManifestEntry, ManifestHead};
-pub(super) use outline::Outline;
 pub(super) use pin_links::link_to_pin;
 pub use pin_view::PinView;
 pub(super) use pinning::unmarked;
-pub use place::{Placed, Taken, Target};
-pub(super) use quota::Room;
+pub use place::{OnConflict, PlacedEntry, WriteTarget};
+pub(super) use quota::QuotaBudget;
 pub use removed::RemovedItem;
-pub use visit::{DropBox, Shown, Visit};
+pub(super) use subtree::Subtree;
 pub use write::Checksums;
 
 use crate::local::LocalPeer;
@@ -162,8 +162,8 @@ impl FileService {
         add::answers(&calls);
         locks::answers(&calls);
         let workers = &self.local.workers;
-        let mut tasks = upkeep::start(self);
-        tasks.push(workers.start(expiry::Expiry::new(self)));
+        let mut tasks = leader_jobs::start(self);
+        tasks.push(workers.start(expiry::ExpiryJob::new(self)));
         tasks
     }
 

@@ -3,7 +3,7 @@
 //! [`Files::judge_move`] decides for every move, overwrite, restore and rewind. One that takes something out of people's sight, or
 //! into a shorter time, leaves a *remnant*: a copy in Removed, as if the entry had been removed where it was.
 
-use super::outline::own_copies;
+use super::subtree::own_copies;
 use super::{now, Files};
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
@@ -16,7 +16,7 @@ use pinfold_state::tree::{
 };
 
 /// What an entry would have at a place.
-pub(super) struct Conditions<'a> {
+pub(super) struct PlaceSettings<'a> {
     pub(super) access: Option<&'a FolderAccess>,
     /// Seconds in Removed; `None` is the cluster's default.
     pub(super) keep: Option<u64>,
@@ -41,7 +41,7 @@ fn keep(trail: &NodePath) -> Option<u64> {
 impl Files {
     /// Refuses what would open a restricted folder, or let an append-only token shorten a time. Otherwise returns whether the
     /// entry must leave a remnant.
-    pub(super) fn judge_move(&self, from: &NodePath, to: &Conditions<'_>) -> Result<bool> {
+    pub(super) fn judge_move(&self, from: &NodePath, to: &PlaceSettings<'_>) -> Result<bool> {
         if ![ROOT, REMOVED].contains(&from.area()) {
             return Ok(false);
         }

@@ -116,7 +116,7 @@ impl Files {
         let access = runtime::unblock(move || files.access_to(&record)).await?;
         ClaimShare { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }
             .describe(&mut pin);
-        let mut ops = self.keeping(&Pin { mode: PinMode::Recursive, ..pin })?;
+        let mut ops = self.claim_ops(&Pin { mode: PinMode::Recursive, ..pin })?;
         ops.push(Op::put(LINKED, entry_of(link, access), true)?);
         Ok(ops)
     }

@@ -2,7 +2,7 @@
 
 use super::Files;
 use crate::pins::PinService;
-use crate::{Holding, PinOptions, ReplicaSummary, RequestStatus};
+use crate::{PinHealth, PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
@@ -72,26 +72,26 @@ impl PinView {
     }
 
     /// What `make` makes of each pin, with the state of its copies.
-    pub async fn with_standing<T: Send + 'static>(
+    pub async fn with_summaries<T: Send + 'static>(
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
     ) -> Result<BoxStream<'static, Result<Vec<(T, ReplicaSummary)>>>> {
         let files = self.0.clone();
-        self.reading().pins_with_standing(move |pin| make(pin).filter(|_| files.shows(pin))).await
+        self.reading().pins_with_summaries(move |pin| make(pin).filter(|_| files.shows(pin))).await
     }
 
     /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_standing`] is the cheaper way.
-    pub async fn plain_with_standing(&self) -> Result<Option<Vec<(Pin, ReplicaSummary)>>> {
+    pub async fn plain_with_summaries(&self) -> Result<Option<Vec<(Pin, ReplicaSummary)>>> {
         let Some(mut pins) = self.reading().plain_pins().await? else { return Ok(None) };
         pins.retain(|pin| self.0.shows(pin));
         let mut summaries = Vec::new();
         for batch in pins.chunks(Command::MAX_BATCH) {
-            summaries.extend(self.0.stands(batch).await);
+            summaries.extend(self.0.summaries_of(batch).await);
         }
         let mut all = Vec::from_iter(pins.into_iter().zip(summaries));
         // Only its full status tells whether a pin is queued, under way or has failed.
         let unfinished =
-            Vec::from_iter(all.iter_mut().filter(|(_, summary)| summary.standing != RequestStatus::Pinned));
+            Vec::from_iter(all.iter_mut().filter(|(_, summary)| summary.status != RequestStatus::Pinned));
         if unfinished.len() > STATUSES_AT_ONCE {
             return Ok(None);
         }
@@ -141,13 +141,13 @@ impl PinView {
         all.try_filter(move |info| ready(files.check_named(&info.cid).is_ok())).boxed()
     }
 
-    pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, Holding)>> {
+    pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, PinHealth)>> {
         self.0.check_cid(cid)?;
         self.reading().holding(cid).await
     }
 
-    pub fn replica_summary(&self, pin: &Pin, said: &GlobalPinInfo) -> ReplicaSummary {
-        self.reading().replica_summary(pin, said)
+    pub fn replica_summary(&self, pin: &Pin, message: &GlobalPinInfo) -> ReplicaSummary {
+        self.reading().replica_summary(pin, message)
     }
 
     /// Where the IPFS nodes of a pin's holders listen.

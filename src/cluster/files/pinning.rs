@@ -2,7 +2,7 @@
 
 use super::Files;
 use crate::pins::amend::{keep_alive, keep_open};
-use crate::{Keep, PinOptions};
+use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
@@ -66,7 +66,9 @@ impl Files {
     /// a plain pin.
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.service.local.check_writable()?;
-        if self.service.local.has_claims() && (options.keep != Keep::default() || self.tree.needs(&cid)?) {
+        if self.service.local.has_claims()
+            && (options.keep != KeptOptions::default() || self.tree.needs(&cid)?)
+        {
             self.prepare().await?;
         }
         self.check_pinning(cid, &options).await?;
@@ -152,7 +154,7 @@ impl Files {
             };
             let preferred = uploaded_to.unwrap_or(&options.user_allocations);
             let new = self.service.pins.placed(new, Some(&record), preferred).await?;
-            let mut ops = self.keeping(&unmarked(new))?;
+            let mut ops = self.claim_ops(&unmarked(new))?;
             ops.push(Op::Repin { id: trail.node.id, from: Box::new(from), to: Box::new(to) });
             self.push(&mut batch, ops).await?;
         }

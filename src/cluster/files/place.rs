@@ -1,6 +1,6 @@
 //! Giving something a name that may be taken. Every upload, move, copy and restore ends here.
 
-use super::moving::Conditions;
+use super::moving::PlaceSettings;
 use super::{joined, Files};
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -18,7 +18,7 @@ const ATTEMPTS: usize = 100;
 
 /// What to do if the name is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum OnConflict {
     Refuse,
     /// Give the new one a number.
     KeepBoth,
@@ -28,18 +28,18 @@ pub enum Taken {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct WriteTarget {
     /// By id, so that an upload follows a folder that is moved meanwhile.
     pub folder: EntryId,
     /// `None` keeps the name that it has.
     pub name: Option<Name>,
-    pub taken: Taken,
+    pub taken: OnConflict,
     /// Put the contents of an uploaded folder into an existing one; `taken` then applies to each of them.
     pub merge: bool,
 }
 
 #[derive(Default)]
-pub struct Placed {
+pub struct PlacedEntry {
     pub path: String,
     pub entry: Box<Entry>,
     /// Whether something had the name before.
@@ -54,7 +54,7 @@ pub struct Placed {
     pub(super) leaves: Option<Box<NodePath>>,
 }
 
-pub(super) struct Arrival {
+pub(super) struct IncomingEntry {
     pub(super) entry: Box<Entry>,
     /// Whether it is to be created, not moved.
     pub(super) is_new: bool,
@@ -64,13 +64,13 @@ pub(super) struct Arrival {
     pub(super) is_named: bool,
 }
 
-impl Arrival {
-    pub(super) fn moved(node: Node) -> Arrival {
-        Arrival { entry: node.entry, is_new: false, is_upload: false, is_named: false }
+impl IncomingEntry {
+    pub(super) fn moved(node: Node) -> IncomingEntry {
+        IncomingEntry { entry: node.entry, is_new: false, is_upload: false, is_named: false }
     }
 
-    pub(super) fn created(entry: Entry) -> Arrival {
-        Arrival { entry: Box::new(entry), is_new: true, is_upload: false, is_named: false }
+    pub(super) fn created(entry: Entry) -> IncomingEntry {
+        IncomingEntry { entry: Box::new(entry), is_new: true, is_upload: false, is_named: false }
     }
 
     /// What an upload is to have as an added entry.
@@ -95,21 +95,21 @@ impl Files {
     }
 
     /// A place in an existing folder that the viewer may write to.
-    pub fn target(&self, path: &TreePath, taken: Taken) -> Result<Target> {
+    pub fn target(&self, path: &TreePath, taken: OnConflict) -> Result<WriteTarget> {
         let (folder, name) = path.split()?;
-        Ok(Target { name: Some(name), ..self.target_in(&folder, taken)? })
+        Ok(WriteTarget { name: Some(name), ..self.target_in(&folder, taken)? })
     }
 
-    pub fn target_in(&self, folder: &TreePath, taken: Taken) -> Result<Target> {
+    pub fn target_in(&self, folder: &TreePath, taken: OnConflict) -> Result<WriteTarget> {
         let missing =
             || Error::not_found(format!("there is no folder {:?}: create it first", folder.to_string()));
         let folder = self.find(folder)?.filter(|trail| trail.node.is_folder()).ok_or_else(missing)?;
         self.check_write(&folder)?;
-        Ok(Target { folder: folder.node.id, name: None, taken, merge: false })
+        Ok(WriteTarget { folder: folder.node.id, name: None, taken, merge: false })
     }
 
     /// The folder of a target as it is now.
-    pub(super) fn folder_of(&self, target: &Target) -> Result<NodePath> {
+    pub(super) fn folder_of(&self, target: &WriteTarget) -> Result<NodePath> {
         let gone = || Error::not_found("the folder has just been removed: restore it, or choose another one");
         let folder =
             self.tree.trail(target.folder)?.filter(|folder| folder.area() == ROOT).ok_or_else(gone)?;
@@ -117,7 +117,12 @@ impl Files {
     }
 
     /// Commits an arrival, after the operations in `first`.
-    pub(super) async fn place(&self, first: &[Op], arrival: &Arrival, target: &Target) -> Result<Placed> {
+    pub(super) async fn place(
+        &self,
+        first: &[Op],
+        arrival: &IncomingEntry,
+        target: &WriteTarget,
+    ) -> Result<PlacedEntry> {
         let mut attempts = 0;
         let mut remnant = None;
         loop {
@@ -156,8 +161,8 @@ impl Files {
     /// Whether an upload repeats an entry whose own pin has no copy left.
     async fn heals(
         &self,
-        arrival: &Arrival,
-        placed: &Placed,
+        arrival: &IncomingEntry,
+        placed: &PlacedEntry,
         copies: &mut HashMap<Cid, bool>,
     ) -> Result<bool> {
         let is_other = placed.entry.id != arrival.entry.id && placed.entry.keeper != arrival.entry.keeper;
@@ -167,7 +172,7 @@ impl Files {
     }
 
     /// What uploading the same content again changes about the claim of an entry.
-    fn renewal(&self, old: &NodePath, arrival: &Arrival) -> Result<Option<Op>> {
+    fn renewal(&self, old: &NodePath, arrival: &IncomingEntry) -> Result<Option<Op>> {
         let id = old.node.id;
         let known = self.tree.claim_of(old)?.filter(|_| self.service.local.has_claims());
         let (from, new) = match (known, arrival.added()) {
@@ -199,10 +204,10 @@ impl Files {
     /// The operations that place an arrival now. It gets no number that a name in the folder `beside` has.
     pub(super) fn plan(
         &self,
-        arrival: &Arrival,
-        target: &Target,
+        arrival: &IncomingEntry,
+        target: &WriteTarget,
         beside: Option<EntryId>,
-    ) -> Result<(Vec<Op>, Placed)> {
+    ) -> Result<(Vec<Op>, PlacedEntry)> {
         let folder = self.folder_of(target)?;
         let mut entry = arrival.entry.clone();
         let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
@@ -210,12 +215,12 @@ impl Files {
         let (name, old) = choose_name(&self.tree, &entry, &wanted, target, beside, repeats)?;
         let path = joined(&folder.path(), &name.text);
         match target.taken {
-            Taken::Refuse if old.is_some() => {
+            OnConflict::Refuse if old.is_some() => {
                 return Err(Error::conflict(format!(
                     "{path:?} already exists: choose another name, or replace it"
                 )));
             }
-            Taken::Expect(seen) if seen != old.as_ref().map(Node::expected) => {
+            OnConflict::Expect(seen) if seen != old.as_ref().map(Node::expected) => {
                 return Err(Error::conflict(format!(
                     "{path:?} has been replaced by someone else in the meantime: check its present content, and repeat \
                      the command to replace that"
@@ -248,7 +253,10 @@ impl Files {
                 if beside.is_none() {
                     ops.extend(Files::making_ordinary(&self.folder_of(target)?));
                 }
-                return Ok((ops, Placed { path, entry: old.node.entry, existed, ..Placed::default() }));
+                return Ok((
+                    ops,
+                    PlacedEntry { path, entry: old.node.entry, existed, ..PlacedEntry::default() },
+                ));
             }
             self.check_removable(&old)?;
             ops.push(self.removal(&old.node, true));
@@ -279,7 +287,7 @@ impl Files {
                 });
             }
         }
-        Ok((ops, Placed { path, entry, existed, leaves, ..Placed::default() }))
+        Ok((ops, PlacedEntry { path, entry, existed, leaves, ..PlacedEntry::default() }))
     }
 
     /// Moves the contents of a staged folder into an existing one. Returns what got a number.
@@ -287,10 +295,10 @@ impl Files {
         &self,
         staged: EntryId,
         into: EntryId,
-        taken: Taken,
+        taken: OnConflict,
     ) -> Result<Vec<RenamedPath>> {
         let mut renamed = Vec::new();
-        let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
+        let taken = if matches!(taken, OnConflict::Expect(_)) { OnConflict::Replace } else { taken };
         let mut pairs = vec![(staged, into)];
         let mut batch = OpBatch::default();
         let mut copies = HashMap::new();
@@ -308,10 +316,10 @@ impl Files {
                     Some(there) if there.is_folder() && node.is_folder() => pairs.push((node.id, there.id)),
                     _ => {
                         let key = node.key.clone();
-                        let arrival = Arrival { is_upload: true, ..Arrival::moved(node) };
+                        let arrival = IncomingEntry { is_upload: true, ..IncomingEntry::moved(node) };
                         let (mut ops, placed) = self.plan(
                             &arrival,
-                            &Target { folder, name: None, taken, merge: false },
+                            &WriteTarget { folder, name: None, taken, merge: false },
                             Some(from),
                         )?;
                         if renamed.len() < RenamedPath::MAX && Name::new(&placed.entry.name)?.key != key {
@@ -335,10 +343,14 @@ impl Files {
 }
 
 /// What an entry would have in a folder, with the settings that it takes over.
-fn conditions<'a>(entry: &'a Entry, folder: &'a NodePath, inherited: &'a [EntrySetting]) -> Conditions<'a> {
+fn conditions<'a>(
+    entry: &'a Entry,
+    folder: &'a NodePath,
+    inherited: &'a [EntrySetting],
+) -> PlaceSettings<'a> {
     let access = if folder.node.id == ROOT { entry.own_access() } else { folder.access() };
     let mut conditions =
-        Conditions { access, keep: entry.terms.keep.or(folder.keep()), folder_keep: folder.keep() };
+        PlaceSettings { access, keep: entry.terms.keep.or(folder.keep()), folder_keep: folder.keep() };
     for setting in inherited {
         match setting {
             EntrySetting::Access(access) => conditions.access = access.as_ref(),
@@ -357,7 +369,7 @@ fn choose_name(
     tree: &impl Lookup,
     entry: &Entry,
     wanted: &Name,
-    target: &Target,
+    target: &WriteTarget,
     beside: Option<EntryId>,
     repeats: impl Fn(&Node) -> bool,
 ) -> Result<(Name, Option<Node>)> {
@@ -365,7 +377,7 @@ fn choose_name(
     let name = wanted.or_numbered(entry.is_folder(), |name| {
         holder = tree.child(target.folder, &name.key)?.filter(|node| node.id != entry.id);
         match (&holder, beside) {
-            _ if target.taken != Taken::KeepBoth => Ok(true),
+            _ if target.taken != OnConflict::KeepBoth => Ok(true),
             (Some(node), _) => Ok(repeats(node)),
             (None, Some(beside)) if name != wanted => Ok(tree.child(beside, &name.key)?.is_none()),
             (None, _) => Ok(true),
@@ -375,7 +387,7 @@ fn choose_name(
 }
 
 /// Passes on to an entry what belongs to the name that it takes over; returns what has to be set once it is there.
-pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<EntrySetting> {
+pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &IncomingEntry) -> Vec<EntrySetting> {
     entry.line = old.line;
     if arrival.is_upload && arrival.is_new && entry.body == old.body {
         entry.mode = entry.mode.or(old.mode);
@@ -426,16 +438,16 @@ mod tests {
     #[test]
     fn keeping_both_never_replaces_what_arrives_meanwhile() {
         let wanted = Name::new("photos").expect("a name");
-        let choose = |taken: Taken, lookups: usize| {
-            let target = Target { folder: ROOT, name: None, taken, merge: false };
+        let choose = |taken: OnConflict, lookups: usize| {
+            let target = WriteTarget { folder: ROOT, name: None, taken, merge: false };
             let tree = TakenAfter(Cell::new(lookups));
             let (name, holder) =
                 choose_name(&tree, &entry(100), &wanted, &target, None, |_| false).expect("a name");
             (name.text, holder.map(|node| node.id))
         };
-        assert_eq!(choose(Taken::KeepBoth, 0), ("photos (2)".into(), None));
+        assert_eq!(choose(OnConflict::KeepBoth, 0), ("photos (2)".into(), None));
         // The commit finds the name taken, and the write starts over.
-        assert_eq!(choose(Taken::KeepBoth, 1), ("photos".into(), None));
-        assert_eq!(choose(Taken::Replace, 0), ("photos".into(), Some(200)));
+        assert_eq!(choose(OnConflict::KeepBoth, 1), ("photos".into(), None));
+        assert_eq!(choose(OnConflict::Replace, 0), ("photos".into(), Some(200)));
     }
 }

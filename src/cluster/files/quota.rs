@@ -2,8 +2,8 @@
 //! here, before the change is proposed: a member's restricted copies, and deleted content that links keep.
 
 use super::access::derived_id;
-use super::place::Arrival;
-use super::{Files, Taken, Target};
+use super::place::IncomingEntry;
+use super::{Files, OnConflict, WriteTarget};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
@@ -19,14 +19,14 @@ fn copy_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
 }
 
 /// What is left of a quota.
-pub struct Room {
+pub struct QuotaBudget {
     left: u64,
     files: Files,
     /// The top-level folder.
     top: Option<Node>,
 }
 
-impl Room {
+impl QuotaBudget {
     pub fn take(&mut self, bytes: u64) -> Result<()> {
         match (self.left.checked_sub(bytes), &self.top) {
             (None, Some(top)) => return Err(self.files.over_quota(top)),
@@ -37,9 +37,9 @@ impl Room {
 }
 
 /// Top-level folders that share a quota. The first has it.
-struct Pool(Vec<Node>);
+struct QuotaPool(Vec<Node>);
 
-impl Pool {
+impl QuotaPool {
     fn quota(&self) -> Option<u64> {
         self.0.first()?.as_folder()?.quota
     }
@@ -55,12 +55,12 @@ impl Pool {
 
 impl Files {
     /// How much may be written to a place. The commit decides; this spares sending what cannot fit.
-    pub fn room(&self, target: &Target) -> Result<Room> {
-        let trail = self.reached(target)?;
+    pub fn quota_budget(&self, target: &WriteTarget) -> Result<QuotaBudget> {
+        let trail = self.existing_or_folder(target)?;
         let frees = trail.node.id != target.folder && !self.principal.is_append_only();
         let freed = if frees { trail.node.size } else { 0 };
         let left = trail.room().map_or(u64::MAX, |room| room.saturating_add(freed));
-        Ok(Room { left, files: self.clone(), top: trail.top().cloned() })
+        Ok(QuotaBudget { left, files: self.clone(), top: trail.top().cloned() })
     }
 
     /// The id for a top-level copy of a restricted folder by a member.
@@ -72,8 +72,8 @@ impl Files {
         })
     }
 
-    fn pool(&self, top: &Node) -> Result<Pool> {
-        let alone = || Ok(Pool(vec![top.clone()]));
+    fn pool(&self, top: &Node) -> Result<QuotaPool> {
+        let alone = || Ok(QuotaPool(vec![top.clone()]));
         let Some(user) = top.access().and_then(|access| access.owner.as_ref()) else { return alone() };
         let Some(home) =
             self.home(user)?.filter(|home| home.as_folder().is_some_and(|own| own.quota.is_some()))
@@ -87,13 +87,13 @@ impl Files {
             folders.extend(self.tree.node(id)?.filter(shares));
         }
         if folders.iter().any(|folder| folder.id == top.id) {
-            return Ok(Pool(folders));
+            return Ok(QuotaPool(folders));
         }
         alone()
     }
 
     /// The links that keep a version of something in a pool.
-    fn links_into(&self, pool: &Pool) -> Result<Vec<Node>> {
+    fn links_into(&self, pool: &QuotaPool) -> Result<Vec<Node>> {
         let mut links = Vec::new();
         for link in self.tree.list(LINKED) {
             let link = link?.1;
@@ -145,7 +145,7 @@ impl Files {
     }
 
     /// Refuses an arrival that exceeds a quota in a way that the state cannot see.
-    pub(super) async fn check_arrival(&self, arrival: &Arrival, target: &Target) -> Result<()> {
+    pub(super) async fn check_arrival(&self, arrival: &IncomingEntry, target: &WriteTarget) -> Result<()> {
         let entry = &arrival.entry;
         let is_copy = entry
             .own_access()
@@ -158,7 +158,7 @@ impl Files {
             .flatten()
         {
             Some(home) => self.tree.root()?.down(home),
-            None => self.reached(target)?,
+            None => self.existing_or_folder(target)?,
         };
         let Some(top) = to.top().filter(|top| top.access().is_some() || to.room().is_some()) else {
             return Ok(());
@@ -168,7 +168,7 @@ impl Files {
             return Ok(());
         }
         let replaced =
-            if to.node.folder == target.folder && target.taken != Taken::KeepBoth && is_copy.is_none() {
+            if to.node.folder == target.folder && target.taken != OnConflict::KeepBoth && is_copy.is_none() {
                 to.node.size
             } else {
                 0
@@ -200,7 +200,7 @@ impl Files {
     }
 
     /// Says more about a change that the state has refused for a quota, if Removed is the cause.
-    pub(super) fn explain_quota(&self, target: &Target, error: Error) -> Error {
+    pub(super) fn explain_quota(&self, target: &WriteTarget, error: Error) -> Error {
         let top = self.tree.trail(target.folder).ok().flatten().and_then(|folder| folder.top().cloned());
         let is_full = |top: &Node| {
             error.kind() == Kind::TooLarge && top.terms.history > 0 && error.message().contains("quota")

@@ -1,8 +1,8 @@
 //! Bringing something back from Removed.
 
-use super::place::Arrival;
+use super::place::IncomingEntry;
 use super::removed::EMPTIED;
-use super::{new_id, now, Files, Placed, Taken, Target};
+use super::{new_id, now, Files, OnConflict, PlacedEntry, WriteTarget};
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
@@ -26,11 +26,11 @@ fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
 
 impl Files {
     /// Puts something back where it was. A folder merges with one of its name; anything else gets a number if that is taken.
-    pub async fn restore(&self, id: EntryId) -> Result<Placed> {
+    pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
         let trail = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&trail)).await?;
         let node = trail.node;
-        let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
+        let target = WriteTarget { folder, name: None, taken: OnConflict::KeepBoth, merge: false };
         let mut first = vec![Op::Review];
         if let Claim::Unpinned(added) = &node.terms.claim {
             let copies = added.copies.or(node.copies).or(self.copies_at(&target)?);
@@ -40,14 +40,16 @@ impl Files {
         Box::pin(self.unmark_added(&node)).await?;
         match self.merges_with(&node, folder)? {
             Some(there) => Box::pin(self.restore_into(node, there)).await,
-            None => self.place(&first, &Arrival::moved(node), &target).await,
+            None => self.place(&first, &IncomingEntry::moved(node), &target).await,
         }
     }
 
     /// Gives a path back to one of its [versions](Files::versions).
     pub async fn revert(&self, path: &TreePath, version: EntryId) -> Result<()> {
         let node = self.one_removed(version, AccessLevel::Write)?.node;
-        self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
+        self.place(&[Op::Review], &IncomingEntry::moved(node), &self.target(path, OnConflict::Replace)?)
+            .await
+            .map(drop)
     }
 
     /// The folder that a removed one is merged into. An earlier version is not, nor one that is still a pin or a token's folder.
@@ -63,9 +65,13 @@ impl Files {
     }
 
     /// Moves what a removed folder has into a present one.
-    async fn restore_into(&self, removed: Node, there: Node) -> Result<Placed> {
-        let target =
-            |folder: &Node| Target { folder: folder.id, name: None, taken: Taken::KeepBoth, merge: false };
+    async fn restore_into(&self, removed: Node, there: Node) -> Result<PlacedEntry> {
+        let target = |folder: &Node| WriteTarget {
+            folder: folder.id,
+            name: None,
+            taken: OnConflict::KeepBoth,
+            merge: false,
+        };
         let path = self.folder_of(&target(&there))?.path();
         let mut pairs = vec![(removed.id, there.clone())];
         while let Some((from, into)) = pairs.pop() {
@@ -77,7 +83,7 @@ impl Files {
                     .filter(|there| there.is_folder() && node.is_folder())
                 {
                     Some(there) => pairs.push((node.id, there)),
-                    None => drop(self.place(&[], &Arrival::moved(node), &target(&into)).await?),
+                    None => drop(self.place(&[], &IncomingEntry::moved(node), &target(&into)).await?),
                 }
             }
         }
@@ -85,7 +91,7 @@ impl Files {
         let is_marked = removed.folder == REMOVED && self.service.local.checks_claims();
         let emptied = is_marked.then_some(Op::Set(removed.id, EntrySetting::Emptied(EMPTIED)));
         self.commit(emptied.into_iter().chain([Op::Review]).collect()).await?;
-        Ok(Placed { path, entry: there.entry, existed: true, ..Placed::default() })
+        Ok(PlacedEntry { path, entry: there.entry, existed: true, ..PlacedEntry::default() })
     }
 
     /// The folder that something returns to: the one that it came from, unless that is gone or has moved to other readers.
@@ -145,8 +151,8 @@ impl Files {
         let quota = old.and_then(|old| old.as_folder()?.quota.or(old.terms.dormant.as_ref()?.quota));
         let body = EntryKind::Folder(Folder { access: access.cloned(), quota, ..Folder::default() });
         let folder = Entry::new(new_id()?, &name.text, body, now());
-        let target = Target { folder: above, name: Some(name), taken: Taken::Refuse, merge: false };
-        let (mut ops, _) = self.plan(&Arrival::created(folder.clone()), &target, None)?;
+        let target = WriteTarget { folder: above, name: Some(name), taken: OnConflict::Refuse, merge: false };
+        let (mut ops, _) = self.plan(&IncomingEntry::created(folder.clone()), &target, None)?;
         ops.extend(old.map(|old| inheriting(&folder, old)).unwrap_or_default());
         self.commit(ops).await.map(|()| folder.id)
     }

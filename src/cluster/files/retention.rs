@@ -1,6 +1,6 @@
 //! What ends a stay in Removed without anyone asking: its time, the number of versions, and a quota.
 
-use super::ages::{Ages, Marks};
+use super::ages::{AgeMarks, RemovalAges};
 use super::removed::is_placeholder;
 use super::Files;
 use crate::RequestStatus;
@@ -26,12 +26,12 @@ const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
 
 /// The time, as far as it matters for Removed.
 #[derive(Clone)]
-pub(super) struct Now {
-    pub(super) marks: Marks,
+pub(super) struct RetentionClock {
+    pub(super) marks: AgeMarks,
     pub(super) wall: Timestamp,
 }
 
-impl Now {
+impl RetentionClock {
     /// Whether a full board may take something in Removed.
     pub(super) fn may_squeeze(&self, node: &Node) -> bool {
         !node.terms.retention.is_protected && self.has_passed(node, SAFE_FOR)
@@ -80,14 +80,14 @@ impl Files {
         Ok(Timestamp::from_unix_nanos(origin.at).plus(self.kept_for(origin, node)?))
     }
 
-    pub(super) async fn marks(&self, ages: &Ages) -> Result<Marks> {
+    pub(super) async fn marks(&self, ages: &RemovalAges) -> Result<AgeMarks> {
         let longest =
             self.tree.area(ROOT)?.terms.longest_keep.max(self.tree.area(REMOVED)?.terms.longest_keep);
         self.ages(ages, SAFE_FOR.max(self.or_default(None)).max(self.or_default(longest))).await
     }
 
     /// Forgets the moves that no rewind could make use of any more.
-    async fn expire_moves(&self, now: &Now, batch: &mut OpBatch) -> Result<()> {
+    async fn expire_moves(&self, now: &RetentionClock, batch: &mut OpBatch) -> Result<()> {
         let mut moves = runtime::unblocked(self.tree.moves());
         while let Some(moved) = moves.try_next().await? {
             // A remnant may stand in for an entry that is gone.
@@ -105,12 +105,15 @@ impl Files {
     }
 
     /// Discards links that have ended, and removed things that are too old or too many.
-    pub(super) async fn expire(&self, ages: &Ages) -> Result<()> {
+    pub(super) async fn expire(&self, ages: &RemovalAges) -> Result<()> {
         if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_moves()? {
             return Ok(());
         }
         let settings = &self.service.local.settings;
-        let now = Now { marks: self.marks(ages).await?, wall: self.service.local.confirmed_time().await? };
+        let now = RetentionClock {
+            marks: self.marks(ages).await?,
+            wall: self.service.local.confirmed_time().await?,
+        };
         let mut batch = OpBatch::default();
         let mut links = self.visible(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
@@ -180,7 +183,7 @@ impl Files {
     /// An older version stays until what replaced it has its copies.
     pub(super) async fn is_dispensable(&self, origin: &RemovalOrigin, node: &Node) -> Result<bool> {
         match self.tree.child(origin.folder, &Name::new(&node.name)?.key)?.filter(|_| origin.replaced) {
-            Some(current) => Ok(self.replica_summary(&current).await?.standing == RequestStatus::Pinned),
+            Some(current) => Ok(self.replica_summary(&current).await?.status == RequestStatus::Pinned),
             None => Ok(true),
         }
     }

@@ -14,7 +14,7 @@ use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
 
 /// What the entries of a pin need.
-struct Finding {
+struct PinRequirement {
     pin: Box<Pin>,
     /// Another number of copies than they have.
     factors: Option<ReplicationFactors>,
@@ -26,7 +26,7 @@ struct Finding {
 
 /// What the entries of a pin are.
 #[derive(Default)]
-struct Users {
+struct PinUsage {
     /// One of them needs all of the pin's content.
     is_whole: bool,
     has_parts: bool,
@@ -34,7 +34,7 @@ struct Users {
     is_explicit: bool,
     /// One of them was made as a claim of its own.
     is_recorded: bool,
-    wishes: Vec<ReplicationFactors>,
+    wanted_copies: Vec<ReplicationFactors>,
     /// The different permissions that they have.
     permissions: Vec<Option<FolderAccess>>,
     /// One of them is in the tree, but not in a folder that has all of the content.
@@ -54,7 +54,7 @@ impl Files {
         let mut findings = runtime::unblocked(PinReader::new(self.tree.0.clone()).iter().filter_map(judge));
         let mut batch = OpBatch::default();
         let mut unfit = Vec::new();
-        while let Some(Finding { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
+        while let Some(PinRequirement { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
             if let Some(factors) = factors {
                 self.push(&mut batch, vec![self.recount(&pin, factors, Some(asked.clone()))]).await?;
             }
@@ -83,7 +83,7 @@ impl Files {
         let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
         let files = self.clone();
         match runtime::unblock(move || files.judge(pin)).await? {
-            Some(Finding { pin, factors: Some(factors), .. }) => {
+            Some(PinRequirement { pin, factors: Some(factors), .. }) => {
                 self.commit(vec![self.recount(&pin, factors, Some(asked))]).await
             }
             _ => Ok(()),
@@ -98,8 +98,8 @@ impl Files {
         Ok(finding.is_some_and(|finding| finding.is_mixed || finding.is_outdated))
     }
 
-    fn users_of(&self, cid: Cid) -> Result<Users> {
-        let mut users = Users::default();
+    fn users_of(&self, cid: Cid) -> Result<PinUsage> {
+        let mut users = PinUsage::default();
         self.tree.any_user(&cid, |trail| {
             let is_part = trail.node.cid() != Some(cid) && trail.node.preview != Some(StoredCid(cid));
             let is_in_flux =
@@ -115,10 +115,14 @@ impl Files {
             if trail.area() == ROOT {
                 users.is_explicit |= trail.copies().is_some();
                 users.is_recorded |= trail.node.terms.claim != Claim::Unrecorded;
-                let wish = self.copies(&trail);
-                users.wishes.extend((!users.wishes.contains(&wish)).then_some(wish));
+                let requested = self.copies(&trail);
+                users.wanted_copies.extend((!users.wanted_copies.contains(&requested)).then_some(requested));
                 if let Some(whole) = trail.nodes().find(|node| node.cid() == Some(cid)) {
-                    users.whole_folders.entry(whole.id).or_insert(Some(wish)).take_if(|known| *known != wish);
+                    users
+                        .whole_folders
+                        .entry(whole.id)
+                        .or_insert(Some(requested))
+                        .take_if(|known| *known != requested);
                 } else {
                     users.has_strays = true;
                 }
@@ -128,33 +132,34 @@ impl Files {
         Ok(users)
     }
 
-    fn judge(&self, pin: Pin) -> Result<Option<Finding>> {
+    fn judge(&self, pin: Pin) -> Result<Option<PinRequirement>> {
         let Some(files) = ClaimShares::of(&self.tree, &pin)?.files else { return Ok(None) };
         let users = self.users_of(pin.cid)?;
         let is_own = pin.is_only_filed();
         let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > super::now();
         let may_change = users.has_parts && is_own && !links(&*self.tree.0)?.iter().any(is_open);
-        let wish = users.wishes.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
+        let requested =
+            users.wanted_copies.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
         // Splitting frees nothing while one folder needs all of the content with the highest number.
-        let is_all_needed = users.whole_folders.values().any(|own| *own == Some(wish));
+        let is_all_needed = users.whole_folders.values().any(|own| *own == Some(requested));
         // Those who see only the files that were taken out do not see its pin, and their backups would lack them.
         let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
         // Strangers get all of a pin or none of it.
         let is_withheld = users.has_removed && users.has_strays && self.service.network.shares_everything();
         let is_mixed =
-            may_change && (users.wishes.len() > 1 && !is_all_needed || is_scattered || is_withheld);
+            may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
         let is_outdated = may_change && !users.is_whole;
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it overrule a `pin add` that
         // an earlier release applied to the file.
         let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {
-            wish
+            requested
         } else if users.is_explicit || is_own || users.is_recorded {
-            wish.highest(files.copies)
+            requested.highest(files.copies)
         } else {
             files.copies
         };
         let factors = (factors != files.copies).then_some(factors);
-        Ok((is_mixed || is_outdated || factors.is_some()).then(|| Finding {
+        Ok((is_mixed || is_outdated || factors.is_some()).then(|| PinRequirement {
             pin: Box::new(pin),
             factors,
             is_mixed,

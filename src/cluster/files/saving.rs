@@ -2,7 +2,7 @@
 //!
 //! The two are joined only when the old file is deleted. One that is renamed and kept is a file of its own, and keeps its links.
 
-use super::place::{inherit, Arrival};
+use super::place::{inherit, IncomingEntry};
 use super::{now, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
@@ -52,7 +52,7 @@ fn has_versions(node: &Node) -> bool {
 /// Moves `new` to where it is, as the next version of `old`.
 fn succeeding(old: &Node, new: Node) -> Result<Vec<Op>> {
     let (folder, mut entry) = (new.folder, new.entry.clone());
-    let settings = inherit(&mut entry, old, &Arrival::moved(new));
+    let settings = inherit(&mut entry, old, &IncomingEntry::moved(new));
     let moving = Op::moving(&entry, folder, Name::new(&entry.name)?);
     Ok([moving].into_iter().chain(settings.into_iter().map(|setting| Op::Set(entry.id, setting))).collect())
 }

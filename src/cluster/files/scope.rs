@@ -7,14 +7,14 @@ use pinfold_state::tree::{EntryId, EntryKind, FileEvent, Lookup as _, Node, Node
 
 /// The way from the top folder to a token's own. The default hides nothing.
 #[derive(Clone, Default)]
-pub(super) struct Window {
+pub(super) struct ScopePath {
     above: Vec<EntryId>,
     folder: Option<EntryId>,
     size: u64,
     files: u64,
 }
 
-impl Window {
+impl ScopePath {
     /// Whether a node shows, provided that its folder does.
     pub(super) fn shows(&self, node: &Node) -> bool {
         !self.above.contains(&node.folder) || self.folder == Some(node.id) || self.above.contains(&node.id)
@@ -40,16 +40,16 @@ impl Files {
         self.tree.trail(self.principal.scope?.folder).ok()?.filter(|trail| trail.area() == ROOT)
     }
 
-    pub(super) fn window(&self) -> Window {
+    pub(super) fn window(&self) -> ScopePath {
         match self.scope_folder() {
-            Some(NodePath { above, node }) => Window {
+            Some(NodePath { above, node }) => ScopePath {
                 above: above.iter().map(|folder| folder.id).collect(),
                 folder: Some(node.id),
                 size: node.size,
                 files: node.files(),
             },
-            None if self.principal.scope.is_some() => Window { above: vec![ROOT], ..Window::default() },
-            None => Window::default(),
+            None if self.principal.scope.is_some() => ScopePath { above: vec![ROOT], ..ScopePath::default() },
+            None => ScopePath::default(),
         }
     }
 

@@ -4,7 +4,7 @@
 //! or the boards cannot take the few new blocks, it is *split*: each file gets a pin of its own. Both are recorded in the
 //! folder's [`Bundle`] while the holders read, so a new leader carries on.
 
-use super::add::Storing;
+use super::add::BlockUpload;
 use super::Files;
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
@@ -87,11 +87,11 @@ impl Files {
             ..Pin::new(root, Timestamp::now())
         };
         ReplicationFactors(new.replication_min, new.replication_max) = old.factors();
-        let mut storing = Storing::beside(&self.service, &new)?;
+        let mut upload = BlockUpload::beside(&self.service, &new)?;
         for block in blocks {
-            storing.sink().put(block).await?;
+            upload.sink().put(block).await?;
         }
-        let (_, stored) = storing.finish(root).await?;
+        let (_, stored) = upload.finish(root).await?;
         let mut ops = Vec::new();
         for (keeper, from) in self.bundles_of(&old.cid)? {
             let to = Bundle { next: Some(StoredCid(root)), ..from.clone() };
@@ -102,7 +102,7 @@ impl Files {
                 review: Some(review.to_vec()),
             });
         }
-        ops.extend(self.keeping(&new)?);
+        ops.extend(self.claim_ops(&new)?);
         self.commit(ops).await.map(|()| stored.done())
     }
 

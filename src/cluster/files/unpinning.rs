@@ -290,7 +290,7 @@ impl Files {
         added.describe(&mut pin);
         ReplicationFactors(pin.replication_min, pin.replication_max) = copies;
         let pin = Box::pin(self.placed_with_content(pin)).await?;
-        let mut ops = self.keeping(&unmarked(pin))?;
+        let mut ops = self.claim_ops(&unmarked(pin))?;
         ops.push(Op::Rekeep(node.id, Some(StoredCid(cid))));
         self.commit(ops).await?;
         self.rekeep_below(node, Some(StoredCid(cid))).await?;

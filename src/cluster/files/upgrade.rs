@@ -6,7 +6,7 @@
 //! the pin has changed since, so none is made twice or from an outdated version.
 
 use super::access::derived_id;
-use super::{joined, Files, Outline};
+use super::{joined, Files, Subtree};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Kind, Result};
@@ -26,18 +26,18 @@ const ATTEMPTS: u32 = 3;
 const MOST_ENTRIES: usize = 100_000;
 
 /// A name under which a pin becomes an entry.
-struct Label {
+struct PinName {
     cid: Cid,
     request: PinRequest,
     /// What hands the pin over to the entry.
     handover: Op,
 }
 
-impl Label {
-    fn of(cid: Cid, request: PinRequest) -> Label {
+impl PinName {
+    fn of(cid: Cid, request: PinRequest) -> PinName {
         let handover =
             Op::Adopt { cid: StoredCid(cid), request: request.id, is_replaced: request.is_replaced() };
-        Label { cid, request, handover }
+        PinName { cid, request, handover }
     }
 
     /// Of several with one name, the highest gets it: the present version of the name, or else the newest pin.
@@ -48,7 +48,7 @@ impl Label {
 
 /// Who gets which name in one conversion, by hashes of the names.
 #[derive(Default)]
-struct Names {
+struct NameAssignments {
     hasher: RandomState,
     best: HashMap<u64, (bool, i64)>,
     /// Names that have older versions.
@@ -57,12 +57,12 @@ struct Names {
     taken: HashSet<u64>,
 }
 
-impl Names {
+impl NameAssignments {
     fn hash(&self, folder: EntryId, name: &Name) -> u64 {
         self.hasher.hash_one((folder, &name.key))
     }
 
-    fn note(&mut self, label: &Label) {
+    fn note(&mut self, label: &PinName) {
         if label.request.is_replaced() {
             self.versioned.insert(self.hasher.hash_one(&label.request.name));
         } else if let Ok(name) = Name::new(&label.request.name) {
@@ -103,8 +103,8 @@ impl Files {
             let pins = PinReader::new(self.tree.0.clone()).page(after.as_ref(), Command::MAX_BATCH)?;
             *failures += 1;
             let mut batch = OpBatch::default();
-            for (pin, stand) in pins.iter().zip(self.stands(&pins).await) {
-                for label in self.labels(pin, names)?.into_iter().filter(|_| stand.copies > 0) {
+            for (pin, summary) in pins.iter().zip(self.summaries_of(&pins).await) {
+                for label in self.labels(pin, names)?.into_iter().filter(|_| summary.copies > 0) {
                     self.convert_at_path(&mut batch, names, label, *failures > ATTEMPTS).await?;
                 }
             }
@@ -155,10 +155,10 @@ impl Files {
         self.commit(batch.take()).await.map(|()| made)
     }
 
-    async fn all_names(&self) -> Result<Names> {
+    async fn all_names(&self) -> Result<NameAssignments> {
         let files = self.clone();
         runtime::unblock(move || {
-            let mut names = Names::default();
+            let mut names = NameAssignments::default();
             // The first pass finds the names with older versions, by which the second knows their present ones.
             for _ in 0..2 {
                 for pin in &PinReader::new(files.tree.0.clone()) {
@@ -170,7 +170,7 @@ impl Files {
         .await
     }
 
-    fn labels(&self, pin: &Pin, names: &Names) -> Result<Vec<Label>> {
+    fn labels(&self, pin: &Pin, names: &NameAssignments) -> Result<Vec<PinName>> {
         if !is_convertible(pin) {
             return Ok(Vec::new());
         }
@@ -186,13 +186,13 @@ impl Files {
                 labels.push(request.clone());
             }
         }
-        Ok(labels.into_iter().map(|request| Label::of(pin.cid, request)).collect())
+        Ok(labels.into_iter().map(|request| PinName::of(pin.cid, request)).collect())
     }
 
     /// Converts the pins of a list from a release without a tree, which have just been restored; how many entries it made.
     pub async fn convert_list(&self, mut pins: impl Stream<Item = Result<Pin>> + Unpin) -> Result<u64> {
         self.service.local.consensus().check_version(pinfold_state::version::CLAIMS)?;
-        let mut names = Names::default();
+        let mut names = NameAssignments::default();
         let mut labels = Vec::new();
         while let Some(pin) = pins.try_next().await? {
             if !is_convertible(&pin) || !pin.expire_at.is_zero() {
@@ -201,7 +201,7 @@ impl Files {
             let own = (!pin.only_requested).then(|| PinRequest::own(&pin));
             for request in own.into_iter().chain(pin.requests).filter(|request| !request.name.is_empty()) {
                 // Importing has made one plain pin of all its requests.
-                let label = Label { cid: pin.cid, request, handover: Op::TakeOver(StoredCid(pin.cid), 0) };
+                let label = PinName { cid: pin.cid, request, handover: Op::TakeOver(StoredCid(pin.cid), 0) };
                 names.note(&label);
                 labels.push(label);
             }
@@ -242,10 +242,10 @@ impl Files {
         if self.service.pins.holder_of(pin_name).await?.is_none() {
             return Ok(());
         }
-        let mut names = Names::default();
+        let mut names = NameAssignments::default();
         for (cid, request) in self.service.pins.all_of(pin_name).await? {
             let mut batch = OpBatch::default();
-            self.convert(&mut batch, &mut names, Label::of(cid, request), (folder, name.clone()), true)
+            self.convert(&mut batch, &mut names, PinName::of(cid, request), (folder, name.clone()), true)
                 .await?;
             match self.commit(batch.take()).await {
                 // The leader was faster.
@@ -259,8 +259,8 @@ impl Files {
     async fn convert_at_path(
         &self,
         batch: &mut OpBatch,
-        names: &mut Names,
-        label: Label,
+        names: &mut NameAssignments,
+        label: PinName,
         gives_up: bool,
     ) -> Result<bool> {
         let text = &label.request.name;
@@ -289,8 +289,8 @@ impl Files {
     async fn convert(
         &self,
         batch: &mut OpBatch,
-        names: &mut Names,
-        label: Label,
+        names: &mut NameAssignments,
+        label: PinName,
         place: (&NodePath, Name),
         gives_up: bool,
     ) -> Result<bool> {
@@ -298,13 +298,13 @@ impl Files {
             return Ok(false);
         };
         match Box::pin(self.outline_of_dag(pin.cid, label.request.created.unix_nanos(), MOST_ENTRIES)).await {
-            Ok(mut outline) => {
+            Ok(mut subtree) => {
                 let PinRequest { name, metadata, .. } = label.request.clone();
                 let copies =
                     Some(pin.factors()).filter(|own| *own != self.default_copies() && own.check().is_ok());
-                outline.top.terms.claim =
+                subtree.top.terms.claim =
                     Claim::Added(Box::new(AddedClaim { name, metadata, copies, ..AddedClaim::default() }));
-                Box::pin(self.enter(batch, names, outline, label, place)).await
+                Box::pin(self.enter(batch, names, subtree, label, place)).await
             }
             Err(error) if gives_up || is_final(error.kind()) => {
                 log::info!(target: "cluster", "{:?} stays a pin: {error}", label.request.name);
@@ -317,12 +317,12 @@ impl Files {
     async fn enter(
         &self,
         batch: &mut OpBatch,
-        names: &mut Names,
-        mut outline: Outline,
-        label: Label,
+        names: &mut NameAssignments,
+        mut subtree: Subtree,
+        label: PinName,
         (folder, wanted): (&NodePath, Name),
     ) -> Result<bool> {
-        let top = &mut outline.top;
+        let top = &mut subtree.top;
         top.name.clone_from(&wanted.text);
         let line = derived_id("line", &label.request.name);
         let is_same = |node: &Node| node.cid() == Some(label.cid) && !node.terms.claim.is_unpinned();
@@ -346,10 +346,10 @@ impl Files {
         } else {
             log::warn!(target: "cluster", "several pins are called {:?}, so {} is now {:?}", wanted.text, label.cid, name.text);
         }
-        let mut entry = outline.kept_top();
+        let mut entry = subtree.kept_top();
         let claim = Op::Claim(entry.id, entry.terms.claim.clone());
         let placed = if entry.is_folder() {
-            self.stage(batch, outline).await?;
+            self.stage(batch, subtree).await?;
             Op::moving(&entry, into, name)
         } else {
             entry.name = name.text;
@@ -361,8 +361,8 @@ impl Files {
     /// The name itself for the pin that is to get it, and otherwise one with a number that no other pin has as its name.
     fn free_name(
         &self,
-        names: &mut Names,
-        label: &Label,
+        names: &mut NameAssignments,
+        label: &PinName,
         (folder, wanted): (EntryId, &Name),
         is_folder: bool,
         is_same: impl Fn(&Node) -> bool,

@@ -1,8 +1,8 @@
 //! New content. Its blocks are durable on their holders before the entry is proposed, so a write that breaks off changes nothing.
 
-use super::add::Storing;
+use super::add::BlockUpload;
 use super::dag::entry_of;
-use super::{Files, Outline, Placed, Taken, Target};
+use super::{Files, OnConflict, PlacedEntry, Subtree, WriteTarget};
 use crate::PinOptions;
 use bytes::Bytes;
 use cid::Cid;
@@ -42,37 +42,37 @@ impl Files {
     /// by the end of the content.
     pub async fn write(
         &self,
-        target: &Target,
-        wish: ImportSettings,
+        target: &WriteTarget,
+        requested: ImportSettings,
         about: Attributes,
         checksums: Option<&OnceLock<Checksums>>,
         content: BoxStream<'_, Result<Bytes>>,
-    ) -> Result<Placed> {
-        self.write_if(None, target, wish, about, checksums, content).await
+    ) -> Result<PlacedEntry> {
+        self.write_if(None, target, requested, about, checksums, content).await
     }
 
     /// The same, unless the state refuses `condition`, which is committed with it.
     pub(super) async fn write_if(
         &self,
         condition: Option<Op>,
-        target: &Target,
-        wish: ImportSettings,
+        target: &WriteTarget,
+        requested: ImportSettings,
         about: Attributes,
         checksums: Option<&OnceLock<Checksums>>,
         mut content: BoxStream<'_, Result<Bytes>>,
-    ) -> Result<Placed> {
-        let import = wish.or(self.service.import_settings().await).settle()?;
-        let mut storing = Storing::begin(&self.service, self.pin_options(target)?).await?;
+    ) -> Result<PlacedEntry> {
+        let import = requested.or(self.service.import_settings().await).settle()?;
+        let mut upload = BlockUpload::begin(&self.service, self.pin_options(target)?).await?;
         let mut importer = Box::new(FileImporter::new(import, Attributes::default()));
-        let mut room = self.room(target)?;
+        let mut room = self.quota_budget(target)?;
         while let Some(data) = content.try_next().await? {
             room.take(data.len() as u64)?;
-            importer.push(&data, storing.sink()).await?;
+            importer.push(&data, upload.sink()).await?;
         }
-        let done = Box::pin(importer.finish(storing.sink())).await?;
-        Box::pin(self.file(
+        let done = Box::pin(importer.finish(upload.sink())).await?;
+        Box::pin(self.commit_file(
             condition,
-            storing,
+            upload,
             &done,
             about,
             checksums.and_then(OnceLock::get).cloned(),
@@ -81,36 +81,36 @@ impl Files {
         .await
     }
 
-    async fn file(
+    async fn commit_file(
         &self,
         condition: Option<Op>,
-        storing: Storing,
+        upload: BlockUpload,
         done: &unixfs::ImportedDag,
         about: Attributes,
         checksums: Option<Checksums>,
-        target: &Target,
-    ) -> Result<Placed> {
-        let (pin, stored) = storing.finish(done.cid).await?;
-        let mut outline = Outline::default();
-        (*outline.top, outline.keeper) =
+        target: &WriteTarget,
+    ) -> Result<PlacedEntry> {
+        let (pin, stored) = upload.finish(done.cid).await?;
+        let mut subtree = Subtree::default();
+        (*subtree.top, subtree.keeper) =
             (entry_of("", EntryKind::File, done, about)?, Some(StoredCid(done.cid)));
-        outline.top.properties.extend(checksums.map(|sums| sums.property(&done.cid)));
-        let first = condition.into_iter().chain(self.keeping(&pin)?).collect();
-        let placed = Box::pin(self.graft(first, outline, target, true)).await?;
+        subtree.top.properties.extend(checksums.map(|sums| sums.property(&done.cid)));
+        let first = condition.into_iter().chain(self.claim_ops(&pin)?).collect();
+        let placed = Box::pin(self.insert_subtree(first, subtree, target, true)).await?;
         let shortfall = stored.shortfall;
         stored.done();
-        Ok(Placed { shortfall, ..placed })
+        Ok(PlacedEntry { shortfall, ..placed })
     }
 
     /// Attaches a small picture to a file.
     pub async fn set_preview(&self, file: &NodePath, picture: &[u8]) -> Result<()> {
         self.check_write(file)?;
-        let mut storing = Storing::begin(&self.service, copies_options(file.copies())).await?;
+        let mut upload = BlockUpload::begin(&self.service, copies_options(file.copies())).await?;
         let mut importer = Box::new(FileImporter::new(ImportOptions::v1(), Attributes::default()));
-        importer.push(picture, storing.sink()).await?;
-        let cid = Box::pin(importer.finish(storing.sink())).await?.cid;
-        let (pin, stored) = storing.finish(cid).await?;
-        let mut ops = self.keeping(&pin)?;
+        importer.push(picture, upload.sink()).await?;
+        let cid = Box::pin(importer.finish(upload.sink())).await?.cid;
+        let (pin, stored) = upload.finish(cid).await?;
+        let mut ops = self.claim_ops(&pin)?;
         ops.push(Op::Set(file.node.id, EntrySetting::Preview(StoredCid(cid))));
         self.commit(ops).await.map(|()| stored.done())
     }
@@ -129,48 +129,50 @@ impl Files {
         let cid = what.node.cid().filter(|_| what.node.body == EntryKind::File);
         let cid = cid.ok_or_else(|| Error::invalid("a symbolic link has no mode or time of its own"))?;
         let name = Some(Name::new(&what.node.name)?);
-        let target = Target {
+        let target = WriteTarget {
             folder: what.node.folder,
             name,
-            taken: Taken::Expect(Some(what.node.expected())),
+            taken: OnConflict::Expect(Some(what.node.expected())),
             merge: false,
         };
         let mut options = self.pin_options(&target)?;
         // They have all its other blocks.
         options.user_allocations = self.keeper_of(&what.node)?.map(|pin| pin.allocations).unwrap_or_default();
-        let mut storing = Storing::begin(&self.service, options).await?;
-        let done = unixfs::restamp(&*self.blocks()?, &cid, about, storing.sink()).await?;
+        let mut upload = BlockUpload::begin(&self.service, options).await?;
+        let done = unixfs::restamp(&*self.blocks()?, &cid, about, upload.sink()).await?;
         let about = Attributes { mtime: about.mtime.or(Attributes::at(what.node.modified).mtime), ..about };
-        Box::pin(self.file(None, storing, &done, about, Checksums::of(&what.node), &target)).await.map(drop)
+        Box::pin(self.commit_file(None, upload, &done, about, Checksums::of(&what.node), &target))
+            .await
+            .map(drop)
     }
 
     /// What a pin for this place looks like.
-    pub(crate) fn pin_options(&self, target: &Target) -> Result<PinOptions> {
+    pub(crate) fn pin_options(&self, target: &WriteTarget) -> Result<PinOptions> {
         let name = self.pin_name(target, target.name.as_ref().map_or("", |name| &name.text))?;
-        let place = self.reached(target)?;
+        let place = self.existing_or_folder(target)?;
         Ok(PinOptions { name, min_boards: place.min_boards().unwrap_or(0), ..copies_options(place.copies()) })
     }
 
     /// Anyone may see a pin's name in alerts and events, so it is empty for a restricted folder.
-    pub(crate) fn pin_name(&self, target: &Target, name: &str) -> Result<String> {
-        Ok(self.reached(target)?.access().map_or_else(|| raw::shown(name), |_| String::new()))
+    pub(crate) fn pin_name(&self, target: &WriteTarget, name: &str) -> Result<String> {
+        Ok(self.existing_or_folder(target)?.access().map_or_else(|| raw::shown(name), |_| String::new()))
     }
 
     /// The copies that something gets at this place.
-    pub(crate) fn copies_at(&self, target: &Target) -> Result<Option<ReplicationFactors>> {
-        Ok(self.reached(target)?.copies())
+    pub(crate) fn copies_at(&self, target: &WriteTarget) -> Result<Option<ReplicationFactors>> {
+        Ok(self.existing_or_folder(target)?.copies())
     }
 
     /// What a write would replace or merge with, or else its folder.
-    pub(super) fn reached(&self, target: &Target) -> Result<NodePath> {
+    pub(super) fn existing_or_folder(&self, target: &WriteTarget) -> Result<NodePath> {
         let folder = self.folder_of(target)?;
-        let name = target.name.as_ref().filter(|_| target.merge || target.taken != Taken::KeepBoth);
+        let name = target.name.as_ref().filter(|_| target.merge || target.taken != OnConflict::KeepBoth);
         let old = name.map(|name| self.tree.child(target.folder, &name.key)).transpose()?.flatten();
         Ok(old.into_iter().fold(folder, NodePath::down))
     }
 
     /// The operations that keep content which the holders of `pin` have just stored.
-    pub(crate) fn keeping(&self, pin: &Pin) -> Result<Vec<Op>> {
+    pub(crate) fn claim_ops(&self, pin: &Pin) -> Result<Vec<Op>> {
         pin.check()?;
         let mut ops = vec![Op::Keep(pin.encode())];
         let old = if self.service.local.has_claims() { None } else { self.service.local.find(&pin.cid)? };

@@ -4,8 +4,8 @@
 //! pin that lacks copies, its holders are asked which of its files they have complete.
 
 use super::HealthService;
-use crate::placement::copies::{Copies, Verdict};
-use crate::rpc::{cid_of, Calls};
+use crate::placement::copies::{CopyCounts, CopyVerdict};
+use crate::rpc::{cid_of, Handlers};
 use crate::Principal;
 use crate::PEER_TIMEOUT;
 use cid::Cid;
@@ -27,7 +27,7 @@ const ENTRIES: usize = 64;
 const HAS_FILES: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<bool>> =
     Method::of_members("cluster.has_files", PEER_TIMEOUT);
 
-pub(crate) fn answers(calls: &Calls<'_, HealthService>) {
+pub(crate) fn answers(calls: &Handlers<'_, HealthService>) {
     calls.one(&HAS_FILES, |service, _, (pin, files)| Box::pin(service.has_files(pin, files)));
 }
 
@@ -62,7 +62,7 @@ pub struct RiskFilter {
 
 /// For whom, and where, the files of pins are listed.
 #[derive(Clone)]
-struct Search {
+struct RiskSearch {
     service: Arc<HealthService>,
     viewer: Viewer,
     below: Option<EntryId>,
@@ -79,9 +79,9 @@ impl HealthService {
         let viewer = caller.viewer.clone();
         let below =
             if below.0.is_empty() { None } else { Some(self.files.view(caller).get(&below)?.node.id) };
-        let search = Search { service: self.clone(), viewer, below };
-        let is_suspect = move |(_, copies): &(Cid, Copies)| {
-            copies.there == 0 || at_risk && copies.judge() != Verdict::Kept
+        let search = RiskSearch { service: self.clone(), viewer, below };
+        let is_suspect = move |(_, copies): &(Cid, CopyCounts)| {
+            copies.there == 0 || at_risk && copies.judge() != CopyVerdict::Kept
         };
         let pins = self.pins.pins_with_copies(|pin| Some(pin.cid)).await?;
         let pins =
@@ -121,9 +121,9 @@ impl HealthService {
     }
 }
 
-impl Search {
+impl RiskSearch {
     /// The visible files of a pin with their copies, or the pin itself if it keeps no file.
-    fn files_of(self, cid: Cid, copies: Copies) -> BoxStream<'static, Result<FileAtRisk>> {
+    fn files_of(self, cid: Cid, copies: CopyCounts) -> BoxStream<'static, Result<FileAtRisk>> {
         // The state is where the next page of entries begins; `None` after the last.
         let pages = stream::try_unfold(Some(None), move |next: Option<Option<EntryId>>| {
             let search = self.clone();
@@ -139,7 +139,7 @@ impl Search {
     async fn page(
         &self,
         cid: Cid,
-        copies: Copies,
+        copies: CopyCounts,
         after: Option<EntryId>,
     ) -> Result<(Vec<FileAtRisk>, Option<EntryId>)> {
         let Some(pin) = self.service.local.find(&cid)? else { return Ok((Vec::new(), None)) };
@@ -162,10 +162,10 @@ impl Search {
         Ok((files.collect(), ids.get(ENTRIES - 1).copied()))
     }
 
-    fn bare_pin(&self, pin: &Pin, copies: Copies) -> Option<FileAtRisk> {
+    fn bare_pin(&self, pin: &Pin, copies: CopyCounts) -> Option<FileAtRisk> {
         // A new pin that is still being fetched is not lost.
         let is_listed = self.below.is_none()
-            && copies.judge() != Verdict::Awaited
+            && copies.judge() != CopyVerdict::Awaited
             && self.service.files.view(Principal::admin(self.viewer.clone())).shows(pin);
         is_listed.then(|| FileAtRisk {
             name: pin.name.clone(),
@@ -193,7 +193,7 @@ impl Search {
     }
 
     /// On how many of a pin's holders each of these files is complete.
-    async fn count_copies(&self, pin: &Pin, copies: Copies, files: &[Cid]) -> Vec<usize> {
+    async fn count_copies(&self, pin: &Pin, copies: CopyCounts, files: &[Cid]) -> Vec<usize> {
         let has_partial_copies = copies.failed + copies.pinning + copies.queued > 0;
         let is_known = copies.there > 0 && files.iter().all(|file| *file == pin.cid);
         if files.is_empty() || !has_partial_copies || is_known {

@@ -2,7 +2,7 @@
 //! over the pins ends after a while, and the answer says so: it is for a person who waits.
 
 use super::HealthService;
-use crate::placement::copies::{Copies, StoreOf, Verdict};
+use crate::placement::copies::{CopyCounts, CopyVerdict, StoreOf};
 use crate::{BoardScrub, Principal};
 use cid::Cid;
 use futures::StreamExt;
@@ -23,7 +23,7 @@ const NAMED: usize = 3;
 
 /// Pins that have something in common: how many, and one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
+pub struct PinTally {
     pub count: u64,
     /// The CID of one; empty when there is none, or the caller may not see it.
     pub example: String,
@@ -31,14 +31,14 @@ pub struct Group {
 
 /// The same for pins of which people are told by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Named {
+pub struct NamedPinTally {
     #[serde(flatten)]
-    pub group: Group,
+    pub group: PinTally,
     /// What some of them are called.
     pub names: Vec<String>,
 }
 
-impl Group {
+impl PinTally {
     fn add(&mut self, cid: &Cid) {
         self.count += 1;
         if self.example.is_empty() {
@@ -47,7 +47,7 @@ impl Group {
     }
 }
 
-impl Named {
+impl NamedPinTally {
     fn add(&mut self, pin: &Pin) {
         self.group.add(&pin.cid);
         if self.names.len() < NAMED {
@@ -61,20 +61,20 @@ impl Named {
 pub struct ContentHealth {
     pub pins: u64,
     /// Those that no peer in reach has, nor is fetching.
-    pub lost: Group,
+    pub lost: PinTally,
     /// Those that no peer in reach has yet.
-    pub awaited: Group,
+    pub awaited: PinTally,
     /// Those that have a copy, and fewer than they should, even with the ones that are being made.
-    pub short: Group,
+    pub short: PinTally,
     /// Those that have a copy, and whose missing ones are being made.
     #[serde(default)]
-    pub copying: Group,
+    pub copying: PinTally,
     /// Those with several copies on one machine.
     #[serde(default)]
-    pub colocated: Group,
+    pub colocated: PinTally,
     /// Those that nobody has, although all holders have tried for a day; they are among the lost or the awaited, too.
     #[serde(default)]
-    pub failed: Named,
+    pub failed: NamedPinTally,
     /// Whether all pins were looked at in the time there is for it.
     pub complete: bool,
     /// The stores of all members that hold content.
@@ -88,13 +88,13 @@ pub struct ContentHealth {
 }
 
 impl ContentHealth {
-    fn count(&mut self, cid: &Cid, verdict: Verdict) {
+    fn count(&mut self, cid: &Cid, verdict: CopyVerdict) {
         match verdict {
-            Verdict::Kept => {}
-            Verdict::Copying => self.copying.add(cid),
-            Verdict::Short => self.short.add(cid),
-            Verdict::Awaited => self.awaited.add(cid),
-            Verdict::Lost => self.lost.add(cid),
+            CopyVerdict::Kept => {}
+            CopyVerdict::Copying => self.copying.add(cid),
+            CopyVerdict::Short => self.short.add(cid),
+            CopyVerdict::Awaited => self.awaited.add(cid),
+            CopyVerdict::Lost => self.lost.add(cid),
         }
     }
 }
@@ -106,7 +106,7 @@ fn is_colocated(pin: &Pin, machines: &[(u64, Member)]) -> bool {
 }
 
 /// Whether a pin that no holder has will hardly ever be had, as far as its holders have tried.
-fn is_hopeless(copies: Copies, age: Duration) -> bool {
+fn is_hopeless(copies: CopyCounts, age: Duration) -> bool {
     let nobody = copies.named > 0 && copies.there == 0 && copies.silent == 0;
     nobody && age >= DAY && copies.given_up == copies.named
 }
@@ -165,7 +165,7 @@ impl HealthService {
                 return Ok(false);
             };
             let Some(page) = page.transpose()? else { return Ok(true) };
-            let awaited = page.iter().filter(|(_, copies)| copies.judge() == Verdict::Awaited);
+            let awaited = page.iter().filter(|(_, copies)| copies.judge() == CopyVerdict::Awaited);
             let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
             for ((cid, made, colocated), copies) in page {
                 if colocated {
@@ -175,7 +175,7 @@ impl HealthService {
                 if is_hopeless(copies, Duration::from_secs(age)) {
                     self.local.find(&cid)?.iter().for_each(|pin| health.failed.add(pin));
                 }
-                health.count(&cid, if lost.contains(&cid) { Verdict::Lost } else { copies.judge() });
+                health.count(&cid, if lost.contains(&cid) { CopyVerdict::Lost } else { copies.judge() });
             }
         }
     }
@@ -187,15 +187,15 @@ mod tests {
     use crate::placement::copies::{HolderStatus, MANY};
     use pinfold_tracker::TrackerStatus;
 
-    fn copies(fewest: i32, said: &[TrackerStatus], attempts: u32) -> Copies {
-        Copies::of(fewest, said.iter().map(|status| HolderStatus { status: *status, attempts }))
+    fn copies(fewest: i32, reported: &[TrackerStatus], attempts: u32) -> CopyCounts {
+        CopyCounts::of(fewest, reported.iter().map(|status| HolderStatus { status: *status, attempts }))
     }
 
     #[test]
     fn people_hear_of_what_every_holder_has_tried_for_a_day() {
         use TrackerStatus::{ClusterError, PinError, Pinned};
-        let of = |said: &[TrackerStatus], attempts, hours| {
-            is_hopeless(copies(1, said, attempts), DAY / 24 * hours)
+        let of = |reported: &[TrackerStatus], attempts, hours| {
+            is_hopeless(copies(1, reported, attempts), DAY / 24 * hours)
         };
         assert!(of(&[PinError, PinError], MANY, 25));
         assert!(!of(&[PinError, PinError], MANY, 23), "it is new");

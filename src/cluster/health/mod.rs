@@ -34,7 +34,7 @@ pub struct HealthService {
     pins: Arc<PinService>,
     files: Arc<FileService>,
     naming: Arc<NameService>,
-    last_look: smol::lock::Mutex<Option<recent::Look>>,
+    last_look: smol::lock::Mutex<Option<recent::CachedSurvey>>,
 }
 
 impl HealthService {

@@ -16,7 +16,7 @@ const FULL: u64 = 90;
 /// What kind of thing wants attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Concern {
+pub enum ProblemKind {
     /// No leader: nothing can be added.
     Leaderless,
     Silent,
@@ -57,8 +57,8 @@ pub enum Concern {
 
 /// Something that a person should do, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attention {
-    pub concern: Concern,
+pub struct Problem {
+    pub concern: ProblemKind,
     /// The board that it is about, by its peer id; empty when it is about all.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub peer: String,
@@ -77,7 +77,7 @@ pub struct Overview {
     pub boards: Vec<MemberHealth>,
     pub content: ContentHealth,
     /// Most urgent first.
-    pub attention: Vec<Attention>,
+    pub attention: Vec<Problem>,
     /// Whether who asks may change nothing; left out where he may.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
@@ -106,8 +106,8 @@ impl HealthService {
                 its.plain(),
                 others.plain()
             );
-            overview.attention.push(Attention {
-                concern: Concern::Clock,
+            overview.attention.push(Problem {
+                concern: ProblemKind::Clock,
                 peer,
                 what,
                 command: own("doctor"),
@@ -118,10 +118,10 @@ impl HealthService {
     }
 
     /// What would keep people from finding the cluster when a board fails.
-    fn address_concerns(&self, boards: &[MemberHealth]) -> Vec<Attention> {
+    fn address_concerns(&self, boards: &[MemberHealth]) -> Vec<Problem> {
         let mut all = Vec::new();
         let mut add = |concern, what, command| {
-            all.push(Attention { concern, peer: String::new(), what, command: own(command) })
+            all.push(Problem { concern, peer: String::new(), what, command: own(command) })
         };
         let holders = self.local.holder_ids();
         let open: Vec<String> = holders
@@ -135,12 +135,12 @@ impl HealthService {
             let name =
                 boards.iter().find(|board| board.peer == *open).map_or(open.as_str(), MemberHealth::label);
             let what = format!("only {name} has its page open, so the page, the drive and links stop when it is off: open it on another board too");
-            add(Concern::Page, what, "open");
+            add(ProblemKind::Page, what, "open");
         }
         if let Some(name) = self.naming.conflict() {
             let what =
                 format!("another device on the network answers as {name}: give the cluster another name");
-            add(Concern::Name, what, "open --name NAME");
+            add(ProblemKind::Name, what, "open --name NAME");
         }
         all
     }
@@ -172,14 +172,14 @@ pub fn names<'a>(some: impl IntoIterator<Item = &'a String>, count: u64) -> Stri
     }
 }
 
-fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention> {
+fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> {
     let mut all = Vec::new();
     let mut add = |concern, peer: &str, what: String, command: &str| {
-        all.push(Attention { concern, peer: peer.to_owned(), what, command: own(command) });
+        all.push(Problem { concern, peer: peer.to_owned(), what, command: own(command) });
     };
     if health.leader.is_none() {
         let what = "no leader, so the cluster is read-only until more than half of its boards are running";
-        add(Concern::Leaderless, "", what.into(), "doctor");
+        add(ProblemKind::Leaderless, "", what.into(), "doctor");
     }
     for silent in health.members.iter().filter(|member| !member.connected) {
         let name = silent.label();
@@ -197,7 +197,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             ),
         };
         add(
-            Concern::Silent,
+            ProblemKind::Silent,
             &silent.peer,
             format!("{called} is silent: check its power and network; {remedy}"),
             &command,
@@ -205,13 +205,13 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
     }
     for (concern, group, what, command) in [
         (
-            Concern::Lost,
+            ProblemKind::Lost,
             &content.lost,
             "no reachable copy: start the boards that had it, or add it again",
             "ls --lost",
         ),
         (
-            Concern::Short,
+            ProblemKind::Short,
             &content.short,
             "too few copies: a board is off or full, or its copy is damaged",
             "ls --at-risk",
@@ -229,14 +229,14 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             things(failed.group.count),
             names(&failed.names, failed.group.count)
         );
-        add(Concern::Failed, "", what, &format!("status {}", failed.group.example));
+        add(ProblemKind::Failed, "", what, &format!("status {}", failed.group.example));
     }
     for board in content.scrubs.iter().filter(|board| board.status.failing) {
         let what = format!(
             "{} keeps finding damaged blocks, {} so far: replace its card or disk",
             board.peername, board.status.damaged
         );
-        add(Concern::Disk, &board.peer, what, "doctor");
+        add(ProblemKind::Disk, &board.peer, what, "doctor");
     }
     for board in content.scrubs.iter().filter(|board| !board.status.failing && !board.incident.is_empty()) {
         let what = format!(
@@ -244,7 +244,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
              verify the rest",
             board.peername, board.incident
         );
-        add(Concern::Disk, &board.peer, what, "scrub --wait");
+        add(ProblemKind::Disk, &board.peer, what, "scrub --wait");
     }
     let is_full = |store: &&crate::StoreOf| store.limit > 0 && store.used >= store.limit / 100 * FULL;
     for store in content.stores.iter().filter(is_full) {
@@ -254,16 +254,16 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
              folders on fewer boards than there are and rebalance",
             store.peername
         );
-        add(Concern::Full, &store.peer, what, "ls");
+        add(ProblemKind::Full, &store.peer, what, "ls");
     }
     if content.squeezed {
         let what =
             "space ran low, so the oldest removed files were deleted early: add a board or a larger disk";
-        add(Concern::Full, "", what.into(), "removed");
+        add(ProblemKind::Full, "", what.into(), "removed");
     }
     for member in health.members.iter().filter(|member| !member.undelivered.is_empty()) {
         let what = format!("{} cannot deliver alerts: {}", member.label(), member.undelivered);
-        add(Concern::Undelivered, &member.peer, what, "notify");
+        add(ProblemKind::Undelivered, &member.peer, what, "notify");
     }
     for member in &health.members {
         let Some(ends) = member.certificate_ends else { continue };
@@ -277,7 +277,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
         } else {
             format!("the certificate of {name} expires on {day} UTC: renew it before then")
         };
-        add(Concern::Certificate, &member.peer, what, "doctor");
+        add(ProblemKind::Certificate, &member.peer, what, "doctor");
     }
     for member in &health.members {
         let Some(failed) = &member.failed_logins else { continue };
@@ -285,18 +285,18 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             "{} saw {failed}: someone is guessing, or a device has outdated credentials",
             member.label()
         );
-        add(Concern::Logins, &member.peer, what, "doctor");
+        add(ProblemKind::Logins, &member.peer, what, "doctor");
     }
     match health.members.len() {
         1 => add(
-            Concern::Few,
+            ProblemKind::Few,
             "",
             "only one board holds everything: a second one would keep a copy".into(),
             "invite",
         ),
         2 => {
             let what = "with two boards, nothing can be added while one is off: add a third, even one that only votes";
-            add(Concern::Few, "", what.into(), "invite --witness");
+            add(ProblemKind::Few, "", what.into(), "invite --witness");
         }
         _ => {}
     }
@@ -305,14 +305,14 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             "{} with several copies on one machine, which can fail as a whole: add a board on another machine",
             things(content.colocated.count)
         );
-        add(Concern::Colocated, "", what, "invite");
+        add(ProblemKind::Colocated, "", what, "invite");
     }
     let versions = health.members.iter().map(|member| member.version.as_str());
     let versions: BTreeSet<&str> = versions.filter(|version| !version.is_empty()).collect();
     if versions.len() > 1 {
         let versions = versions.into_iter().collect::<Vec<_>>().join(", ");
         add(
-            Concern::Versions,
+            ProblemKind::Versions,
             "",
             format!("the boards run different versions ({versions}): upgrade the older ones"),
             "peers ls",

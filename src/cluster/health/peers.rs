@@ -1,7 +1,7 @@
 //! Peers: who they are, who is connected to whom, what Raft thinks of them.
 
 use super::HealthService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::multiaddr::Protocol;
@@ -21,18 +21,18 @@ const IPFS_ID: Duration = Duration::from_secs(5);
 
 /// Who are you: JSON of [`IdResponse`].
 const ID: Method<(), String> = Method::of_members("cluster.id", crate::PEER_TIMEOUT);
-const LINKS: Method<(), Links> = Method::of_members("cluster.links", crate::PEER_TIMEOUT);
+const LINKS: Method<(), PeerConnections> = Method::of_members("cluster.links", crate::PEER_TIMEOUT);
 
 /// Whom a peer is connected to.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Links {
+struct PeerConnections {
     pub cluster: Vec<String>,
     pub ipfs_id: Option<String>,
     /// IPFS nodes that its IPFS node is connected to.
     pub ipfs: Vec<String>,
 }
 
-pub(crate) fn answers(calls: &Calls<'_, HealthService>) {
+pub(crate) fn answers(calls: &Handlers<'_, HealthService>) {
     calls.one(&ID, |service, _, ()| {
         Box::pin(async {
             serde_json::to_string(&service.id().await).map_err(|e| Error::internal(e.to_string()))
@@ -159,7 +159,7 @@ impl HealthService {
     }
 
     /// Whom this peer and its IPFS node are connected to.
-    async fn links(&self) -> Links {
+    async fn links(&self) -> PeerConnections {
         let members = self.local.member_ids();
         let host = self.local.rpc.host();
         let cluster = members
@@ -167,7 +167,7 @@ impl HealthService {
             .filter(|p| **p != self.local.me && host.is_connected(p))
             .map(ToString::to_string)
             .collect();
-        let mut links = Links { cluster, ..Links::default() };
+        let mut links = PeerConnections { cluster, ..PeerConnections::default() };
         if let Ok(id) = runtime::timeout(IPFS_ID, "the IPFS daemon", self.local.ipfs.id()).await {
             links.ipfs_id = Some(id.id.to_string());
             let peers = runtime::timeout(IPFS_ID, "the IPFS daemon", self.local.ipfs.swarm_peers()).await;

@@ -2,7 +2,7 @@
 
 use super::HealthService;
 use crate::metrics::SHORTEST_PAUSE;
-use crate::monitor::{Ping, Reading, PING};
+use crate::monitor::{MetricReading, Ping, PING};
 use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -25,7 +25,7 @@ impl HealthService {
     }
 
     /// Who we are and who our IPFS node is, as far as it says so soon enough; else as it said the last time.
-    async fn ping(&self) -> Reading {
+    async fn ping(&self) -> MetricReading {
         let settings = &self.local.settings;
         let mut ping = Ping {
             peer_name: self.local.name.clone(),
@@ -56,7 +56,7 @@ impl HealthService {
         }
         let value = serde_json::to_string(&ping).unwrap_or_default();
         let ttl_ms = (settings.ping_interval * 2).as_millis() as u64;
-        Reading { name: PING.into(), value, weight: 0, partitionable: false, ttl_ms }
+        MetricReading { name: PING.into(), value, weight: 0, partitionable: false, ttl_ms }
     }
 }
 

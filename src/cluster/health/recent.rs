@@ -16,21 +16,21 @@ const KEPT: Duration = Duration::from_secs(60);
 
 /// What a look depends on.
 #[derive(Clone, Debug, PartialEq)]
-struct Seen {
+struct SurveyInputs {
     applied: u64,
     /// The members, and whether each answered.
     boards: Vec<(PeerId, bool)>,
 }
 
-pub(crate) struct Look {
+pub(crate) struct CachedSurvey {
     health: ContentHealth,
-    seen: Seen,
+    seen: SurveyInputs,
     made: Instant,
     took: Duration,
 }
 
-impl Look {
-    fn is_good(&self, seen: &Seen, now: Instant) -> bool {
+impl CachedSurvey {
+    fn is_good(&self, seen: &SurveyInputs, now: Instant) -> bool {
         let worth = if self.seen.applied == seen.applied { WORTH } else { WORTH_CHANGED };
         self.seen.boards == seen.boards
             && now.duration_since(self.made) < self.took.saturating_mul(worth).min(KEPT)
@@ -45,7 +45,7 @@ impl HealthService {
         let consensus = &self.local.consensus;
         let begun = Instant::now();
         let boards = consensus.members().iter().map(|m| (m.peer_id, consensus.answers(m))).collect();
-        let seen = Seen { applied: consensus.status().applied, boards };
+        let seen = SurveyInputs { applied: consensus.status().applied, boards };
         if let Some(look) = last.as_ref().filter(|look| look.is_good(&seen, begun)) {
             return Ok(ContentHealth { pins: self.local.count(), ..look.health.clone() });
         }
@@ -56,7 +56,7 @@ impl HealthService {
             health.failed.names.retain(|cid| !cid.is_empty());
         }
         let made = Instant::now();
-        *last = Some(Look { health: health.clone(), seen, made, took: made - begun });
+        *last = Some(CachedSurvey { health: health.clone(), seen, made, took: made - begun });
         Ok(health)
     }
 }
@@ -68,8 +68,8 @@ mod tests {
     #[test]
     fn a_look_is_good_for_a_while_and_for_the_same_boards() {
         let (made, board) = (Instant::now(), PeerId::random());
-        let seen = |applied, answers| Seen { applied, boards: vec![(board, answers)] };
-        let look = |took| Look { health: ContentHealth::default(), seen: seen(7, true), made, took };
+        let seen = |applied, answers| SurveyInputs { applied, boards: vec![(board, answers)] };
+        let look = |took| CachedSurvey { health: ContentHealth::default(), seen: seen(7, true), made, took };
         let after = |seconds| made + Duration::from_secs(seconds);
         let slow = look(Duration::from_secs(1));
         assert!(slow.is_good(&seen(7, true), after(9)) && !slow.is_good(&seen(7, true), after(10)));

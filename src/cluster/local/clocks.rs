@@ -5,7 +5,7 @@
 //! is taken off, so that an answer is good to about the round trip.
 
 use super::LocalPeer;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use futures::future::join_all;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Error;
@@ -31,7 +31,7 @@ pub struct ClockOf {
     pub error: String,
 }
 
-pub(crate) fn answers(calls: &Calls<'_, LocalPeer>) {
+pub(crate) fn answers(calls: &Handlers<'_, LocalPeer>) {
     calls.one(&CLOCK, |_, _, ()| Box::pin(async { Ok(Timestamp::now().unix_nanos()) }));
 }
 

@@ -8,7 +8,7 @@ mod time;
 pub use reads::TreeTotals;
 
 use crate::accounts::Accounts;
-use crate::{ClusterSettings, Parts};
+use crate::{ClusterParts, ClusterSettings};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::VersionInfo;
@@ -38,8 +38,9 @@ pub struct LocalPeer {
 }
 
 impl LocalPeer {
-    pub(crate) fn new(parts: Parts) -> Arc<Self> {
-        let Parts { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers } = parts;
+    pub(crate) fn new(parts: ClusterParts) -> Arc<Self> {
+        let ClusterParts { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers } =
+            parts;
         Arc::new(LocalPeer { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers })
     }
 

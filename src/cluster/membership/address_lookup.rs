@@ -5,7 +5,7 @@
 //! never hears of the change. Any third board that both of them found again knows where they are.
 
 use super::MembershipService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_trait::async_trait;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::Result;
@@ -23,26 +23,27 @@ const LOOK: Duration = Duration::from_secs(5);
 const ASKED: usize = 3;
 
 /// Where do you see these members? Those that you are connected to, with their addresses.
-const WHERE: Method<Vec<String>, Vec<Seen>> = Method::of_members("cluster.where", Duration::from_secs(5));
+const WHERE: Method<Vec<String>, Vec<KnownAddresses>> =
+    Method::of_members("cluster.where", Duration::from_secs(5));
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Seen {
+struct KnownAddresses {
     peer: String,
     addresses: Vec<String>,
 }
 
-pub(crate) fn answers(calls: &Calls<'_, MembershipService>) {
+pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
     calls.one(&WHERE, |service, _, missing| Box::pin(async move { Ok(service.seen(&missing)) }));
 }
 
 impl MembershipService {
     /// The connected ones of these members, and where they say they are.
-    fn seen(&self, wanted: &[String]) -> Vec<Seen> {
+    fn seen(&self, wanted: &[String]) -> Vec<KnownAddresses> {
         let host = self.local.rpc.host();
         let members = self.local.member_ids().into_iter().filter(|peer| host.answers(peer));
         let seen = members.map(|peer| (peer.to_string(), host.addresses_of(&peer)));
         seen.filter(|(peer, _)| wanted.contains(peer))
-            .map(|(peer, addresses)| Seen {
+            .map(|(peer, addresses)| KnownAddresses {
                 peer,
                 addresses: addresses.iter().map(ToString::to_string).collect(),
             })

@@ -5,7 +5,7 @@
 //! goes from member to member by a call, to those that hold content.
 
 use super::MembershipService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
@@ -20,7 +20,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// What is the key with this mark? `None` where it is not known.
 const ASK: Method<Key, Option<Key>> = Method::of_members("cluster.content_key", ANSWER);
 
-pub(crate) fn answers(calls: &Calls<'_, MembershipService>) {
+pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
     calls.one(&ASK, |service, caller, mark| Box::pin(tell(service, caller, mark)));
 }
 

@@ -43,7 +43,7 @@ const HEAR_ALL: Duration = Duration::from_millis(5 * founding::PROBE);
 const MAX_FILE: u64 = 1 << 20;
 
 /// What this peer is, for those who ask.
-enum Stage {
+enum FoundingStage {
     /// Not known yet.
     Starting,
     /// Fresh, without a founding set: it waits to be let into a cluster, or founds one of its own.
@@ -64,7 +64,7 @@ pub struct BootstrapResponder {
 struct Inner {
     rpc: Rpc,
     data: PathBuf,
-    stage: Mutex<Stage>,
+    stage: Mutex<FoundingStage>,
     started: Instant,
     /// Full when an answer came that the founding has not looked at yet.
     news: Notify,
@@ -120,7 +120,7 @@ impl BootstrapResponder {
         let inner = Inner {
             rpc: rpc.clone(),
             data: data.to_owned(),
-            stage: Mutex::new(Stage::Starting),
+            stage: Mutex::new(FoundingStage::Starting),
             started: Instant::now(),
             news: Notify::default(),
         };
@@ -132,19 +132,19 @@ impl BootstrapResponder {
 
     /// From now on this peer is a member; `chosen` is what it was founded with, if it was.
     pub async fn is_member(&self, consensus: &Consensus, chosen: Option<FoundingPlan>) {
-        *self.inner.stage.lock().await = Stage::Member(consensus.downgrade(), chosen);
+        *self.inner.stage.lock().await = FoundingStage::Member(consensus.downgrade(), chosen);
     }
 
     /// From now on this peer is known to be fresh, and without a founding set.
     pub async fn is_fresh(&self) {
-        *self.inner.stage.lock().await = Stage::Fresh;
+        *self.inner.stage.lock().await = FoundingStage::Fresh;
     }
 
     /// Writes down what this peer was told and may be told again ([`founding::Restart`]), beside what it promised. A
     /// founding is over with that: its record would be written over otherwise.
     pub async fn remember(&self, raft_id: RaftId, list: Vec<String>, bootstrap: Vec<String>) -> Result<()> {
         let mut stage = self.inner.stage.lock().await;
-        *stage = Stage::Starting;
+        *stage = FoundingStage::Starting;
         let data = self.inner.data.clone();
         runtime::unblock(move || {
             let record = read_record(&data)?;
@@ -172,7 +172,7 @@ impl BootstrapResponder {
     /// [`Kind::Unavailable`] after `limit`, saying who is missing and why; [`Kind::Conflict`] when a person must
     /// decide; what the disk says.
     pub async fn found(&self, founding: Founding, limit: Duration) -> Result<FoundingOutcome> {
-        *self.inner.stage.lock().await = Stage::Founding(Box::new(founding));
+        *self.inner.stage.lock().await = FoundingStage::Founding(Box::new(founding));
         let deadline = Instant::now() + limit;
         let mut told = Instant::now();
         let mut joining: Option<Instant> = None;
@@ -181,7 +181,7 @@ impl BootstrapResponder {
                 let mut stage = self.inner.stage.lock().await;
                 let now = self.now();
                 let mail = self.with(&mut stage, |founding| founding.tick(now)).await?;
-                let Stage::Founding(founding) = &*stage else {
+                let FoundingStage::Founding(founding) = &*stage else {
                     return Err(Error::internal("founding the cluster ended without a result"));
                 };
                 let state = (founding.present(now), founding.needed(), founding.missing(now));
@@ -234,10 +234,10 @@ impl BootstrapResponder {
     }
 
     /// Lets the founding do something, and saves what it wants remembered before anybody hears of it.
-    async fn with<T>(&self, stage: &mut Stage, work: impl FnOnce(&mut Founding) -> T) -> Result<T> {
+    async fn with<T>(&self, stage: &mut FoundingStage, work: impl FnOnce(&mut Founding) -> T) -> Result<T> {
         let founding = match stage {
-            Stage::Founding(founding) => founding,
-            Stage::Failed(error) => return Err(error.clone()),
+            FoundingStage::Founding(founding) => founding,
+            FoundingStage::Failed(error) => return Err(error.clone()),
             _ => return Err(Error::unavailable("this peer is not founding a cluster")),
         };
         let result = work(founding);
@@ -246,7 +246,7 @@ impl BootstrapResponder {
             if let Err(error) = runtime::unblock(move || write_record(&data, &record)).await {
                 // What it has in mind is not on disk: it must not say another word.
                 let error = error.context("cannot record the founding of the cluster");
-                *stage = Stage::Failed(error.clone());
+                *stage = FoundingStage::Failed(error.clone());
                 return Err(error);
             }
         }
@@ -301,15 +301,15 @@ impl BootstrapResponder {
         let from = from.to_string();
         let mut stage = self.inner.stage.lock().await;
         match &mut *stage {
-            Stage::Starting => Ok(FoundingReply::Starting),
-            Stage::Fresh => Ok(FoundingReply::OtherList(Vec::new())),
-            Stage::Founding(_) | Stage::Failed(_) => {
+            FoundingStage::Starting => Ok(FoundingReply::Starting),
+            FoundingStage::Fresh => Ok(FoundingReply::OtherList(Vec::new())),
+            FoundingStage::Founding(_) | FoundingStage::Failed(_) => {
                 let now = self.now();
                 let answer = self.with(&mut stage, |founding| founding.answer(now, &from, &ask)).await;
                 self.inner.news.notify();
                 answer
             }
-            Stage::Member(consensus, chosen) => {
+            FoundingStage::Member(consensus, chosen) => {
                 let founders = chosen.as_ref().filter(|plan| plan.has(&from, ask.raft_id));
                 if let Some(plan) = founders {
                     return Ok(FoundingReply::Chosen(plan.clone()));

@@ -1,7 +1,7 @@
 //! Becoming a member: what a board says that comes, and what it is told.
 
 use super::{version, MembershipService};
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_net::rpc::{Method, Rpc};
@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 const JOIN: Method<JoinRequest, JoinReply> = Method::open("cluster.join", LIMIT);
 
-pub(crate) fn answers(calls: &Calls<'_, MembershipService>) {
+pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
     calls.one(&JOIN, |service, caller, request| Box::pin(let_in(service, caller, request, false)));
 }
 

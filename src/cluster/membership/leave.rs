@@ -4,7 +4,7 @@
 //! in the background ([`removal`]); a peer that leaves as it stops has only seconds, and stays a member if they are not
 //! enough. A dead member is removed at once: nothing can be saved from it, and the caller is told what is lost.
 
-use super::removal::{self, Drained};
+use super::removal::{self, DrainOrigin};
 use super::MembershipService;
 use crate::monitor::PING;
 use crate::placement::repin::progress_of;
@@ -82,17 +82,18 @@ impl MembershipService {
     }
 
     /// `None` for a peer that is dead.
-    async fn drain_if_alive(&self, peer: PeerId) -> Result<Option<Drained>> {
+    async fn drain_if_alive(&self, peer: PeerId) -> Result<Option<DrainOrigin>> {
         let answers = || peer == self.local.me || self.local.rpc.host().answers(&peer);
         let readings = &self.metrics.readings;
         let ping = readings.lock().valid_until(PING, &peer);
         if !answers() && ping.is_some_and(|until| until <= readings.now_ms()) {
             return Ok(None);
         }
-        let drained = if self.placement.is_drained(&peer) { Drained::Before } else { Drained::ForRemoval };
+        let drained =
+            if self.placement.is_drained(&peer) { DrainOrigin::Before } else { DrainOrigin::ForRemoval };
         match self.placement.set_drained(peer, true).await {
             Ok(()) => Ok(Some(drained)),
-            Err(error) if error.kind() == Kind::Version => Ok(Some(Drained::No)),
+            Err(error) if error.kind() == Kind::Version => Ok(Some(DrainOrigin::No)),
             Err(error) if answers() => Err(removal::remains(peer, &error)),
             Err(_) => Ok(None),
         }

@@ -28,7 +28,7 @@ const AGAIN: Duration = Duration::from_secs(2);
 /// How the leaving peer came to be drained.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Drained {
+pub(crate) enum DrainOrigin {
     Before,
     ForRemoval,
     /// It runs 0.1, which cannot be drained.
@@ -36,13 +36,13 @@ pub(crate) enum Drained {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SavedRemovals {
     format: u8,
-    peers: BTreeMap<String, Drained>,
+    peers: BTreeMap<String, DrainOrigin>,
 }
 
 struct Removal {
-    drained: Drained,
+    drained: DrainOrigin,
     followers: Vec<Sender<Result<MoveProgress>>>,
 }
 
@@ -78,17 +78,18 @@ impl Removals {
         let file = self.file.lock().await;
         let peers =
             self.running.lock().iter().map(|(peer, removal)| (peer.to_string(), removal.drained)).collect();
-        let json = serde_json::to_vec(&Saved { format: FORMAT, peers }).unwrap_or_default();
+        let json = serde_json::to_vec(&SavedRemovals { format: FORMAT, peers }).unwrap_or_default();
         let path = file.clone();
         if let Err(error) = runtime::unblock(move || durable::write_private(&path, &json)).await {
             log::warn!(target: "cluster", "cannot record which peers are being removed: {error}");
         }
     }
 
-    async fn load(&self) -> Vec<(PeerId, Drained)> {
+    async fn load(&self) -> Vec<(PeerId, DrainOrigin)> {
         let path = self.file.lock().await.clone();
         let Ok(json) = std::fs::read(&path) else { return Vec::new() };
-        let Some(saved) = serde_json::from_slice::<Saved>(&json).ok().filter(|saved| saved.format == FORMAT)
+        let Some(saved) =
+            serde_json::from_slice::<SavedRemovals>(&json).ok().filter(|saved| saved.format == FORMAT)
         else {
             log::warn!(target: "cluster", "{} cannot be read: repeat any unfinished `peers rm`", path.display());
             return Vec::new();
@@ -111,7 +112,7 @@ impl MembershipService {
     pub(super) async fn start_removal(
         self: &Arc<Self>,
         peer: PeerId,
-        drained: Drained,
+        drained: DrainOrigin,
     ) -> Receiver<Result<MoveProgress>> {
         let removals = &self.removals;
         let (follower, news) = async_channel::bounded(1);
@@ -135,7 +136,7 @@ impl MembershipService {
         news
     }
 
-    async fn run_removal(&self, peer: PeerId, drained: Drained) {
+    async fn run_removal(&self, peer: PeerId, drained: DrainOrigin) {
         let removals = &self.removals;
         let name = self.local.describe(&peer);
         let outcome = loop {
@@ -151,7 +152,7 @@ impl MembershipService {
         };
         if let Err(error) = &outcome {
             log::warn!(target: "cluster", "{error}");
-            if drained == Drained::ForRemoval {
+            if drained == DrainOrigin::ForRemoval {
                 if let Err(error) = self.placement.set_drained(peer, false).await {
                     log::warn!(target: "cluster", "{name} stays drained: {error}");
                 }
@@ -165,7 +166,7 @@ impl MembershipService {
         }
     }
 
-    async fn attempt_removal(&self, peer: PeerId, drained: Drained) -> Result<()> {
+    async fn attempt_removal(&self, peer: PeerId, drained: DrainOrigin) -> Result<()> {
         let consensus = &self.local.consensus;
         consensus.majority().await.map_err(|error| needs_majority(peer, &error))?;
         let tell = |progress| self.removals.tell(&peer, &Ok(progress));
@@ -180,7 +181,7 @@ impl MembershipService {
     }
 
     /// Returns when the peer has been removed by someone else, or the removal is cancelled.
-    async fn until_moot(&self, peer: PeerId, drained: Drained) -> Result<()> {
+    async fn until_moot(&self, peer: PeerId, drained: DrainOrigin) -> Result<()> {
         loop {
             runtime::sleep(LOOK).await;
             if !self.local.member_ids().contains(&peer) {
@@ -193,13 +194,13 @@ impl MembershipService {
     }
 
     /// A peer that is drained says so with every ping.
-    fn is_cancelled(&self, peer: &PeerId, drained: Drained) -> bool {
+    fn is_cancelled(&self, peer: &PeerId, drained: DrainOrigin) -> bool {
         let readings = &self.metrics.readings;
         let monitor = readings.lock();
         // One that is about to expire may outlast by a moment the reading that came with it.
         let is_heard = monitor.reading(PING, peer, readings.now_ms() + LOOK.as_millis() as u64).is_some();
         drop(monitor);
-        drained != Drained::No && is_heard && !self.placement.is_drained(peer)
+        drained != DrainOrigin::No && is_heard && !self.placement.is_drained(peer)
     }
 }
 

@@ -32,7 +32,7 @@ pub const MAX_LIFE: Duration = Duration::from_secs(366 * 24 * 3_600);
 
 /// What a guest says of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Introduction {
+pub struct GuestRequest {
     pub release: String,
     pub name: String,
     pub witness: bool,
@@ -40,7 +40,7 @@ pub struct Introduction {
 
 /// What a guest learns.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Welcome {
+pub struct GuestReply {
     pub cluster_id: u64,
     pub secret: Key,
 }
@@ -57,13 +57,13 @@ impl JoinHandler {
         JoinHandler { me, consensus: consensus.downgrade(), state }
     }
 
-    async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, words: &[u8]) -> Result<Welcome> {
+    async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, words: &[u8]) -> Result<GuestReply> {
         let consensus = self.consensus.upgrade();
         let consensus = consensus.ok_or_else(|| Error::unavailable("that peer is stopping"))?;
         if consensus.is_witness(&self.me) {
             return Err(super::witness::admits_nobody());
         }
-        let asks: Introduction = postcard::from_bytes(words).map_err(|error| {
+        let asks: GuestRequest = postcard::from_bytes(words).map_err(|error| {
             Error::invalid(format!("the guest's description of itself is invalid: {error}"))
         })?;
         versions::may_join(consensus.cluster_version(), &guest, &asks.release)?;
@@ -75,7 +75,7 @@ impl JoinHandler {
         let came = AdmittedGuest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
         consensus.propose(Command::Trust(TrustChange::Admit(invitation, came))).await?;
         log::info!(target: "cluster", "{name} ({guest}) joins with invitation {invitation:016x}");
-        Ok(Welcome { cluster_id: consensus.status().cluster_id, secret })
+        Ok(GuestReply { cluster_id: consensus.status().cluster_id, secret })
     }
 }
 

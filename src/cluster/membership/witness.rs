@@ -13,7 +13,7 @@
 use super::joining::{self, JoinReply, JoinRequest};
 use super::{version as versions, MembershipService};
 use crate::monitor::PING;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_net::rpc::{Method, Rpc};
@@ -48,7 +48,7 @@ pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<Join
     })
 }
 
-pub(crate) fn answers(calls: &Calls<'_, MembershipService>) {
+pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
     calls.one(&JOIN_AS, |service, caller, asked| Box::pin(let_in(service, caller, asked)));
 }
 

@@ -6,8 +6,8 @@
 //! it has heard it. One task for each of them at most; it ends when the connection does, for a new one starts it anew.
 
 use super::MetricsService;
-use crate::monitor::{Monitor, Reading, Told, PING};
-use crate::rpc::Calls;
+use crate::monitor::{MetricReading, Monitor, SentAlerts, PING};
+use crate::rpc::Handlers;
 use async_channel::Receiver;
 use async_trait::async_trait;
 use libp2p::PeerId;
@@ -36,22 +36,22 @@ const MAX_REASON: usize = 500;
 const LOOK: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
-pub(crate) struct Missed {
+pub(crate) struct MissedReadings {
     /// How often it missed something: one that was told meanwhile may have missed more since.
     times: u64,
     /// Metrics that were taken back; the others are told as they are then.
-    withdrawn: Vec<Reading>,
+    withdrawn: Vec<MetricReading>,
 }
 
-const METRICS: Method<Vec<Reading>, ()> = Method::of_members("cluster.metrics", PUSH_TIMEOUT);
+const METRICS: Method<Vec<MetricReading>, ()> = Method::of_members("cluster.metrics", PUSH_TIMEOUT);
 
-pub(crate) fn answers(calls: &Calls<'_, MetricsService>) {
+pub(crate) fn answers(calls: &Handlers<'_, MetricsService>) {
     calls.repeatedly(&METRICS, |service, teller, readings| {
         Box::pin(async move { hear(service, teller, readings) })
     });
 }
 
-fn hear(service: &MetricsService, teller: PeerId, readings: Vec<Reading>) -> Result<()> {
+fn hear(service: &MetricsService, teller: PeerId, readings: Vec<MetricReading>) -> Result<()> {
     if !service.local.member_ids().contains(&teller) {
         // A peer that has just joined does not know its neighbours yet: they tell it again a moment later.
         return Err(Error::unavailable("this peer is still catching up with the membership"));
@@ -72,7 +72,7 @@ fn hear(service: &MetricsService, teller: PeerId, readings: Vec<Reading>) -> Res
 
 impl MetricsService {
     /// Tells every member that is connected; who does not take it is told again.
-    pub(crate) async fn tell_all(self: &Arc<Self>, readings: &[Reading]) {
+    pub(crate) async fn tell_all(self: &Arc<Self>, readings: &[MetricReading]) {
         let host = self.local.rpc.host();
         let mut connected = self.local.member_ids();
         connected.retain(|peer| *peer != self.local.me && host.is_connected(peer));
@@ -85,7 +85,7 @@ impl MetricsService {
         futures::future::join_all(told).await;
     }
 
-    async fn tell(&self, peer: PeerId, readings: &[Reading]) -> Result<()> {
+    async fn tell(&self, peer: PeerId, readings: &[MetricReading]) -> Result<()> {
         // A peer that hangs must not delay what the others hear beyond its TTL.
         let limit = PUSH_TIMEOUT.min(self.local.settings.ping_interval / 2);
         let mut call = self.metrics_calls.lock().remove(&peer);
@@ -102,7 +102,7 @@ impl MetricsService {
     pub(crate) fn tell_until_heard(
         self: &Arc<Self>,
         peer: PeerId,
-        readings: &[Reading],
+        readings: &[MetricReading],
         mut pause: Duration,
     ) {
         {
@@ -142,20 +142,20 @@ impl MetricsService {
     }
 
     /// All that counts of ourselves, and what this peer does not know to be taken back; and how often it missed something.
-    fn all_readings(&self, peer: &PeerId) -> (u64, Vec<Reading>) {
+    fn all_readings(&self, peer: &PeerId) -> (u64, Vec<MetricReading>) {
         let readings = &self.readings;
         let mut all = readings.lock().readings(&self.local.me, readings.now_ms());
         let missed = self.missed.lock();
         let Some(missed) = missed.get(peer) else { return (0, all) };
         let withdrawn =
             missed.withdrawn.iter().filter(|r| !all.iter().any(|now| now.name == r.name)).cloned();
-        let withdrawn: Vec<Reading> = withdrawn.collect();
+        let withdrawn: Vec<MetricReading> = withdrawn.collect();
         all.extend(withdrawn);
         (missed.times, all)
     }
 
     /// What this peer's notices have told people goes along with its pings, for the members that would go on with it.
-    pub fn share_told(&self, told: Told) {
+    pub fn share_told(&self, told: SentAlerts) {
         *self.told.lock() = Some(told);
     }
 
@@ -187,7 +187,7 @@ impl MetricsService {
     }
 
     /// The other members that run and send notices, with what those have told.
-    pub fn tellers(&self) -> Vec<(PeerId, Told)> {
+    pub fn tellers(&self) -> Vec<(PeerId, SentAlerts)> {
         let readings = &self.readings;
         let monitor = readings.lock();
         let now = readings.now_ms();
@@ -233,20 +233,20 @@ impl MetricsService {
 }
 
 /// Tells a member that has just connected everything at once: allocation counts on it.
-pub(super) struct Greeter {
+pub(super) struct InitialSender {
     service: Arc<MetricsService>,
     events: Receiver<HostEvent>,
     connected: Option<PeerId>,
 }
 
-impl Greeter {
+impl InitialSender {
     pub(super) fn new(service: &Arc<MetricsService>) -> Self {
-        Greeter { service: service.clone(), events: service.local.rpc.host().events(), connected: None }
+        InitialSender { service: service.clone(), events: service.local.rpc.host().events(), connected: None }
     }
 }
 
 #[async_trait]
-impl Worker for Greeter {
+impl Worker for InitialSender {
     fn name(&self) -> String {
         "metrics-greeting".into()
     }

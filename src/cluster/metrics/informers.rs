@@ -1,7 +1,7 @@
 //! Informers: what this peer measures about itself and tells the others.
 
 use super::MetricsService;
-use crate::monitor::Reading;
+use crate::monitor::MetricReading;
 use async_trait::async_trait;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -19,7 +19,7 @@ const ASK_IPFS: Duration = Duration::from_secs(10);
 pub(crate) const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Measure {
+pub enum MetricSource {
     /// The repository of the IPFS node.
     Disk(DiskMetric),
     /// Nothing: the `tag:<key>` metrics are as configured.
@@ -35,13 +35,13 @@ pub enum Measure {
 pub struct Informer {
     /// How long a value is good.
     pub ttl: Duration,
-    pub measure: Measure,
+    pub measure: MetricSource,
 }
 
 impl MetricsService {
-    async fn measure(&self, informer: &Informer) -> Result<Vec<Reading>> {
+    async fn measure(&self, informer: &Informer) -> Result<Vec<MetricReading>> {
         let ttl_ms = informer.ttl.as_millis() as u64;
-        let reading = |name: &str, value: String, weight: i64, partitionable: bool| Reading {
+        let reading = |name: &str, value: String, weight: i64, partitionable: bool| MetricReading {
             name: name.into(),
             value,
             weight,
@@ -50,19 +50,19 @@ impl MetricsService {
         };
         let as_weight = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         Ok(match &informer.measure {
-            Measure::Tags(tags) => {
+            MetricSource::Tags(tags) => {
                 tags.iter().map(|(k, v)| reading(&format!("tag:{k}"), v.clone(), 0, true)).collect()
             }
-            Measure::PinQueue(bucket) => {
+            MetricSource::PinQueue(bucket) => {
                 let waiting = self.local.tracker().waiting_pins() as u64;
                 vec![reading("pinqueue", waiting.to_string(), -as_weight(waiting / (*bucket).max(1)), false)]
             }
-            Measure::NumPin => {
+            MetricSource::NumPin => {
                 // What the cluster keeps here. Asking IPFS would mean to list its pins, each time all of them.
                 let pins = self.local.state.count(Table::Local);
                 vec![reading("numpin", pins.to_string(), -as_weight(pins), false)]
             }
-            Measure::Disk(metric) => {
+            MetricSource::Disk(metric) => {
                 let limit = ASK_IPFS.min(informer.ttl);
                 let stat = runtime::timeout(limit, "the IPFS daemon", self.local.ipfs.repo_stat()).await?;
                 let free = stat.storage_max.saturating_sub(stat.repo_size);
@@ -92,15 +92,20 @@ impl MetricsService {
     }
 
     /// Our own readings count like anybody's.
-    pub(crate) fn keep(&self, readings: Vec<Reading>) {
+    pub(crate) fn keep(&self, readings: Vec<MetricReading>) {
         let shared = &self.readings;
         shared.lock().take(self.local.me, readings, shared.now_ms(), Timestamp::now());
     }
 
     /// Lets a metric of ours expire now, here and at the others, with the alert that belongs to that.
     async fn withdraw(self: &Arc<Self>, name: &str) {
-        let reading =
-            Reading { name: name.into(), value: "0".into(), weight: 0, partitionable: false, ttl_ms: 1 };
+        let reading = MetricReading {
+            name: name.into(),
+            value: "0".into(),
+            weight: 0,
+            partitionable: false,
+            ttl_ms: 1,
+        };
         self.keep(vec![reading.clone()]);
         self.tell_all(&[reading]).await;
     }
@@ -108,7 +113,7 @@ impl MetricsService {
 
 /// Measures one kind of thing and tells everybody, at half of its TTL, after an error at a quarter; the disk also after
 /// so many pins, for those make it grow, and when one found no room.
-pub(super) struct Reporter {
+pub(super) struct MetricReporter {
     service: Arc<MetricsService>,
     informer: Informer,
     /// The tracker's count of pins when the last round began.
@@ -116,20 +121,20 @@ pub(super) struct Reporter {
     is_failing: bool,
 }
 
-impl Reporter {
+impl MetricReporter {
     pub(super) fn new(service: &Arc<MetricsService>, informer: Informer) -> Self {
-        Reporter { service: service.clone(), informer, pinned: 0, is_failing: false }
+        MetricReporter { service: service.clone(), informer, pinned: 0, is_failing: false }
     }
 }
 
 #[async_trait]
-impl Worker for Reporter {
+impl Worker for MetricReporter {
     fn name(&self) -> String {
         match self.informer.measure {
-            Measure::Disk(_) => "informer-disk",
-            Measure::Tags(_) => "informer-tags",
-            Measure::PinQueue(_) => "informer-pinqueue",
-            Measure::NumPin => "informer-numpin",
+            MetricSource::Disk(_) => "informer-disk",
+            MetricSource::Tags(_) => "informer-tags",
+            MetricSource::PinQueue(_) => "informer-pinqueue",
+            MetricSource::NumPin => "informer-numpin",
         }
         .into()
     }
@@ -137,7 +142,7 @@ impl Worker for Reporter {
     async fn wait(&mut self, last: Option<Round>) {
         let Some(last) = last else { return };
         let tracker = self.service.local.tracker();
-        let is_disk = matches!(self.informer.measure, Measure::Disk(_));
+        let is_disk = matches!(self.informer.measure, MetricSource::Disk(_));
         let refused = async {
             if !is_disk || last.failed {
                 std::future::pending::<()>().await;

@@ -6,7 +6,7 @@
 
 use super::MetricsService;
 use crate::monitor::machine_id;
-use crate::Measure;
+use crate::MetricSource;
 use libp2p::PeerId;
 use std::sync::LazyLock;
 
@@ -30,7 +30,7 @@ impl MetricsService {
     /// This peer's machine, as its ping reports it; empty if unknown.
     pub(crate) fn own_machine(&self) -> String {
         let tag = self.local.settings.informers.iter().find_map(|informer| match &informer.measure {
-            Measure::Tags(tags) => tags.get(MACHINE_TAG),
+            MetricSource::Tags(tags) => tags.get(MACHINE_TAG),
             _ => None,
         });
         let name = tag.or(BOOT_ID.as_ref());

@@ -17,11 +17,11 @@ mod readiness;
 mod swarm;
 
 pub(crate) use informers::SHORTEST_PAUSE;
-pub use informers::{Informer, Measure};
+pub use informers::{Informer, MetricSource};
 pub use readiness::NotReady;
 
 use crate::local::LocalPeer;
-use crate::monitor::{Monitor, Told};
+use crate::monitor::{Monitor, SentAlerts};
 use crate::RPC_PROTOCOL;
 use libp2p::PeerId;
 use parking_lot::{Mutex, MutexGuard};
@@ -60,13 +60,13 @@ pub struct MetricsService {
     local: Arc<LocalPeer>,
     pub(crate) readings: Arc<Readings>,
     /// Members that have not heard all of our metrics, and are told.
-    missed: Mutex<BTreeMap<PeerId, broadcast::Missed>>,
+    missed: Mutex<BTreeMap<PeerId, broadcast::MissedReadings>>,
     /// The calls that metrics travel on, while they are not in use.
     metrics_calls: Mutex<BTreeMap<PeerId, pinfold_net::rpc::Call>>,
     /// Signalled when a member told of an IPFS node that is new to us: it need not wait for the next round.
     new_node: Notify,
     /// What people know from our notices.
-    pub(crate) told: Mutex<Option<Told>>,
+    pub(crate) told: Mutex<Option<SentAlerts>>,
     /// When a certificate of our HTTP APIs ends, if that is soon; Unix time.
     pub(crate) certificate_ends: Mutex<Option<i64>>,
     pub(crate) undelivered: Mutex<String>,
@@ -93,12 +93,12 @@ impl MetricsService {
         let workers = &self.local.workers;
         let settings = &self.local.settings;
         let mut tasks = vec![
-            workers.start(broadcast::Greeter::new(self)),
+            workers.start(broadcast::InitialSender::new(self)),
             workers.start(duplicate_ids::DuplicateCheck::new(self)),
             workers.start(readiness::FullLeaderCheck(self.clone())),
         ];
         for informer in &settings.informers {
-            tasks.push(workers.start(informers::Reporter::new(self, informer.clone())));
+            tasks.push(workers.start(informers::MetricReporter::new(self, informer.clone())));
         }
         if let Some(delay) = settings.connect_swarms {
             tasks.push(workers.start(swarm::SwarmConnector::new(self, delay)));

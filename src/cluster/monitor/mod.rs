@@ -34,7 +34,7 @@ pub const CONTENT_AWAY: &str = "content-away";
 
 /// A metric as a peer sends it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reading {
+pub struct MetricReading {
     /// `ping`, `freespace`, `tag:group`, …
     pub name: String,
     pub value: String,
@@ -47,11 +47,11 @@ pub struct Reading {
 }
 
 /// What people were told of troubles, by the name of each.
-pub type Told = BTreeMap<String, Mark>;
+pub type SentAlerts = BTreeMap<String, SentAlert>;
 
 /// What people were told of one trouble. Ages are seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct SentAlert {
     /// How long ago they heard of it.
     pub begun: u64,
     /// How long ago they heard anything of it.
@@ -73,7 +73,7 @@ pub struct Ping {
     pub version: String,
     /// What people know from its notices; absent when it sends none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub told: Option<Told>,
+    pub told: Option<SentAlerts>,
     /// When a certificate of its HTTP APIs ends, Unix time; only told when that is soon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<i64>,
@@ -115,8 +115,8 @@ fn machine_in(ping: &str) -> Option<u64> {
 }
 
 #[derive(Clone, Debug)]
-struct Stored {
-    reading: Reading,
+struct StoredReading {
+    reading: MetricReading,
     received: Timestamp,
     expires_ms: u64,
     alerted: bool,
@@ -127,13 +127,13 @@ struct Stored {
 /// The last readings of everybody, and the alerts.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    readings: BTreeMap<(String, PeerId), Stored>,
+    readings: BTreeMap<(String, PeerId), StoredReading>,
     alerts: VecDeque<Alert>,
 }
 
 impl Monitor {
     /// Takes readings of a peer in; what is out of bounds is ignored. `now_ms` is monotonic, `wall` is for show.
-    pub fn take(&mut self, peer: PeerId, readings: Vec<Reading>, now_ms: u64, wall: Timestamp) {
+    pub fn take(&mut self, peer: PeerId, readings: Vec<MetricReading>, now_ms: u64, wall: Timestamp) {
         for reading in readings.into_iter().take(MAX_NAMES) {
             if reading.name.len() > MAX_NAME || reading.value.len() > MAX_VALUE {
                 continue;
@@ -152,7 +152,7 @@ impl Monitor {
             let promised = self.readings.get(&key).map_or(0, |last| last.expires_ms);
             let expires_ms = promised.max(now_ms + reading.ttl_ms.min(MAX_TTL.as_millis() as u64));
             let machine = if reading.name == PING { machine_in(&reading.value) } else { None };
-            let stored = Stored { reading, received: wall, expires_ms, alerted: false, machine };
+            let stored = StoredReading { reading, received: wall, expires_ms, alerted: false, machine };
             self.readings.insert(key, stored);
         }
     }
@@ -169,7 +169,7 @@ impl Monitor {
     }
 
     /// The valid reading of a peer.
-    pub fn reading(&self, name: &str, peer: &PeerId, now_ms: u64) -> Option<&Reading> {
+    pub fn reading(&self, name: &str, peer: &PeerId, now_ms: u64) -> Option<&MetricReading> {
         let stored = self.readings.get(&(name.to_string(), *peer))?;
         (stored.expires_ms > now_ms).then_some(&stored.reading)
     }
@@ -180,9 +180,9 @@ impl Monitor {
     }
 
     /// All valid readings of a peer, each with the life it has left.
-    pub fn readings(&self, peer: &PeerId, now_ms: u64) -> Vec<Reading> {
+    pub fn readings(&self, peer: &PeerId, now_ms: u64) -> Vec<MetricReading> {
         let own = self.readings.iter().filter(|((_, p), stored)| p == peer && stored.expires_ms > now_ms);
-        own.map(|(_, stored)| Reading { ttl_ms: stored.expires_ms - now_ms, ..stored.reading.clone() })
+        own.map(|(_, stored)| MetricReading { ttl_ms: stored.expires_ms - now_ms, ..stored.reading.clone() })
             .collect()
     }
 
@@ -252,7 +252,7 @@ impl Monitor {
     }
 }
 
-fn metric(peer: &PeerId, stored: &Stored, now_ms: u64, wall: Timestamp) -> Metric {
+fn metric(peer: &PeerId, stored: &StoredReading, now_ms: u64, wall: Timestamp) -> Metric {
     let left = stored.expires_ms as i64 - now_ms as i64;
     Metric {
         name: stored.reading.name.clone(),
@@ -270,8 +270,8 @@ fn metric(peer: &PeerId, stored: &Stored, now_ms: u64, wall: Timestamp) -> Metri
 mod tests {
     use super::*;
 
-    fn reading(name: &str, ttl_ms: u64) -> Reading {
-        Reading { name: name.into(), value: "1".into(), weight: 1, partitionable: false, ttl_ms }
+    fn reading(name: &str, ttl_ms: u64) -> MetricReading {
+        MetricReading { name: name.into(), value: "1".into(), weight: 1, partitionable: false, ttl_ms }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use super::label::{free_label, is_outranked, UNSETTLED};
 use super::NameService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
@@ -50,7 +50,7 @@ impl Candidacy {
     }
 }
 
-pub(super) fn answers(calls: &Calls<'_, NameService>) {
+pub(super) fn answers(calls: &Handlers<'_, NameService>) {
     calls.repeatedly(&CANDIDACY, |service, _, ()| Box::pin(async move { Ok(*service.candidacy.lock()) }));
     calls.repeatedly(&OFFERS_NAME, |service, _, ()| {
         Box::pin(async move { Ok(service.candidacy.lock().is_some_and(|own| own.has_name && own.is_ready)) })
@@ -66,14 +66,14 @@ pub(super) async fn until_listened(service: &NameService) {
 
 /// What asking the other boards has shown.
 #[derive(Default)]
-struct Poll {
+struct PollResult {
     /// One of them comes before this board.
     is_behind: bool,
     /// Those that did not answer.
     silent: Vec<Advert>,
 }
 
-pub(super) struct Election {
+pub(super) struct NameElection {
     service: Arc<NameService>,
     port: u16,
     adverts: Option<Adverts>,
@@ -88,9 +88,9 @@ pub(super) struct Election {
     ahead: Option<(PeerId, Option<Call>)>,
 }
 
-impl Election {
-    pub(super) fn new(service: &Arc<NameService>, port: u16) -> Election {
-        Election {
+impl NameElection {
+    pub(super) fn new(service: &Arc<NameService>, port: u16) -> NameElection {
+        NameElection {
             service: service.clone(),
             port,
             adverts: None,
@@ -142,8 +142,8 @@ impl Election {
     }
 
     /// While all is well, this takes one small call, and none on the board that has the name.
-    async fn poll(&mut self, own: &Advert, mut others: Vec<Advert>) -> Poll {
-        let mut poll = Poll::default();
+    async fn poll(&mut self, own: &Advert, mut others: Vec<Advert>) -> PollResult {
+        let mut poll = PollResult::default();
         let ahead = self.ahead.take();
         let place = ahead.as_ref().and_then(|(peer, _)| others.iter().position(|other| other.peer == *peer));
         if let (Some((peer, mut call)), Some(place)) = (ahead, place) {
@@ -151,7 +151,7 @@ impl Election {
             match self.ask(&other, &mut call).await {
                 Some(Some(theirs)) if theirs.rank(peer) > self.candidacy(own).rank(own.peer) => {
                     self.ahead = Some((peer, call));
-                    return Poll { is_behind: true, ..poll };
+                    return PollResult { is_behind: true, ..poll };
                 }
                 Some(_) => {}
                 None => poll.silent.push(other),
@@ -178,7 +178,7 @@ impl Election {
                 None => poll.silent.push(other),
             }
         }
-        Poll { is_behind: self.ahead.is_some(), ..poll }
+        PollResult { is_behind: self.ahead.is_some(), ..poll }
     }
 
     /// Publishes this board's advert, and returns those that are on the network.
@@ -206,7 +206,7 @@ impl Election {
         let is_fellow = |other: &&Advert| {
             other.cluster == own.cluster && other.peer != own.peer && members.contains(&other.peer)
         };
-        let Poll { is_behind, silent } =
+        let PollResult { is_behind, silent } =
             self.poll(own, heard.iter().filter(is_fellow).cloned().collect()).await;
         if !silent.is_empty() {
             self.lease.forget_conflicts();
@@ -266,7 +266,7 @@ impl Election {
 }
 
 #[async_trait]
-impl Worker for Election {
+impl Worker for NameElection {
     fn name(&self) -> String {
         "cluster-name".into()
     }

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 /// This board's page, as other machines reach it.
 #[derive(Clone, Copy, Debug)]
-pub struct Page {
+pub struct PageEndpoint {
     pub scheme: &'static str,
     pub listen: SocketAddr,
     /// Whether the board announces its own name, and takes part in answering the cluster's.
@@ -62,7 +62,7 @@ pub(crate) fn shared_hosts(state: &dyn StateStore) -> Result<Vec<String>> {
 pub struct NameService {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
-    page: Mutex<Option<Page>>,
+    page: Mutex<Option<PageEndpoint>>,
     board_name: Mutex<Option<LocalName>>,
     /// Where this board stood in the last round of the election, while it takes part.
     candidacy: Mutex<Option<election::Candidacy>>,
@@ -94,7 +94,7 @@ impl NameService {
     }
 
     /// Tells the cluster of this board's page. The previous [`OpenPage`] must have been dropped.
-    pub fn open(self: &Arc<Self>, mut page: Page) -> OpenPage {
+    pub fn open(self: &Arc<Self>, mut page: PageEndpoint) -> OpenPage {
         if page.is_announced {
             *self.board_name.lock() = LocalName::announce(&self.board_label(), page.listen.port());
             page.is_announced = self.board_name.lock().is_some();
@@ -104,7 +104,7 @@ impl NameService {
         self.has_listened.store(false, Ordering::Relaxed);
         let election = page
             .is_announced
-            .then(|| self.local.workers.start(election::Election::new(self, page.listen.port())));
+            .then(|| self.local.workers.start(election::NameElection::new(self, page.listen.port())));
         OpenPage { service: self.clone(), _election: election }
     }
 
@@ -227,7 +227,7 @@ impl NameService {
     }
 
     pub(crate) fn own_page(&self) -> Option<String> {
-        let Page { scheme, mut listen, .. } = (*self.page.lock())?;
+        let PageEndpoint { scheme, mut listen, .. } = (*self.page.lock())?;
         if listen.ip().is_unspecified() {
             let floating = self.floating_address();
             let is_served = |ip: &IpAddr| ip.is_ipv4() == listen.is_ipv4() && Some(*ip) != floating;

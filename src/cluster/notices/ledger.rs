@@ -1,7 +1,7 @@
 //! What people know: which troubles they were told of, and what to tell them next. Time comes in.
 
-use crate::monitor::{Mark, Told};
-use crate::{Attention, Concern};
+use crate::monitor::{SentAlert, SentAlerts};
+use crate::{Problem, ProblemKind};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ const MAX_MARKS: usize = 32;
 
 /// Something to tell, by the name of the trouble.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum AlertChange {
     /// It has lasted long enough to be told.
     Begun(String),
     /// It has been over for as long.
@@ -27,78 +27,78 @@ pub(super) enum Change {
 }
 
 /// The name of a trouble: what, and whose.
-pub(super) fn trouble(of: &Attention) -> String {
+pub(super) fn trouble(of: &Problem) -> String {
     let concern = serde_json::to_value(of.concern).unwrap_or_default();
     format!("{}:{}", concern.as_str().unwrap_or_default(), of.peer)
 }
 
-impl Change {
+impl AlertChange {
     pub(super) fn name(&self) -> &str {
         match self {
-            Change::Begun(name) | Change::Over(name) => name,
+            AlertChange::Begun(name) | AlertChange::Over(name) => name,
         }
     }
 
     /// Whether the trouble lasts from here on. What has expired is told, and that is all.
     pub(super) fn lasts(&self) -> bool {
-        matches!(self, Change::Begun(name) if !matches!(parts(name), Some((Concern::Expired, _))))
+        matches!(self, AlertChange::Begun(name) if !matches!(parts(name), Some((ProblemKind::Expired, _))))
     }
 }
 
-pub(super) fn parts(name: &str) -> Option<(Concern, &str)> {
+pub(super) fn parts(name: &str) -> Option<(ProblemKind, &str)> {
     let (concern, peer) = name.split_once(':')?;
     let concern = serde_json::from_value(concern.into()).ok()?;
-    (concern != Concern::Other).then_some((concern, peer))
+    (concern != ProblemKind::Other).then_some((concern, peer))
 }
 
 /// The file: what was told, and when that was written by the wall clock.
 #[derive(Default, Serialize, Deserialize)]
-struct Page {
+struct LedgerFile {
     written: i64,
-    told: Told,
+    told: SentAlerts,
 }
 
 /// What was told of one trouble, in seconds of this process; what was told before it began is below zero.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct LedgerEntry {
     begun: i64,
     heard: i64,
     lasts: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct AlertLedger {
     /// Where it outlasts a restart, if it has to.
     file: Option<PathBuf>,
-    told: BTreeMap<String, Entry>,
+    told: BTreeMap<String, LedgerEntry>,
     /// Since when a trouble is there, or one that people know of is not.
     since: BTreeMap<(String, bool), Duration>,
 }
 
-impl Ledger {
+impl AlertLedger {
     /// Reads what was told before; a file that cannot be read costs a notice too much, not one too few.
-    pub(super) fn open(file: PathBuf) -> Ledger {
-        let page: Page =
+    pub(super) fn open(file: PathBuf) -> AlertLedger {
+        let page: LedgerFile =
             std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         let away = u64::try_from(Timestamp::now().secs - page.written).unwrap_or(0);
-        let mut ledger = Ledger { file: Some(file), ..Ledger::default() };
+        let mut ledger = AlertLedger { file: Some(file), ..AlertLedger::default() };
         for (name, mark) in page.told {
             let age = |seconds: u64| seconds.saturating_add(away);
-            ledger.take(name, &Mark { begun: age(mark.begun), heard: age(mark.heard), ..mark }, 0);
+            ledger.take(name, &SentAlert { begun: age(mark.begun), heard: age(mark.heard), ..mark }, 0);
         }
         ledger
     }
 
-    fn take(&mut self, name: String, mark: &Mark, now: u64) {
+    fn take(&mut self, name: String, mark: &SentAlert, now: u64) {
         let at = |age: u64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub_unsigned(age);
-        let entry = Entry { begun: at(mark.begun), heard: at(mark.heard), lasts: mark.lasts };
+        let entry = LedgerEntry { begun: at(mark.begun), heard: at(mark.heard), lasts: mark.lasts };
         if self.told.get(&name).is_none_or(|known| known.heard < entry.heard) {
             self.told.insert(name, entry);
         }
     }
 
     /// Takes over what another member has told.
-    pub(super) fn hear(&mut self, told: &Told, now: u64) {
+    pub(super) fn hear(&mut self, told: &SentAlerts, now: u64) {
         told.iter().take(MAX_MARKS).for_each(|(name, mark)| self.take(name.clone(), mark, now));
     }
 
@@ -108,12 +108,12 @@ impl Ledger {
     }
 
     /// What people know, for the others and for the time after a restart.
-    pub(super) fn told(&self, now: u64) -> Told {
+    pub(super) fn told(&self, now: u64) -> SentAlerts {
         let age = |at: i64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub(at).max(0).unsigned_abs();
-        let mut marks: Vec<(&String, Mark)> = self
+        let mut marks: Vec<(&String, SentAlert)> = self
             .told
             .iter()
-            .map(|(name, e)| (name, Mark { begun: age(e.begun), heard: age(e.heard), lasts: e.lasts }))
+            .map(|(name, e)| (name, SentAlert { begun: age(e.begun), heard: age(e.heard), lasts: e.lasts }))
             .filter(|(_, mark)| mark.lasts || mark.heard < REMEMBERED)
             .collect();
         marks.sort_by_key(|(_, mark)| mark.heard);
@@ -121,9 +121,10 @@ impl Ledger {
     }
 
     /// What to tell now, where these are all the troubles there are.
-    pub(super) fn look(&mut self, troubles: &[&Attention], now: Duration, delay: Duration) -> Vec<Change> {
+    pub(super) fn look(&mut self, troubles: &[&Problem], now: Duration, delay: Duration) -> Vec<AlertChange> {
         let there: Vec<String> = troubles.iter().map(|of| trouble(of)).collect();
-        let known = |ledger: &Ledger, name: &String| ledger.told.get(name).is_some_and(|entry| entry.lasts);
+        let known =
+            |ledger: &AlertLedger, name: &String| ledger.told.get(name).is_some_and(|entry| entry.lasts);
         let over = self.told.iter().filter(|(name, entry)| entry.lasts && !there.contains(name));
         let news: Vec<(String, bool)> = there
             .iter()
@@ -140,24 +141,24 @@ impl Ledger {
                 self.told.get(&what.0).is_some_and(|e| seconds.saturating_sub(e.begun) < ONCE_IN as i64);
             match what {
                 _ if now.saturating_sub(since) < delay => {}
-                (name, true) if !again => changes.push(Change::Begun(name)),
+                (name, true) if !again => changes.push(AlertChange::Begun(name)),
                 (_, true) => {}
-                (name, false) => changes.push(Change::Over(name)),
+                (name, false) => changes.push(AlertChange::Over(name)),
             }
         }
         changes
     }
 
-    pub(super) fn told_of(&mut self, change: &Change, now: u64) {
+    pub(super) fn told_of(&mut self, change: &AlertChange, now: u64) {
         let now_at = i64::try_from(now).unwrap_or(i64::MAX);
         let begun = match change {
-            Change::Begun(_) => now_at,
-            Change::Over(name) => self.last_begun(name).unwrap_or(now_at),
+            AlertChange::Begun(_) => now_at,
+            AlertChange::Over(name) => self.last_begun(name).unwrap_or(now_at),
         };
-        let entry = Entry { begun, heard: now_at, lasts: change.lasts() };
+        let entry = LedgerEntry { begun, heard: now_at, lasts: change.lasts() };
         self.told.insert(change.name().to_owned(), entry);
         let Some(file) = &self.file else { return };
-        let page = Page { written: Timestamp::now().secs, told: self.told(now) };
+        let page = LedgerFile { written: Timestamp::now().secs, told: self.told(now) };
         let text = serde_json::to_vec(&page).unwrap_or_default();
         if let Err(error) = write_private(file, &text) {
             log::warn!(target: "notices", "this alert may be repeated after a restart: {error}");
@@ -169,8 +170,13 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    fn silent(peer: &str) -> Attention {
-        Attention { concern: Concern::Silent, peer: peer.into(), what: String::new(), command: String::new() }
+    fn silent(peer: &str) -> Problem {
+        Problem {
+            concern: ProblemKind::Silent,
+            peer: peer.into(),
+            what: String::new(),
+            command: String::new(),
+        }
     }
 
     fn minutes(n: u64) -> Duration {
@@ -180,7 +186,7 @@ mod tests {
     const DELAY: Duration = Duration::from_secs(180);
 
     /// Looks, and tells what there is to tell.
-    fn look(ledger: &mut Ledger, troubles: &[&Attention], at: Duration) -> Vec<Change> {
+    fn look(ledger: &mut AlertLedger, troubles: &[&Problem], at: Duration) -> Vec<AlertChange> {
         let changes = ledger.look(troubles, at, DELAY);
         changes.iter().for_each(|change| ledger.told_of(change, at.as_secs()));
         changes
@@ -189,27 +195,27 @@ mod tests {
     #[test]
     fn what_lasts_is_told_once_and_so_is_its_end() {
         let dir = tempfile::tempdir().expect("folder");
-        let mut ledger = Ledger::open(dir.path().join("told"));
+        let mut ledger = AlertLedger::open(dir.path().join("told"));
         let (cellar, name) = (silent("a"), "silent:a".to_owned());
         assert!(look(&mut ledger, &[&cellar], minutes(0)).is_empty(), "a restart is no trouble");
         assert!(look(&mut ledger, &[], minutes(2)).is_empty());
         assert!(look(&mut ledger, &[&cellar], minutes(4)).is_empty(), "it begins anew");
-        assert_eq!(look(&mut ledger, &[&cellar], minutes(7)), [Change::Begun(name.clone())]);
+        assert_eq!(look(&mut ledger, &[&cellar], minutes(7)), [AlertChange::Begun(name.clone())]);
         assert!(look(&mut ledger, &[&cellar], minutes(200)).is_empty(), "once is enough");
         assert!(look(&mut ledger, &[], minutes(201)).is_empty());
-        assert_eq!(look(&mut ledger, &[], minutes(204)), [Change::Over(name)]);
+        assert_eq!(look(&mut ledger, &[], minutes(204)), [AlertChange::Over(name)]);
         assert!(look(&mut ledger, &[], minutes(300)).is_empty());
     }
 
     #[test]
     fn what_comes_and_goes_is_told_once_in_an_hour() {
         let dir = tempfile::tempdir().expect("folder");
-        let mut ledger = Ledger::open(dir.path().join("told"));
+        let mut ledger = AlertLedger::open(dir.path().join("told"));
         let (cellar, mut begun) = (silent("a"), Vec::new());
         for minute in 0..240 {
-            let troubles: &[&Attention] = if minute % 20 < 10 { &[&cellar] } else { &[] };
+            let troubles: &[&Problem] = if minute % 20 < 10 { &[&cellar] } else { &[] };
             let changes = look(&mut ledger, troubles, minutes(minute));
-            begun.extend(changes.iter().any(|c| matches!(c, Change::Begun(_))).then_some(minute));
+            begun.extend(changes.iter().any(|c| matches!(c, AlertChange::Begun(_))).then_some(minute));
         }
         assert_eq!(begun, [3, 63, 123, 183]);
     }
@@ -218,33 +224,36 @@ mod tests {
     fn whoever_takes_over_or_starts_again_knows_what_was_told() {
         let dir = tempfile::tempdir().expect("folder");
         let file = dir.path().join("told");
-        let mut first = Ledger::open(file.clone());
+        let mut first = AlertLedger::open(file.clone());
         let (cellar, attic) = (silent("a"), silent("b"));
         look(&mut first, &[&cellar], minutes(0));
         assert_eq!(look(&mut first, &[&cellar], minutes(3)).len(), 1);
 
-        let mut second = Ledger::open(dir.path().join("other"));
+        let mut second = AlertLedger::open(dir.path().join("other"));
         second.hear(&first.told(200), 7);
-        for mut next in [second, Ledger::open(file)] {
+        for mut next in [second, AlertLedger::open(file)] {
             assert!(look(&mut next, &[&cellar, &attic], minutes(1)).is_empty());
-            assert_eq!(look(&mut next, &[&cellar, &attic], minutes(4)), [Change::Begun("silent:b".into())]);
+            assert_eq!(
+                look(&mut next, &[&cellar, &attic], minutes(4)),
+                [AlertChange::Begun("silent:b".into())]
+            );
             look(&mut next, &[&attic], minutes(5));
-            assert_eq!(look(&mut next, &[&attic], minutes(8)), [Change::Over("silent:a".into())]);
+            assert_eq!(look(&mut next, &[&attic], minutes(8)), [AlertChange::Over("silent:a".into())]);
         }
     }
 
     #[test]
     fn the_end_of_a_long_trouble_is_told_once_also_by_who_was_away() {
         let dir = tempfile::tempdir().expect("folder");
-        let mut teller = Ledger::open(dir.path().join("told"));
+        let mut teller = AlertLedger::open(dir.path().join("told"));
         let cellar = silent("a");
         look(&mut teller, &[&cellar], minutes(0));
         look(&mut teller, &[&cellar], minutes(3));
-        let mut other = Ledger::open(dir.path().join("other"));
+        let mut other = AlertLedger::open(dir.path().join("other"));
         other.hear(&teller.told(200), 200);
         // A night later.
         look(&mut teller, &[], minutes(600));
-        assert_eq!(look(&mut teller, &[], minutes(603)), [Change::Over("silent:a".into())]);
+        assert_eq!(look(&mut teller, &[], minutes(603)), [AlertChange::Over("silent:a".into())]);
         other.hear(&teller.told(604 * 60), 604 * 60);
         for minute in 605..615 {
             assert_eq!(look(&mut other, &[], minutes(minute)), []);
@@ -256,14 +265,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("folder");
         let file = dir.path().join("told");
         std::fs::write(&file, "{\"written\":1e99,").expect("written");
-        let (mut ledger, cellar) = (Ledger::open(file), silent("a"));
+        let (mut ledger, cellar) = (AlertLedger::open(file), silent("a"));
         look(&mut ledger, &[&cellar], minutes(0));
         assert_eq!(look(&mut ledger, &[&cellar], minutes(3)).len(), 1);
     }
 
     #[test]
     fn names_are_read_back() {
-        assert_eq!(parts(&trouble(&silent("12D3"))), Some((Concern::Silent, "12D3")));
+        assert_eq!(parts(&trouble(&silent("12D3"))), Some((ProblemKind::Silent, "12D3")));
         assert_eq!(parts("flood:x"), None);
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Programs that follow the events of a board are told the same by that board, whoever tells people.
 
-mod audience;
+mod alert_tracker;
 mod ledger;
 mod programs;
 mod sending;
@@ -17,8 +17,8 @@ pub use programs::deliver;
 use sending::{send, Notice};
 
 use crate::{Cluster, ContentHealth, ExpiredPins, Overview};
+use alert_tracker::AlertTracker;
 use async_trait::async_trait;
-use audience::Audience;
 use pinfold_base::advice::{command, of};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
@@ -60,8 +60,8 @@ pub fn try_out(folder: &PeerFolder, message: String) -> Result<()> {
 pub struct Notifier {
     cluster: Cluster,
     how: NotificationsSection,
-    people: Option<Audience>,
-    subscribers: Option<Audience>,
+    people: Option<AlertTracker>,
+    subscribers: Option<AlertTracker>,
     /// The last complete check.
     content: ContentHealth,
     started: Instant,
@@ -75,7 +75,7 @@ impl Notifier {
     pub fn new(cluster: Cluster, how: NotificationsSection, file: PathBuf) -> Notifier {
         Notifier {
             cluster,
-            people: how.reaches_somebody().then(|| Audience::remembered(file)),
+            people: how.reaches_somebody().then(|| AlertTracker::remembered(file)),
             how,
             subscribers: None,
             content: ContentHealth::default(),
@@ -155,7 +155,7 @@ impl Worker for Notifier {
         if !cluster.events().has_subscribers() {
             self.subscribers = None;
         } else if self.subscribers.is_none() {
-            self.subscribers = Some(Audience::from_now(&cluster.events().expired()));
+            self.subscribers = Some(AlertTracker::from_now(&cluster.events().expired()));
         }
         if !tells && self.subscribers.is_none() {
             return Ok(());
@@ -177,7 +177,7 @@ impl Worker for Notifier {
 }
 
 /// Hears what the other members have told people, and says whether it is on us to tell them more.
-fn is_on_us(cluster: &Cluster, people: &mut Audience, now: Duration) -> bool {
+fn is_on_us(cluster: &Cluster, people: &mut AlertTracker, now: Duration) -> bool {
     let others = cluster.metrics().tellers();
     others.iter().for_each(|(_, told)| people.hear(told, &cluster.events().expired(), now));
     !others.iter().any(|(peer, _)| *peer < cluster.local().me())

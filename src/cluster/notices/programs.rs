@@ -4,7 +4,7 @@
 //! user or group, writes a queue, and delivers in the background. So the service hands the notice over to a unit that may,
 //! by the socket that `$PINFOLD_NOTIFIER` names. That unit runs [`deliver`] as the same user.
 
-use super::sending::{Notice, State, LIMIT};
+use super::sending::{Notice, NoticeState, LIMIT};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_config::NotificationsSection;
 use serde::{Deserialize, Serialize};
@@ -28,14 +28,14 @@ const SUBJECT: usize = 70;
 
 /// What is handed over.
 #[derive(Serialize, Deserialize)]
-struct Errand {
+struct DeliveryRequest {
     command: String,
     mail_to: String,
     notice: Notice,
 }
 
 /// What became of each way, by its key: empty, or why it failed.
-type Answer = Vec<(String, String)>;
+type DeliveryResults = Vec<(String, String)>;
 
 /// Sends a notice in those of the two ways that are configured.
 pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
@@ -44,11 +44,11 @@ pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, 
     if command.is_empty() && mail_to.is_empty() {
         return Vec::new();
     }
-    let errand = Errand { command, mail_to, notice: notice.clone() };
+    let request = DeliveryRequest { command, mail_to, notice: notice.clone() };
     let Some(socket) = std::env::var_os(NOTIFIER).filter(|path| !path.is_empty()) else {
-        return run_all(&errand);
+        return run_all(&request);
     };
-    match hand_over(Path::new(&socket), &errand) {
+    match hand_over(Path::new(&socket), &request) {
         Ok(answer) => {
             let way = |why: String| if why.is_empty() { Ok(()) } else { Err(Error::unavailable(why)) };
             answer.into_iter().map(|(key, why)| (key, way(why))).collect()
@@ -62,14 +62,14 @@ pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, 
     }
 }
 
-fn hand_over(socket: &Path, errand: &Errand) -> Result<Answer> {
+fn hand_over(socket: &Path, request: &DeliveryRequest) -> Result<DeliveryResults> {
     let failed = |e: std::io::Error| Error::from_io(socket.display(), &e);
     let mut stream = UnixStream::connect(socket).map_err(failed)?;
     // Both ways take their time one after the other.
     stream.set_read_timeout(Some(LIMIT * 3)).map_err(failed)?;
     stream.set_write_timeout(Some(LIMIT)).map_err(failed)?;
-    let errand = serde_json::to_vec(errand).map_err(|e| Error::internal(e.to_string()))?;
-    stream.write_all(&errand).map_err(failed)?;
+    let request = serde_json::to_vec(request).map_err(|e| Error::internal(e.to_string()))?;
+    stream.write_all(&request).map_err(failed)?;
     stream.shutdown(Shutdown::Write).map_err(failed)?;
     let mut answer = Vec::new();
     stream.take(MAX_ERRAND).read_to_end(&mut answer).map_err(failed)?;
@@ -78,29 +78,29 @@ fn hand_over(socket: &Path, errand: &Errand) -> Result<Answer> {
 
 /// Does what a peer hands over: reads it, and answers what became of it.
 pub fn deliver(from: impl Read, mut to: impl Write) -> Result<()> {
-    let errand: Errand = serde_json::from_reader(from.take(MAX_ERRAND))
+    let request: DeliveryRequest = serde_json::from_reader(from.take(MAX_ERRAND))
         .map_err(|e| Error::invalid(format!("this is for pinfold's own units: no notice came ({e})")))?;
-    let said = run_all(&errand).into_iter();
-    let answer: Answer =
-        said.map(|(key, way)| (key, way.err().map_or_else(String::new, |e| e.to_string()))).collect();
+    let outcomes = run_all(&request).into_iter();
+    let answer: DeliveryResults =
+        outcomes.map(|(key, way)| (key, way.err().map_or_else(String::new, |e| e.to_string()))).collect();
     serde_json::to_writer(&mut to, &answer).map_err(std::io::Error::from).context("the answer")?;
     to.flush().context("the answer")
 }
 
-fn run_all(errand: &Errand) -> Vec<(String, Result<()>)> {
+fn run_all(request: &DeliveryRequest) -> Vec<(String, Result<()>)> {
     let mut ways = Vec::new();
-    if !errand.command.is_empty() {
-        ways.push(("notifications.command".to_owned(), run(Path::new(&errand.command), &errand.notice)));
+    if !request.command.is_empty() {
+        ways.push(("notifications.command".to_owned(), run(Path::new(&request.command), &request.notice)));
     }
-    if !errand.mail_to.is_empty() {
-        ways.push(("notifications.mail_to".to_owned(), mail(&errand.mail_to, &errand.notice)));
+    if !request.mail_to.is_empty() {
+        ways.push(("notifications.mail_to".to_owned(), mail(&request.mail_to, &request.notice)));
     }
     ways
 }
 
 fn run(program: &Path, notice: &Notice) -> Result<()> {
     let event = serde_json::to_value(notice.event).unwrap_or_default();
-    let state = if notice.state == State::Begun { "begun" } else { "over" };
+    let state = if notice.state == NoticeState::Begun { "begun" } else { "over" };
     let mut command = Command::new(program);
     // A NUL cannot be in a variable.
     let plain = |text: &str| text.replace('\0', " ");
@@ -176,10 +176,16 @@ fn feed(started: std::io::Result<Child>, input: &[u8]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Concern;
+    use crate::ProblemKind;
 
     fn notice(message: &str) -> Notice {
-        Notice::new(Concern::Silent, State::Begun, "cellar".into(), message.into(), "pinfold doctor".into())
+        Notice::new(
+            ProblemKind::Silent,
+            NoticeState::Begun,
+            "cellar".into(),
+            message.into(),
+            "pinfold doctor".into(),
+        )
     }
 
     #[test]
@@ -203,10 +209,11 @@ mod tests {
 
     #[test]
     fn what_is_handed_over_is_done_and_answered() {
-        let errand = Errand { command: "/nowhere/tell".into(), mail_to: String::new(), notice: notice("x") };
+        let request =
+            DeliveryRequest { command: "/nowhere/tell".into(), mail_to: String::new(), notice: notice("x") };
         let mut answer = Vec::new();
-        deliver(&serde_json::to_vec(&errand).expect("JSON")[..], &mut answer).expect("an answer");
-        let answer: Answer = serde_json::from_slice(&answer).expect("JSON");
+        deliver(&serde_json::to_vec(&request).expect("JSON")[..], &mut answer).expect("an answer");
+        let answer: DeliveryResults = serde_json::from_slice(&answer).expect("JSON");
         assert!(
             matches!(&answer[..], [(key, why)] if key == "notifications.command" && !why.is_empty()),
             "{answer:?}"

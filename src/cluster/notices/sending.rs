@@ -1,7 +1,7 @@
 //! The ways that a notice takes: a program, the machine's mail, a web address. All of them end, and none sees a shell.
 
 use super::{programs, webhook};
-use crate::Concern;
+use crate::ProblemKind;
 use pinfold_base::advice::own;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -14,7 +14,7 @@ pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum NoticeState {
     Begun,
     Over,
 }
@@ -23,8 +23,8 @@ pub enum State {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Notice {
     /// What it is about; `null` when it is only a test.
-    pub event: Option<Concern>,
-    pub state: State,
+    pub event: Option<ProblemKind>,
+    pub state: NoticeState,
     /// The board that it is about; empty when it is about all.
     pub board: String,
     pub message: String,
@@ -36,8 +36,8 @@ pub struct Notice {
 
 impl Notice {
     pub(super) fn new(
-        concern: Concern,
-        state: State,
+        concern: ProblemKind,
+        state: NoticeState,
         board: String,
         message: String,
         command: String,
@@ -50,7 +50,7 @@ impl Notice {
     pub fn test(message: String) -> Notice {
         Notice {
             event: None,
-            state: State::Begun,
+            state: NoticeState::Begun,
             board: String::new(),
             message,
             command: own("overview"),

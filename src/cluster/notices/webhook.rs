@@ -1,7 +1,7 @@
 //! A notice by POST to a web address, which may be as good as a password: it is in no message.
 
-use super::sending::{Notice, State, LIMIT};
-use crate::Concern;
+use super::sending::{Notice, NoticeState, LIMIT};
+use crate::ProblemKind;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::web;
@@ -102,12 +102,12 @@ fn asked_wait(headers: &HeaderMap) -> Option<Duration> {
 /// How loud a phone is, and what stands before the message there: ntfy's priority, and one of its emoji.
 fn urgency(notice: &Notice) -> (&'static str, &'static str) {
     match (notice.state, notice.event) {
-        (State::Over, _) => ("default", "white_check_mark"),
-        (State::Begun, Some(Concern::Silent | Concern::Leaderless | Concern::Lost)) => {
+        (NoticeState::Over, _) => ("default", "white_check_mark"),
+        (NoticeState::Begun, Some(ProblemKind::Silent | ProblemKind::Leaderless | ProblemKind::Lost)) => {
             ("urgent", "rotating_light")
         }
-        (State::Begun, Some(_)) => ("high", "warning"),
-        (State::Begun, None) => ("default", "wave"),
+        (NoticeState::Begun, Some(_)) => ("high", "warning"),
+        (NoticeState::Begun, None) => ("default", "wave"),
     }
 }
 
@@ -131,8 +131,8 @@ mod tests {
             ("https://a.example/t", "", "no address"),
             ("https://a.example/t", "u", "no address"),
         ] {
-            let said = to(from, location).expect_err(location);
-            assert!(said.contains(why), "{location}: {said}");
+            let message = to(from, location).expect_err(location);
+            assert!(message.contains(why), "{location}: {message}");
         }
     }
 

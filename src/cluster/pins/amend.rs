@@ -1,6 +1,6 @@
 //! Pinning again what is pinned already: what was not given stays as it is.
 //!
-//! Whatever a request leaves open ([`Keep`]) is taken from the pin that exists. Between that look and the write nobody may
+//! Whatever a request leaves open ([`KeptOptions`]) is taken from the pin that exists. Between that look and the write nobody may
 //! come, or one of two people who change a pin in the same moment would undo what the other did. So the leader does it,
 //! whoever was asked, and does one change of a pin after the other. Where it cannot (it runs 0.4, or has just gone) the peer that
 //! was asked does it itself: to do it twice changes nothing more.
@@ -11,8 +11,8 @@
 //! for an hour must not end what another one keeps.
 
 use super::PinService;
-use crate::rpc::Calls;
-use crate::{Keep, PinOptions};
+use crate::rpc::Handlers;
+use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
@@ -34,15 +34,15 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 const LANES: usize = 64;
 
 /// Makes changes of one pin wait for each other.
-pub(crate) struct Lanes([Mutex<()>; LANES]);
+pub(crate) struct PinLocks([Mutex<()>; LANES]);
 
-impl Default for Lanes {
+impl Default for PinLocks {
     fn default() -> Self {
-        Lanes(std::array::from_fn(|_| Mutex::new(())))
+        PinLocks(std::array::from_fn(|_| Mutex::new(())))
     }
 }
 
-impl Lanes {
+impl PinLocks {
     fn of(&self, cid: &Cid) -> &Mutex<()> {
         // The end of a hash is as good as any number.
         let last = cid.hash().digest().last().copied().unwrap_or_default();
@@ -55,14 +55,14 @@ impl Lanes {
 struct Amendment {
     /// The pin as a record, with defaults for what was left open.
     pin: Vec<u8>,
-    keep: Keep,
+    keep: KeptOptions,
     /// Who is to get a copy before others.
     preferred: Vec<Vec<u8>>,
     /// Whether its content has just been stored by those that the pin names.
     uploaded: bool,
 }
 
-pub(crate) fn answers(calls: &Calls<'_, PinService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&AMEND, |service, _, asked| {
         Box::pin(async move { Ok(service.amend_here(&asked).await?.encode()) })
     });
@@ -83,8 +83,8 @@ impl PinService {
     }
 
     /// Pins what was uploaded and lies with those that `pin` names.
-    pub(crate) async fn pin_uploaded(&self, pin: Pin, keep: Keep) -> Result<Pin> {
-        if keep == Keep::default() && pin.expire_at.is_zero() {
+    pub(crate) async fn pin_uploaded(&self, pin: Pin, keep: KeptOptions) -> Result<Pin> {
+        if keep == KeptOptions::default() && pin.expire_at.is_zero() {
             return self.commit(pin).await;
         }
         self.amend(pin, keep, &[], true).await
@@ -102,7 +102,7 @@ impl PinService {
         }
     }
 
-    async fn amend(&self, pin: Pin, keep: Keep, preferred: &[PeerId], uploaded: bool) -> Result<Pin> {
+    async fn amend(&self, pin: Pin, keep: KeptOptions, preferred: &[PeerId], uploaded: bool) -> Result<Pin> {
         // The leader takes a record beyond the limits for a damaged one.
         pin.check()?;
         let preferred = preferred.iter().map(|peer| peer.to_bytes()).collect();
@@ -169,7 +169,7 @@ impl PinService {
 }
 
 /// Takes over what was left open, but for an expiry.
-pub(crate) fn keep_open(pin: &mut Pin, old: &Pin, keep: Keep) {
+pub(crate) fn keep_open(pin: &mut Pin, old: &Pin, keep: KeptOptions) {
     // What came without a name may get one.
     if keep.name && !old.name.is_empty() {
         pin.name.clone_from(&old.name);
@@ -221,19 +221,19 @@ mod tests {
         let later = Timestamp::now().plus(Duration::from_secs(60));
         let old = Pin { mode: PinMode::Direct, ..pin("old", 2, later) };
         let mut new = pin("new", 3, Timestamp::ZERO);
-        keep_open(&mut new, &old, Keep::default());
+        keep_open(&mut new, &old, KeptOptions::default());
         assert_eq!(new, Pin { timestamp: new.timestamp, ..pin("new", 3, Timestamp::ZERO) });
         keep_open(
             &mut new,
             &old,
-            Keep { name: true, replication_min: true, metadata: true, ..Keep::default() },
+            KeptOptions { name: true, replication_min: true, metadata: true, ..KeptOptions::default() },
         );
         assert_eq!((new.name.as_str(), new.replication_min, new.replication_max), ("old", 2, 3));
         assert_eq!(new.metadata.len(), 2);
         keep_open(
             &mut new,
             &old,
-            Keep { mode: true, expiry: true, replication_max: true, ..Keep::default() },
+            KeptOptions { mode: true, expiry: true, replication_max: true, ..KeptOptions::default() },
         );
         assert_eq!((new.mode, new.expire_at, new.replication_max), (PinMode::Direct, Timestamp::ZERO, 2));
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | here, `options`, `amend` | pinning and unpinning; changing a pin that exists |
 //! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
-//! | `status`, `holding`, `standing` | what the holders say |
+//! | `status`, `health`, `summary` | what the holders say |
 //! | `content`, `garbage`, `repos` | the boards' IPFS stores, and their garbage collection |
 //!
 //! Rights are not checked here: APIs pin through [`crate::files::Files`].
@@ -12,20 +12,20 @@
 pub(crate) mod amend;
 mod content;
 mod garbage;
-pub(crate) mod holding;
+pub(crate) mod health;
 pub(crate) mod options;
 mod plain;
 pub(crate) mod repos;
 mod requests;
-pub(crate) mod standing;
 pub(crate) mod status;
+pub(crate) mod summary;
 pub(crate) mod versions;
 
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
 use crate::placement::PlacementService;
 use crate::publishing::PublicNetwork;
-use crate::{Keep, PinOptions};
+use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator as allocator;
@@ -47,7 +47,7 @@ pub struct PinService {
     metrics: Arc<MetricsService>,
     network: Arc<PublicNetwork>,
     placement: Arc<PlacementService>,
-    lanes: amend::Lanes,
+    lanes: amend::PinLocks,
     plain: plain::PlainPins,
     /// Uploads share it, a collection of an IPFS daemon that knows nothing of them takes it.
     pub(crate) uploads: Arc<smol::lock::RwLock<()>>,
@@ -75,7 +75,7 @@ impl PinService {
     pub(crate) fn start(self: &Arc<Self>) {
         let calls = self.local.rpc.answers(self.clone());
         amend::answers(&calls);
-        holding::answers(&calls);
+        health::answers(&calls);
         repos::answers(&calls);
         status::answers(&calls);
         garbage::tell(self);
@@ -89,7 +89,7 @@ impl PinService {
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.local.check_writable()?;
         self.local.check_clock(options.expire_at).await?;
-        if options.keep != Keep::default() && options.pin_update.is_none() {
+        if options.keep != KeptOptions::default() && options.pin_update.is_none() {
             return self.pin_again(cid, &options).await;
         }
         let pin = match self.drafted(cid, &options).await {

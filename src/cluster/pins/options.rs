@@ -30,7 +30,7 @@ pub struct PinOptions {
     /// Where the content can be had.
     pub origins: Vec<Multiaddr>,
     /// What a pin that exists keeps.
-    pub keep: Keep,
+    pub keep: KeptOptions,
 }
 
 impl PinOptions {
@@ -71,7 +71,7 @@ impl PinOptions {
             metadata,
             pin_update: None,
             origins,
-            keep: Keep::default(),
+            keep: KeptOptions::default(),
         }
     }
 
@@ -103,7 +103,7 @@ impl PinOptions {
 /// What stays as it is on a pin that exists, because the options leave it open; nothing of it does as ipfs-cluster has
 /// it. It travels between peers: what is new in it needs a call of another name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keep {
+pub struct KeptOptions {
     pub name: bool,
     pub mode: bool,
     pub replication_min: bool,

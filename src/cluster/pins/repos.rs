@@ -1,7 +1,7 @@
 //! The repositories of all IPFS nodes as one: their size, and garbage collection as a stream.
 
 use super::PinService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use libp2p::PeerId;
@@ -29,7 +29,7 @@ const GC: Method<(), StreamOf<Vec<String>>> =
 /// A collection may take long between two frames.
 const GC_IDLE: Duration = Duration::from_secs(24 * 3600);
 
-pub(crate) fn answers(calls: &Calls<'_, PinService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&STAT, |service, _, ()| {
         Box::pin(async {
             let stat = service.local.ipfs.repo_stat().await?;
@@ -45,7 +45,7 @@ async fn serve_gc(service: &PinService, mut out: ResponseSink<'_, Vec<String>>) 
     out.set_idle(GC_IDLE);
     let mut removed = service.collect_here().await?;
     let mut batch = Vec::new();
-    let mut failed = Failures::default();
+    let mut failed = GcFailures::default();
     while let Some(cid) = removed.next().await {
         match cid {
             Ok(cid) => batch.push(cid.to_string()),
@@ -64,12 +64,12 @@ async fn serve_gc(service: &PinService, mut out: ResponseSink<'_, Vec<String>>) 
 
 /// Errors of one collection, as one.
 #[derive(Default)]
-struct Failures {
+struct GcFailures {
     first: Option<Error>,
     more: u64,
 }
 
-impl Failures {
+impl GcFailures {
     fn add(&mut self, error: Error) {
         match self.first {
             None => self.first = Some(error),
@@ -175,8 +175,8 @@ mod tests {
 
     #[test]
     fn several_errors_are_told_as_one() {
-        Failures::default().end().expect("none");
-        let mut failed = Failures::default();
+        GcFailures::default().end().expect("none");
+        let mut failed = GcFailures::default();
         failed.add(Error::ipfs("a block is locked"));
         failed.add(Error::ipfs("another one"));
         assert_eq!(failed.end().expect_err("two").message(), "a block is locked (and 1 more)");

@@ -8,7 +8,7 @@
 use super::PinService;
 use crate::metrics::Readings;
 use crate::placement::copies::HolderStatus;
-use crate::rpc::{cid_of, next_or_beat, Calls, Next};
+use crate::rpc::{cid_of, next_or_beat, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
@@ -57,7 +57,7 @@ const RECOVER_ONE: Method<Vec<u8>, StatusRow> = Method::of_holders("cluster.reco
 /// Try everything again; what was re-queued.
 const RECOVER: Method<(), StreamOf<Vec<StatusRow>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
 
-pub(crate) fn answers(calls: &Calls<'_, PinService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.each(&STATUS, |service, filter, out| Box::pin(send_rows(service, filter, out)));
     calls.one(&HAS_APPLIED, |service, _, index| {
         Box::pin(async move { service.local.consensus.wait_applied(index).await })
@@ -113,39 +113,39 @@ where
     let work = runtime::spawn(work(sender));
     loop {
         match next_or_beat(&found).await {
-            Next::Item(row) => out.send(&vec![row]).await?,
-            Next::Beat => out.send_now(&Vec::new()).await?,
-            Next::End => return work.await,
+            NextItem::Item(row) => out.send(&vec![row]).await?,
+            NextItem::Beat => out.send_now(&Vec::new()).await?,
+            NextItem::End => return work.await,
         }
     }
 }
 
 /// The rows of one peer, with a look ahead.
-pub(crate) struct Rows {
+pub(crate) struct PeerRows {
     pub(crate) member: Member,
     source: Option<BoxStream<'static, Result<Vec<StatusRow>>>>,
     ahead: VecDeque<StatusRow>,
     /// The last key that came, for the order.
     last: Vec<u8>,
     /// Looked up again with each page.
-    known: Option<Known>,
+    known: Option<PeerDetails>,
     error: Option<String>,
     /// How the pins stand there of which it says nothing.
-    unsaid: TrackerStatus,
+    default_status: TrackerStatus,
 }
 
 /// What is told of a peer with each of its rows.
-struct Known {
+struct PeerDetails {
     id: Arc<str>,
     name: Arc<str>,
     ipfs_id: Arc<str>,
     ipfs_addresses: Arc<[String]>,
 }
 
-impl Known {
-    fn of(member: &Member, readings: &Readings) -> Known {
+impl PeerDetails {
+    fn of(member: &Member, readings: &Readings) -> PeerDetails {
         let ping = readings.lock().last_ping(&member.peer_id).unwrap_or_default();
-        Known {
+        PeerDetails {
             id: member.peer_id.to_string().into(),
             name: member.name.as_str().into(),
             ipfs_id: ping.ipfs_id.into(),
@@ -168,25 +168,25 @@ impl Known {
     }
 }
 
-impl Rows {
+impl PeerRows {
     fn new(member: Member, source: Result<BoxStream<'static, Result<Vec<StatusRow>>>>) -> Self {
         let (source, error) = match source {
             Ok(source) => (Some(source), None),
             Err(error) => (None, Some(error.to_string())),
         };
-        Rows { source, error, ..Rows::none(member) }
+        PeerRows { source, error, ..PeerRows::none(member) }
     }
 
     /// A member that has no rows of its own: a witness. What the state says about it is added like for everybody.
     fn none(member: Member) -> Self {
-        Rows {
+        PeerRows {
             member,
             source: None,
             ahead: VecDeque::new(),
             last: Vec::new(),
             known: None,
             error: None,
-            unsaid: TrackerStatus::Unpinned,
+            default_status: TrackerStatus::Unpinned,
         }
     }
 
@@ -228,10 +228,10 @@ impl Rows {
     }
 
     /// How the pin of this key stands there. To be asked in the order of the keys.
-    pub(crate) async fn said_of(&mut self, key: &[u8]) -> HolderStatus {
+    pub(crate) async fn status_of(&mut self, key: &[u8]) -> HolderStatus {
         loop {
             self.fill().await;
-            let unsaid = HolderStatus { status: self.unsaid, attempts: 0 };
+            let unsaid = HolderStatus { status: self.default_status, attempts: 0 };
             match self.ahead.front() {
                 None if self.error.is_some() => {
                     return HolderStatus { status: TrackerStatus::ClusterError, ..unsaid }
@@ -245,8 +245,8 @@ impl Rows {
         }
     }
 
-    fn known(&mut self, readings: &Readings) -> &Known {
-        self.known.get_or_insert_with(|| Known::of(&self.member, readings))
+    fn known(&mut self, readings: &Readings) -> &PeerDetails {
+        self.known.get_or_insert_with(|| PeerDetails::of(&self.member, readings))
     }
 
     fn take(&mut self, key: &[u8]) -> Option<StatusRow> {
@@ -255,11 +255,11 @@ impl Rows {
 }
 
 /// What a merged item needs to know besides the rows.
-struct Merge {
+struct StatusMerge {
     state: Arc<dyn StateStore>,
     readings: Arc<Readings>,
     filter: StatusFilter,
-    peers: Vec<Rows>,
+    peers: Vec<PeerRows>,
     /// The state in key order; `None` when only rows count (recover, sync).
     pins: Option<PinWalk>,
     /// Whether it is an error when not a single peer can answer.
@@ -302,7 +302,7 @@ impl PinWalk {
     }
 }
 
-impl Merge {
+impl StatusMerge {
     /// The next item, or `None` at the end.
     async fn next(&mut self) -> Result<Option<GlobalPinInfo>> {
         loop {
@@ -468,7 +468,7 @@ impl PinService {
                         error: self.local.unreached(&member, &error),
                         ..plain_row(TrackerStatus::ClusterError)
                     });
-                    Known::of(&member, &self.metrics.readings).with(row)
+                    PeerDetails::of(&member, &self.metrics.readings).with(row)
                 }
             });
         let peer_map = futures::future::join_all(asked).await.into_iter().collect();
@@ -489,7 +489,7 @@ impl PinService {
 
     /// What each member says of all pins. One that knows all that this peer knows sends only those that it does not have,
     /// so that a healthy cluster sends next to nothing. One that is behind has not heard of some: it has what it says.
-    pub(super) async fn rows_of_each(&self) -> Result<Vec<Rows>> {
+    pub(super) async fn rows_of_each(&self) -> Result<Vec<PeerRows>> {
         let missing = StatusFilter::parse(MISSING)?;
         let applied = self.local.consensus.status().applied;
         let asked = self.local.consensus.members().into_iter().map(|member| async move {
@@ -500,15 +500,15 @@ impl PinService {
             } else {
                 (missing, TrackerStatus::Pinned)
             };
-            Rows { unsaid, ..self.rows_of(member, &STATUS, &filter).await }
+            PeerRows { default_status: unsaid, ..self.rows_of(member, &STATUS, &filter).await }
         });
         Ok(futures::future::join_all(asked).await)
     }
 
-    fn merge(&self, filter: StatusFilter, peers: Vec<Rows>, pins: Option<PinWalk>) -> Merge {
+    fn merge(&self, filter: StatusFilter, peers: Vec<PeerRows>, pins: Option<PinWalk>) -> StatusMerge {
         let state = self.local.state.clone();
         let readings = self.metrics.readings.clone();
-        Merge { state, readings, filter, peers, pins, complain: false }
+        StatusMerge { state, readings, filter, peers, pins, complain: false }
     }
 
     /// What each member that holds content answers, or this one alone.
@@ -517,7 +517,7 @@ impl PinService {
         local: bool,
         method: &Method<Q, StreamOf<Vec<StatusRow>>>,
         request: &Q,
-    ) -> Vec<Rows> {
+    ) -> Vec<PeerRows> {
         let me = self.local.me;
         let members = self.local.consensus.members().into_iter().filter(|m| !local || m.peer_id == me);
         futures::future::join_all(members.map(|member| self.rows_of(member, method, request))).await
@@ -528,14 +528,14 @@ impl PinService {
         member: Member,
         method: &Method<Q, StreamOf<Vec<StatusRow>>>,
         request: &Q,
-    ) -> Rows {
+    ) -> PeerRows {
         if member.witness {
-            return Rows::none(member);
+            return PeerRows::none(member);
         }
         // The others wait while this one is waited for, see `STATUS_IDLE`.
         let rows = self.local.rpc.each(member.peer_id, method, request).await;
         let rows = rows.map_err(|error| Error::new(error.kind(), self.local.unreached(&member, &error)));
-        Rows::new(member, rows.map(ResponseStream::stream))
+        PeerRows::new(member, rows.map(ResponseStream::stream))
     }
 
     /// Retries everything in error; yields what was re-queued.
@@ -548,7 +548,7 @@ impl PinService {
 }
 
 /// Runs a merge in a task of its own, a bounded number of items ahead of the reader.
-fn run(merge: Merge) -> BoxStream<'static, Result<GlobalPinInfo>> {
+fn run(merge: StatusMerge) -> BoxStream<'static, Result<GlobalPinInfo>> {
     let items = stream::unfold(Some(Box::new(merge)), |merge| async move {
         let mut merge = merge?;
         match merge.next().await {

@@ -26,15 +26,15 @@ const LATER: Duration = Duration::from_secs(300);
 const NAMED: usize = 5;
 
 /// A version that another one has replaced.
-pub(crate) struct Older {
+pub(crate) struct OlderVersion {
     name: String,
     replaced: Timestamp,
     id: RequestId,
 }
 
-impl Older {
-    pub(crate) fn of(pin: &Pin) -> impl Iterator<Item = Older> + '_ {
-        pin.requests.iter().filter(|request| request.is_replaced()).map(|request| Older {
+impl OlderVersion {
+    pub(crate) fn of(pin: &Pin) -> impl Iterator<Item = OlderVersion> + '_ {
+        pin.requests.iter().filter(|request| request.is_replaced()).map(|request| OlderVersion {
             name: request.name.clone(),
             replaced: request.replaced,
             id: RequestId { cid: pin.cid, id: request.id },
@@ -122,15 +122,15 @@ impl PinService {
         let mut contents = Vec::new();
         for (cid, request) in all {
             let Some(pin) = self.local.find(&cid)? else { continue };
-            let stand = self.replica_summary(&pin, &self.status(&cid, false).await?);
-            contents.push((cid, stand.copies > 0));
+            let summary = self.replica_summary(&pin, &self.status(&cid, false).await?);
+            contents.push((cid, summary.copies > 0));
             versions.push(ContentVersion {
                 cid: cid.to_string(),
                 created: request.created,
                 replaced: request.is_replaced().then_some(request.replaced),
                 size: None,
-                copies: stand.copies,
-                wanted: stand.wanted,
+                copies: summary.copies,
+                wanted: summary.wanted,
             });
         }
         for (version, size) in versions.iter_mut().zip(self.local.sizes_of(&contents).await) {
@@ -154,15 +154,19 @@ impl PinService {
         self.local.check_writable()?;
         self.local.catch_up().await?;
         let pin = self.local.find(&cid)?;
-        let older = pin.iter().flat_map(Older::of).find(|older| older.name == name);
+        let older = pin.iter().flat_map(OlderVersion::of).find(|older| older.name == name);
         self.end_request(older.ok_or_else(|| no_version(name, &cid))?.id).await
     }
 
     /// Gives up versions that are too old or too many, each when the present one has its copies. When to look again.
-    pub(crate) async fn thin_out(&self, now: Timestamp, older: Vec<Older>) -> Result<Option<Timestamp>> {
+    pub(crate) async fn thin_out(
+        &self,
+        now: Timestamp,
+        older: Vec<OlderVersion>,
+    ) -> Result<Option<Timestamp>> {
         let settings = &self.local.settings;
         let kept = usize::try_from(settings.versions_kept).unwrap_or(usize::MAX);
-        let mut names: BTreeMap<String, Vec<Older>> = BTreeMap::new();
+        let mut names: BTreeMap<String, Vec<OlderVersion>> = BTreeMap::new();
         for one in older {
             names.entry(one.name.clone()).or_default().push(one);
         }
@@ -170,8 +174,8 @@ impl PinService {
         let mut at = |time: Timestamp| next = Some(next.map_or(time, |known| known.min(time)));
         for (name, mut versions) in names {
             versions.sort_by_key(|one| std::cmp::Reverse(one.replaced));
-            let end = |one: &Older| one.replaced.plus(settings.versions_kept_for);
-            let is_over = |place: usize, one: &Older| place >= kept || end(one) <= now;
+            let end = |one: &OlderVersion| one.replaced.plus(settings.versions_kept_for);
+            let is_over = |place: usize, one: &OlderVersion| place >= kept || end(one) <= now;
             let (over, left): (Vec<_>, Vec<_>) =
                 versions.into_iter().enumerate().partition(|(place, one)| is_over(*place, one));
             left.iter().for_each(|(_, one)| at(end(one)));
@@ -201,8 +205,8 @@ impl PinService {
     async fn is_safe(&self, name: &str) -> Result<bool> {
         let Some(id) = holder(&*self.local.state, name)? else { return Ok(true) };
         let Some(pin) = self.local.find(&id.cid)? else { return Ok(true) };
-        let stand = self.replica_summary(&pin, &self.status(&id.cid, false).await?);
-        Ok(stand.standing == RequestStatus::Pinned)
+        let summary = self.replica_summary(&pin, &self.status(&id.cid, false).await?);
+        Ok(summary.status == RequestStatus::Pinned)
     }
 }
 

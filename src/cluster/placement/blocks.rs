@@ -1,7 +1,7 @@
 //! Which boards have a block.
 
 use super::PlacementService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -22,7 +22,7 @@ const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_members("cluster.
 const ASK_AFTER: Duration = Duration::from_millis(25);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&HAS_BLOCKS, |service, _, blocks| Box::pin(service.has_blocks(blocks)));
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A copy is a board that said it has the pin. What a board did not say does not count: it may be out of reach, or may not
 //! have heard of the pin yet. Lists, the overview, `doctor`, the page, the pinning service API and the figures all
-//! take their number from [`Copies`].
+//! take their number from [`CopyCounts`].
 
 use super::PlacementService;
 use crate::pins::repos;
@@ -40,7 +40,7 @@ pub(crate) struct HolderStatus {
 
 /// What the holders of a pin have of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Copies {
+pub(crate) struct CopyCounts {
     /// Holders that the state names.
     pub(crate) named: usize,
     /// Those that say that they have it.
@@ -62,7 +62,7 @@ pub(crate) struct Copies {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum CopyVerdict {
     Kept,
     Copying,
     Short,
@@ -70,11 +70,11 @@ pub(crate) enum Verdict {
     Lost,
 }
 
-impl Copies {
+impl CopyCounts {
     /// Of a pin that wants so many at least, by what each of its holders says.
-    pub(crate) fn of(fewest: i32, said: impl IntoIterator<Item = HolderStatus>) -> Copies {
-        let mut copies = Copies { fewest: usize::try_from(fewest).ok(), ..Copies::default() };
-        for HolderStatus { status, attempts } in said {
+    pub(crate) fn of(fewest: i32, reported: impl IntoIterator<Item = HolderStatus>) -> CopyCounts {
+        let mut copies = CopyCounts { fewest: usize::try_from(fewest).ok(), ..CopyCounts::default() };
+        for HolderStatus { status, attempts } in reported {
             copies.named += 1;
             copies.given_up += usize::from(attempts >= MANY);
             let fetching = copies.pinning + copies.queued;
@@ -96,30 +96,29 @@ impl Copies {
         self.fewest.unwrap_or(self.named.saturating_sub(self.silent)).max(1)
     }
 
-    pub(crate) fn judge(self) -> Verdict {
+    pub(crate) fn judge(self) -> CopyVerdict {
         match self.there {
-            0 if self.hopeful > 0 => Verdict::Awaited,
-            0 => Verdict::Lost,
-            there if there >= self.wanted() => Verdict::Kept,
-            there if there + self.hopeful >= self.wanted() => Verdict::Copying,
-            _ => Verdict::Short,
+            0 if self.hopeful > 0 => CopyVerdict::Awaited,
+            0 => CopyVerdict::Lost,
+            there if there >= self.wanted() => CopyVerdict::Kept,
+            there if there + self.hopeful >= self.wanted() => CopyVerdict::Copying,
+            _ => CopyVerdict::Short,
         }
     }
 }
 
 impl PlacementService {
     /// The copies of a pin, by its global status.
-    pub(crate) fn copies(&self, pin: &Pin, item: &GlobalPinInfo) -> Copies {
+    pub(crate) fn copies(&self, pin: &Pin, item: &GlobalPinInfo) -> CopyCounts {
         let members = self.local.consensus.members();
         let holders = members.iter().filter(|member| member.is_to_hold(pin));
-        let said = holders.map(|holder| {
-            let said = item.peer_map.get(holder.peer_id.to_string().as_str());
-            said.map_or(HolderStatus { status: TrackerStatus::Unpinned, attempts: 0 }, |said| HolderStatus {
-                status: said.status,
-                attempts: said.attempt_count,
+        let reported = holders.map(|holder| {
+            let reported = item.peer_map.get(holder.peer_id.to_string().as_str());
+            reported.map_or(HolderStatus { status: TrackerStatus::Unpinned, attempts: 0 }, |reported| {
+                HolderStatus { status: reported.status, attempts: reported.attempt_count }
             })
         });
-        Copies::of(pin.replication_min, said)
+        CopyCounts::of(pin.replication_min, reported)
     }
 
     pub(crate) async fn stores(&self) -> Vec<StoreOf> {
@@ -138,30 +137,40 @@ impl PlacementService {
 mod tests {
     use super::*;
 
-    fn copies(fewest: i32, said: &[TrackerStatus], attempts: u32) -> Copies {
-        Copies::of(fewest, said.iter().map(|status| HolderStatus { status: *status, attempts }))
+    fn copies(fewest: i32, reported: &[TrackerStatus], attempts: u32) -> CopyCounts {
+        CopyCounts::of(fewest, reported.iter().map(|status| HolderStatus { status: *status, attempts }))
     }
 
     #[test]
     fn a_pin_is_judged_by_the_copies_that_there_are() {
         use TrackerStatus::{ClusterError, PinError, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
-        for (fewest, said, verdict, why) in [
-            (2, &[Pinned, Pinned][..], Verdict::Kept, ""),
-            (2, &[Pinned, Pinned, ClusterError], Verdict::Kept, "more than it needs"),
-            (2, &[Pinned, Pinning], Verdict::Copying, "the second is on its way"),
-            (3, &[Pinned, Pinning, PinError], Verdict::Short, "the second is, but the third failed"),
-            (2, &[Pinned], Verdict::Short, "one member was removed"),
-            (1, &[], Verdict::Lost, "all were"),
-            (1, &[ClusterError, ClusterError], Verdict::Lost, "both are off"),
-            (1, &[Pinning, ClusterError], Verdict::Awaited, ""),
-            (-1, &[Pinned, Pinned, ClusterError], Verdict::Kept, "everywhere, and one is off"),
-            (-1, &[Pinned, Pinned, UnexpectedlyUnpinned], Verdict::Short, "everywhere, and one has lost it"),
-            (-1, &[Pinned, Pinned, Unpinned], Verdict::Copying, "everywhere, and one has not heard of it"),
-            (-1, &[PinError, PinError, PinError], Verdict::Lost, ""),
+        for (fewest, reported, verdict, why) in [
+            (2, &[Pinned, Pinned][..], CopyVerdict::Kept, ""),
+            (2, &[Pinned, Pinned, ClusterError], CopyVerdict::Kept, "more than it needs"),
+            (2, &[Pinned, Pinning], CopyVerdict::Copying, "the second is on its way"),
+            (3, &[Pinned, Pinning, PinError], CopyVerdict::Short, "the second is, but the third failed"),
+            (2, &[Pinned], CopyVerdict::Short, "one member was removed"),
+            (1, &[], CopyVerdict::Lost, "all were"),
+            (1, &[ClusterError, ClusterError], CopyVerdict::Lost, "both are off"),
+            (1, &[Pinning, ClusterError], CopyVerdict::Awaited, ""),
+            (-1, &[Pinned, Pinned, ClusterError], CopyVerdict::Kept, "everywhere, and one is off"),
+            (
+                -1,
+                &[Pinned, Pinned, UnexpectedlyUnpinned],
+                CopyVerdict::Short,
+                "everywhere, and one has lost it",
+            ),
+            (
+                -1,
+                &[Pinned, Pinned, Unpinned],
+                CopyVerdict::Copying,
+                "everywhere, and one has not heard of it",
+            ),
+            (-1, &[PinError, PinError, PinError], CopyVerdict::Lost, ""),
         ] {
-            assert_eq!(copies(fewest, said, 0).judge(), verdict, "{fewest} {said:?} {why}");
+            assert_eq!(copies(fewest, reported, 0).judge(), verdict, "{fewest} {reported:?} {why}");
         }
-        assert_eq!(copies(2, &[Pinned, Pinning], 2).judge(), Verdict::Short, "it has failed before");
-        assert_eq!(copies(1, &[Pinning], 2).judge(), Verdict::Lost);
+        assert_eq!(copies(2, &[Pinned, Pinning], 2).judge(), CopyVerdict::Short, "it has failed before");
+        assert_eq!(copies(1, &[Pinning], 2).judge(), CopyVerdict::Lost);
     }
 }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub struct PlacementService {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
-    repin: repin::Shared,
+    repin: repin::RepinState,
     scrubber: scrub::Scrubber,
 }
 
@@ -30,7 +30,7 @@ impl PlacementService {
         Arc::new(PlacementService {
             local: local.clone(),
             metrics: metrics.clone(),
-            repin: repin::Shared::new(local.settings.drained_file.clone()),
+            repin: repin::RepinState::new(local.settings.drained_file.clone()),
             scrubber: scrub::Scrubber::new(local.settings.folder.path()),
         })
     }

@@ -42,14 +42,14 @@ pub(crate) use verifier::{CopyVerifier, WORKERS as VERIFIERS};
 use super::PlacementService;
 use crate::monitor::liveness::{Liveness, Presence};
 use crate::monitor::{DRAINED, PING};
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_channel::Receiver;
 use async_trait::async_trait;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
-pub(crate) use pass::Walk;
-use pass::{MovablePin, Passes, Report};
+pub(crate) use pass::PassWalk;
+use pass::{MovablePin, PassReport, PassScheduler};
 use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::verification::Verifications;
@@ -83,12 +83,12 @@ const BETWEEN_IDS: Duration = Duration::from_secs(10);
 
 /// Members, and those that have ceased to be of late.
 #[derive(Default)]
-struct Gone {
+struct FormerMembers {
     members: BTreeSet<PeerId>,
     since: BTreeMap<PeerId, Instant>,
 }
 
-impl Gone {
+impl FormerMembers {
     fn note(&mut self, members: impl Iterator<Item = PeerId>, now: Instant) {
         let members: BTreeSet<PeerId> = members.collect();
         for peer in self.members.difference(&members) {
@@ -100,7 +100,7 @@ impl Gone {
 }
 
 /// Where the passes, and whoever waits for them, meet.
-pub(crate) struct Shared {
+pub(crate) struct RepinState {
     /// Peers that somebody wants empty right now, with how many want it.
     vacating: Mutex<BTreeMap<PeerId, usize>>,
     /// Pins that a rebalance is moving.
@@ -108,7 +108,7 @@ pub(crate) struct Shared {
     rebalancing: AtomicBool,
     /// Passes begun.
     begun: AtomicU64,
-    report: Mutex<Report>,
+    report: Mutex<PassReport>,
     /// Pins that have left a peer that was to be emptied, since the start.
     moved: Mutex<BTreeMap<PeerId, u64>>,
     watchers: Mutex<Vec<async_channel::Sender<()>>>,
@@ -121,17 +121,17 @@ pub(crate) struct Shared {
     verifications: Mutex<Verifications>,
     preferences: preference::Preferences,
     verifier: verifier::Verifier,
-    view: Mutex<Option<View>>,
-    gone: Mutex<Gone>,
+    view: Mutex<Option<ClusterView>>,
+    gone: Mutex<FormerMembers>,
     /// Whether this peer is drained, and where that is remembered.
     drained: AtomicBool,
     drained_file: PathBuf,
 }
 
-impl Shared {
+impl RepinState {
     /// `drained_file` is there while this peer is drained.
     pub(crate) fn new(drained_file: PathBuf) -> Self {
-        Shared {
+        RepinState {
             vacating: Mutex::default(),
             busy: Mutex::default(),
             rebalancing: AtomicBool::new(false),
@@ -194,7 +194,7 @@ impl Shared {
         }
     }
 
-    fn publish(&self, report: Report) {
+    fn publish(&self, report: PassReport) {
         *self.report.lock() = report;
         self.watchers.lock().clear();
     }
@@ -202,8 +202,8 @@ impl Shared {
 
 /// Who is there, at one moment.
 #[derive(Clone)]
-struct View {
-    standing: Arc<BTreeMap<PeerId, HolderState>>,
+struct ClusterView {
+    holder_state: Arc<BTreeMap<PeerId, HolderState>>,
     /// What a holder is that is no member.
     stranger: HolderState,
     /// Whether the dead are replaced.
@@ -213,9 +213,9 @@ struct View {
     full: Vec<PeerId>,
 }
 
-impl View {
+impl ClusterView {
     fn of(&self, peer: &PeerId) -> HolderState {
-        self.standing.get(peer).copied().unwrap_or(self.stranger)
+        self.holder_state.get(peer).copied().unwrap_or(self.stranger)
     }
 
     /// What a holder is for one pin, given what is known of its copy.
@@ -224,12 +224,12 @@ impl View {
     }
 
     fn leaving(&self) -> Vec<PeerId> {
-        self.standing.keys().filter(|peer| self.of(peer) == HolderState::Leaving).copied().collect()
+        self.holder_state.keys().filter(|peer| self.of(peer) == HolderState::Leaving).copied().collect()
     }
 
     /// Whose copies have to move, and who is a member: a pass is due when this changes.
     fn troubles(&self) -> Vec<(PeerId, Option<HolderState>)> {
-        self.standing.iter().map(|(p, s)| (*p, (!s.is_staying()).then_some(*s))).collect()
+        self.holder_state.iter().map(|(p, s)| (*p, (!s.is_staying()).then_some(*s))).collect()
     }
 
     fn is_troubled(&self) -> bool {
@@ -238,7 +238,7 @@ impl View {
 }
 
 /// Registers the calls of this module.
-pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     jobs::answers(calls);
     drain::answers(calls);
     pass::answers(calls);
@@ -257,7 +257,7 @@ async fn observe(service: Arc<PlacementService>, events: Receiver<Event>) {
 
 impl PlacementService {
     /// Who is there, by what this peer has heard since it started; it need not lead.
-    fn local_view(&self) -> View {
+    fn local_view(&self) -> ClusterView {
         let settings = &self.local.settings;
         let mut liveness = Liveness::new(settings.ping_interval * 2, settings.repin_grace, Duration::MAX);
         liveness.look(0);
@@ -265,12 +265,12 @@ impl PlacementService {
         self.view(&liveness)
     }
 
-    fn view(&self, liveness: &Liveness) -> View {
+    fn view(&self, liveness: &Liveness) -> ClusterView {
         let settings = &self.local.settings;
         let vacating: Vec<PeerId> = self.repin.vacating.lock().keys().copied().collect();
         let readings = &self.metrics.readings;
         let now = readings.now_ms();
-        let mut standing = BTreeMap::new();
+        let mut state = BTreeMap::new();
         let mut full = Vec::new();
         {
             let monitor = readings.lock();
@@ -299,7 +299,7 @@ impl PlacementService {
                     Presence::Silent => HolderState::Silent,
                     Presence::Gone => HolderState::Gone,
                 };
-                standing.insert(peer, is);
+                state.insert(peer, is);
             }
         }
         {
@@ -308,21 +308,21 @@ impl PlacementService {
             gone.note(self.local.member_ids().into_iter(), Instant::now());
             let back = gone.members.iter().filter(|peer| !self.local.consensus().is_witness(peer));
             for peer in gone.since.keys().chain(back) {
-                standing.entry(*peer).or_insert(HolderState::Silent);
+                state.entry(*peer).or_insert(HolderState::Silent);
             }
         }
-        let live = |c: &Candidate| standing.get(&c.peer) == Some(&HolderState::Live);
+        let live = |c: &Candidate| state.get(&c.peer) == Some(&HolderState::Live);
         let candidates = self.metrics.candidates().into_iter().filter(live).collect();
         let repin = settings.repin;
         let stranger = if repin { HolderState::Expelled } else { HolderState::Gone };
-        View { standing: Arc::new(standing), stranger, repin, candidates, full }
+        ClusterView { holder_state: Arc::new(state), stranger, repin, candidates, full }
     }
 }
 
 /// How long one peer may take to answer one question of this module.
 const CALL: Duration = crate::PEER_TIMEOUT;
 
-impl Shared {
+impl RepinState {
     fn begin_pass(&self) -> u64 {
         self.begun.fetch_add(1, Ordering::SeqCst) + 1
     }
@@ -332,7 +332,7 @@ impl Shared {
 pub(super) struct Repinner {
     service: Arc<PlacementService>,
     liveness: Liveness,
-    passes: Passes,
+    passes: PassScheduler,
     /// Notes changes of the state, while this peer leads.
     observer: Option<Task<()>>,
     /// Whether somebody has asked for the next pass.
@@ -346,7 +346,7 @@ impl Repinner {
         Repinner {
             service: service.clone(),
             liveness: Liveness::new(settings.ping_interval * 2, settings.repin_grace, stall),
-            passes: Passes::default(),
+            passes: PassScheduler::default(),
             observer: None,
             is_asked: false,
         }
@@ -360,7 +360,7 @@ impl Repinner {
         }
         if self.passes.forget() {
             *shared.view.lock() = None;
-            shared.publish(Report::default());
+            shared.publish(PassReport::default());
         }
     }
 }
@@ -422,7 +422,7 @@ mod tests {
     #[test]
     fn who_is_between_two_raft_ids_is_not_gone_yet() {
         let (a, b, t) = (PeerId::random(), PeerId::random(), Instant::now());
-        let mut gone = Gone::default();
+        let mut gone = FormerMembers::default();
         gone.note([a, b].into_iter(), t);
         gone.note([a].into_iter(), t);
         assert!(gone.since.contains_key(&b));

@@ -11,10 +11,10 @@
 mod ledger;
 
 use super::PlacementService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use async_trait::async_trait;
 use futures::future::join_all;
-use ledger::{Ledger, Pass};
+use ledger::{ScrubLedger, ScrubPass};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Kind, Result};
@@ -48,7 +48,7 @@ const START: Method<(), ScrubStatus> = Method::of_holders("cluster.scrub", ASK);
 /// Since 0.14.
 const INCIDENT: Method<(), String> = Method::of_members("cluster.store_incident", ASK);
 
-pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&STATUS, |service, _, ()| Box::pin(service.scrub_status_here()));
     calls.one(&START, |service, _, ()| Box::pin(service.start_scrub_here()));
     calls.one(&INCIDENT, |service, _, ()| Box::pin(service.incident_here()));
@@ -91,21 +91,21 @@ pub struct BoardScrub {
 
 pub(crate) struct Scrubber {
     file: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<ScrubState>,
     requested: Notify,
     /// Held while the file is written, so that an older ledger cannot overwrite a newer one.
     saving: smol::lock::Mutex<()>,
 }
 
-struct State {
-    ledger: Ledger,
+struct ScrubState {
+    ledger: ScrubLedger,
     /// Up to when running time has been added to the pass.
     counted: Instant,
     saved: Instant,
     error: String,
 }
 
-impl State {
+impl ScrubState {
     fn count_time(&mut self) {
         let seconds = self.counted.elapsed().as_secs();
         self.counted += Duration::from_secs(seconds);
@@ -117,12 +117,13 @@ impl Scrubber {
     pub(crate) fn new(folder: &std::path::Path) -> Scrubber {
         let file = folder.join(FILE);
         let now = Instant::now();
-        let state = State { ledger: Ledger::load(&file), counted: now, saved: now, error: String::new() };
+        let state =
+            ScrubState { ledger: ScrubLedger::load(&file), counted: now, saved: now, error: String::new() };
         Scrubber { file, state: Mutex::new(state), requested: Notify::default(), saving: Default::default() }
     }
 
     /// The current pass, with the running time until now.
-    fn pass(&self) -> Pass {
+    fn pass(&self) -> ScrubPass {
         let mut state = self.state.lock();
         state.count_time();
         state.ledger.pass.clone()
@@ -229,7 +230,7 @@ impl PlacementService {
             let mut state = scrubber.state.lock();
             state.error.clear();
             if !state.ledger.pass.requested {
-                state.ledger.pass = Pass { requested: true, ..Pass::default() };
+                state.ledger.pass = ScrubPass { requested: true, ..ScrubPass::default() };
             }
         }
         let status = self.scrub_status_here().await;
@@ -245,7 +246,7 @@ impl PlacementService {
         if ledger.node.is_empty() {
             ledger.node = node;
         } else if ledger.node != node {
-            *ledger = Ledger::new(node);
+            *ledger = ScrubLedger::new(node);
         }
         Ok(())
     }

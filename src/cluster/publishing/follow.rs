@@ -2,9 +2,9 @@
 //! the new one is held. The pins and the highest sequence number of each name are replicated, so any board can continue at any
 //! point.
 
-use super::names::Target;
+use super::names::ResolvedPath;
 use super::{PublicNetwork, PublishingService};
-use crate::{Holding, PinOptions};
+use crate::{PinHealth, PinOptions};
 use async_trait::async_trait;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::ContentPath;
@@ -27,7 +27,7 @@ fn followed(pin: &Pin) -> Option<&str> {
 impl PublicNetwork {
     /// For a new pin that follows `name`. If no pin follows it yet, earlier records are forgotten: its publisher may have
     /// started counting again.
-    pub(super) async fn begin_following(&self, name: &str, target: &Target) -> Result<()> {
+    pub(super) async fn begin_following(&self, name: &str, target: &ResolvedPath) -> Result<()> {
         self.local.catch_up().await?;
         let reset = self.refuse_stale(target).is_err() && !self.has_follower(name).await?;
         self.note_sequences(target, reset).await
@@ -47,7 +47,7 @@ impl PublicNetwork {
         .await
     }
 
-    fn refuse_stale(&self, target: &Target) -> Result<()> {
+    fn refuse_stale(&self, target: &ResolvedPath) -> Result<()> {
         let known = FollowedNames::read(&*self.local.state)?;
         match target.sequences.iter().find(|(name, sequence)| *sequence < known.highest(name)) {
             None => Ok(()),
@@ -60,7 +60,7 @@ impl PublicNetwork {
     }
 
     /// Commits the sequence numbers of the records that led to `target`. Lower ones are refused, unless they `reset`.
-    async fn note_sequences(&self, target: &Target, reset: bool) -> Result<()> {
+    async fn note_sequences(&self, target: &ResolvedPath, reset: bool) -> Result<()> {
         if self.local.cluster_version() < version::CLAIMS {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl PublishingService {
                     .await?;
                 log::info!(target: "public", "{name} now points to {latest}");
             }
-            Some((pin, Holding::Held)) if followed(&pin) == Some(name) => {
+            Some((pin, PinHealth::Held)) if followed(&pin) == Some(name) => {
                 for old in &older {
                     self.pins.end_request(RequestId { cid: old.cid, id: 0 }).await?;
                 }

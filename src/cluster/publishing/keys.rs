@@ -3,7 +3,7 @@
 
 use super::{PublicNetwork, PublishingService};
 use crate::accounts::fingerprint;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_trait::async_trait;
 use data_encoding::BASE64;
 use libp2p::identity::Keypair;
@@ -37,7 +37,7 @@ const CHECK: Method<String, ()> = Method::of_holders("public.check", LIMIT);
 /// Publishes the current value of this key.
 const PUBLISH: Method<String, ()> = Method::of_holders("public.publish", LIMIT);
 
-pub(super) fn answers(calls: &Calls<'_, PublishingService>) {
+pub(super) fn answers(calls: &Handlers<'_, PublishingService>) {
     calls.one(&CHECK, |service, _, path| {
         Box::pin(async move {
             service.local.catch_up().await?;

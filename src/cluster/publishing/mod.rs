@@ -5,17 +5,17 @@
 //! | here | what the boards know of each other |
 //! | `switch` | joining and leaving the network |
 //! | `policy` | what is public, and which board serves it |
-//! | `keeper` | keeps the [`PublicNode`] in step with the state |
+//! | `catalogue` | keeps the [`PublicNode`] in step with the state |
 //! | `names`, `keys`, `follow` | resolving names; publishing them; pins that follow one |
 
+mod catalogue;
 mod follow;
-mod keeper;
 mod keys;
 mod names;
 mod policy;
 mod switch;
 
-pub use names::Target;
+pub use names::ResolvedPath;
 
 use crate::accounts::secrets::SecretService;
 use crate::files::FileService;
@@ -23,7 +23,7 @@ use crate::health::HealthService;
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
 use crate::pins::PinService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -45,7 +45,7 @@ use std::time::Duration;
 const PROGRESS: Method<Vec<u8>, Option<String>> =
     Method::of_holders("public.progress", Duration::from_secs(2));
 
-fn answers(calls: &Calls<'_, PublicNetwork>) {
+fn answers(calls: &Handlers<'_, PublicNetwork>) {
     calls.one(&PROGRESS, |service, _, cid| {
         Box::pin(async move { Ok(service.public_node()?.progress(&cid_of(&cid)?)) })
     });
@@ -61,11 +61,11 @@ pub struct PublicNetwork {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
     /// `None` on a private board.
-    wish: Mutex<Option<Box<EmbeddedSection>>>,
+    requested: Mutex<Option<Box<EmbeddedSection>>>,
     /// `None` on a private board; an error while it cannot join.
     public_node: Mutex<Option<Result<Arc<PublicNode>>>>,
     switched: Notify,
-    folders: keeper::Folders,
+    folders: catalogue::MarkedEntries,
     /// Records of `ipfs routing put`.
     imported: NameCache,
     /// The pins that follow a name, as of the last review.
@@ -77,7 +77,7 @@ impl PublicNetwork {
         Arc::new(PublicNetwork {
             local: local.clone(),
             metrics: metrics.clone(),
-            wish: Default::default(),
+            requested: Default::default(),
             public_node: Default::default(),
             switched: Default::default(),
             folders: Default::default(),
@@ -103,23 +103,23 @@ impl PublicNetwork {
     }
 
     /// Sets what [`PublishingService::settle_node`] works towards; what it was before.
-    fn wish_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
+    fn request_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
         let before = std::mem::replace(
-            &mut *self.wish.lock(),
+            &mut *self.requested.lock(),
             settings.filter(|settings| settings.public != PublicScope::Off),
         );
         self.switched.notify();
         before
     }
 
-    fn wished_scope(&self) -> PublicScope {
-        self.wish.lock().as_ref().map_or(PublicScope::Off, |settings| settings.public)
+    fn requested_scope(&self) -> PublicScope {
+        self.requested.lock().as_ref().map_or(PublicScope::Off, |settings| settings.public)
     }
 
     /// Everything is public only if both the board and the cluster say so: a pinning node that joins a family must not
     /// publish its photos.
     fn scope(&self) -> PublicScope {
-        match self.wished_scope() {
+        match self.requested_scope() {
             PublicScope::All if !self.local.publicity().is_ok_and(|row| row.everything == Some(true)) => {
                 PublicScope::Marked
             }
@@ -227,7 +227,7 @@ impl PublishingService {
         files: &Arc<FileService>,
         health: &Arc<HealthService>,
     ) -> Arc<Self> {
-        network.wish_public(local.settings.public.clone());
+        network.request_public(local.settings.public.clone());
         Arc::new(PublishingService {
             local: local.clone(),
             metrics: metrics.clone(),

@@ -2,7 +2,7 @@
 //! private board asks a public one.
 
 use super::PublicNetwork;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use crate::PinOptions;
 use cid::Cid;
 use futures::future::BoxFuture;
@@ -26,7 +26,7 @@ const LOOK_UP: Method<(String, bool), NameTarget> = Method::of_holders("public.l
 /// The CID below a foreign root and these names.
 const DESCEND: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<u8>> = Method::of_holders("public.descend", LIMIT);
 
-pub(super) fn answers(calls: &Calls<'_, PublicNetwork>) {
+pub(super) fn answers(calls: &Handlers<'_, PublicNetwork>) {
     calls.one(&LOOK_UP, |service, _, (name, fresh)| {
         Box::pin(async move {
             service.refuse_content(&name)?;
@@ -48,7 +48,7 @@ pub(super) fn answers(calls: &Calls<'_, PublicNetwork>) {
 
 /// A path that begins with a CID.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct ResolvedPath {
     pub root: Cid,
     pub path: ContentPath,
     /// How long the names on the way may be cached.
@@ -122,7 +122,7 @@ impl PublicNetwork {
     }
 
     /// Follows names until a CID is reached.
-    pub fn target(&self, mut path: ContentPath, fresh: bool) -> BoxFuture<'_, Result<Target>> {
+    pub fn target(&self, mut path: ContentPath, fresh: bool) -> BoxFuture<'_, Result<ResolvedPath>> {
         Box::pin(async move {
             let mut ttl = Duration::MAX;
             let mut is_foreign = false;
@@ -134,7 +134,7 @@ impl PublicNetwork {
                         if is_foreign {
                             self.public_node().iter().for_each(|public_node| public_node.reveal(&root));
                         }
-                        return Ok(Target { root, path, ttl, is_foreign, sequences });
+                        return Ok(ResolvedPath { root, path, ttl, is_foreign, sequences });
                     }
                 };
                 if self.local.settings.public.is_none() {
@@ -165,7 +165,7 @@ impl PublicNetwork {
         Box::pin(async { self.descend(&self.target(path.clone(), false).await?).await })
     }
 
-    pub(crate) async fn descend(&self, target: &Target) -> Result<Cid> {
+    pub(crate) async fn descend(&self, target: &ResolvedPath) -> Result<Cid> {
         let names: Vec<Vec<u8>> = target.path.names.iter().map(|name| name.to_vec()).collect();
         match (names.is_empty(), target.is_foreign) {
             (true, _) => Ok(target.root),

@@ -12,7 +12,7 @@ use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Policy {
+pub(crate) struct PublishingPolicy {
     pub scope: PublicScope,
     me: PeerId,
     /// The boards that strangers get content from: of those with this scope, the reachable ones if there are any.
@@ -20,14 +20,18 @@ pub(crate) struct Policy {
 }
 
 impl PublicNetwork {
-    pub(crate) fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self) -> PublishingPolicy {
         let scope = self.scope();
         let mut boards = self.public_boards();
         boards.retain(|(_, board)| board.scope == scope);
         if boards.iter().any(|(_, board)| !board.addresses.is_empty()) {
             boards.retain(|(_, board)| !board.addresses.is_empty());
         }
-        Policy { scope, me: self.local.me(), servers: boards.into_iter().map(|(peer, _)| peer).collect() }
+        PublishingPolicy {
+            scope,
+            me: self.local.me(),
+            servers: boards.into_iter().map(|(peer, _)| peer).collect(),
+        }
     }
 
     /// A board that has not caught up since it started may have missed that something was made private.
@@ -97,7 +101,7 @@ pub(super) fn has_private_files(tree: &Tree) -> Result<bool> {
     Ok(false)
 }
 
-impl Policy {
+impl PublishingPolicy {
     /// Whether this board has to keep a copy of a pin, if that is public, although it is not allocated here.
     pub fn stands_in_for(&self, pin: &Pin) -> bool {
         let may_be_public = pin.mark().unwrap_or(self.scope == PublicScope::All);

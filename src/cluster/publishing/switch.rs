@@ -1,6 +1,6 @@
 //! Puts this board on the public network, and takes it off.
 
-use super::{follow, keeper, keys, PublishingService};
+use super::{catalogue, follow, keys, PublishingService};
 use async_trait::async_trait;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -29,7 +29,7 @@ impl PublishingService {
             let change = PublicChange::Everything { on: scope == PublicScope::All, unless_decided: false };
             self.local.consensus().propose(Command::Public(change)).await?;
         }
-        let before = self.network.wish_public(planned);
+        let before = self.network.request_public(planned);
         let mut done = self.settle_node().await;
         if done.is_ok() {
             done = runtime::unblock(move || config::public::save(&folder, scope)).await;
@@ -39,7 +39,7 @@ impl PublishingService {
                 return Err(error.context("this board is private only until it restarts"))
             }
             Err(error) => {
-                self.network.wish_public(before);
+                self.network.request_public(before);
                 return Err(self.settle_node().await.err().unwrap_or(error));
             }
             Ok(()) => self.health.ping_all().await,
@@ -52,10 +52,10 @@ impl PublishingService {
         Box::pin(async {
             let network = &self.network;
             let mut tasks = self.tasks.lock().await;
-            let wish = network.wish.lock().clone();
+            let requested = network.requested.lock().clone();
             let node = self.local.ipfs().embedded();
             if let Ok(public_node) = network.public_node() {
-                if wish.as_deref() == Some(&public_node.settings)
+                if requested.as_deref() == Some(&public_node.settings)
                     && node.as_ref().is_some_and(|node| public_node.is_on(node))
                 {
                     return Ok(());
@@ -68,9 +68,9 @@ impl PublishingService {
             if let Some(node) = &node {
                 // Without a key, the node's own port would serve everything to whoever has learnt the board's address.
                 node.host().keys().set_admission(self.metrics.content_admission());
-                node.host().keys().restrict(wish.is_some());
+                node.host().keys().restrict(requested.is_some());
             }
-            let Some(settings) = wish else { return Ok(()) };
+            let Some(settings) = requested else { return Ok(()) };
             let folder = self.local.settings.folder.path().join("public");
             let judge = network.clone();
             let policy = Box::new(move |cid: &Cid| judge.is_public(cid));
@@ -82,7 +82,7 @@ impl PublishingService {
             let public_node = opened?;
             let workers = &self.local.workers;
             *tasks = vec![
-                runtime::spawn(keeper::run(self.clone(), public_node.clone())),
+                runtime::spawn(catalogue::run(self.clone(), public_node.clone())),
                 workers.start(keys::Republisher::new(self, public_node.settings.public_check_interval)),
                 workers.start(follow::NameFollower::new(self, public_node.settings.public_check_interval)),
             ];
@@ -113,7 +113,7 @@ impl Worker for Rejoiner {
         if last.is_some() {
             runtime::doze(WATCH).await;
         }
-        if self.0.network.wished_scope() == PublicScope::Off {
+        if self.0.network.requested_scope() == PublicScope::Off {
             self.0.network.switched.wait().await;
         }
     }

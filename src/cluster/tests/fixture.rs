@@ -1,5 +1,5 @@
 use crate::accounts::Accounts;
-use crate::{Cluster, ClusterSettings, Informer, Measure, Parts};
+use crate::{Cluster, ClusterParts, ClusterSettings, Informer, MetricSource};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::runtime::block_on;
@@ -57,7 +57,7 @@ impl Fixture {
             LogFeed { events: consensus.events(), log_end: state.applied() },
             &workers,
         );
-        let cluster = Cluster::start(Parts {
+        let cluster = Cluster::start(ClusterParts {
             me,
             name: "test".into(),
             rpc,
@@ -132,7 +132,7 @@ fn settings(folder: &PeerFolder) -> ClusterSettings {
         ping_interval: LIMIT,
         check_interval: LIMIT,
         allocate_by: Vec::new(),
-        informers: vec![Informer { ttl: OFTEN, measure: Measure::Disk(DiskMetric::RepoSize) }],
+        informers: vec![Informer { ttl: OFTEN, measure: MetricSource::Disk(DiskMetric::RepoSize) }],
         informer_trigger: 0,
         repin: true,
         repin_grace: LIMIT,

@@ -38,7 +38,7 @@ use manifest::{read_json, sha256, to_json, Content, Manifest, Part};
 use pinfold_base::advice::here;
 use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_cluster::backup::{LeftOut, Secrets};
+use pinfold_cluster::backup::{LeftOut, SavedSecrets};
 use pinfold_config::{PeerFolder, ProgramName};
 use pinfold_state::transfer::BackupRotation;
 use serde_json::json;
@@ -175,7 +175,7 @@ fn is_unchanged(new: &Fetched, old: &Manifest, open: impl Fn(Part) -> Option<Fil
         open(*part).is_some_and(|file| sha256(&file).is_ok_and(|is| is == *sum))
     };
     let has_same_secrets = match (&new.secrets, open(Part::Secrets)) {
-        (Some(new), Some(file)) => read_json::<Secrets>(&file).is_ok_and(|old| old.is_like(new)),
+        (Some(new), Some(file)) => read_json::<SavedSecrets>(&file).is_ok_and(|old| old.is_like(new)),
         (new, file) => new.is_none() && file.is_none(),
     };
     let new = &new.manifest;

@@ -15,7 +15,7 @@ use super::progress::{Counter, Progress, Unit};
 use super::service_import;
 use super::text::{pin as pin_text, plain};
 use bytes::Bytes;
-use pinfold_cluster::{Imported, Planned};
+use pinfold_cluster::{ImportSummary, PlannedPin};
 use pinfold_state::tree::transfer::end_of_pins;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, Write as _};
@@ -127,14 +127,14 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bo
     let mut refused = None;
     while let Some(line) = answer.next_line()? {
         let odd = |e| Failure::Transport(format!("unexpected answer to POST {path}: {e}"));
-        let item: Planned = serde_json::from_slice(&line).map_err(odd)?;
-        if let Planned::Sum(sum) = &item {
+        let item: PlannedPin = serde_json::from_slice(&line).map_err(odd)?;
+        if let PlannedPin::Sum(sum) = &item {
             refused = Some(sum.refused);
         }
         progress.print(|| match (ctl.out.encoding, item) {
             (Encoding::Json, _) => ctl.out.json(&serde_json::from_slice(&line).map_err(odd)?),
-            (Encoding::Text, Planned::Pin(pin)) => ctl.out.text(&pin_text(&pin)),
-            (Encoding::Text, Planned::Sum(sum)) => {
+            (Encoding::Text, PlannedPin::Pin(pin)) => ctl.out.text(&pin_text(&pin)),
+            (Encoding::Text, PlannedPin::Sum(sum)) => {
                 let note = if dry_run { "a dry run: nothing was pinned\n" } else { "" };
                 ctl.out.text(&(text(&sum) + note))
             }
@@ -177,7 +177,7 @@ pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counte
     Ok(Upload { content_type: "application/x-ndjson".to_owned(), pieces })
 }
 
-pub(super) fn text(done: &Imported) -> String {
+pub(super) fn text(done: &ImportSummary) -> String {
     let mut words = String::new();
     for note in &done.notes {
         words.push_str(&format!("line {}: {}\n", note.line, plain(&note.text)));
@@ -199,14 +199,15 @@ pub(super) fn text(done: &Imported) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pinfold_cluster::Refused;
+    use pinfold_cluster::RefusedLine;
 
     #[test]
     fn the_words_of_an_import() {
-        let mut done = Imported { lines: 9, added: 5, changed: 1, unchanged: 1, ..Imported::default() };
+        let mut done =
+            ImportSummary { lines: 9, added: 5, changed: 1, unchanged: 1, ..ImportSummary::default() };
         assert_eq!(text(&done), "5 added, 1 changed, 1 already there, 0 rejected\n");
         done.refused = 2;
-        done.errors = vec![Refused { line: 3, error: "no\x1b[1m CID".into() }];
+        done.errors = vec![RefusedLine { line: 3, error: "no\x1b[1m CID".into() }];
         assert_eq!(
             text(&done),
             "line 3: no\\u{1b}[1m CID\nand 1 more\n5 added, 1 changed, 1 already there, 2 rejected\n"

@@ -10,7 +10,7 @@ use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::{answer, own};
 use pinfold_base::types::MemberHealth;
-use pinfold_cluster::{things, Attention, Overview, ScrubStatus, StoreOf};
+use pinfold_cluster::{things, Overview, Problem, ScrubStatus, StoreOf};
 
 /// `overview`
 pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
@@ -84,7 +84,7 @@ fn text(all: &Overview) -> String {
     });
     if !attention.is_empty() {
         out.push_str("\nWhat wants attention:\n");
-        for Attention { what, command, .. } in attention {
+        for Problem { what, command, .. } in attention {
             out.push_str(&format!("  {}\n    {}\n", plain(what), plain(&answer(command))));
         }
     }
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
     use pinfold_base::clock::Timestamp;
     use pinfold_base::types::ConsensusHealth;
-    use pinfold_cluster::{ContentHealth, Group};
+    use pinfold_cluster::{ContentHealth, PinTally};
 
     fn member(name: &str, connected: bool) -> MemberHealth {
         MemberHealth {
@@ -138,7 +138,7 @@ mod tests {
         };
         let content = ContentHealth {
             pins: 7,
-            short: Group { count: 1, example: "bafkqaaa".into() },
+            short: PinTally { count: 1, example: "bafkqaaa".into() },
             stores: vec![store("cellar", 9_500_000_000), store("shed", 0)],
             ..ContentHealth::default()
         };

@@ -40,8 +40,8 @@ use pinfold_base::advice::{here, quoted};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_cluster::backup::LeftOut;
-use pinfold_cluster::files::{Change, TreeReport, TreeRules};
-use pinfold_cluster::{Imported, Refused};
+use pinfold_cluster::files::{MergeChange, TreeReport, TreeRules};
+use pinfold_cluster::{ImportSummary, RefusedLine};
 use pinfold_state::PinMode;
 use scope::{Role, Scope};
 use sending::{Rules, Sender, Sent};
@@ -55,7 +55,7 @@ use std::io::{self, BufWriter, Seek as _, Write as _};
 #[derive(Default, Serialize)]
 struct Report {
     #[serde(flatten)]
-    pins: Imported,
+    pins: ImportSummary,
     /// Pins whose content is back.
     content: u64,
     /// Pins whose content is not, although the backup should have it. Standard error names each.
@@ -67,7 +67,7 @@ struct Report {
     /// Files whose content the backup lacks.
     affected_files: Vec<AffectedFile>,
     /// What did not simply come back, or differs from the backup.
-    changes: Vec<Change>,
+    changes: Vec<MergeChange>,
     /// Whether accounts were restored.
     accounts: bool,
     /// Whatever else is not back.
@@ -248,7 +248,7 @@ impl Report {
             if sent.rejected.contains(&key) {
                 self.pins.refused += 1;
                 let error = sent.reasons.get(&key).map(|why| format!("{}: {why}", pin.label()));
-                self.pins.errors.extend(error.map(|error| Refused { line: pin.number, error }));
+                self.pins.errors.extend(error.map(|error| RefusedLine { line: pin.number, error }));
             } else if findings.covers(&pin) || scope.parts(&pin.cid).is_some_and(has_parts) {
                 self.content += 1;
             } else if saved.has_content() {

@@ -1,7 +1,7 @@
 //! From the typed configuration to the settings of each crate.
 
 use pinfold_base::error::Result;
-use pinfold_cluster::{ClusterSettings, Informer, Measure};
+use pinfold_cluster::{ClusterSettings, Informer, MetricSource};
 use pinfold_config::{self as config, Config, ContentKeys, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::embedded::EmbeddedConfig;
 use pinfold_ipfs::kubo::Kubo;
@@ -96,13 +96,14 @@ fn informers(config: &Config) -> Vec<Informer> {
     }
     let informer = &config.informer;
     let disk = informer.disk.as_ref();
-    let disk = disk.map(|d| Informer { ttl: d.metric_ttl, measure: Measure::Disk(d.metric_type) });
+    let disk = disk.map(|d| Informer { ttl: d.metric_ttl, measure: MetricSource::Disk(d.metric_type) });
     let tags = informer.tags.as_ref();
-    let tags = tags.map(|t| Informer { ttl: t.metric_ttl, measure: Measure::Tags(t.tags.clone()) });
+    let tags = tags.map(|t| Informer { ttl: t.metric_ttl, measure: MetricSource::Tags(t.tags.clone()) });
     let queue = informer.pinqueue.as_ref();
     let queue =
-        queue.map(|p| Informer { ttl: p.metric_ttl, measure: Measure::PinQueue(p.weight_bucket_size) });
-    let pins = informer.numpin.as_ref().map(|n| Informer { ttl: n.metric_ttl, measure: Measure::NumPin });
+        queue.map(|p| Informer { ttl: p.metric_ttl, measure: MetricSource::PinQueue(p.weight_bucket_size) });
+    let pins =
+        informer.numpin.as_ref().map(|n| Informer { ttl: n.metric_ttl, measure: MetricSource::NumPin });
     [disk, tags, queue, pins].into_iter().flatten().collect()
 }
 

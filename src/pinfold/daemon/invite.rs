@@ -13,7 +13,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
 use pinfold_base::types::{self, ConsensusHealth, IdResponse};
-use pinfold_cluster::{Introduction, Welcome};
+use pinfold_cluster::{GuestReply, GuestRequest};
 use pinfold_config::{
     reach, Config, Env, Identity, InviteToken, JoinCredential, PeerFolder, Secret, MAX_INVITE_PEERS,
 };
@@ -173,7 +173,7 @@ pub(super) async fn come(
     let JoinCredential::Invitation { key, .. } = &invite.opener else {
         return Err(Error::internal("a token that has the secret needs nobody to ask"));
     };
-    let introduction = Introduction { release: pinfold_base::VERSION.into(), name: name.into(), witness };
+    let introduction = GuestRequest { release: pinfold_base::VERSION.into(), name: name.into(), witness };
     let words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
     let mut attempts = Attempts::begin();
     // Unless the whole cluster runs on this machine, whatever answers on loopback is not part of it.
@@ -209,7 +209,7 @@ pub(super) async fn come(
     }
 }
 
-fn welcome(answer: &[u8]) -> Result<Welcome> {
+fn welcome(answer: &[u8]) -> Result<GuestReply> {
     postcard::from_bytes(answer)
         .map_err(|e| Error::corrupt(format!("the answer to an invited board is invalid: {e}")))?
 }

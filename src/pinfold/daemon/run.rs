@@ -23,7 +23,7 @@ use pinfold_base::worker::Workers;
 use pinfold_cluster::accounts::Accounts;
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_cluster::notices;
-use pinfold_cluster::{Cluster, JoinHandler, Parts};
+use pinfold_cluster::{Cluster, ClusterParts, JoinHandler};
 use pinfold_config::{self as config, init, Config, Env, FolderLock, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
 use pinfold_ipfs::Ipfs;
@@ -275,7 +275,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
             &workers,
         )
     };
-    let cluster = Cluster::start(Parts {
+    let cluster = Cluster::start(ClusterParts {
         me: identity.peer_id(),
         name: config.cluster.peername.clone(),
         rpc: rpc.clone(),

@@ -4,7 +4,7 @@ use super::Finding;
 use pinfold_api::own::OwnApi;
 use pinfold_base::advice::command;
 use pinfold_base::types::ConnectGraph;
-use pinfold_cluster::{BoardScrub, ContentHealth, Group, StoreOf};
+use pinfold_cluster::{BoardScrub, ContentHealth, PinTally, StoreOf};
 use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn apart(graph: &ConnectGraph) -> Option<Finding> {
 }
 
 fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool) -> Vec<Finding> {
-    let said = |group: &Group, one: &str, many: &str| match group.count {
+    let said = |group: &PinTally, one: &str, many: &str| match group.count {
         1 => format!("{} {one}", group.example),
         n => format!("{n} pins {many}, for example {}", group.example),
     };
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn pins_without_a_copy_are_told_with_what_helps() {
-        let group = |count| Group { count, example: "bafy".into() };
+        let group = |count| PinTally { count, example: "bafy".into() };
         let mut health = ContentHealth { pins: 9, complete: true, ..ContentHealth::default() };
         let all = pins(&health, "pinfold", false, true);
         assert_eq!(

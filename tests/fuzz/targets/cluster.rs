@@ -2,7 +2,7 @@
 
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
-use pinfold_cluster::monitor::{Monitor, Reading};
+use pinfold_cluster::monitor::{MetricReading, Monitor};
 use pinfold_cluster::{JoinReply, JoinRequest};
 use pinfold_raft::founding::{
     AskKind, Ballot, Founder, Founding, FoundingOutcome, FoundingPlan, FoundingRecord, FoundingReply,
@@ -37,7 +37,7 @@ pub(super) fn messages(data: &[u8]) {
             }
         }
         2 => {
-            if let Some(readings) = message::<Vec<Reading>>(data) {
+            if let Some(readings) = message::<Vec<MetricReading>>(data) {
                 measure(readings);
             }
         }
@@ -61,7 +61,7 @@ pub(super) fn messages(data: &[u8]) {
 }
 
 /// Readings of a peer go into the monitor, and come out as metrics and alerts.
-fn measure(readings: Vec<Reading>) {
+fn measure(readings: Vec<MetricReading>) {
     let (peer, wall) = (identities()[0], Timestamp::from_secs(1_700_000_000));
     let mut monitor = Monitor::default();
     for now in [0, 1_000] {

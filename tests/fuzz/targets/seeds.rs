@@ -175,7 +175,7 @@ fn rpc_frames() -> Vec<Vec<u8>> {
 fn cluster_calls() -> Vec<Vec<u8>> {
     let with = |kind: u8, body: Vec<u8>| [&[kind], &body[..]].concat();
     let to = |value: &pinfold_cluster::JoinRequest| postcard::to_stdvec(value).expect("a message");
-    let reading = pinfold_cluster::monitor::Reading {
+    let reading = pinfold_cluster::monitor::MetricReading {
         name: "ping".into(),
         value: "{}".into(),
         weight: 1,

@@ -5,7 +5,7 @@ use crate::support;
 
 use libp2p::PeerId;
 use pinfold_base::runtime::block_on;
-use pinfold_cluster::monitor::Reading;
+use pinfold_cluster::monitor::MetricReading;
 use pinfold_cluster::{join, JoinRequest};
 use pinfold_net::rpc::{Membership, Method, Rpc};
 use pinfold_net::{Host, HostConfig};
@@ -384,7 +384,8 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
     }))
     .expect("host");
     let rpc = Rpc::start(host.clone(), Arc::new(Everyone)).expect("calls");
-    let metrics: Method<Vec<Reading>, ()> = Method::of_members("cluster.metrics", Duration::from_secs(5));
+    let metrics: Method<Vec<MetricReading>, ()> =
+        Method::of_members("cluster.metrics", Duration::from_secs(5));
     rpc.answers(ear.clone()).one(&metrics, |ear, _, _| Box::pin(async { ear.take() }));
     let request = JoinRequest {
         raft_id: 77,

@@ -13,7 +13,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::input::raw;
 use pinfold_base::types::json;
-use pinfold_cluster::files::{Files, Taken};
+use pinfold_cluster::files::{Files, OnConflict};
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, ImportSettings, Layout};
 use pinfold_state::tree::{Folder, FolderForm, NodePath};
@@ -199,7 +199,7 @@ impl Mfs<'_> {
             None => self.reach(path).await?,
         }
         let folder = Folder { form: self.form()?, ..Folder::default() };
-        self.files.make_folder(&self.files.target(path, Taken::Refuse)?, folder).await.map(drop)
+        self.files.make_folder(&self.files.target(path, OnConflict::Refuse)?, folder).await.map(drop)
     }
 
     /// A destination; one that ends with a slash is the folder to go into.
@@ -221,7 +221,7 @@ impl Mfs<'_> {
         if there.as_ref().is_some_and(|there| there.is_folder() || !self.call.flag("force", false)) {
             return Err(unput(Error::conflict("directory already has entry by that name")));
         }
-        let target = self.files.target(&path, Taken::Expect(there.map(|there| there.expected())))?;
+        let target = self.files.target(&path, OnConflict::Expect(there.map(|there| there.expected())))?;
         match source {
             Some(source) => self.files.copy(&source, &target, true).await.map(drop),
             None => self.files.link(cid.unwrap_or_default(), &target).await.map(drop),
@@ -230,9 +230,9 @@ impl Mfs<'_> {
 
     async fn mv(&self, from: &str, to: &str) -> Result<()> {
         let (source, mut path, mut taken) =
-            (find(self.files, from)?, Mfs::destination(from, to)?, Taken::Replace);
+            (find(self.files, from)?, Mfs::destination(from, to)?, OnConflict::Replace);
         if self.files.find(&path)?.is_some_and(|there| there.node.is_folder()) {
-            (path, taken) = (path.join(Name::new(&source.node.name)?), Taken::Refuse);
+            (path, taken) = (path.join(Name::new(&source.node.name)?), OnConflict::Refuse);
         }
         self.reach(&path).await?;
         self.files.rename(source, &self.files.target(&path, taken)?).await.map(drop)
@@ -277,9 +277,10 @@ impl Mfs<'_> {
         let raw_leaves = self.call.flag("raw-leaves", cid_v1);
         // Without --truncate, what lies behind the new bytes stays.
         let kept = old.filter(|_| !self.call.flag("truncate", false));
-        let target = self
-            .files
-            .target(path, kept.as_ref().map_or(Taken::Replace, |old| Taken::Expect(Some(old.expected()))))?;
+        let target = self.files.target(
+            path,
+            kept.as_ref().map_or(OnConflict::Replace, |old| OnConflict::Expect(Some(old.expected()))),
+        )?;
         let (mut parts, limit, written) =
             (upload::Files::open(form)?, self.count("count")?.unwrap_or(u64::MAX), AtomicU64::new(0));
         if !parts.next().await? {

@@ -1,6 +1,6 @@
 //! `add` of a CAR archive: its blocks as they are, then its roots as pins.
 
-use super::{AddPart, Import, PartKind};
+use super::{AddPart, PartKind, UploadImport};
 use crate::files::FileService;
 use bstr::BString;
 use bytes::Bytes;
@@ -26,7 +26,7 @@ const LOOKED_FOR: usize = 16;
 /// How long one of them may take to come from whoever has it.
 const FETCH: Duration = Duration::from_secs(5);
 
-impl Import {
+impl UploadImport {
     /// Takes one archive; nothing is pinned of one that is damaged, cut off, or lacks its root.
     pub(super) async fn archive(&mut self, mut parts: BoxStream<'static, Result<AddPart>>) -> Result<()> {
         let name = match parts.next().await.transpose()? {
@@ -49,7 +49,7 @@ impl Import {
         }
         let mut missing: HashSet<Cid> =
             roots.iter().filter(|root| inline_content(root).is_none()).copied().collect();
-        let mut outline = Outline::default();
+        let mut outline = ArchiveLinks::default();
         let mut bytes = 0;
         let mut sizes = vec![0; roots.len()];
         while let Some(block) = archive.next().await? {
@@ -66,7 +66,7 @@ impl Import {
             }
             outline.add(&block);
             if !inline {
-                self.storing.sink().put(block).await?;
+                self.upload.sink().put(block).await?;
             }
         }
         if let Some(root) = missing.iter().next() {
@@ -94,7 +94,7 @@ impl Import {
 
 /// What an archive links to beyond its own blocks.
 #[derive(Default)]
-struct Outline {
+struct ArchiveLinks {
     /// Ends of the hashes of its blocks.
     held: HashSet<u64>,
     /// Links to blocks that have not come, by the same.
@@ -103,7 +103,7 @@ struct Outline {
     unknown: bool,
 }
 
-impl Outline {
+impl ArchiveLinks {
     fn add(&mut self, block: &Block) {
         if self.unknown {
             return;
@@ -119,7 +119,7 @@ impl Outline {
             }
         }
         if self.held.len() > MAX_HELD || self.open.len() > MAX_OPEN {
-            *self = Outline { unknown: true, ..Outline::default() };
+            *self = ArchiveLinks { unknown: true, ..ArchiveLinks::default() };
         }
     }
 

@@ -5,27 +5,27 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Blocks on their way to a peer: (CID bytes, data).
 #[derive(Serialize, Deserialize)]
-pub(super) struct Batch(pub Vec<(Vec<u8>, Data)>);
+pub(super) struct BlockBatch(pub Vec<(Vec<u8>, BlockData)>);
 
 /// A run of bytes, without a copy for each.
-pub(super) struct Data(pub bytes::Bytes);
+pub(super) struct BlockData(pub bytes::Bytes);
 
-impl Serialize for Data {
+impl Serialize for BlockData {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
         s.serialize_bytes(&self.0)
     }
 }
 
-impl<'de> Deserialize<'de> for Data {
+impl<'de> Deserialize<'de> for BlockData {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         struct Visitor;
         impl serde::de::Visitor<'_> for Visitor {
-            type Value = Data;
+            type Value = BlockData;
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str("bytes")
             }
-            fn visit_bytes<E: serde::de::Error>(self, v: &[u8]) -> Result<Data, E> {
-                Ok(Data(bytes::Bytes::copy_from_slice(v)))
+            fn visit_bytes<E: serde::de::Error>(self, v: &[u8]) -> Result<BlockData, E> {
+                Ok(BlockData(bytes::Bytes::copy_from_slice(v)))
             }
         }
         d.deserialize_bytes(Visitor)

@@ -13,11 +13,11 @@
 //! pinned a moment before; a majority can. So it catches up with the log, and lets go: what is pinned is kept for the
 //! pin's sake, everything else is garbage at once.
 
-use super::blocks::{Batch, Data};
-use super::spread::{Accept, Batches, Stored};
+use super::blocks::{BlockBatch, BlockData};
+use super::fanout::{AcceptSignal, Batches, StoredUpload};
 use super::STORE_TIMEOUT;
 use crate::files::FileService;
-use crate::rpc::{self, cid_of, Calls, Next};
+use crate::rpc::{self, cid_of, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
@@ -44,9 +44,9 @@ const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(200), Duration::from_sec
 
 /// What an importer says.
 #[derive(Serialize, Deserialize)]
-enum Step {
+enum UploadMessage {
     /// Store these; none is a sign of life.
-    Store(Batch),
+    Store(BlockBatch),
     /// How many blocks are durable?
     Count,
     /// What was to be pinned is, as of this index of the log.
@@ -54,7 +54,7 @@ enum Step {
 }
 
 /// What keeps an upload's blocks from garbage collections at a holder.
-pub(super) enum Hold {
+pub(super) enum GcGuard {
     /// The lease of an embedded node.
     Lease(Lease),
     /// Kubo has none: no collection is begun through this peer meanwhile.
@@ -62,30 +62,30 @@ pub(super) enum Hold {
 }
 
 /// What holds an upload's blocks at one holder, from when they are durable until they are pinned.
-pub(super) enum Kept {
+pub(super) enum HolderGuard {
     /// What holds them here; an importer of an older peer has nothing.
-    Here(Option<Hold>),
+    Here(Option<GcGuard>),
     /// Takes the index to the other end of the call; closed without one, the upload has broken off.
     There(async_channel::Sender<u64>),
 }
 
 /// An upload whose pins are being committed. Dropped before they all are, nobody may know whether one is.
-pub(crate) struct Committing {
+pub(crate) struct PendingCommit {
     service: Arc<FileService>,
-    kept: Vec<Kept>,
+    kept: Vec<HolderGuard>,
     pub(crate) shortfall: Option<Shortfall>,
 }
 
-impl Committing {
-    pub(super) fn new(service: &Arc<FileService>, stored: Stored) -> Committing {
-        Committing { service: service.clone(), kept: stored.kept, shortfall: stored.shortfall }
+impl PendingCommit {
+    pub(super) fn new(service: &Arc<FileService>, stored: StoredUpload) -> PendingCommit {
+        PendingCommit { service: service.clone(), kept: stored.kept, shortfall: stored.shortfall }
     }
 
     /// Everything that was to be pinned is.
     pub(crate) fn done(mut self) {
         let applied = self.service.local.state.applied().index;
         for kept in self.kept.drain(..) {
-            if let Kept::There(holder) = kept {
+            if let HolderGuard::There(holder) = kept {
                 // Full or closed: it will ask the majority.
                 let _ = holder.try_send(applied);
             }
@@ -93,23 +93,23 @@ impl Committing {
     }
 }
 
-impl Drop for Committing {
+impl Drop for PendingCommit {
     fn drop(&mut self) {
         for kept in self.kept.drain(..) {
-            if let Kept::Here(Some(hold)) = kept {
-                let_go(&self.service, hold);
+            if let HolderGuard::Here(Some(hold)) = kept {
+                release_when_decided(&self.service, hold);
             }
         }
     }
 }
 
-impl Hold {
+impl GcGuard {
     /// Begins to hold what comes to this peer.
-    async fn begin(service: &FileService) -> Result<Hold> {
+    async fn begin(service: &FileService) -> Result<GcGuard> {
         if let Some(lease) = service.local.ipfs.lease().await? {
-            return Ok(Hold::Lease(lease));
+            return Ok(GcGuard::Lease(lease));
         }
-        service.pins.uploads.try_read_arc().map(Hold::Turn).ok_or_else(|| {
+        service.pins.uploads.try_read_arc().map(GcGuard::Turn).ok_or_else(|| {
             Error::unavailable(
                 "this peer's IPFS daemon is collecting garbage and could remove part of an upload: add it again \
                  afterwards",
@@ -118,14 +118,14 @@ impl Hold {
     }
 
     fn is_over(&self) -> bool {
-        matches!(self, Hold::Lease(lease) if lease.is_over())
+        matches!(self, GcGuard::Lease(lease) if lease.is_over())
     }
 
     async fn store(&self, ipfs: &dyn Ipfs, blocks: Vec<Block>) -> Result<()> {
         let (count, bytes) = (blocks.len() as u64, blocks.iter().map(|block| block.data.len() as u64).sum());
         let stored = match self {
-            Hold::Lease(lease) => ipfs.put_blocks_under(lease, blocks).await,
-            Hold::Turn(_) => ipfs.put_blocks(blocks).await,
+            GcGuard::Lease(lease) => ipfs.put_blocks_under(lease, blocks).await,
+            GcGuard::Turn(_) => ipfs.put_blocks(blocks).await,
         };
         meter::BLOCK_PUTS.add(1);
         match &stored {
@@ -140,7 +140,7 @@ impl Hold {
 }
 
 /// Lets go of blocks as soon as this peer's state tells whether a majority has pinned them.
-fn let_go(service: &FileService, hold: Hold) {
+fn release_when_decided(service: &FileService, hold: GcGuard) {
     let local = Arc::downgrade(&service.local);
     runtime::spawn(async move {
         let mut backoff = Backoff::new(ASK_AGAIN[0], ASK_AGAIN[1]);
@@ -158,15 +158,19 @@ fn let_go(service: &FileService, hold: Hold) {
 }
 
 /// Stores an upload's blocks in this peer's own node.
-pub(super) async fn store_here(service: Arc<FileService>, batches: Batches, accept: Accept) -> Result<Kept> {
+pub(super) async fn store_locally(
+    service: Arc<FileService>,
+    batches: Batches,
+    accept: AcceptSignal,
+) -> Result<HolderGuard> {
     let _receiving = service.receiving.clone();
-    let hold = Hold::begin(&service).await?;
+    let hold = GcGuard::begin(&service).await?;
     let _ = accept.try_send(());
     store_all(&*service.local.ipfs, &hold, batches).await?;
-    Ok(Kept::Here(Some(hold)))
+    Ok(HolderGuard::Here(Some(hold)))
 }
 
-pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &Hold, batches: Batches) -> Result<()> {
+pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &GcGuard, batches: Batches) -> Result<()> {
     while let Ok(batch) = batches.recv().await {
         hold.store(ipfs, batch.to_vec()).await?;
     }
@@ -174,12 +178,12 @@ pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &Hold, batches: Batches) ->
 }
 
 /// Has another peer store an upload's blocks.
-pub(super) async fn store_there(
+pub(super) async fn store_remotely(
     service: Arc<FileService>,
     peer: PeerId,
     batches: Batches,
-    accept: Accept,
-) -> Result<Kept> {
+    accept: AcceptSignal,
+) -> Result<HolderGuard> {
     let rpc = &service.local.rpc;
     let mut call = rpc.open(peer, &UPLOAD).await?;
     // The client is heard meanwhile; blocks are sent when it is known in which words.
@@ -196,16 +200,17 @@ pub(super) async fn store_there(
     loop {
         // The client may take its time between two blocks: the holder must not take us for dead.
         let (batch, beat) = match rpc::next_or_beat(&batches).await {
-            Next::Item(batch) => {
-                (Batch(batch.iter().map(|b| (b.cid.to_bytes(), Data(b.data.clone()))).collect()), false)
-            }
-            Next::Beat => (Batch(Vec::new()), true),
-            Next::End => break,
+            NextItem::Item(batch) => (
+                BlockBatch(batch.iter().map(|b| (b.cid.to_bytes(), BlockData(b.data.clone()))).collect()),
+                false,
+            ),
+            NextItem::Beat => (BlockBatch(Vec::new()), true),
+            NextItem::End => break,
         };
         if older {
             call.send(&batch).await?
         } else {
-            call.send(&Step::Store(batch)).await?
+            call.send(&UploadMessage::Store(batch)).await?
         }
         if beat {
             call.flush().await?;
@@ -214,9 +219,9 @@ pub(super) async fn store_there(
     if older {
         call.finish().await?;
         let _stored: u64 = call.need().await?;
-        return Ok(Kept::Here(None));
+        return Ok(HolderGuard::Here(None));
     }
-    call.send(&Step::Count).await?;
+    call.send(&UploadMessage::Count).await?;
     let _stored: u64 = call.need().await?;
     let (holder, pinned) = async_channel::bounded(1);
     runtime::spawn(async move {
@@ -225,44 +230,44 @@ pub(super) async fn store_there(
         }
     })
     .detach();
-    Ok(Kept::There(holder))
+    Ok(HolderGuard::There(holder))
 }
 
 /// Keeps a call alive until there is an index to tell, or the upload has broken off.
 async fn until_pinned(mut call: Call, pinned: async_channel::Receiver<u64>) -> Result<()> {
     loop {
         match rpc::next_or_beat(&pinned).await {
-            Next::Item(index) => {
-                call.send(&Step::Pinned(index)).await?;
+            NextItem::Item(index) => {
+                call.send(&UploadMessage::Pinned(index)).await?;
                 call.finish().await?;
                 // Until the other end has read it: dropping the call would take it back.
                 while call.recv_bytes().await?.is_some() {}
                 return Ok(());
             }
-            Next::Beat => {
-                call.send(&Step::Store(Batch(Vec::new()))).await?;
+            NextItem::Beat => {
+                call.send(&UploadMessage::Store(BlockBatch(Vec::new()))).await?;
                 call.flush().await?;
             }
-            Next::End => return Ok(()),
+            NextItem::End => return Ok(()),
         }
     }
 }
 
 /// An upload that comes from another peer.
-struct Receiving<'a> {
+struct IncomingUpload<'a> {
     service: &'a Arc<FileService>,
-    hold: Option<Hold>,
+    hold: Option<GcGuard>,
 }
 
-impl Drop for Receiving<'_> {
+impl Drop for IncomingUpload<'_> {
     fn drop(&mut self) {
         if let Some(hold) = self.hold.take() {
-            let_go(self.service, hold);
+            release_when_decided(self.service, hold);
         }
     }
 }
 
-pub(crate) fn answers(calls: &Calls<'_, FileService>) {
+pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
     calls.bidirectional(&UPLOAD, |service, call| Box::pin(serve(service, call)));
     calls.one(&RECEIVING, |service, _, ()| Box::pin(async { Ok(Arc::strong_count(&service.receiving) > 1) }));
     calls.bidirectional(&BLOCKS, |service, call| Box::pin(serve_older(service, call)));
@@ -277,25 +282,25 @@ impl FileService {
 
 async fn serve(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
     let _receiving = service.receiving.clone();
-    let mut receiving = Receiving { service, hold: Some(Hold::begin(service).await?) };
+    let mut receiving = IncomingUpload { service, hold: Some(GcGuard::begin(service).await?) };
     call.send(&()).await?;
     call.flush().await?;
     let mut stored = 0;
-    while let Some(step) = call.recv::<Step>().await? {
+    while let Some(step) = call.recv::<UploadMessage>().await? {
         match step {
-            Step::Store(batch) => match &receiving.hold {
+            UploadMessage::Store(batch) => match &receiving.hold {
                 Some(hold) => stored += take(service, hold, batch).await?,
                 None => return Err(Error::invalid("an upload continues after its end")),
             },
-            Step::Count => {
+            UploadMessage::Count => {
                 call.send(&stored).await?;
                 call.flush().await?;
             }
-            Step::Pinned(index) if service.local.state.applied().index >= index => {
+            UploadMessage::Pinned(index) if service.local.state.applied().index >= index => {
                 receiving.hold = None;
             }
             // This peer is a little behind: it asks.
-            Step::Pinned(_) => {}
+            UploadMessage::Pinned(_) => {}
         }
     }
     Ok(())
@@ -303,9 +308,9 @@ async fn serve(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
 
 /// As [`serve`], for importers of pinfold 0.4 or older.
 async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
-    let hold = Hold::begin(service).await?;
+    let hold = GcGuard::begin(service).await?;
     let mut stored = 0;
-    while let Some(batch) = call.recv::<Batch>().await? {
+    while let Some(batch) = call.recv::<BlockBatch>().await? {
         stored += take(service, &hold, batch).await?;
     }
     runtime::spawn(async move {
@@ -317,7 +322,7 @@ async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> 
 }
 
 /// Stores a batch; how many blocks it had.
-async fn take(service: &FileService, hold: &Hold, Batch(batch): Batch) -> Result<u64> {
+async fn take(service: &FileService, hold: &GcGuard, BlockBatch(batch): BlockBatch) -> Result<u64> {
     let blocks = batch
         .into_iter()
         .map(|(cid, data)| Ok(Block::new(cid_of(&cid)?, data.0)))

@@ -1,8 +1,8 @@
 //! Spreading blocks over holders that are slow, full or gone, and the folders of an upload.
 
-use super::holder::{store_all, Hold, Kept};
-use super::spread::{Board, Holder, Needs, Spare, Spread};
-use super::spread::{BATCHES_AHEAD, BATCH_BYTES};
+use super::fanout::{AckPolicy, BlockFanout, Board, Holder, SpareHolder};
+use super::fanout::{BATCHES_AHEAD, BATCH_BYTES};
+use super::holder::{store_all, GcGuard, HolderGuard};
 use super::*;
 use libp2p::PeerId;
 use pinfold_base::error::Kind;
@@ -18,8 +18,8 @@ fn block(n: u32, size: usize) -> Block {
     Block::new(hash::cid_of(1, hash::RAW, &data), data.into())
 }
 
-fn spread(holders: Vec<Holder>) -> Spread {
-    Spread::new(Needs { wanted: holders.len(), ..Needs::default() }, holders, Vec::new())
+fn fanout(holders: Vec<Holder>) -> BlockFanout {
+    BlockFanout::new(AckPolicy { wanted: holders.len(), ..AckPolicy::default() }, holders, Vec::new())
 }
 
 /// A board on a machine of its own.
@@ -29,11 +29,11 @@ fn board() -> Board {
 
 fn stores_on(board: Board, node: &ScriptedNode) -> Holder {
     let (node, turn) = (node.clone(), Arc::new(smol::lock::RwLock::new(())));
-    let hold = Hold::Turn(turn.try_read_arc().expect("nobody collects"));
+    let hold = GcGuard::Turn(turn.try_read_arc().expect("nobody collects"));
     Holder::start(board, |incoming, accept| async move {
         let _ = accept.try_send(());
         store_all(&node, &hold, incoming).await?;
-        Ok(Kept::Here(Some(hold)))
+        Ok(HolderGuard::Here(Some(hold)))
     })
 }
 
@@ -62,9 +62,9 @@ fn hangs(board: Board, accepts: bool) -> Holder {
     })
 }
 
-async fn put(spread: &mut Spread, blocks: u32) -> Result<()> {
+async fn put(fanout: &mut BlockFanout, blocks: u32) -> Result<()> {
     for n in 0..blocks {
-        spread.put(block(n, BATCH_BYTES / 4)).await?;
+        fanout.put(block(n, BATCH_BYTES / 4)).await?;
     }
     Ok(())
 }
@@ -73,10 +73,10 @@ async fn put(spread: &mut Spread, blocks: u32) -> Result<()> {
 fn every_holder_gets_every_block_of_what_is_not_pinned() {
     let nodes = [ScriptedNode::default(), ScriptedNode::default(), ScriptedNode::default()];
     block_on(async {
-        let needs = Needs { wanted: 3, min: 0, all: true };
-        let mut spread = Spread::new(needs, nodes.iter().map(stores).collect(), Vec::new());
-        put(&mut spread, 21).await.expect("put");
-        spread.finish().await.expect("finish");
+        let needs = AckPolicy { wanted: 3, min: 0, all: true };
+        let mut fanout = BlockFanout::new(needs, nodes.iter().map(stores).collect(), Vec::new());
+        put(&mut fanout, 21).await.expect("put");
+        fanout.finish().await.expect("finish");
     });
     for node in nodes {
         assert_eq!(node.script().blocks.len(), 21, "the last batch, which is not full, too");
@@ -88,9 +88,9 @@ fn a_holder_that_fails_is_left_behind() {
     for after in [Some(0), Some(2), None] {
         let node = ScriptedNode::default();
         block_on(async {
-            let mut spread = spread(vec![fails(after), stores(&node)]);
-            put(&mut spread, 40).await.expect("put");
-            let stored = spread.finish().await.expect("one holder is enough");
+            let mut fanout = fanout(vec![fails(after), stores(&node)]);
+            put(&mut fanout, 40).await.expect("put");
+            let stored = fanout.finish().await.expect("one holder is enough");
             assert_eq!(stored.shortfall, Some(Shortfall { boards: 1, wanted: 2 }));
         });
         assert_eq!(node.script().blocks.len(), 40, "{after:?}");
@@ -105,9 +105,9 @@ fn an_add_that_nobody_stored_fails_with_the_reason() {
         [vec![fails(Some(1)), fails(Some(0))], vec![fails(None)], vec![stores(&node), stores(&node)]];
     for (holders, kind) in all_fail.into_iter().zip([Kind::Unavailable, Kind::Unavailable, Kind::Full]) {
         let error = block_on(async {
-            let mut spread = spread(holders);
-            put(&mut spread, 40).await?;
-            spread.finish().await.map(drop)
+            let mut fanout = fanout(holders);
+            put(&mut fanout, 40).await?;
+            fanout.finish().await.map(drop)
         });
         let error = error.expect_err("nobody has it");
         assert_eq!(error.kind(), kind, "{error}");
@@ -115,9 +115,9 @@ fn an_add_that_nobody_stored_fails_with_the_reason() {
     }
     // A little, which is sent only at the end.
     let error = block_on(async {
-        let mut spread = spread(vec![stores(&node)]);
-        put(&mut spread, 1).await?;
-        spread.finish().await.map(drop)
+        let mut fanout = fanout(vec![stores(&node)]);
+        put(&mut fanout, 1).await?;
+        fanout.finish().await.map(drop)
     });
     assert_eq!(error.expect_err("nobody has it").kind(), Kind::Full);
 }
@@ -128,12 +128,12 @@ fn a_slow_holder_holds_the_upload_back_if_it_is_the_second_machine() {
     for duplicate_ids in [0, 1] {
         let duplicate_ids =
             (0..duplicate_ids).map(|_| stores_on(Board { peer: PeerId::random(), ..home }, &node));
-        let mut spread =
-            spread(duplicate_ids.chain([hangs(board(), true), stores_on(home, &node)]).collect());
+        let mut fanout =
+            fanout(duplicate_ids.chain([hangs(board(), true), stores_on(home, &node)]).collect());
         let mut sent = 0;
         let stuck = runtime::timeout(Duration::from_millis(300), "the slow holder", async {
             for n in 0..1_000 {
-                spread.put(block(n, BATCH_BYTES / 4)).await?;
+                fanout.put(block(n, BATCH_BYTES / 4)).await?;
                 sent = n + 1;
             }
             Ok(())
@@ -148,9 +148,9 @@ fn a_third_holder_is_not_waited_for_and_is_no_shortfall() {
     for blocks in [1, 40] {
         let nodes = [ScriptedNode::default(), ScriptedNode::default()];
         let stored = block_on(runtime::timeout(STORE_TIMEOUT / 2, "the upload", async {
-            let mut spread = spread(nodes.iter().map(stores).chain([hangs(board(), true)]).collect());
-            put(&mut spread, blocks).await?;
-            spread.finish().await
+            let mut fanout = fanout(nodes.iter().map(stores).chain([hangs(board(), true)]).collect());
+            put(&mut fanout, blocks).await?;
+            fanout.finish().await
         }));
         assert_eq!(stored.expect("two boards have it").shortfall, None);
         nodes.iter().for_each(|node| assert_eq!(node.script().blocks.len(), blocks as usize));
@@ -164,10 +164,10 @@ fn a_holder_that_does_not_answer_is_replaced() {
     let second = nodes[1].clone();
     let stored = block_on(async {
         let holders = vec![stores_on(first, &nodes[0]), hangs(silent, false)];
-        let spares: Vec<Spare> = vec![Box::new(move || stores_on(spare, &second))];
-        let mut spread = Spread::new(Needs { wanted: 2, ..Needs::default() }, holders, spares);
-        put(&mut spread, 5).await.expect("put");
-        spread.finish().await.expect("finish")
+        let spares: Vec<SpareHolder> = vec![Box::new(move || stores_on(spare, &second))];
+        let mut fanout = BlockFanout::new(AckPolicy { wanted: 2, ..AckPolicy::default() }, holders, spares);
+        put(&mut fanout, 5).await.expect("put");
+        fanout.finish().await.expect("finish")
     });
     let mut allocations = vec![first.peer, silent.peer];
     stored.correct(&mut allocations);
@@ -180,9 +180,10 @@ fn a_minimum_is_met_or_the_upload_fails() {
     let node = ScriptedNode::default();
     let upload = |holders| {
         block_on(async {
-            let mut spread = Spread::new(Needs { wanted: 3, min: 3, all: false }, holders, Vec::new());
-            put(&mut spread, 1).await?;
-            spread.finish().await.map(|stored| stored.kept.len())
+            let mut fanout =
+                BlockFanout::new(AckPolicy { wanted: 3, min: 3, all: false }, holders, Vec::new());
+            put(&mut fanout, 1).await?;
+            fanout.finish().await.map(|stored| stored.kept.len())
         })
     };
     assert_eq!(upload(vec![stores(&node), stores(&node), stores(&node)]), Ok(3));
@@ -195,22 +196,22 @@ fn a_run_of_equal_blocks_is_sent_once() {
     let holder = Holder::start(board(), |incoming, accept| async move {
         let _ = accept.try_send(());
         let _ = count.try_send(incoming.recv().await.map(|batch| batch.len()));
-        Ok(Kept::Here(None))
+        Ok(HolderGuard::Here(None))
     });
     block_on(async {
-        let mut spread = spread(vec![holder]);
+        let mut fanout = fanout(vec![holder]);
         for n in [7, 7, 7, 8, 7, 8, 9, 7] {
-            spread.put(block(n, 100)).await.expect("put");
+            fanout.put(block(n, 100)).await.expect("put");
         }
-        spread.finish().await.expect("finish");
+        fanout.finish().await.expect("finish");
     });
     assert_eq!(counted.try_recv(), Ok(Ok(4)), "7, 8, 9, and 7 again");
 }
 
 #[test]
 fn folders_are_made_on_the_way_and_no_deeper_than_allowed() {
-    let mut root = Folder::default();
-    root.at("a/b".into()).expect("made").folders.insert("c".into(), Folder::default());
+    let mut root = UploadFolder::default();
+    root.at("a/b".into()).expect("made").folders.insert("c".into(), UploadFolder::default());
     assert!(root.at("a//b/".into()).expect("found").folders.contains_key(BStr::new("c")));
     root.at(vec!["d"; MAX_DEPTH].join("/").as_str().into()).expect("just deep enough");
     let error = root.at(vec!["d"; MAX_DEPTH + 1].join("/").as_str().into()).err().expect("too deep");

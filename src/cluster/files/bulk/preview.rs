@@ -1,6 +1,6 @@
 //! What an import would do, without doing it: every pin as it would be, then what would come of the list.
 
-use super::{Batches, Imported, Importer};
+use super::{Batches, ImportSummary, Importer};
 use crate::files::FileService;
 use crate::PinOptions;
 use crate::Principal;
@@ -15,11 +15,11 @@ use std::sync::Arc;
 /// One item of the answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Planned {
+pub enum PlannedPin {
     /// A pin that would be added or changed.
     Pin(Box<PinJson>),
     /// The last item. A CID that stands twice in the list may count twice.
-    Sum(Imported),
+    Sum(ImportSummary),
 }
 
 impl FileService {
@@ -29,7 +29,7 @@ impl FileService {
         by: Principal,
         lines: S,
         options: PinOptions,
-    ) -> Result<BoxStream<'static, Result<Planned>>>
+    ) -> Result<BoxStream<'static, Result<PlannedPin>>>
     where
         S: Stream<Item = Result<ListEntry>> + Unpin + Send + 'static,
     {
@@ -38,14 +38,14 @@ impl FileService {
         self.local.catch_up().await?;
         let service = self.clone();
         let importer = Arc::new(Importer { files: self.view(by), options });
-        let begin = Some((Batches::of(lines), Imported::default()));
+        let begin = Some((Batches::of(lines), ImportSummary::default()));
         let planned = stream::try_unfold(begin, move |state| {
             let service = service.clone();
             let importer = importer.clone();
             async move {
                 let Some((mut batches, mut sum)) = state else { return Ok(None) };
                 let Some(batch) = batches.next().await? else {
-                    return Ok(Some((vec![Planned::Sum(sum)], None)));
+                    return Ok(Some((vec![PlannedPin::Sum(sum)], None)));
                 };
                 let batch = Arc::new(service.looked_up(batch).await);
                 let mut checked = service.check_lines(batch, importer).await?;
@@ -55,7 +55,7 @@ impl FileService {
                 pins.iter().for_each(|ready| checked.told.count(ready));
                 checked.told.changed += checked.repins.len() as u64;
                 sum.add(checked.told);
-                let pins = pins.iter().map(|ready| Planned::Pin(Box::new(ready.pin.to_json())));
+                let pins = pins.iter().map(|ready| PlannedPin::Pin(Box::new(ready.pin.to_json())));
                 Ok::<_, Error>(Some((pins.collect(), Some((batches, sum)))))
             }
         });

@@ -31,13 +31,13 @@ fn pin(n: u64, copies: i32, holders: &[PeerId]) -> Pin {
 }
 
 /// What is decided about a wish: its holders, and of which kind the decision is.
-fn decide(wish: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Result<(&'static str, Pin)> {
-    let ready = Ready { line: 1, pin: wish, new: existing.is_none() };
+fn decide(requested: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Result<(&'static str, Pin)> {
+    let ready = ReadyPin { line: 1, pin: requested, new: existing.is_none() };
     let settled = settle(ready, existing.cloned(), open, &PinOptions::default(), &candidates(all))?;
     Ok(match settled {
-        Settled::Unchanged => ("unchanged", pin(0, -1, &[])),
-        Settled::Ready(ready) => ("ready", ready.pin),
-        Settled::Asks(asks) => ("asks", asks.ready.pin),
+        PinDecision::Unchanged => ("unchanged", pin(0, -1, &[])),
+        PinDecision::Ready(ready) => ("ready", ready.pin),
+        PinDecision::Asks(asks) => ("asks", asks.ready.pin),
     })
 }
 
@@ -74,13 +74,13 @@ fn an_error_of_the_list_comes_after_what_was_whole() {
 fn a_pin_that_is_there_just_so_is_left_alone() {
     let all = peers(3);
     let there = pin(1, 2, &all[..2]).as_stored();
-    let mut wish = pin(1, 2, &[]);
-    wish.timestamp = Timestamp::from_secs(99);
-    assert_eq!(decide(wish.clone(), Some(&there), false, &all).expect("decided").0, "unchanged");
+    let mut requested = pin(1, 2, &[]);
+    requested.timestamp = Timestamp::from_secs(99);
+    assert_eq!(decide(requested.clone(), Some(&there), false, &all).expect("decided").0, "unchanged");
     // An earlier line may be about to change it.
-    assert_eq!(decide(wish.clone(), Some(&there), true, &all).expect("decided").0, "asks");
-    wish.name = "other".into();
-    let (what, changed) = decide(wish, Some(&there), false, &all).expect("decided");
+    assert_eq!(decide(requested.clone(), Some(&there), true, &all).expect("decided").0, "asks");
+    requested.name = "other".into();
+    let (what, changed) = decide(requested, Some(&there), false, &all).expect("decided");
     assert_eq!((what, changed.allocations), ("ready", all[..2].to_vec()));
 }
 
@@ -116,14 +116,15 @@ fn a_direct_pin_does_not_replace_a_recursive_one() {
 
 #[test]
 fn a_command_takes_what_fits() {
-    let small: Vec<Ready> = (0..1_500).map(|n| Ready { line: n, pin: pin(n, -1, &[]), new: true }).collect();
+    let small: Vec<ReadyPin> =
+        (0..1_500).map(|n| ReadyPin { line: n, pin: pin(n, -1, &[]), new: true }).collect();
     assert_eq!(fitting(&small), Command::MAX_BATCH);
     let large = |n| {
         let mut large = pin(n, -1, &[]);
         large.metadata = (0..15).map(|k| (format!("key{k}"), "v".repeat(4_000))).collect();
-        Ready { line: n, pin: large, new: true }
+        ReadyPin { line: n, pin: large, new: true }
     };
-    let large: Vec<Ready> = (0..50).map(large).collect();
+    let large: Vec<ReadyPin> = (0..50).map(large).collect();
     let fits = fitting(&large);
     assert!((2..50).contains(&fits), "{fits}");
     let command =
@@ -133,14 +134,14 @@ fn a_command_takes_what_fits() {
 
 #[test]
 fn what_was_done_is_told_up_to_the_first_batch_that_failed() {
-    let flight = |last, result: Result<Imported>| Flight {
+    let flight = |last, result: Result<ImportSummary>| PendingBatch {
         last,
         cids: HashSet::new(),
         task: runtime::spawn(async move { result }),
     };
     pinfold_base::runtime::block_on(async {
-        let mut flights = Flights::default();
-        let added = || Ok(Imported { lines: 5, added: 5, ..Imported::default() });
+        let mut flights = PendingBatches::default();
+        let added = || Ok(ImportSummary { lines: 5, added: 5, ..ImportSummary::default() });
         flights.under_way.push_back(flight(5, added()));
         flights.under_way.push_back(flight(10, Err(Error::unavailable("no majority"))));
         flights.under_way.push_back(flight(15, added()));
@@ -148,14 +149,14 @@ fn what_was_done_is_told_up_to_the_first_batch_that_failed() {
         assert_eq!((flights.upto, flights.total.added), (5, 10));
         assert!(flights.total.so_far(flights.upto).contains("up to line 5 is done (10 added"));
     });
-    assert_eq!(Imported::default().so_far(0), "nothing in the list was pinned");
+    assert_eq!(ImportSummary::default().so_far(0), "nothing in the list was pinned");
 }
 
 #[test]
 fn refusals_are_told_up_to_a_limit_and_counted_beyond() {
-    let mut all = Imported::default();
+    let mut all = ImportSummary::default();
     for n in 0..3 * MAX_TOLD as u64 {
-        let mut one = Imported { lines: 1, ..Imported::default() };
+        let mut one = ImportSummary { lines: 1, ..ImportSummary::default() };
         one.refuse(n, &Error::invalid("no"));
         all.add(one);
     }

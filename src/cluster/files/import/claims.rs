@@ -1,6 +1,6 @@
 //! The pins that keep restored entries. Like an upload, each entry claims its pin in the commit that places it.
 
-use super::{Change, ChangeKind, Merge, Place, SavedContent, SavedEntry};
+use super::{ChangeKind, MergeChange, MergeTarget, SavedContent, SavedEntry, TreeMerge};
 use crate::files::claim_check::needs_pin;
 use crate::files::{unmarked, Files};
 use cid::Cid;
@@ -8,7 +8,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_state::tree::{pin_of_part, Claim, Lookup as _, Node, Op, StoredCid};
 use pinfold_state::Pin;
 
-impl Merge {
+impl TreeMerge {
     /// The operations that keep the content of an entry, which is made to name the pins that they use.
     pub(super) async fn claim(&mut self, saved: &mut SavedEntry) -> Result<Vec<Op>> {
         if self.rules.dry_run {
@@ -38,7 +38,7 @@ impl Merge {
         }
         let mut ops = Vec::new();
         for pin in pins {
-            ops.extend(self.files.keeping(&unmarked(Pin {
+            ops.extend(self.files.claim_ops(&unmarked(Pin {
                 requests: Vec::new(),
                 only_requested: false,
                 ..pin
@@ -94,7 +94,7 @@ impl Merge {
             ops.push(Op::Rekeep(present.id, keeper));
         }
         ops.extend(handovers);
-        self.queue.push(ops, Some(Change::new(ChangeKind::Repaired, path))).await
+        self.queue.push(ops, Some(MergeChange::new(ChangeKind::Repaired, path))).await
     }
 
     /// Keeps an unpin from taking the file that stands for an ordinary one.
@@ -102,7 +102,7 @@ impl Merge {
         let mut ops =
             Vec::from_iter(present.terms.claim.added().map(|_| Op::Claim(present.id, Claim::Ordinary)));
         let tree = self.files.tree.clone();
-        if let Place::At(folder) = &mut self.level().place {
+        if let MergeTarget::At(folder) = &mut self.level().place {
             if !std::mem::replace(&mut folder.is_ordinary, true) {
                 ops.extend(tree.trail(folder.id)?.as_ref().and_then(Files::making_ordinary));
             }

@@ -1,13 +1,13 @@
 //! Which present entry a saved one is: the one with its id, or one like it at its path.
 
-use super::{Destination, Merge, Place, TreeRules};
+use super::{Destination, MergeTarget, TreeMerge, TreeRules};
 use crate::files::Files;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, DERIVED_IDS, REMOVED, ROOT};
 
-pub(super) struct Match {
+pub(super) struct MatchedName {
     /// Its own name, or one with a number if something else has that.
     pub(super) name: Name,
     /// What stands for it already, and has that name.
@@ -61,9 +61,9 @@ impl Files {
     }
 }
 
-impl Merge {
+impl TreeMerge {
     /// Looks for a record of the folder at `depth`.
-    pub(super) fn find(&self, depth: usize, record: &EntryRecord) -> Result<Match> {
+    pub(super) fn find(&self, depth: usize, record: &EntryRecord) -> Result<MatchedName> {
         let (tree, entry, level) = (&self.files.tree, &record.entry, &self.levels[depth]);
         let wanted = Name::new(&entry.name)?;
         // The ids of private folders are derived from names, which can be given out again.
@@ -77,9 +77,11 @@ impl Merge {
             false => known.area() == ROOT && entry.id >= DERIVED_IDS,
         };
         if let Some(twin) = known.as_ref().filter(is_found_by_id).map(|known| known.node.clone()) {
-            return Ok(Match { name: wanted, twin: Some(twin), known });
+            return Ok(MatchedName { name: wanted, twin: Some(twin), known });
         }
-        let Place::At(folder) = &level.place else { return Ok(Match { name: wanted, twin: None, known }) };
+        let MergeTarget::At(folder) = &level.place else {
+            return Ok(MatchedName { name: wanted, twin: None, known });
+        };
         if folder.id == REMOVED {
             let removed_at = |entry: &Entry| entry.origin.as_ref().map(|origin| origin.at);
             let is_copy = |version: &Node| {
@@ -87,7 +89,7 @@ impl Merge {
                     && !version.terms.claim.is_unpinned()
                     && is_twin(entry, version, false)
             };
-            return Ok(Match {
+            return Ok(MatchedName {
                 name: wanted,
                 twin: tree.versions(entry.line)?.into_iter().find(is_copy),
                 known,
@@ -101,7 +103,7 @@ impl Merge {
             twin = Some(there).filter(|there| is_twin(entry, there, *name == wanted));
             Ok(twin.is_some())
         })?;
-        Ok(Match { name, twin, known })
+        Ok(MatchedName { name, twin, known })
     }
 
     /// Whether an entry in Removed can be moved to a folder without opening to anybody. A file there has the saved content,

@@ -17,14 +17,14 @@ mod queue;
 mod report;
 mod settings;
 
-pub use report::{Change, ChangeKind, TreeReport};
+pub use report::{ChangeKind, MergeChange, TreeReport};
 
-use super::place::Arrival;
-use super::{joined, new_id, Files, Taken, Target};
+use super::place::IncomingEntry;
+use super::{joined, new_id, Files, OnConflict, WriteTarget};
 use crate::Principal;
 use cid::Cid;
 use futures::{Stream, TryStreamExt as _};
-use matching::Match;
+use matching::MatchedName;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
@@ -34,7 +34,7 @@ use pinfold_state::tree::{
     noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _, Node,
     NodePath, Op, DERIVED_IDS, REMOVED, ROOT,
 };
-use queue::Queue;
+use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
@@ -80,19 +80,19 @@ pub struct SavedEntry {
 }
 
 /// A folder of the backup whose records are being read.
-struct Level {
+struct FolderLevel {
     saved_id: EntryId,
     /// Its path in the present tree; in Removed, the one that it had.
     path: String,
     is_removed: bool,
     /// Whether it, or a folder above it, was an added entry in the backup.
     is_added: bool,
-    place: Place,
+    place: MergeTarget,
     /// Files that need a number. They wait, so that they take no name that a later record has.
     deferred: Vec<SavedEntry>,
 }
 
-enum Place {
+enum MergeTarget {
     At(Destination),
     /// The folder is elsewhere now. Another one takes its place once something is to go there.
     Vacant(Box<SavedEntry>),
@@ -113,19 +113,19 @@ struct Destination {
     is_ordinary: bool,
 }
 
-struct Merge {
+struct TreeMerge {
     files: Files,
     rules: TreeRules,
     /// Users who only have the name of one in the backup.
     namesakes: Vec<String>,
-    levels: Vec<Level>,
-    queue: Queue,
+    levels: Vec<FolderLevel>,
+    queue: CommitQueue,
     /// The present ids of saved folders that have another one.
     folders: HashMap<EntryId, EntryId>,
     /// Whether a pin has a whole copy.
     copies: HashMap<Cid, bool>,
     /// Quotas come last, so that they refuse nothing that had fitted.
-    quotas: Vec<(Op, Change)>,
+    quotas: Vec<(Op, MergeChange)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
 }
 
@@ -139,9 +139,9 @@ impl Files {
         self.check_unrestricted().await?;
         // The caller may not be named in the rights that come back.
         let files = self.service.view(Principal::board());
-        let mut merge = Box::new(Merge {
+        let mut merge = Box::new(TreeMerge {
             namesakes: files.namesakes(&rules)?,
-            queue: Queue::new(files.clone(), rules.dry_run),
+            queue: CommitQueue::new(files.clone(), rules.dry_run),
             files,
             rules,
             levels: Vec::new(),
@@ -157,7 +157,7 @@ impl Files {
     }
 }
 
-impl Merge {
+impl TreeMerge {
     async fn take(&mut self, mut saved: SavedEntry) -> Result<()> {
         let folder = saved.record.folder;
         if saved.record.entry.id == ROOT {
@@ -171,12 +171,12 @@ impl Merge {
         }
         self.close_levels(depth.map_or(0, |depth| depth + 1)).await?;
         if depth.is_none() {
-            self.levels.push(Level {
+            self.levels.push(FolderLevel {
                 saved_id: folder,
                 path: String::new(),
                 is_removed: folder == REMOVED,
                 is_added: false,
-                place: Place::At(Destination { id: folder, ..Destination::default() }),
+                place: MergeTarget::At(Destination { id: folder, ..Destination::default() }),
                 deferred: Vec::new(),
             });
         }
@@ -194,7 +194,7 @@ impl Merge {
         Ok(())
     }
 
-    fn level(&mut self) -> &mut Level {
+    fn level(&mut self) -> &mut FolderLevel {
         self.levels.last_mut().expect("an area is open")
     }
 
@@ -227,15 +227,15 @@ impl Merge {
             _ => joined(&parent.path, &entry.name),
         };
         let is_folder = entry.is_folder();
-        let mut level = Level {
+        let mut level = FolderLevel {
             saved_id: entry.id,
             path,
             is_removed: parent.is_removed,
             is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
-            place: Place::Skipped,
+            place: MergeTarget::Skipped,
             deferred: Vec::new(),
         };
-        if !matches!(parent.place, Place::Skipped) {
+        if !matches!(parent.place, MergeTarget::Skipped) {
             match Box::pin(self.place(saved, &mut level, may_defer)).await {
                 Err(error) if error.kind().is_deterministic() => {
                     self.queue.fail(level.path.clone(), &error);
@@ -248,12 +248,12 @@ impl Merge {
         Ok(())
     }
 
-    async fn place(&mut self, mut saved: SavedEntry, level: &mut Level, may_defer: bool) -> Result<()> {
+    async fn place(&mut self, mut saved: SavedEntry, level: &mut FolderLevel, may_defer: bool) -> Result<()> {
         if has_expired(&mut saved.record) {
-            self.queue.tell(Change::new(ChangeKind::Expired, &level.path));
+            self.queue.tell(MergeChange::new(ChangeKind::Expired, &level.path));
             return self.note_gap().await;
         }
-        let Match { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
+        let MatchedName { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
         let entry = &saved.record.entry;
         let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
         let has_moved = |known: &&NodePath| {
@@ -263,7 +263,7 @@ impl Merge {
             !level.is_removed && !is_in_place && !is_numbered
         };
         if let Some(known) = elsewhere.filter(has_moved) {
-            self.queue.tell(Change::new(ChangeKind::Moved, &level.path).with(known.path()));
+            self.queue.tell(MergeChange::new(ChangeKind::Moved, &level.path).with(known.path()));
         }
         if let Some(twin) = twin {
             if !level.is_removed {
@@ -279,7 +279,7 @@ impl Merge {
             return match known {
                 Some(known) if !entry.is_folder() => self.heal(&known.node, &saved, &level.path).await,
                 known => {
-                    level.place = Place::Vacant(Box::new(stand_in(saved, known.as_ref())));
+                    level.place = MergeTarget::Vacant(Box::new(stand_in(saved, known.as_ref())));
                     Ok(())
                 }
             };
@@ -293,7 +293,7 @@ impl Merge {
         let mut change = level.arrival();
         if is_numbered {
             level.path = joined(&self.level().path, &name.text);
-            change = Change::new(ChangeKind::Renamed, &change.path).with(level.path.clone());
+            change = MergeChange::new(ChangeKind::Renamed, &change.path).with(level.path.clone());
         }
         if let Some(known) = known {
             if self.keeps_rights(&known, &saved.record, &to)? {
@@ -301,7 +301,7 @@ impl Merge {
             }
             saved.record.entry.line = new_id()?;
         }
-        level.place = Place::At(Box::pin(self.create(saved, &to, name, change)).await?);
+        level.place = MergeTarget::At(Box::pin(self.create(saved, &to, name, change)).await?);
         Ok(())
     }
 
@@ -309,16 +309,16 @@ impl Merge {
     async fn destination(&mut self) -> Result<Destination> {
         let mut to = Destination::default();
         for depth in 0..self.levels.len() {
-            to = match std::mem::replace(&mut self.levels[depth].place, Place::Skipped) {
-                Place::At(found) => found,
-                Place::Vacant(saved) => {
+            to = match std::mem::replace(&mut self.levels[depth].place, MergeTarget::Skipped) {
+                MergeTarget::At(found) => found,
+                MergeTarget::Vacant(saved) => {
                     let name = self.find(depth - 1, &saved.record)?.name;
                     let change = self.levels[depth].arrival();
                     Box::pin(self.create(*saved, &to, name, change)).await?
                 }
-                Place::Skipped => return Err(Error::not_found("its folder could not be restored")),
+                MergeTarget::Skipped => return Err(Error::not_found("its folder could not be restored")),
             };
-            self.levels[depth].place = Place::At(to.clone());
+            self.levels[depth].place = MergeTarget::At(to.clone());
         }
         Ok(to)
     }
@@ -329,7 +329,7 @@ impl Merge {
         mut saved: SavedEntry,
         to: &Destination,
         name: Name,
-        mut change: Change,
+        mut change: MergeChange,
     ) -> Result<Destination> {
         let handovers = saved.record.handovers(&self.files.tree)?;
         let mut ops = self.claim(&mut saved).await?;
@@ -347,13 +347,13 @@ impl Merge {
             self.folders.insert(saved_id, entry.id);
         }
         if entry.access().is_some_and(FolderAccess::is_ownerless) && to.id == ROOT {
-            change = Change::new(ChangeKind::Ownerless, &entry.name);
+            change = MergeChange::new(ChangeKind::Ownerless, &entry.name);
         }
         let mut rebuilds = !saved.is_ancestor;
         if to.rebuilds || self.level().is_removed || self.rules.dry_run {
             ops.push(Op::put(to.id, entry.clone(), true)?);
         } else {
-            ops.extend(self.plan(&Arrival::created(entry.clone()), to, name.clone()).await?);
+            ops.extend(self.plan(&IncomingEntry::created(entry.clone()), to, name.clone()).await?);
             // Quotas are not checked while a folder is rebuilt.
             rebuilds &= !entry.is_folder() || self.fits(entry.size, to).await?;
         }
@@ -371,11 +371,11 @@ impl Merge {
     }
 
     /// The operations that give an entry a free name in a live folder.
-    async fn plan(&mut self, arrival: &Arrival, to: &Destination, name: Name) -> Result<Vec<Op>> {
+    async fn plan(&mut self, arrival: &IncomingEntry, to: &Destination, name: Name) -> Result<Vec<Op>> {
         if self.files.tree.node(to.id)?.is_none() {
             self.queue.flush().await?;
         }
-        let target = Target { folder: to.id, name: Some(name), taken: Taken::Refuse, merge: false };
+        let target = WriteTarget { folder: to.id, name: Some(name), taken: OnConflict::Refuse, merge: false };
         Ok(self.files.plan(arrival, &target, None)?.0)
     }
 
@@ -393,12 +393,12 @@ impl Merge {
         node: Node,
         saved: &SavedEntry,
         (to, name): (&Destination, Name),
-        level: &mut Level,
-        change: Change,
+        level: &mut FolderLevel,
+        change: MergeChange,
     ) -> Result<()> {
         let mut ops = Vec::new();
         if !self.rules.dry_run {
-            ops = self.plan(&Arrival::moved(node.clone()), to, name.clone()).await?;
+            ops = self.plan(&IncomingEntry::moved(node.clone()), to, name.clone()).await?;
             Box::pin(self.files.unmark_added(&node)).await?;
         }
         self.queue.reserve(to.id, name);
@@ -410,13 +410,13 @@ impl Merge {
     }
 
     /// Gives a present entry what it lacks of the saved one.
-    async fn complete(&mut self, present: &Node, saved: &SavedEntry, level: &mut Level) -> Result<()> {
+    async fn complete(&mut self, present: &Node, saved: &SavedEntry, level: &mut FolderLevel) -> Result<()> {
         if let EntryKind::Folder(folder) = &present.body {
             let above = match &self.level().place {
-                Place::At(above) if above.id != ROOT => above.access.clone(),
+                MergeTarget::At(above) if above.id != ROOT => above.access.clone(),
                 _ => None,
             };
-            level.place = Place::At(Destination {
+            level.place = MergeTarget::At(Destination {
                 id: present.id,
                 access: folder.access.clone().or(above),
                 // An earlier restore may have been interrupted in it.
@@ -442,7 +442,7 @@ impl Merge {
     /// Notes that the innermost folder will not have all that its CID has.
     async fn note_gap(&mut self) -> Result<()> {
         let level = self.level();
-        let Place::At(to) = &mut level.place else { return Ok(()) };
+        let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
         if !to.is_new || !to.rebuilds || level.is_removed {
             return Ok(());
         }
@@ -470,9 +470,9 @@ impl Merge {
     }
 }
 
-impl Level {
-    fn arrival(&self) -> Change {
-        Change::new(
+impl FolderLevel {
+    fn arrival(&self) -> MergeChange {
+        MergeChange::new(
             if self.is_removed { ChangeKind::RestoredToRemoved } else { ChangeKind::Restored },
             &self.path,
         )

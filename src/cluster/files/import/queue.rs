@@ -1,17 +1,17 @@
 //! Collects the operations of many entries into batches, and reports what has come of each.
 
-use super::{Change, ChangeKind, TreeReport};
+use super::{ChangeKind, MergeChange, TreeReport};
 use crate::files::Files;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::{EntryId, Op, OpBatch};
 use std::collections::HashSet;
 
-pub(super) struct Queue {
+pub(super) struct CommitQueue {
     files: Files,
     batch: OpBatch,
     /// For each entry in the batch, how many operations it has and what they do.
-    items: Vec<(usize, Option<Change>)>,
+    items: Vec<(usize, Option<MergeChange>)>,
     /// Names that the batch uses, which the tree does not show yet.
     names: HashSet<(EntryId, Vec<u8>)>,
     is_dry_run: bool,
@@ -19,10 +19,10 @@ pub(super) struct Queue {
     report: TreeReport,
 }
 
-impl Queue {
-    pub(super) fn new(files: Files, is_dry_run: bool) -> Queue {
+impl CommitQueue {
+    pub(super) fn new(files: Files, is_dry_run: bool) -> CommitQueue {
         let (batch, items, names, report) = Default::default();
-        Queue { files, batch, items, names, is_dry_run, has_committed: false, report }
+        CommitQueue { files, batch, items, names, is_dry_run, has_committed: false, report }
     }
 
     pub(super) fn reserve(&mut self, folder: EntryId, name: Name) {
@@ -33,19 +33,19 @@ impl Queue {
         self.names.contains(&(folder, name.key.clone()))
     }
 
-    pub(super) fn tell(&mut self, change: Change) {
+    pub(super) fn tell(&mut self, change: MergeChange) {
         self.report.add(change, self.is_dry_run);
     }
 
     pub(super) fn fail(&mut self, path: String, error: &Error) {
-        self.tell(Change { kind: ChangeKind::Failed, path, detail: error.message().to_owned() });
+        self.tell(MergeChange { kind: ChangeKind::Failed, path, detail: error.message().to_owned() });
     }
 
     pub(super) fn count_skipped(&mut self) {
         self.report.skipped += 1;
     }
 
-    pub(super) async fn push(&mut self, ops: Vec<Op>, change: Option<Change>) -> Result<()> {
+    pub(super) async fn push(&mut self, ops: Vec<Op>, change: Option<MergeChange>) -> Result<()> {
         if ops.is_empty() && change.is_none() {
             return Ok(());
         }

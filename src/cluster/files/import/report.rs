@@ -16,14 +16,14 @@ pub struct TreeReport {
     /// Those that are not, for whatever reason.
     pub failed: u64,
     /// What simply came back is listed only in a dry run.
-    pub changes: Vec<Change>,
+    pub changes: Vec<MergeChange>,
     pub unlisted: u64,
     /// The saved and the present id of each folder that has another one now.
     pub folders: Vec<(EntryId, EntryId)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Change {
+pub struct MergeChange {
     pub kind: ChangeKind,
     pub path: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -52,18 +52,18 @@ pub enum ChangeKind {
     Failed,
 }
 
-impl Change {
-    pub(super) fn new(kind: ChangeKind, path: &str) -> Change {
-        Change { kind, path: path.to_owned(), detail: String::new() }
+impl MergeChange {
+    pub(super) fn new(kind: ChangeKind, path: &str) -> MergeChange {
+        MergeChange { kind, path: path.to_owned(), detail: String::new() }
     }
 
-    pub(super) fn with(self, detail: String) -> Change {
-        Change { detail, ..self }
+    pub(super) fn with(self, detail: String) -> MergeChange {
+        MergeChange { detail, ..self }
     }
 }
 
 impl TreeReport {
-    pub(super) fn add(&mut self, change: Change, lists_all: bool) {
+    pub(super) fn add(&mut self, change: MergeChange, lists_all: bool) {
         let is_plain = matches!(change.kind, ChangeKind::Restored | ChangeKind::RestoredToRemoved);
         self.restored +=
             u64::from(is_plain || matches!(change.kind, ChangeKind::Renamed | ChangeKind::Ownerless));

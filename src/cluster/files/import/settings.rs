@@ -1,6 +1,6 @@
 //! A present entry gets the saved settings of which it has none of its own.
 
-use super::{Change, ChangeKind, Merge};
+use super::{ChangeKind, MergeChange, TreeMerge};
 use pinfold_base::error::Result;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{Entry, EntrySetting, Lookup as _, Node, Op, ReplicationFactors, ROOT};
@@ -29,7 +29,7 @@ fn quota(entry: &Entry) -> Option<u64> {
     entry.as_folder()?.quota
 }
 
-impl Merge {
+impl TreeMerge {
     pub(super) async fn restore_settings(
         &mut self,
         present: &Node,
@@ -63,7 +63,7 @@ impl Merge {
             Comparison::of("quota", quota(present), quota(saved).filter(|_| is_top), EntrySetting::Quota),
         ];
         for Comparison { name, saved, is_set } in settings {
-            let change = |kind| Change::new(kind, path).with(name.to_owned());
+            let change = |kind| MergeChange::new(kind, path).with(name.to_owned());
             match saved {
                 None => {}
                 Some(_) if is_set => self.queue.tell(change(ChangeKind::KeptSetting)),
@@ -78,7 +78,7 @@ impl Merge {
             }
         }
         if present.access() != saved.access() {
-            self.queue.tell(Change::new(ChangeKind::KeptSetting, path).with("rights".to_owned()));
+            self.queue.tell(MergeChange::new(ChangeKind::KeptSetting, path).with("rights".to_owned()));
         }
         Ok(())
     }

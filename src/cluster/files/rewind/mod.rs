@@ -16,7 +16,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{RewindReport, SkippedPath};
 use pinfold_state::tree::{Lookup as _, NodePath, Op, OpBatch, REMOVED};
-use plan::{Plan, Step};
+use plan::{PlannedStep, RewindPlan};
 
 /// Most steps, and most things that were skipped, that an answer lists.
 const MAX_LISTED: usize = 1_000;
@@ -33,7 +33,7 @@ impl Files {
             )));
         }
         let (files, top) = (self.clone(), folder.clone());
-        let Plan { mut steps, mut skipped } =
+        let RewindPlan { mut steps, mut skipped } =
             runtime::unblock(move || plan::plan(&files, top, to.unix_nanos())).await?;
         if !is_dry_run && !steps.is_empty() {
             // A step may need room that a later one makes.
@@ -49,7 +49,7 @@ impl Files {
             );
             self.commit(vec![Op::Review]).await?;
         }
-        let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(Step::shown).collect();
+        let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(PlannedStep::shown).collect();
         Ok(RewindReport {
             restored: steps.iter().map(|step| u64::from(step.returning.is_some())).sum(),
             removed: steps.iter().map(|step| step.removed_files).sum(),
@@ -61,7 +61,10 @@ impl Files {
     }
 
     /// Returns the steps that were taken, and those that the state has refused.
-    async fn take_steps(&self, steps: Vec<Step>) -> Result<(Vec<Step>, Vec<(Step, Error)>)> {
+    async fn take_steps(
+        &self,
+        steps: Vec<PlannedStep>,
+    ) -> Result<(Vec<PlannedStep>, Vec<(PlannedStep, Error)>)> {
         let (mut done, mut refused) = (Vec::new(), Vec::new());
         let mut steps = steps.into_iter().peekable();
         while steps.peek().is_some() {
@@ -84,7 +87,7 @@ impl Files {
     }
 
     /// Does what has to precede the return of an entry, as it does any other move or restore.
-    async fn prepare_step(&self, step: &mut Step) -> Result<()> {
+    async fn prepare_step(&self, step: &mut PlannedStep) -> Result<()> {
         let Some(returning) = &mut step.returning else { return Ok(()) };
         let Some(from) = self.tree.trail(returning.id)? else { return Ok(()) };
         if from.area() == REMOVED {

@@ -3,7 +3,7 @@
 //! Folders are visited from the top down, so each is in its place before anything is moved into it. What goes to Removed from a
 //! folder that stays where it is goes first, and so makes room. All calls block.
 
-use super::timeline::{Fate, Spot, Timeline};
+use super::timeline::{PastPlace, PastState, Timeline};
 use crate::files::{joined, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
@@ -12,16 +12,16 @@ use pinfold_state::tree::{Entry, EntryId, EntrySetting, Lookup as _, Node, NodeP
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
-pub(super) struct Plan {
-    pub(super) steps: Vec<Step>,
+pub(super) struct RewindPlan {
+    pub(super) steps: Vec<PlannedStep>,
     pub(super) skipped: Vec<SkippedPath>,
 }
 
 #[derive(Default)]
-pub(super) struct Step {
+pub(super) struct PlannedStep {
     pub(super) ops: Vec<Op>,
     pub(super) path: String,
-    pub(super) returning: Option<Returning>,
+    pub(super) returning: Option<ReturningEntry>,
     pub(super) removed_files: u64,
     /// It only frees a name, for an entry that has its own turn.
     is_interim: bool,
@@ -31,14 +31,14 @@ pub(super) struct Step {
     after: Option<usize>,
 }
 
-pub(super) struct Returning {
+pub(super) struct ReturningEntry {
     pub(super) id: EntryId,
     pub(super) leaves_remnant: bool,
     /// Its present path, unless it is in Removed.
     from: Option<String>,
 }
 
-impl Step {
+impl PlannedStep {
     pub(super) fn shown(&self) -> Option<RewindStep> {
         let from = self.returning.as_ref().and_then(|returning| returning.from.clone());
         let action = match (&self.returning, &from) {
@@ -52,7 +52,7 @@ impl Step {
 
 /// A folder whose contents are to be compared.
 #[derive(Clone)]
-struct Visit {
+struct PendingFolder {
     id: EntryId,
     mask: EntryId,
     path: String,
@@ -63,7 +63,7 @@ struct Visit {
 }
 
 #[derive(PartialEq)]
-enum Verdict {
+enum EntryVerdict {
     Stays,
     /// It stays, because what it has replaced cannot come back.
     Irreplaceable,
@@ -71,30 +71,30 @@ enum Verdict {
     Goes,
 }
 
-struct Planner<'f> {
+struct RewindPlanner<'f> {
     files: &'f Files,
     timeline: Timeline<'f>,
     /// What is to return, by its folder and its key there.
-    wanted: HashMap<EntryId, BTreeMap<Vec<u8>, Rc<Spot>>>,
+    wanted: HashMap<EntryId, BTreeMap<Vec<u8>, Rc<PastPlace>>>,
     returning: HashSet<EntryId>,
     /// Those of them that have been given a step, and those that wait in Removed for it.
     returned: HashSet<EntryId>,
     parked: HashMap<EntryId, usize>,
     /// The folders and keys of what cannot be taken back.
     lost: HashSet<(EntryId, Vec<u8>)>,
-    first: Vec<Step>,
-    steps: Vec<Step>,
+    first: Vec<PlannedStep>,
+    steps: Vec<PlannedStep>,
     skipped: Vec<SkippedPath>,
 }
 
-pub(super) fn plan(files: &Files, top: NodePath, time: i64) -> Result<Plan> {
+pub(super) fn plan(files: &Files, top: NodePath, time: i64) -> Result<RewindPlan> {
     let (wanted, returning, returned, parked, lost, first, steps, skipped) = Default::default();
     let timeline = Timeline::read(files, &top, time)?;
     let mut planner =
-        Planner { files, timeline, wanted, returning, returned, parked, lost, first, steps, skipped };
+        RewindPlanner { files, timeline, wanted, returning, returned, parked, lost, first, steps, skipped };
     planner.find_returning()?;
     let top_id = top.top().map_or(ROOT, |top| top.id);
-    let mut open = vec![Visit {
+    let mut open = vec![PendingFolder {
         id: top.node.id,
         mask: 0,
         path: top.path(),
@@ -122,12 +122,12 @@ fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
     settings.into_iter().flatten().map(|setting| Op::Set(entry.id, setting)).collect()
 }
 
-impl Planner<'_> {
+impl RewindPlanner<'_> {
     fn find_returning(&mut self) -> Result<()> {
         for id in self.timeline.displaced() {
-            let Fate::Kept(spot) = self.timeline.fate(id)? else { continue };
+            let PastState::Kept(spot) = self.timeline.fate(id)? else { continue };
             let Some(trip) = &spot.return_trip else { continue };
-            let Fate::Kept(folder) = self.timeline.fate(trip.former.folder)? else { continue };
+            let PastState::Kept(folder) = self.timeline.fate(trip.former.folder)? else { continue };
             let wanted = self.wanted.entry(folder.node.id).or_default();
             let best = wanted.entry(Name::new(&trip.former.name)?.key).or_insert(spot.clone());
             if best.node.created < spot.node.created {
@@ -149,63 +149,64 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn verdict(&mut self, node: &Node, folder: &Visit) -> Result<Verdict> {
+    fn verdict(&mut self, node: &Node, folder: &PendingFolder) -> Result<EntryVerdict> {
         let id = node.id ^ folder.mask;
         Ok(if self.returning.contains(&node.id) {
-            Verdict::Returns
+            EntryVerdict::Returns
         } else if self.timeline.is_newer(node) {
             let is_irreplaceable =
                 !node.is_folder() && !folder.is_surplus && self.timeline.has_lost_predecessor(node)?;
             if is_irreplaceable {
-                Verdict::Irreplaceable
+                EntryVerdict::Irreplaceable
             } else {
-                Verdict::Goes
+                EntryVerdict::Goes
             }
         } else if self.timeline.has_moved(id) {
             match self.timeline.fate(id)? {
-                Fate::Kept(spot) if spot.node.id != node.id => Verdict::Goes,
-                Fate::Absent => Verdict::Goes,
-                Fate::Kept(_) | Fate::Elsewhere => Verdict::Stays,
+                PastState::Kept(spot) if spot.node.id != node.id => EntryVerdict::Goes,
+                PastState::Absent => EntryVerdict::Goes,
+                PastState::Kept(_) | PastState::Elsewhere => EntryVerdict::Stays,
             }
         } else if folder.is_surplus {
-            Verdict::Goes
+            EntryVerdict::Goes
         } else {
-            Verdict::Stays
+            EntryVerdict::Stays
         })
     }
 
-    fn inside(&self, node: &Node, folder: &Visit, verdict: &Verdict) -> Visit {
-        Visit {
+    fn inside(&self, node: &Node, folder: &PendingFolder, verdict: &EntryVerdict) -> PendingFolder {
+        PendingFolder {
             id: node.id,
             path: joined(&folder.path, &node.name),
             top: if folder.id == ROOT { node.id } else { folder.top },
-            is_surplus: *verdict == Verdict::Goes && (folder.is_surplus || !self.timeline.is_newer(node)),
+            is_surplus: *verdict == EntryVerdict::Goes
+                && (folder.is_surplus || !self.timeline.is_newer(node)),
             ..*folder
         }
     }
 
     /// How many files go with a folder that goes; `None` if something in it stays.
-    fn files_that_go(&mut self, top: Visit) -> Result<Option<u64>> {
+    fn files_that_go(&mut self, top: PendingFolder) -> Result<Option<u64>> {
         let mut open = vec![top];
         let mut count = 0;
         while let Some(folder) = open.pop() {
             for found in self.files.tree.list(folder.id) {
                 let node = found?.1;
                 match self.verdict(&node, &folder)? {
-                    Verdict::Returns => {}
-                    Verdict::Goes if node.is_folder() => {
-                        open.push(self.inside(&node, &folder, &Verdict::Goes))
+                    EntryVerdict::Returns => {}
+                    EntryVerdict::Goes if node.is_folder() => {
+                        open.push(self.inside(&node, &folder, &EntryVerdict::Goes))
                     }
                     // The folder did not exist, so neither did an earlier version in it.
-                    Verdict::Goes | Verdict::Irreplaceable => count += 1,
-                    Verdict::Stays => return Ok(None),
+                    EntryVerdict::Goes | EntryVerdict::Irreplaceable => count += 1,
+                    EntryVerdict::Stays => return Ok(None),
                 }
             }
         }
         Ok(Some(count))
     }
 
-    fn visit(&mut self, folder: &Visit, open: &mut Vec<Visit>) -> Result<()> {
+    fn visit(&mut self, folder: &PendingFolder, open: &mut Vec<PendingFolder>) -> Result<()> {
         let files = self.files;
         let mut wanted = self.wanted.remove(&folder.id).unwrap_or_default();
         // What has the name of something that returns: the step that removes it, or `None` if it stays.
@@ -218,41 +219,41 @@ impl Planner<'_> {
                 continue;
             }
             let verdict = match self.verdict(&node, folder)? {
-                Verdict::Irreplaceable if is_blocking => Verdict::Goes,
+                EntryVerdict::Irreplaceable if is_blocking => EntryVerdict::Goes,
                 verdict => verdict,
             };
             let inside = self.inside(&node, folder, &verdict);
             let removal = match verdict {
-                Verdict::Goes => self.removal(&node, &inside, is_blocking)?,
-                Verdict::Returns if is_blocking && !self.returned.contains(&node.id) => {
+                EntryVerdict::Goes => self.removal(&node, &inside, is_blocking)?,
+                EntryVerdict::Returns if is_blocking && !self.returned.contains(&node.id) => {
                     self.parked.insert(node.id, self.steps.len());
                     let ops = vec![Op::Remove { what: node.expected(), replaced: false }];
-                    self.steps.push(Step {
+                    self.steps.push(PlannedStep {
                         ops,
                         path: inside.path,
                         is_interim: true,
                         after: folder.after,
-                        ..Step::default()
+                        ..PlannedStep::default()
                     });
                     continue;
                 }
-                Verdict::Returns => continue,
-                Verdict::Irreplaceable if !self.lost.contains(&(folder.id, node.key.clone())) => {
+                EntryVerdict::Returns => continue,
+                EntryVerdict::Irreplaceable if !self.lost.contains(&(folder.id, node.key.clone())) => {
                     let reason =
                         "the version that it had then was deleted for good, so the present one stays"
                             .to_owned();
                     self.skipped.push(SkippedPath { path: inside.path, reason });
                     continue;
                 }
-                Verdict::Stays | Verdict::Irreplaceable => None,
+                EntryVerdict::Stays | EntryVerdict::Irreplaceable => None,
             };
             match removal {
                 Some(step) if is_blocking => drop(blockers.insert(node.key, Some(step))),
                 Some(step) if step.after.is_none() => self.first.push(step),
                 Some(step) => self.steps.push(step),
                 None => {
-                    let is_same = |spot: &Rc<Spot>| {
-                        verdict == Verdict::Stays
+                    let is_same = |spot: &Rc<PastPlace>| {
+                        verdict == EntryVerdict::Stays
                             && node.line == spot.node.line
                             && node.created >= spot.node.created
                     };
@@ -284,31 +285,36 @@ impl Planner<'_> {
     }
 
     /// The step that removes an entry; `None` if it has to stay.
-    fn removal(&mut self, node: &Node, inside: &Visit, replaced: bool) -> Result<Option<Step>> {
+    fn removal(
+        &mut self,
+        node: &Node,
+        inside: &PendingFolder,
+        replaced: bool,
+    ) -> Result<Option<PlannedStep>> {
         let files = self.files;
         if node.folder == ROOT && files.check_removable(&files.tree.root()?.down(node.clone())).is_err() {
             return Ok(None);
         }
         let count = if node.is_folder() { self.files_that_go(inside.clone())? } else { Some(1) };
         let freed = if files.principal.is_append_only() { 0 } else { node.size };
-        Ok(count.map(|removed_files| Step {
+        Ok(count.map(|removed_files| PlannedStep {
             ops: vec![Op::Remove { what: node.expected(), replaced }],
             path: inside.path.clone(),
             removed_files,
             growth: (inside.top, -i128::from(freed)),
             after: inside.after,
-            ..Step::default()
+            ..PlannedStep::default()
         }))
     }
 
     /// Adds the step that returns an entry, together with the removal of what it replaces.
     fn bring_back(
         &mut self,
-        spot: &Spot,
+        spot: &PastPlace,
         name: Name,
-        replacing: Step,
-        folder: &Visit,
-        open: &mut Vec<Visit>,
+        replacing: PlannedStep,
+        folder: &PendingFolder,
+        open: &mut Vec<PendingFolder>,
     ) {
         let (node, Some(trip)) = (&spot.node, &spot.return_trip) else { return };
         let path = joined(&folder.path, &name.text);
@@ -326,7 +332,7 @@ impl Planner<'_> {
         let growth =
             i128::from(if is_there { 0 } else { node.size }) - i128::from(charged) + replacing.growth.1;
         let (top, after) = (spot.top, Some(self.steps.len()));
-        open.extend(node.is_folder().then(|| Visit {
+        open.extend(node.is_folder().then(|| PendingFolder {
             id: node.id,
             mask: spot.mask,
             path: path.clone(),
@@ -336,19 +342,19 @@ impl Planner<'_> {
         }));
         self.returned.insert(node.id);
         let from = trip.from.as_ref().map(|(path, _)| path.clone());
-        let returning = Some(Returning { id: node.id, leaves_remnant: trip.leaves_remnant, from });
-        self.steps.push(Step {
+        let returning = Some(ReturningEntry { id: node.id, leaves_remnant: trip.leaves_remnant, from });
+        self.steps.push(PlannedStep {
             ops,
             path,
             returning,
             growth: (top, growth),
             after: folder.after,
-            ..Step::default()
+            ..PlannedStep::default()
         });
     }
 
     /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on those.
-    fn finish(mut self) -> Result<Plan> {
+    fn finish(mut self) -> Result<RewindPlan> {
         // They have had no turn.
         for step in self.parked.values() {
             self.steps[*step].ops.clear();
@@ -388,6 +394,6 @@ impl Planner<'_> {
             .zip(is_dropped)
             .filter(|(_, is_dropped)| !is_dropped)
             .map(|(step, _)| step);
-        Ok(Plan { steps: self.first.into_iter().chain(kept).collect(), skipped: self.skipped })
+        Ok(RewindPlan { steps: self.first.into_iter().chain(kept).collect(), skipped: self.skipped })
     }
 }

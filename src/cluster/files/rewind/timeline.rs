@@ -2,7 +2,7 @@
 //!
 //! Entries are known by their own ids here, also where only a copy is left. All calls block.
 
-use crate::files::moving::{readers, Conditions};
+use crate::files::moving::{readers, PlaceSettings};
 use crate::files::{joined, Files};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath, MAX_DEPTH};
@@ -16,9 +16,9 @@ use std::rc::Rc;
 
 /// What the rewound folder had of an entry.
 #[derive(Clone)]
-pub(super) enum Fate {
+pub(super) enum PastState {
     /// It had it, and this is how it gets it back.
-    Kept(Rc<Spot>),
+    Kept(Rc<PastPlace>),
     /// The entry was somewhere else, or cannot be taken back.
     Elsewhere,
     /// It did not exist, or was in Removed.
@@ -26,7 +26,7 @@ pub(super) enum Fate {
 }
 
 /// The place that an entry had, and what is to have it again.
-pub(super) struct Spot {
+pub(super) struct PastPlace {
     pub(super) node: Node,
     /// The bits in which the ids of `node` and its contents differ from those of the entries that they stand for.
     pub(super) mask: EntryId,
@@ -59,7 +59,7 @@ pub(super) struct Timeline<'f> {
     adopted: HashSet<EntryId>,
     /// Whether the rewound folder has moved to another top-level folder since.
     has_changed_top: bool,
-    fates: HashMap<EntryId, Fate>,
+    fates: HashMap<EntryId, PastState>,
     /// What cannot be taken back: the folder that it was in, its name, its path, and why.
     pub(super) lost: Vec<(EntryId, Name, String, Error)>,
 }
@@ -81,7 +81,7 @@ impl<'f> Timeline<'f> {
     pub(super) fn read(files: &'f Files, top: &NodePath, time: i64) -> Result<Timeline<'f>> {
         let top_then = files.ancestors_at(top.node.id, time)?.pop().map(|folder| folder.id);
         let (past, remnants, folder_remnants, adopted, lost) = Default::default();
-        let spot = Spot {
+        let spot = PastPlace {
             node: top.node.clone(),
             mask: 0,
             path: top.path(),
@@ -92,7 +92,7 @@ impl<'f> Timeline<'f> {
             depth: top.above.len(),
         };
         let has_changed_top = top_then.is_some_and(|then| then != spot.top);
-        let fates = HashMap::from([(top.node.id, Fate::Kept(Rc::new(spot)))]);
+        let fates = HashMap::from([(top.node.id, PastState::Kept(Rc::new(spot)))]);
         let mut timeline =
             Timeline { files, time, past, remnants, folder_remnants, adopted, has_changed_top, fates, lost };
         let mut copies = Vec::new();
@@ -130,7 +130,10 @@ impl<'f> Timeline<'f> {
         let is_missing = match &past {
             Some(_) if is_rewound => true,
             Some(former) => {
-                matches!((self.fate(original)?, self.fate(former.folder)?), (Fate::Elsewhere, Fate::Kept(_)))
+                matches!(
+                    (self.fate(original)?, self.fate(former.folder)?),
+                    (PastState::Elsewhere, PastState::Kept(_))
+                )
             }
             None => false,
         };
@@ -245,12 +248,12 @@ impl<'f> Timeline<'f> {
         )
     }
 
-    pub(super) fn fate(&mut self, id: EntryId) -> Result<Fate> {
+    pub(super) fn fate(&mut self, id: EntryId) -> Result<PastState> {
         // Folders come first. The provisional fate ends a cycle, which records that have expired can leave.
         let mut open = Vec::new();
         let mut next = id;
         while !self.fates.contains_key(&next) {
-            self.fates.insert(next, Fate::Elsewhere);
+            self.fates.insert(next, PastState::Elsewhere);
             let candidates = self.candidates(next)?;
             match self.place(next, &candidates)? {
                 _ if next == ROOT => {}
@@ -258,12 +261,12 @@ impl<'f> Timeline<'f> {
                     let entry = std::mem::replace(&mut next, former.folder);
                     open.push((entry, former, candidates));
                 }
-                None => drop(self.fates.insert(next, Fate::Absent)),
+                None => drop(self.fates.insert(next, PastState::Absent)),
             }
         }
         let mut fate = self.fates[&next].clone();
         while let Some((id, former, candidates)) = open.pop() {
-            if let Fate::Kept(folder) = &fate {
+            if let PastState::Kept(folder) = &fate {
                 fate = self.choose(&folder.clone(), former, candidates)?;
             }
             self.fates.insert(id, fate.clone());
@@ -314,10 +317,10 @@ impl<'f> Timeline<'f> {
     /// Picks what stands for an entry in a folder.
     fn choose(
         &mut self,
-        folder: &Spot,
+        folder: &PastPlace,
         former: FormerPlace,
         candidates: Vec<(NodePath, EntryId)>,
-    ) -> Result<Fate> {
+    ) -> Result<PastState> {
         let mut refusal = None;
         let is_displaced = former.until != i64::MAX;
         let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
@@ -329,7 +332,7 @@ impl<'f> Timeline<'f> {
             if self.files.principal.right(access.as_ref()) < AccessLevel::Write {
                 continue;
             }
-            let mut spot = Spot {
+            let mut spot = PastPlace {
                 node: trail.node.clone(),
                 mask: *mask,
                 path: joined(&folder.path, &former.name),
@@ -340,13 +343,13 @@ impl<'f> Timeline<'f> {
                 depth: folder.depth + 1,
             };
             if trail.node.folder == folder.node.id && trail.node.name == former.name {
-                return Ok(Fate::Kept(Rc::new(spot)));
+                return Ok(PastState::Kept(Rc::new(spot)));
             }
             match self.judge(trail, &spot, folder, has_remnant) {
                 Ok(leaves_remnant) => {
                     let from = trail.top().filter(|_| trail.area() == ROOT).map(|top| (trail.path(), top.id));
                     spot.return_trip = Some(Box::new(ReturnTrip { former, from, leaves_remnant }));
-                    return Ok(Fate::Kept(Rc::new(spot)));
+                    return Ok(PastState::Kept(Rc::new(spot)));
                 }
                 Err(error) if error.kind().is_deterministic() => refusal = refusal.or(Some(error)),
                 Err(error) => return Err(error),
@@ -363,11 +366,11 @@ impl<'f> Timeline<'f> {
                 why,
             ));
         }
-        Ok(Fate::Elsewhere)
+        Ok(PastState::Elsewhere)
     }
 
     /// Refuses a return that the caller may not make; otherwise whether it leaves a remnant.
-    fn judge(&self, from: &NodePath, to: &Spot, folder: &Spot, has_remnant: bool) -> Result<bool> {
+    fn judge(&self, from: &NodePath, to: &PastPlace, folder: &PastPlace, has_remnant: bool) -> Result<bool> {
         let files = self.files;
         if !files.may_write(from)? {
             return Err(Error::forbidden(
@@ -387,12 +390,12 @@ impl<'f> Timeline<'f> {
         }
         files.judge_move(
             from,
-            &Conditions { access: to.access.as_ref(), keep: to.keep, folder_keep: folder.keep },
+            &PlaceSettings { access: to.access.as_ref(), keep: to.keep, folder_keep: folder.keep },
         )
     }
 
     /// Whether an entry may return to more readers than it has: if they had all of it then, or have got their rights since.
-    fn may_open(&self, from: &NodePath, to: &Spot, has_remnant: bool) -> Result<bool> {
+    fn may_open(&self, from: &NodePath, to: &PastPlace, has_remnant: bool) -> Result<bool> {
         let top = match from.removed_from() {
             Some(origin) if origin.folder != ROOT => self.files.ancestors_at(origin.folder, origin.at)?.pop(),
             _ => from.top().cloned(),

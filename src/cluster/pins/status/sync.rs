@@ -7,7 +7,7 @@
 
 use super::{run, send_found, PinWalk};
 use crate::pins::PinService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use crate::PEER_TIMEOUT;
 use cid::Cid;
 use futures::stream::BoxStream;
@@ -23,7 +23,7 @@ const SYNC_ONE: Method<Vec<u8>, StatusRow> = Method::of_holders("cluster.sync_on
 /// Compare everything with IPFS; rows that this changed or that are in error, in key order.
 const SYNC: Method<(), StreamOf<Vec<StatusRow>>> = Method::of_holders("cluster.sync", PEER_TIMEOUT);
 
-pub(super) fn answers(calls: &Calls<'_, PinService>) {
+pub(super) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&SYNC_ONE, |service, _, key| {
         Box::pin(async move { service.local.tracker().sync(&cid_of(&key)?).await })
     });

@@ -76,23 +76,28 @@ impl Model {
         held.map(|(n, _)| row_of(n, status_of(n, peer))).filter(|r| filter.matches(r.status)).collect()
     }
 
-    fn speaking(&self, peer: usize, rows: Vec<StatusRow>) -> Rows {
+    fn speaking(&self, peer: usize, rows: Vec<StatusRow>) -> PeerRows {
         let pages = rows.into_iter().map(|row| Ok(vec![row]));
-        Rows::new(self.members[peer].clone(), Ok(stream::iter(pages.collect::<Vec<_>>()).boxed()))
+        PeerRows::new(self.members[peer].clone(), Ok(stream::iter(pages.collect::<Vec<_>>()).boxed()))
     }
 
-    fn silent(&self, peer: usize) -> Rows {
-        Rows::new(self.members[peer].clone(), Err(Error::unavailable("no answer")))
+    fn silent(&self, peer: usize) -> PeerRows {
+        PeerRows::new(self.members[peer].clone(), Err(Error::unavailable("no answer")))
     }
 
     /// All items of a merge of all peers, some of them as given.
-    fn merge(&self, filter: StatusFilter, mut odd: HashMap<usize, Rows>, state: bool) -> Vec<GlobalPinInfo> {
+    fn merge(
+        &self,
+        filter: StatusFilter,
+        mut odd: HashMap<usize, PeerRows>,
+        state: bool,
+    ) -> Vec<GlobalPinInfo> {
         let peers = (0..PEERS)
             .map(|n| odd.remove(&n).unwrap_or_else(|| self.speaking(n, self.rows(n, filter))))
             .collect();
         let reader = TableReader::new(self.state.clone(), Table::Pins);
         let pins = state.then(|| PinWalk { reader: Some(reader), ahead: VecDeque::new() });
-        let merge = Merge {
+        let merge = StatusMerge {
             state: self.state.clone(),
             readings: Arc::default(),
             filter,
@@ -190,12 +195,12 @@ fn a_peer_lost_on_the_way_is_an_error_from_there_on() {
     let mut lost = model.rows(1, StatusFilter::ALL);
     lost.truncate(10);
     let last = lost.last().expect("a row").key.clone();
-    let rows = Rows {
+    let rows = PeerRows {
         member: model.members[1].clone(),
         source: None,
         ahead: lost.into(),
         last: Vec::new(),
-        unsaid: TrackerStatus::Unpinned,
+        default_status: TrackerStatus::Unpinned,
         known: None,
         error: Some("the connection was closed".into()),
     };
@@ -244,7 +249,7 @@ fn a_row_without_a_pin_is_shown() {
 #[test]
 fn recovering_shows_only_what_was_queued_again() {
     let model = Model::new(20);
-    let mut odd: HashMap<usize, Rows> = (0..PEERS).map(|n| (n, model.speaking(n, Vec::new()))).collect();
+    let mut odd: HashMap<usize, PeerRows> = (0..PEERS).map(|n| (n, model.speaking(n, Vec::new()))).collect();
     odd.insert(
         1,
         model.speaking(1, vec![row_of(3, TrackerStatus::PinQueued), row_of(6, TrackerStatus::PinQueued)]),
@@ -263,8 +268,9 @@ fn a_peer_that_is_behind_has_only_what_it_says() {
         (TrackerStatus::Pinned, [true, false, true, true]),
         (TrackerStatus::Unpinned, [false, false, false, true]),
     ] {
-        let mut peer = Rows { unsaid, ..model.speaking(0, rows()) };
-        let said = (0..4).map(|n| block_on(peer.said_of(&cid(n).to_bytes())).status == TrackerStatus::Pinned);
-        assert_eq!(said.collect::<Vec<_>>(), there, "{unsaid:?}");
+        let mut peer = PeerRows { default_status: unsaid, ..model.speaking(0, rows()) };
+        let reported =
+            (0..4).map(|n| block_on(peer.status_of(&cid(n).to_bytes())).status == TrackerStatus::Pinned);
+        assert_eq!(reported.collect::<Vec<_>>(), there, "{unsaid:?}");
     }
 }

@@ -5,7 +5,7 @@
 //! others make new ones. Allocation leaves it out at once.
 
 use crate::monitor::liveness::Presence;
-use crate::monitor::{Monitor, Reading, CONTENT_AWAY};
+use crate::monitor::{MetricReading, Monitor, CONTENT_AWAY};
 use crate::placement::PlacementService;
 use async_trait::async_trait;
 use libp2p::PeerId;
@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 impl PlacementService {
     /// What the others are told with each ping, while the content cannot be had.
-    pub(crate) fn content_away(&self) -> Option<Reading> {
+    pub(crate) fn content_away(&self) -> Option<MetricReading> {
         let ttl_ms = (self.local.settings.ping_interval * 2).as_millis() as u64;
         self.local.ipfs.away().map(|away| reading(&away, ttl_ms))
     }
@@ -34,9 +34,9 @@ impl PlacementService {
     }
 }
 
-fn reading(away: &StoreUnavailable, ttl_ms: u64) -> Reading {
+fn reading(away: &StoreUnavailable, ttl_ms: u64) -> MetricReading {
     let value = away.since.elapsed().as_millis().to_string();
-    Reading { name: CONTENT_AWAY.into(), value, weight: 0, partitionable: false, ttl_ms }
+    MetricReading { name: CONTENT_AWAY.into(), value, weight: 0, partitionable: false, ttl_ms }
 }
 
 fn presence(away: Duration, grace: Duration) -> Presence {
@@ -78,7 +78,7 @@ impl Worker for AwayReporter {
             return Ok(());
         }
         // A reading without a life takes the last one back.
-        let told = away.unwrap_or_else(|| Reading {
+        let told = away.unwrap_or_else(|| MetricReading {
             name: CONTENT_AWAY.into(),
             value: "0".into(),
             weight: 0,

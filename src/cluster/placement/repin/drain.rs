@@ -6,9 +6,9 @@
 //! it is undone. Pins that are everywhere stay: that is what everywhere means.
 
 use super::{MoveProgress, CALL};
-use crate::monitor::{Reading, DRAINED};
+use crate::monitor::{MetricReading, DRAINED};
 use crate::placement::PlacementService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_channel::Sender;
 use futures::stream::BoxStream;
 use futures::StreamExt;
@@ -124,7 +124,7 @@ impl PlacementService {
     }
 
     /// What the others are told with each ping, while this peer is drained.
-    pub(crate) fn drained(&self) -> Option<Reading> {
+    pub(crate) fn drained(&self) -> Option<MetricReading> {
         self.repin.drained.load(Ordering::SeqCst).then(|| {
             let ttl_ms = (self.local.settings.ping_interval * 2).as_millis() as u64;
             drained_reading(ttl_ms)
@@ -163,8 +163,8 @@ impl PlacementService {
     }
 }
 
-fn drained_reading(ttl_ms: u64) -> Reading {
-    Reading { name: DRAINED.into(), value: "true".into(), weight: 0, partitionable: false, ttl_ms }
+fn drained_reading(ttl_ms: u64) -> MetricReading {
+    MetricReading { name: DRAINED.into(), value: "true".into(), weight: 0, partitionable: false, ttl_ms }
 }
 
 /// Durable before it is told: a peer that says it is drained still is after a power cut.
@@ -187,6 +187,6 @@ fn remember(file: &Path, yes: bool) -> Result<()> {
     std::fs::File::open(folder).and_then(|f| f.sync_all()).context(folder.display())
 }
 
-pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&DRAIN, |service, _, yes| Box::pin(service.be_drained(yes)));
 }

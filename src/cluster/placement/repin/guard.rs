@@ -4,8 +4,8 @@
 //! before 0.12 cannot read its copies on request, so its records are taken as proof.
 
 use super::pass::{MovablePin, PAGE};
-use super::verifier::{Order, Request, LACKS, VERIFY};
-use super::View;
+use super::verifier::{VerifyItem, VerifyRequest, LACKS, VERIFY};
+use super::ClusterView;
 use crate::placement::PlacementService;
 use cid::Cid;
 use futures::future::join_all;
@@ -28,12 +28,12 @@ const SOON: Duration = Duration::from_millis(100);
 const LATE: Duration = Duration::from_secs(2);
 
 /// What the holders report, by holder and pin.
-type Reports = HashMap<(PeerId, Cid), CopyEvidence>;
+type HolderReports = HashMap<(PeerId, Cid), CopyEvidence>;
 type HeldBy = HashMap<(PeerId, Cid), CopyState>;
 
 /// How far a pin is.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum GuardDecision {
     Agreed(CopyRelease),
     Verifying,
     /// A holder is fetching or repairing its copy, or is expected back soon.
@@ -43,8 +43,8 @@ pub(super) enum Decision {
 }
 
 /// What is known about the holders of one pin.
-pub(super) struct Known<'a> {
-    pub standing: &'a dyn Fn(&PeerId) -> HolderState,
+pub(super) struct HolderEvidence<'a> {
+    pub holder_state: &'a dyn Fn(&PeerId) -> HolderState,
     pub evidence: &'a dyn Fn(&PeerId) -> CopyEvidence,
     /// Those that were chosen to stay the last time.
     pub keeping: &'a [PeerId],
@@ -52,7 +52,7 @@ pub(super) struct Known<'a> {
 
 /// How many pins of a page are still waited for.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Waiting {
+pub(super) struct PendingCounts {
     pub verifying: u64,
     pub copying: u64,
     pub stuck: u64,
@@ -64,7 +64,7 @@ pub(super) fn verifications() -> Mutex<Verifications> {
     Mutex::new(Verifications::new(random::id().unwrap_or_else(|_| now())))
 }
 
-fn reported(reports: &Reports, peer: &PeerId, cid: &Cid) -> CopyEvidence {
+fn reported(reports: &HolderReports, peer: &PeerId, cid: &Cid) -> CopyEvidence {
     reports.get(&(*peer, *cid)).copied().unwrap_or(CopyEvidence::Unknown)
 }
 
@@ -78,8 +78,8 @@ impl PlacementService {
     pub async fn verify_copies(&self, cids: &[Cid]) -> Result<bool> {
         for page in cids.chunks(PAGE) {
             let members = self.local.holder_ids();
-            let choose = |pin: &MovablePin, known: &Known<'_>| {
-                repin::replacement(&pin.subject(), known.standing, &members)
+            let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
+                repin::replacement(&pin.subject(), known.holder_state, &members)
             };
             if !self.until_agreed(page.to_vec(), |_| true, choose, |_| {}).await?.is_empty() {
                 return Ok(false);
@@ -101,8 +101,8 @@ impl PlacementService {
         cids: &[Cid],
     ) -> Result<Vec<(Cid, Vec<PeerId>)>> {
         let relied_on = Mutex::new(BTreeMap::new());
-        let choose = |pin: &MovablePin, known: &Known<'_>| {
-            let mut release = repin::removal(board, &pin.holders, known.standing);
+        let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
+            let mut release = repin::removal(board, &pin.holders, known.holder_state);
             // A holder that has no room for its copy must not hold up the others.
             if release.keeping.iter().any(|peer| (known.evidence)(peer).is_complete()) {
                 release.keeping.retain(|peer| (known.evidence)(peer).is_complete());
@@ -124,8 +124,8 @@ impl PlacementService {
         &self,
         mut cids: Vec<Cid>,
         matters: impl Fn(&Pin) -> bool,
-        choose: impl Fn(&MovablePin, &Known<'_>) -> CopyRelease,
-        mut report: impl FnMut(Waiting),
+        choose: impl Fn(&MovablePin, &HolderEvidence<'_>) -> CopyRelease,
+        mut report: impl FnMut(PendingCounts),
     ) -> Result<Vec<Cid>> {
         let verifications = verifications();
         let mut backoff = Backoff::new(SOON, LATE);
@@ -143,13 +143,13 @@ impl PlacementService {
             let decisions =
                 self.consult(&verifications, &pins, &view, |pin, known| Some(choose(pin, known))).await;
             let before = std::mem::take(&mut cids).len();
-            let mut waiting = Waiting::default();
+            let mut waiting = PendingCounts::default();
             for (pin, decision) in pins.iter().zip(decisions) {
                 match decision {
-                    Decision::Agreed(_) => continue,
-                    Decision::Verifying => waiting.verifying += 1,
-                    Decision::Copying => waiting.copying += 1,
-                    Decision::Stuck => waiting.stuck += 1,
+                    GuardDecision::Agreed(_) => continue,
+                    GuardDecision::Verifying => waiting.verifying += 1,
+                    GuardDecision::Copying => waiting.copying += 1,
+                    GuardDecision::Stuck => waiting.stuck += 1,
                 }
                 cids.push(pin.cid);
             }
@@ -171,12 +171,12 @@ impl PlacementService {
         &self,
         verifications: &Mutex<Verifications>,
         pins: &[&MovablePin],
-        view: &View,
-        mut choose: impl FnMut(&MovablePin, &Known<'_>) -> Option<CopyRelease>,
-    ) -> Vec<Decision> {
+        view: &ClusterView,
+        mut choose: impl FnMut(&MovablePin, &HolderEvidence<'_>) -> Option<CopyRelease>,
+    ) -> Vec<GuardDecision> {
         let held = self.ask_held(pins, |peer| self.is_in_reach(view, peer)).await;
         let reports = self.reports(pins, &held).await;
-        let mut orders: BTreeMap<PeerId, Vec<(Cid, Order)>> = BTreeMap::new();
+        let mut orders: BTreeMap<PeerId, Vec<(Cid, VerifyItem)>> = BTreeMap::new();
         let mut releases = Vec::with_capacity(pins.len());
         {
             let now = self.metrics.readings.now_ms();
@@ -187,16 +187,22 @@ impl PlacementService {
                 open.observe(&pin.cid, &pin.subject());
                 let evidence =
                     |peer: &PeerId| open.evidence(&pin.cid, peer, reported(&reports, peer, &pin.cid), now);
-                let standing = |peer: &PeerId| view.of_copy(peer, evidence(peer));
-                let known =
-                    Known { standing: &standing, evidence: &evidence, keeping: open.keeping(&pin.cid) };
+                let state_of = |peer: &PeerId| view.of_copy(peer, evidence(peer));
+                let known = HolderEvidence {
+                    holder_state: &state_of,
+                    evidence: &evidence,
+                    keeping: open.keeping(&pin.cid),
+                };
                 let release = choose(pin, &known);
                 match release.as_ref().filter(|release| judge(release, &evidence) == GuardVerdict::Verify) {
                     Some(release) => {
                         let (id, peers) =
                             open.pursue(&pin.cid, &pin.subject(), release, now).unwrap_or_default();
-                        let order =
-                            Order { id, cid: pin.cid.to_bytes(), is_direct: pin.mode == PinMode::Direct };
+                        let order = VerifyItem {
+                            id,
+                            cid: pin.cid.to_bytes(),
+                            is_direct: pin.mode == PinMode::Direct,
+                        };
                         for peer in peers {
                             orders.entry(peer).or_default().push((pin.cid, order.clone()));
                         }
@@ -218,19 +224,19 @@ impl PlacementService {
             match release.map(|release| (judge(&release, &evidence), release)) {
                 Some((GuardVerdict::Agreed, release)) => {
                     open.close(&pin.cid);
-                    Decision::Agreed(release)
+                    GuardDecision::Agreed(release)
                 }
-                Some((GuardVerdict::Verify, _)) => Decision::Verifying,
-                _ if is_copying(pin, view, &held, has_source) => Decision::Copying,
-                _ => Decision::Stuck,
+                Some((GuardVerdict::Verify, _)) => GuardDecision::Verifying,
+                _ if is_copying(pin, view, &held, has_source) => GuardDecision::Copying,
+                _ => GuardDecision::Stuck,
             }
         };
         pins.iter().zip(releases).map(decide).collect()
     }
 
     /// What the holders have of these pins, without reading them.
-    async fn reports(&self, pins: &[&MovablePin], held: &HeldBy) -> Reports {
-        let mut reports: Reports = held.iter().map(|(key, held)| (*key, (*held).into())).collect();
+    async fn reports(&self, pins: &[&MovablePin], held: &HeldBy) -> HolderReports {
+        let mut reports: HolderReports = held.iter().map(|(key, held)| (*key, (*held).into())).collect();
         // Only where no copy is complete does it matter whether there is anything at all.
         let mut asked: BTreeMap<PeerId, Vec<Cid>> = BTreeMap::new();
         for pin in pins {
@@ -242,7 +248,7 @@ impl PlacementService {
             }
         }
         let answers = asked.into_iter().map(|(peer, cids)| async move {
-            let request = Request::new(cids.iter().map(Cid::to_bytes));
+            let request = VerifyRequest::new(cids.iter().map(Cid::to_bytes));
             let lacks = match self.local.rpc.ask(peer, &LACKS, &request).await {
                 Ok(lacks) => lacks,
                 // Before 0.12, only copies that were never complete are reported as incomplete.
@@ -256,7 +262,7 @@ impl PlacementService {
     }
 
     /// Whether a holder is worth a call. One that is being emptied may be dead.
-    fn is_in_reach(&self, view: &View, peer: &PeerId) -> bool {
+    fn is_in_reach(&self, view: &ClusterView, peer: &PeerId) -> bool {
         match view.of(peer) {
             HolderState::Live => true,
             HolderState::Leaving => *peer == self.local.me || self.local.rpc.host().is_connected(peer),
@@ -265,8 +271,13 @@ impl PlacementService {
     }
 
     /// Asks one holder to verify, and records the results that it has.
-    async fn order(&self, verifications: &Mutex<Verifications>, peer: PeerId, orders: Vec<(Cid, Order)>) {
-        let request = Request::new(orders.iter().map(|(_, order)| order.clone()));
+    async fn order(
+        &self,
+        verifications: &Mutex<Verifications>,
+        peer: PeerId,
+        orders: Vec<(Cid, VerifyItem)>,
+    ) {
+        let request = VerifyRequest::new(orders.iter().map(|(_, order)| order.clone()));
         let results = match self.local.rpc.ask(peer, &VERIFY, &request).await {
             Ok(results) => results,
             Err(error) if error.kind() == Kind::Version => {
@@ -296,7 +307,7 @@ impl PlacementService {
 }
 
 /// Whether a pin that has to wait can be expected to get further by itself.
-fn is_copying(pin: &MovablePin, view: &View, held: &HeldBy, has_source: bool) -> bool {
+fn is_copying(pin: &MovablePin, view: &ClusterView, held: &HeldBy, has_source: bool) -> bool {
     pin.holders.iter().any(|peer| match view.of(peer) {
         HolderState::Live => has_source && held.get(&(*peer, pin.cid)) == Some(&CopyState::Coming),
         state => state == HolderState::Silent,

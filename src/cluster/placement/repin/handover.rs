@@ -3,7 +3,7 @@
 //! The leader moves what it can. What the peer still holds after that is content on every board, and pins for which there
 //! is no other holder. For each of those, the guard has to agree. Pins that change meanwhile are checked again.
 
-use super::guard::{Known, Waiting};
+use super::guard::{HolderEvidence, PendingCounts};
 use super::pass::{MovablePin, PAGE};
 use super::MoveProgress;
 use crate::placement::PlacementService;
@@ -26,21 +26,21 @@ const MAX_CHANGED: usize = 50_000;
 const LAST_ROUND: Duration = Duration::from_secs(2);
 
 /// What has to be checked.
-enum Unchecked {
+enum UncheckedPins {
     All,
     These(BTreeSet<Cid>),
 }
 
-impl Unchecked {
+impl UncheckedPins {
     fn note(&mut self, event: &Event, peer: &PeerId) {
-        let Unchecked::These(cids) = self else { return };
+        let UncheckedPins::These(cids) = self else { return };
         match event {
             Event::Pinned(pin) | Event::Moved(pin) if is_held_by(pin, peer) => drop(cids.insert(pin.cid)),
-            Event::Replaced => *self = Unchecked::All,
+            Event::Replaced => *self = UncheckedPins::All,
             _ => {}
         }
-        if matches!(self, Unchecked::These(cids) if cids.len() > MAX_CHANGED) {
-            *self = Unchecked::All;
+        if matches!(self, UncheckedPins::These(cids) if cids.len() > MAX_CHANGED) {
+            *self = UncheckedPins::All;
         }
     }
 }
@@ -49,7 +49,7 @@ fn is_held_by(pin: &Pin, peer: &PeerId) -> bool {
     repin::is_held_by(peer, pin.is_everywhere(), &pin.allocations)
 }
 
-async fn collect(events: Receiver<Event>, unchecked: Arc<Mutex<Unchecked>>, peer: PeerId) {
+async fn collect(events: Receiver<Event>, unchecked: Arc<Mutex<UncheckedPins>>, peer: PeerId) {
     while let Ok(event) = events.recv().await {
         unchecked.lock().note(&event, &peer);
     }
@@ -87,7 +87,9 @@ impl Handover<'_> {
         }
         let peer = self.peer;
         let through = self.verified + cids.len() as u64;
-        let choose = |pin: &MovablePin, known: &Known<'_>| repin::removal(peer, &pin.holders, known.standing);
+        let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
+            repin::removal(peer, &pin.holders, known.holder_state)
+        };
         let report = |waiting| (self.tell)(progress(through, self.unread, waiting));
         let stuck = self.service.until_agreed(cids, |pin| is_held_by(pin, &peer), choose, report).await?;
         if let Some(cid) = stuck.first() {
@@ -103,8 +105,8 @@ impl Handover<'_> {
 }
 
 /// `through`: the pins up to the end of the present page.
-fn progress(through: u64, unread: u64, waiting: Waiting) -> MoveProgress {
-    let Waiting { verifying, copying, stuck } = waiting;
+fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
+    let PendingCounts { verifying, copying, stuck } = waiting;
     let total = through + unread;
     let moved = through - verifying - copying - stuck;
     let mut message = format!("{moved} of {total} pins verified on the other boards");
@@ -150,7 +152,7 @@ impl PlacementService {
                 }
             }
         }
-        let unchecked = Arc::new(Mutex::new(Unchecked::All));
+        let unchecked = Arc::new(Mutex::new(UncheckedPins::All));
         let events = self.local.consensus.events();
         let _collector = runtime::spawn(collect(events.clone(), unchecked.clone(), peer));
         let mut handover = Handover { service: self, peer, tell, verified: 0, unread: 0 };
@@ -160,8 +162,8 @@ impl PlacementService {
             while let Ok(event) = events.try_recv() {
                 unchecked.lock().note(&event, &peer);
             }
-            let round = std::mem::replace(&mut *unchecked.lock(), Unchecked::These(BTreeSet::new()));
-            let Unchecked::These(cids) = round else {
+            let round = std::mem::replace(&mut *unchecked.lock(), UncheckedPins::These(BTreeSet::new()));
+            let UncheckedPins::These(cids) = round else {
                 handover.check_all().await?;
                 continue;
             };

@@ -5,9 +5,9 @@
 //! contacted peer calls that one, which finds in the state how far it has come. Whoever asked may go away: the
 //! call is given up, the leader stops, and what is half done is finished or undone by its next pass.
 
-use super::{Shared, CALL};
+use super::{RepinState, CALL};
 use crate::placement::PlacementService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_channel::Sender;
 use futures::stream::BoxStream;
 use futures::StreamExt;
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Do this, and tell how it goes. Answered by the leader only.
-const JOB: Method<Job, StreamOf<MoveProgress>> = Method::of_holders("cluster.job", CALL);
+const JOB: Method<MoveJob, StreamOf<MoveProgress>> = Method::of_holders("cluster.job", CALL);
 /// How long there may be no leader, or none that answers, before a job that is followed is given up.
 const LEADERLESS: Duration = Duration::from_secs(60);
 /// Between two attempts to reach the leader.
@@ -69,7 +69,7 @@ pub struct PeerShare {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Job {
+pub(super) enum MoveJob {
     /// Empty this peer (its id's bytes).
     Vacate(Vec<u8>),
     /// Even out the copies, or only say what that would mean.
@@ -77,20 +77,20 @@ pub(super) enum Job {
 }
 
 /// As long as it lives, a peer is to be emptied.
-struct Vacating<'a> {
-    shared: &'a Shared,
+struct VacateGuard<'a> {
+    shared: &'a RepinState,
     peer: PeerId,
 }
 
-impl<'a> Vacating<'a> {
-    fn begin(shared: &'a Shared, peer: PeerId) -> Self {
+impl<'a> VacateGuard<'a> {
+    fn begin(shared: &'a RepinState, peer: PeerId) -> Self {
         *shared.vacating.lock().entry(peer).or_default() += 1;
         shared.wake();
-        Vacating { shared, peer }
+        VacateGuard { shared, peer }
     }
 }
 
-impl Drop for Vacating<'_> {
+impl Drop for VacateGuard<'_> {
     fn drop(&mut self) {
         let mut vacating = self.shared.vacating.lock();
         if let Some(count) = vacating.get_mut(&self.peer) {
@@ -125,13 +125,13 @@ impl PlacementService {
     /// come to the peer as long as it is a member and not [drained](PlacementService::drain). Says how it goes to `tell`; ends
     /// early when nobody listens there any more.
     pub async fn vacate(&self, peer: PeerId, tell: Option<Sender<MoveProgress>>) -> Result<MoveProgress> {
-        self.follow(&Job::Vacate(peer.to_bytes()), tell.as_ref()).await
+        self.follow(&MoveJob::Vacate(peer.to_bytes()), tell.as_ref()).await
     }
 
     /// [`PlacementService::vacate`] and [`PlacementService::rebalance`], wherever the leader is.
     pub(super) async fn follow(
         &self,
-        job: &Job,
+        job: &MoveJob,
         tell: Option<&Sender<MoveProgress>>,
     ) -> Result<MoveProgress> {
         let mut heard = Instant::now();
@@ -162,7 +162,7 @@ impl PlacementService {
 
     async fn follow_one_leader(
         &self,
-        job: &Job,
+        job: &MoveJob,
         tell: Option<&Sender<MoveProgress>>,
         heard: &mut Instant,
     ) -> Result<MoveProgress> {
@@ -187,7 +187,7 @@ impl PlacementService {
         let shared = &self.repin;
         let earlier = shared.begun.load(Ordering::SeqCst);
         let before = shared.moved.lock().get(&peer).copied().unwrap_or(0);
-        let _mark = Vacating::begin(shared, peer);
+        let _mark = VacateGuard::begin(shared, peer);
         let mut progress = MoveProgress::default();
         let mut fewest = u64::MAX;
         let mut moving = Instant::now();
@@ -260,11 +260,15 @@ fn last_word(progress: &MoveProgress) -> String {
     }
 }
 
-pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.each(&JOB, |service, job, out| Box::pin(work(service, job, out)));
 }
 
-async fn work(service: &PlacementService, job: Job, mut out: ResponseSink<'_, MoveProgress>) -> Result<()> {
+async fn work(
+    service: &PlacementService,
+    job: MoveJob,
+    mut out: ResponseSink<'_, MoveProgress>,
+) -> Result<()> {
     // A witness is about to hand over, and its successor would refuse the remaining moves.
     if !service.local.leads() || service.local.is_witness() {
         return Err(Error::not_leader("this peer is not the leader"));
@@ -272,12 +276,12 @@ async fn work(service: &PlacementService, job: Job, mut out: ResponseSink<'_, Mo
     let (tell, told) = async_channel::bounded(AHEAD);
     let work = async {
         let last = match job {
-            Job::Vacate(peer) => {
+            MoveJob::Vacate(peer) => {
                 let peer = PeerId::from_bytes(&peer)
                     .map_err(|e| Error::invalid(format!("a peer asks to drain an invalid peer id: {e}")))?;
                 service.empty(peer, &tell).await
             }
-            Job::Rebalance { dry_run } => service.even_out(dry_run, &tell).await,
+            MoveJob::Rebalance { dry_run } => service.even_out(dry_run, &tell).await,
         };
         // No more reports: the other half ends.
         drop(tell);

@@ -18,7 +18,7 @@ const SEARCH: Duration = Duration::from_secs(8);
 const NAMED: usize = 10;
 
 #[derive(Default)]
-struct Lost {
+struct LostContent {
     count: u64,
     names: Vec<String>,
 }
@@ -27,10 +27,10 @@ impl PlacementService {
     /// What a peer that has just been removed held, and no board in reach has; empty if there is nothing. Paths that
     /// `viewer` may not see are left out.
     pub async fn lost_with(&self, peer: PeerId, viewer: &Viewer) -> String {
-        let mut lost = Lost::default();
+        let mut lost = LostContent::default();
         let searched =
             runtime::timeout(SEARCH, "the other boards", self.find_lost(peer, viewer, &mut lost)).await;
-        let Lost { count, names } = lost;
+        let LostContent { count, names } = lost;
         if count == 0 {
             let unfinished = "not all pins could be checked: `pinfold ls --lost` lists what has no copy left";
             return if searched.is_ok() { String::new() } else { here(unfinished) };
@@ -42,7 +42,7 @@ impl PlacementService {
         format!("{what}: {}{more}. {}", names.join(", "), here("`pinfold ls --lost` lists the files"))
     }
 
-    async fn find_lost(&self, peer: PeerId, viewer: &Viewer, lost: &mut Lost) -> Result<()> {
+    async fn find_lost(&self, peer: PeerId, viewer: &Viewer, lost: &mut LostContent) -> Result<()> {
         let members = self.local.holder_ids();
         let mut pages = self.local.pages_of_pins(PAGE, move |pins| {
             let held = pins.into_iter().filter(|pin| pin.is_allocated_to(&peer));

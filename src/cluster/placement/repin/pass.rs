@@ -5,11 +5,11 @@
 //! holder and page; a pin whose verification takes longer is left to a later pass. What was decided for a page is committed before the next
 //! one is read.
 
-use super::guard::Decision;
-use super::View;
+use super::guard::GuardDecision;
+use super::ClusterView;
 use crate::monitor::liveness::Liveness;
 use crate::placement::PlacementService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator::guard::CopyEvidence;
@@ -50,7 +50,7 @@ const ASSUMED: i64 = 1 << 20;
 const ASK_IPFS: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Report {
+pub(super) struct PassReport {
     /// Its number, counted as begun; 0: there was none since we lead.
     pub pass: u64,
     /// Pins that got more holders in it.
@@ -65,12 +65,12 @@ pub(super) struct Report {
     pub short: u64,
     /// One of them.
     pub example: Option<Cid>,
-    pub left: BTreeMap<PeerId, Left>,
+    pub left: BTreeMap<PeerId, RemainingPins>,
 }
 
 /// What is still on a peer that is to be emptied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Left {
+pub(super) struct RemainingPins {
     pub pins: u64,
     /// Pins that have left it since this peer was started.
     pub moved: u64,
@@ -85,27 +85,27 @@ pub(super) struct Left {
 }
 
 /// Between two passes.
-struct Pauses(Backoff);
+struct PassIntervals(Backoff);
 
-impl Default for Pauses {
+impl Default for PassIntervals {
     fn default() -> Self {
-        Pauses(Backoff::new(SOON, LATE))
+        PassIntervals(Backoff::new(SOON, LATE))
     }
 }
 
 /// When to pass, and what was said about it.
 #[derive(Default)]
-pub(super) struct Passes {
+pub(super) struct PassScheduler {
     /// `None` before the first pass of this leadership.
-    last: Option<Last>,
-    pause: Pauses,
-    said_short: Option<(u64, Vec<(PeerId, Option<HolderState>)>)>,
-    said_old: bool,
-    said_verifying: Option<Instant>,
+    last: Option<LastPass>,
+    pause: PassIntervals,
+    logged_shortage: Option<(u64, Vec<(PeerId, Option<HolderState>)>)>,
+    logged_old_version: bool,
+    logged_verifying: Option<Instant>,
     estimate: Option<(Instant, i64)>,
 }
 
-struct Last {
+struct LastPass {
     troubles: Vec<(PeerId, Option<HolderState>)>,
     candidates: Vec<PeerId>,
     full: Vec<PeerId>,
@@ -117,10 +117,10 @@ struct Last {
     again: Option<Instant>,
 }
 
-impl Passes {
+impl PassScheduler {
     /// Another peer leads; whether that is news.
     pub(super) fn forget(&mut self) -> bool {
-        (self.pause, self.said_short, self.said_old) = (Pauses::default(), None, false);
+        (self.pause, self.logged_shortage, self.logged_old_version) = (PassIntervals::default(), None, false);
         self.last.take().is_some()
     }
 
@@ -128,7 +128,7 @@ impl Passes {
         self.last.as_ref().is_none_or(|last| last.rested <= Instant::now())
     }
 
-    pub(super) fn is_due(&self, view: &View, asked: bool, now_and_then: Duration) -> bool {
+    pub(super) fn is_due(&self, view: &ClusterView, asked: bool, now_and_then: Duration) -> bool {
         let Some(last) = &self.last else { return true };
         asked
             || last.troubles != view.troubles()
@@ -140,13 +140,13 @@ impl Passes {
     }
 
     /// Moves have to wait; it is said once.
-    pub(super) fn wait_for_upgrade(&mut self, view: &View, why: &Error) {
-        if view.is_troubled() && !std::mem::replace(&mut self.said_old, true) {
+    pub(super) fn wait_for_upgrade(&mut self, view: &ClusterView, why: &Error) {
+        if view.is_troubled() && !std::mem::replace(&mut self.logged_old_version, true) {
             log::warn!(target: "cluster", "not moving pins for now: {why}");
         }
     }
 
-    fn ended(&mut self, view: &View, report: &Report, began: Instant) {
+    fn ended(&mut self, view: &ClusterView, report: &PassReport, began: Instant) {
         let moved = report.grown + report.settled > 0;
         // A new reason to wait begins with short pauses, whatever came before it.
         let was_calm = self.last.as_ref().is_none_or(|last| last.again.is_none());
@@ -156,7 +156,7 @@ impl Passes {
         if report.verifying > 0 {
             rest = rest.min(REST_VERIFYING);
         }
-        self.last = Some(Last {
+        self.last = Some(LastPass {
             troubles: view.troubles(),
             candidates: names(view),
             full: view.full.clone(),
@@ -168,10 +168,10 @@ impl Passes {
     }
 
     /// A pass that broke off is repeated soon.
-    fn failed(&mut self, view: &View) {
+    fn failed(&mut self, view: &ClusterView) {
         self.pause.0.failed();
         let (now, short) = (Instant::now(), self.last.as_ref().is_some_and(|l| l.short));
-        self.last = Some(Last {
+        self.last = Some(LastPass {
             troubles: view.troubles(),
             candidates: names(view),
             full: view.full.clone(),
@@ -183,7 +183,7 @@ impl Passes {
     }
 }
 
-fn names(view: &View) -> Vec<PeerId> {
+fn names(view: &ClusterView) -> Vec<PeerId> {
     view.candidates.iter().map(|c| c.peer).collect()
 }
 
@@ -227,13 +227,13 @@ impl MovablePin {
 }
 
 /// Walks over the pins, one page at a time.
-pub(crate) struct Walk {
+pub(crate) struct PassWalk {
     reader: Option<TableReader>,
 }
 
-impl Walk {
+impl PassWalk {
     pub(crate) fn new(service: &PlacementService) -> Self {
-        Walk { reader: Some(TableReader::new(service.local.state.clone(), Table::Pins)) }
+        PassWalk { reader: Some(TableReader::new(service.local.state.clone(), Table::Pins)) }
     }
 
     /// The pins of the next `rows` rows that pass; `None` at the end.
@@ -264,14 +264,14 @@ impl Walk {
 }
 
 /// Whether a pass has anything to say about a pin.
-fn concerns(view: &View, pin: &MovablePin) -> bool {
+fn concerns(view: &ClusterView, pin: &MovablePin) -> bool {
     pin.subject().needs_attention(&|peer| view.of(peer), view.repin)
         || view.repin && pin.holders.iter().any(|holder| view.full.contains(holder))
 }
 
 impl PlacementService {
     /// One pass; what comes of it is published, and logged when it is news.
-    pub(super) async fn pass(&self, passes: &mut Passes, liveness: &mut Liveness, view: &View) {
+    pub(super) async fn pass(&self, passes: &mut PassScheduler, liveness: &mut Liveness, view: &ClusterView) {
         let began = Instant::now();
         let number = self.repin.begin_pass();
         match self.walk(number, passes, liveness, view).await {
@@ -295,9 +295,9 @@ impl PlacementService {
         }
     }
 
-    fn say(&self, passes: &mut Passes, view: &View, report: &Report) {
+    fn say(&self, passes: &mut PassScheduler, view: &ClusterView, report: &PassReport) {
         if report.grown > 0 {
-            let trouble = view.troubles().into_iter().filter(|(_, standing)| standing.is_some());
+            let trouble = view.troubles().into_iter().filter(|(_, state)| state.is_some());
             let names: Vec<String> = trouble.map(|(peer, _)| self.local.describe(&peer)).collect();
             if names.is_empty() {
                 log::info!(target: "cluster", "{} pins get new holders", report.grown);
@@ -309,22 +309,22 @@ impl PlacementService {
         if report.settled > 0 {
             log::info!(target: "cluster", "{} pins are now held by their new holders", report.settled);
         }
-        if report.verifying > 0 && passes.said_verifying.is_none_or(|at| at.elapsed() >= REST_VERIFYING) {
-            passes.said_verifying = Some(Instant::now());
+        if report.verifying > 0 && passes.logged_verifying.is_none_or(|at| at.elapsed() >= REST_VERIFYING) {
+            passes.logged_verifying = Some(Instant::now());
             log::info!(target: "cluster", "{} pins keep their surplus copies until the others are verified", report.verifying);
         }
         let news = (report.short, view.troubles());
         match report.example {
-            Some(cid) if passes.said_short.as_ref() != Some(&news) => {
+            Some(cid) if passes.logged_shortage.as_ref() != Some(&news) => {
                 log::error!(
                     target: "cluster",
                     "{} pins have too few copies, for example {cid}, and no other peer can take them: bring the \
                      missing peers back or add one (with all metrics of allocator.balanced.allocate_by)",
                     report.short
                 );
-                passes.said_short = Some(news);
+                passes.logged_shortage = Some(news);
             }
-            None if passes.said_short.take().is_some() => {
+            None if passes.logged_shortage.take().is_some() => {
                 log::info!(target: "cluster", "every pin has enough holders again");
             }
             _ => {}
@@ -334,19 +334,19 @@ impl PlacementService {
     async fn walk(
         &self,
         number: u64,
-        passes: &mut Passes,
+        passes: &mut PassScheduler,
         liveness: &mut Liveness,
-        first: &View,
-    ) -> Result<Report> {
-        let mut report = Report { pass: number, ..Report::default() };
-        for (peer, standing) in first.standing.iter() {
-            if matches!(standing, HolderState::Leaving | HolderState::Expelled) {
+        first: &ClusterView,
+    ) -> Result<PassReport> {
+        let mut report = PassReport { pass: number, ..PassReport::default() };
+        for (peer, state) in first.holder_state.iter() {
+            if matches!(state, HolderState::Leaving | HolderState::Expelled) {
                 // Those that nobody is named for are nobody's to be told of.
-                report.left.insert(*peer, Left::default());
+                report.left.insert(*peer, RemainingPins::default());
             }
         }
         let mut pool = CandidatePool::new(first.candidates.clone(), Vec::new());
-        let mut walk = Walk::new(self);
+        let mut walk = PassWalk::new(self);
         let mut view = first.clone();
         loop {
             if !self.local.leads() {
@@ -387,9 +387,9 @@ impl PlacementService {
     async fn handle(
         &self,
         page: &[MovablePin],
-        view: &View,
+        view: &ClusterView,
         pool: &mut CandidatePool,
-        report: &mut Report,
+        report: &mut PassReport,
     ) -> Result<()> {
         let on_full = self.ask_held(&page.iter().collect::<Vec<_>>(), |peer| view.full.contains(peer)).await;
         let mut moves = Vec::new();
@@ -400,8 +400,8 @@ impl PlacementService {
             };
             // It is about to fail, and is replaced then.
             report.unsettled += u64::from(pin.holders.iter().any(|peer| copy(peer) == CopyEvidence::Coming));
-            let standing = |peer: &PeerId| view.of_copy(peer, copy(peer));
-            let growth = grow(&pin.subject(), &standing, pool, view.repin);
+            let state = |peer: &PeerId| view.of_copy(peer, copy(peer));
+            let growth = grow(&pin.subject(), &state, pool, view.repin);
             if growth.short > 0 {
                 report.short += 1;
                 report.example.get_or_insert(pin.cid);
@@ -430,14 +430,14 @@ impl PlacementService {
         let preferences = &self.repin.preferences;
         let decisions = self.consult(verifications, &asked, view, |pin, known| {
             let preferred = [&preferences.of(&pin.cid), known.keeping].concat();
-            let release = settle(&pin.subject(), known.standing, pool, known.evidence, &preferred)?;
+            let release = settle(&pin.subject(), known.holder_state, pool, known.evidence, &preferred)?;
             pool.release(&release.giving_up);
             Some(release)
         });
         let decisions = decisions.await;
         let mut moves = Vec::new();
         for (pin, decision) in asked.into_iter().zip(decisions) {
-            let Decision::Agreed(release) = decision else {
+            let GuardDecision::Agreed(release) = decision else {
                 report.note_waiting(&pin.holders, &decision);
                 continue;
             };
@@ -470,7 +470,7 @@ impl PlacementService {
     }
 
     /// By how much one more pin lowers each metric that allocation goes by.
-    async fn costs(&self, passes: &mut Passes) -> Vec<i64> {
+    async fn costs(&self, passes: &mut PassScheduler) -> Vec<i64> {
         let size = match passes.estimate {
             Some((at, size)) if at.elapsed() < ESTIMATE => size,
             _ => {
@@ -528,9 +528,9 @@ impl PlacementService {
     }
 }
 
-impl Report {
+impl PassReport {
     /// Counts a pin with those of its holders that are to be emptied.
-    fn note(&mut self, holders: &[PeerId], mut how: impl FnMut(&mut Left)) {
+    fn note(&mut self, holders: &[PeerId], mut how: impl FnMut(&mut RemainingPins)) {
         for holder in holders {
             if let Some(left) = self.left.get_mut(holder) {
                 left.pins += 1;
@@ -540,16 +540,16 @@ impl Report {
     }
 
     /// Counts a pin for which the guard has not agreed yet.
-    fn note_waiting(&mut self, holders: &[PeerId], decision: &Decision) {
+    fn note_waiting(&mut self, holders: &[PeerId], decision: &GuardDecision) {
         self.unsettled += 1;
-        self.verifying += u64::from(*decision == Decision::Verifying);
+        self.verifying += u64::from(*decision == GuardDecision::Verifying);
         for holder in holders {
             let Some(left) = self.left.get_mut(holder) else { continue };
             match decision {
-                Decision::Verifying => left.verifying += 1,
-                Decision::Copying => left.coming += 1,
-                Decision::Stuck => left.failed += 1,
-                Decision::Agreed(_) => {}
+                GuardDecision::Verifying => left.verifying += 1,
+                GuardDecision::Copying => left.coming += 1,
+                GuardDecision::Stuck => left.failed += 1,
+                GuardDecision::Agreed(_) => {}
             }
         }
     }
@@ -586,7 +586,7 @@ fn batches(moves: Vec<Reallocation>) -> Vec<Vec<Reallocation>> {
 }
 
 /// How a peer says it.
-fn said(held: Option<bool>) -> u8 {
+fn wire_code(held: Option<bool>) -> u8 {
     match held {
         Some(true) => 1,
         None => 2,
@@ -603,7 +603,7 @@ fn decode(code: u8) -> CopyState {
     }
 }
 
-pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&HELD, |service, _, keys| Box::pin(held(service, keys)));
 }
 
@@ -615,5 +615,5 @@ async fn held(service: &PlacementService, keys: Vec<Vec<u8>>) -> Result<Vec<u8>>
         )));
     }
     let tracker = service.local.tracker().clone();
-    runtime::unblock(move || keys.iter().map(|key| tracker.held(key).map(said)).collect()).await
+    runtime::unblock(move || keys.iter().map(|key| tracker.held(key).map(wire_code)).collect()).await
 }

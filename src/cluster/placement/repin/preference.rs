@@ -4,7 +4,7 @@
 //! that is lost with the leader costs no copy: those with the most free space stay instead.
 
 use crate::placement::PlacementService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Since 0.12.
-const PREFER: Method<Wish, ()> = Method::of_holders("cluster.prefer", Duration::from_secs(3));
+const PREFER: Method<PreferredHolders, ()> = Method::of_holders("cluster.prefer", Duration::from_secs(3));
 const FORMAT: u8 = 1;
 /// Most wishes that are remembered.
-const MAX_WISHES: usize = 4_096;
+const MAX_PREFERENCES: usize = 4_096;
 
 #[derive(Serialize, Deserialize)]
-struct Wish {
+struct PreferredHolders {
     format: u8,
     cid: Vec<u8>,
     peers: Vec<Vec<u8>>,
@@ -44,33 +44,33 @@ impl PlacementService {
     /// Tells the leader who should keep a pin, before the change that gives it too many holders is proposed.
     pub(crate) async fn prefer_holders(&self, cid: &Cid, peers: &[PeerId]) {
         let Some(leader) = self.local.consensus.leader().filter(|_| !peers.is_empty()) else { return };
-        let wish = Wish {
+        let preferred = PreferredHolders {
             format: FORMAT,
             cid: cid.to_bytes(),
             peers: peers.iter().map(|peer| peer.to_bytes()).collect(),
         };
-        if let Err(error) = Box::pin(self.local.rpc.ask(leader.peer_id, &PREFER, &wish)).await {
+        if let Err(error) = Box::pin(self.local.rpc.ask(leader.peer_id, &PREFER, &preferred)).await {
             log::debug!(target: "cluster", "the leader does not know who should keep {cid}: {error}");
         }
     }
 }
 
-pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
-    calls.one(&PREFER, |service, _, wish| Box::pin(async move { remember(service, &wish) }));
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
+    calls.one(&PREFER, |service, _, preferred| Box::pin(async move { remember(service, &preferred) }));
 }
 
-fn remember(service: &PlacementService, wish: &Wish) -> Result<()> {
-    if wish.format != FORMAT {
-        return Err(Error::invalid(format!("a request has format {}, not {FORMAT}", wish.format)));
+fn remember(service: &PlacementService, preferred: &PreferredHolders) -> Result<()> {
+    if preferred.format != FORMAT {
+        return Err(Error::invalid(format!("a request has format {}, not {FORMAT}", preferred.format)));
     }
-    let cid = cid_of(&wish.cid)?;
+    let cid = cid_of(&preferred.cid)?;
     let members = service.local.holder_ids();
-    let named = wish.peers.iter().filter_map(|peer| PeerId::from_bytes(peer).ok());
+    let named = preferred.peers.iter().filter_map(|peer| PeerId::from_bytes(peer).ok());
     let peers = named.filter(|peer| members.contains(peer)).take(members.len()).collect();
-    let mut wishes = service.repin.preferences.0.lock();
-    if wishes.len() >= MAX_WISHES {
-        wishes.pop_first();
+    let mut by_cid = service.repin.preferences.0.lock();
+    if by_cid.len() >= MAX_PREFERENCES {
+        by_cid.pop_first();
     }
-    wishes.insert(cid, peers);
+    by_cid.insert(cid, peers);
     Ok(())
 }

@@ -6,12 +6,12 @@
 //! maximum the next pass trims, preferring those that have the content. A run that is repeated goes on where that one
 //! stopped, because it goes by how the copies lie and by nothing else.
 
-use super::guard::{self, Decision, Known};
-use super::jobs::{self, Job};
-use super::pass::{MovablePin, Walk, PAGE};
-use super::{MoveProgress, PeerShare, Shared, View, CALL};
+use super::guard::{self, GuardDecision, HolderEvidence};
+use super::jobs::{self, MoveJob};
+use super::pass::{MovablePin, PassWalk, PAGE};
+use super::{ClusterView, MoveProgress, PeerShare, RepinState, CALL};
 use crate::placement::PlacementService;
-use crate::rpc::Calls;
+use crate::rpc::Handlers;
 use async_channel::Sender;
 use cid::Cid;
 use futures::stream::BoxStream;
@@ -43,7 +43,7 @@ const GIVE_UP: Duration = Duration::from_secs(30);
 const ASK_IPFS: Duration = Duration::from_secs(5);
 
 /// One pin on its way.
-struct Flight {
+struct PendingMove {
     swap: CopyMove,
     /// The holders with the taker.
     with: Vec<PeerId>,
@@ -53,28 +53,28 @@ struct Flight {
     is_returning: bool,
 }
 
-impl Flight {
-    fn release(&self, known: &Known<'_>) -> CopyRelease {
+impl PendingMove {
+    fn release(&self, known: &HolderEvidence<'_>) -> CopyRelease {
         let giver = if self.is_returning { self.swap.to } else { self.swap.from };
-        exchange(giver, &self.with, known.standing)
+        exchange(giver, &self.with, known.holder_state)
     }
 }
 
 /// The one rebalance of this leader; leaves nothing behind when it is dropped.
-struct Running<'a>(&'a Shared);
+struct RebalanceGuard<'a>(&'a RepinState);
 
-impl<'a> Running<'a> {
-    fn begin(shared: &'a Shared) -> Result<Self> {
+impl<'a> RebalanceGuard<'a> {
+    fn begin(shared: &'a RepinState) -> Result<Self> {
         if shared.rebalancing.swap(true, Ordering::SeqCst) {
             return Err(Error::conflict(
                 "a rebalance is already running: wait until it ends, or stop it first",
             ));
         }
-        Ok(Running(shared))
+        Ok(RebalanceGuard(shared))
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RebalanceGuard<'_> {
     fn drop(&mut self) {
         self.0.busy.lock().clear();
         self.0.rebalancing.store(false, Ordering::SeqCst);
@@ -89,7 +89,7 @@ impl PlacementService {
     pub fn rebalance(self: &Arc<Self>, dry_run: bool) -> BoxStream<'static, Result<MoveProgress>> {
         let service = self.clone();
         super::progress_of(move |tell| async move {
-            service.follow(&Job::Rebalance { dry_run }, Some(&tell)).await
+            service.follow(&MoveJob::Rebalance { dry_run }, Some(&tell)).await
         })
     }
 
@@ -97,7 +97,7 @@ impl PlacementService {
     pub(super) async fn even_out(&self, dry_run: bool, tell: &Sender<MoveProgress>) -> Result<MoveProgress> {
         self.local.can_reallocate()?;
         let shared = &self.repin;
-        let _running = Running::begin(shared)?;
+        let _running = RebalanceGuard::begin(shared)?;
         let view = self.fresh_view().await?;
         let mut planner = self.planner(&view).await?;
         let before = planner.slots().to_vec();
@@ -128,7 +128,7 @@ impl PlacementService {
     }
 
     /// Who is there now, and not a moment ago: a board that has just been added is what this is for.
-    async fn fresh_view(&self) -> Result<View> {
+    async fn fresh_view(&self) -> Result<ClusterView> {
         let shared = &self.repin;
         *shared.view.lock() = None;
         let began = Instant::now();
@@ -144,10 +144,10 @@ impl PlacementService {
     }
 
     /// Who takes part, with capacity and copies.
-    async fn planner(&self, view: &View) -> Result<RebalancePlanner> {
+    async fn planner(&self, view: &ClusterView) -> Result<RebalancePlanner> {
         let mut copies: BTreeMap<PeerId, u64> = BTreeMap::new();
         let mut pins = 0;
-        let mut walk = Walk::new(self);
+        let mut walk = PassWalk::new(self);
         while let Some(page) = walk.page(PAGE, |_| true).await? {
             pins += page.len() as u64;
             for holder in page.iter().flat_map(|pin| &pin.holders) {
@@ -177,10 +177,10 @@ impl PlacementService {
     }
 
     /// Plans without doing; how many pins would move.
-    async fn plan(&self, view: &View, planner: &mut RebalancePlanner) -> Result<u64> {
+    async fn plan(&self, view: &ClusterView, planner: &mut RebalancePlanner) -> Result<u64> {
         let mut moves = 0;
         loop {
-            let mut walk = Walk::new(self);
+            let mut walk = PassWalk::new(self);
             while let Some(page) = walk.page(PAGE, settled(view.clone())).await? {
                 moves += page.iter().filter(|pin| planner.consider(&pin.holders).is_some()).count() as u64;
             }
@@ -192,14 +192,14 @@ impl PlacementService {
 
     async fn execute(
         &self,
-        view: &View,
+        view: &ClusterView,
         planner: &mut RebalancePlanner,
         progress: &mut MoveProgress,
         tell: &Sender<MoveProgress>,
     ) -> Result<()> {
-        let mut flights: BTreeMap<Cid, Flight> = BTreeMap::new();
+        let mut flights: BTreeMap<Cid, PendingMove> = BTreeMap::new();
         let verifications = guard::verifications();
-        let mut walk = Walk::new(self);
+        let mut walk = PassWalk::new(self);
         let mut walking = true;
         let mut backoff = Backoff::new(LOOK, LOOK_LATE);
         let mut told = None::<Instant>;
@@ -212,7 +212,7 @@ impl PlacementService {
                     // The second round sees what the first has moved, so that has to have landed.
                     walking = !flights.is_empty() || planner.next_round();
                     if walking && flights.is_empty() {
-                        walk = Walk::new(self);
+                        walk = PassWalk::new(self);
                         continue;
                     }
                     break;
@@ -241,7 +241,7 @@ impl PlacementService {
         &self,
         page: Vec<MovablePin>,
         planner: &mut RebalancePlanner,
-        flights: &mut BTreeMap<Cid, Flight>,
+        flights: &mut BTreeMap<Cid, PendingMove>,
     ) -> Result<()> {
         let mut moves = Vec::new();
         for pin in page {
@@ -249,7 +249,7 @@ impl PlacementService {
             let mut with = pin.holders.clone();
             with.push(swap.to);
             moves.push(pin.to(with.clone()));
-            flights.insert(pin.cid, Flight { swap, with, idle: None, is_returning: false });
+            flights.insert(pin.cid, PendingMove { swap, with, idle: None, is_returning: false });
         }
         // Before they are committed: a pass must not see one of them without knowing whose it is.
         self.repin.busy.lock().extend(moves.iter().map(|m| m.cid));
@@ -259,7 +259,7 @@ impl PlacementService {
     /// Ends what can be ended; how many pins are being verified.
     async fn land(
         &self,
-        flights: &mut BTreeMap<Cid, Flight>,
+        flights: &mut BTreeMap<Cid, PendingMove>,
         verifications: &Mutex<Verifications>,
         progress: &mut MoveProgress,
     ) -> Result<u64> {
@@ -273,7 +273,8 @@ impl PlacementService {
             }
         }
         let pins: Vec<&MovablePin> = pins.iter().collect();
-        let choose = |pin: &MovablePin, known: &Known<'_>| Some(flights.get(&pin.cid)?.release(known));
+        let choose =
+            |pin: &MovablePin, known: &HolderEvidence<'_>| Some(flights.get(&pin.cid)?.release(known));
         let decisions = self.consult(verifications, &pins, &self.local_view(), choose).await;
         let mut moves = Vec::new();
         let mut arrived = 0;
@@ -281,19 +282,19 @@ impl PlacementService {
         for (pin, decision) in pins.into_iter().zip(decisions) {
             let Some(flight) = flights.get_mut(&pin.cid) else { continue };
             match decision {
-                Decision::Agreed(release) => {
+                GuardDecision::Agreed(release) => {
                     moves.push(pin.to(release.remaining(&pin.holders)));
                     arrived += u64::from(!flight.is_returning);
                     over.push(pin.cid);
                 }
-                Decision::Verifying => {
+                GuardDecision::Verifying => {
                     verifying += 1;
                     flight.idle = None;
                 }
-                Decision::Copying => flight.idle = None,
-                Decision::Stuck if flight.idle.get_or_insert_with(Instant::now).elapsed() < GIVE_UP => {}
-                Decision::Stuck if flight.is_returning => over.push(pin.cid),
-                Decision::Stuck => {
+                GuardDecision::Copying => flight.idle = None,
+                GuardDecision::Stuck if flight.idle.get_or_insert_with(Instant::now).elapsed() < GIVE_UP => {}
+                GuardDecision::Stuck if flight.is_returning => over.push(pin.cid),
+                GuardDecision::Stuck => {
                     flight.is_returning = true;
                     flight.idle = None;
                 }
@@ -312,8 +313,8 @@ impl PlacementService {
     }
 
     /// Members that take no part, for a person.
-    fn left_out(&self, view: &View) -> String {
-        let out = view.standing.keys().filter(|p| !view.candidates.iter().any(|c| c.peer == **p));
+    fn left_out(&self, view: &ClusterView) -> String {
+        let out = view.holder_state.keys().filter(|p| !view.candidates.iter().any(|c| c.peer == **p));
         let names: Vec<String> = out.map(|p| self.local.describe(p)).collect();
         if names.is_empty() {
             String::new()
@@ -337,14 +338,14 @@ impl PlacementService {
 }
 
 /// Pins that nothing else is about to move.
-fn settled(view: View) -> impl Fn(&MovablePin) -> bool + Send + 'static {
+fn settled(view: ClusterView) -> impl Fn(&MovablePin) -> bool + Send + 'static {
     move |pin| {
         let live = pin.holders.iter().all(|p| view.of(p) == HolderState::Live);
         live && pin.holders.len() >= pin.min && pin.holders.len() <= pin.max
     }
 }
 
-pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&CAPACITY, |service, _, ()| Box::pin(capacity(service)));
 }
 

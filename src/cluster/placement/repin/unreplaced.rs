@@ -4,7 +4,7 @@
 //! why nothing moves when a board dies. So each peer that notices a silence looks once whether pins have too few copies by
 //! it, and names the key in its log and among the alerts.
 
-use super::Walk;
+use super::PassWalk;
 use crate::monitor::PING;
 use crate::placement::PlacementService;
 use cid::Cid;
@@ -52,7 +52,7 @@ impl PlacementService {
             let lives = |p: &PeerId| *p == self.local.me || monitor.reading(PING, p, now).is_some();
             self.local.holder_ids().into_iter().filter(lives).collect()
         };
-        let mut walk = Walk::new(self);
+        let mut walk = PassWalk::new(self);
         let mut count = 0;
         let mut example = None;
         loop {

@@ -5,7 +5,7 @@
 
 use super::pass::{ANSWER, PAGE};
 use crate::placement::PlacementService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use async_trait::async_trait;
 use cid::Cid;
 use event_listener::Event;
@@ -27,10 +27,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Verify these copies. For each: whether it is intact, or `None` while that is not known yet. Since 0.12.
-pub(super) const VERIFY: Method<Request<Order>, Vec<Option<bool>>> =
+pub(super) const VERIFY: Method<VerifyRequest<VerifyItem>, Vec<Option<bool>>> =
     Method::of_holders("cluster.verify", ANSWER);
 /// Of which of these pins have you never had a copy, nor have the root block now? The answer may cover only the first ones. Since 0.12.
-pub(super) const LACKS: Method<Request<Vec<u8>>, Vec<bool>> = Method::of_holders("cluster.lacks", ANSWER);
+pub(super) const LACKS: Method<VerifyRequest<Vec<u8>>, Vec<bool>> =
+    Method::of_holders("cluster.lacks", ANSWER);
 
 const FORMAT: u8 = 1;
 /// Copies that are read at once. More than one, so that a large pin does not hold up all others.
@@ -46,14 +47,14 @@ const LOOKUPS: usize = 8;
 
 /// At most [`PAGE`] items.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Request<T> {
+pub(super) struct VerifyRequest<T> {
     format: u8,
     items: Vec<T>,
 }
 
-impl<T> Request<T> {
+impl<T> VerifyRequest<T> {
     pub(super) fn new(items: impl IntoIterator<Item = T>) -> Self {
-        Request { format: FORMAT, items: items.into_iter().collect() }
+        VerifyRequest { format: FORMAT, items: items.into_iter().collect() }
     }
 
     fn into_items(self) -> Result<Vec<T>> {
@@ -72,7 +73,7 @@ impl<T> Request<T> {
 
 /// One copy to verify.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Order {
+pub(super) struct VerifyItem {
     /// The caller's number for this verification.
     pub id: u64,
     pub cid: Vec<u8>,
@@ -80,29 +81,29 @@ pub(super) struct Order {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum VerifyStage {
     Queued,
     Reading,
     Done { is_intact: bool },
 }
 
-struct Job {
+struct VerifyJob {
     cid: Cid,
     mode: PinMode,
-    stage: Stage,
+    stage: VerifyStage,
     asked_at: Instant,
 }
 
 #[derive(Default)]
-struct Jobs {
-    all: BTreeMap<u64, Job>,
+struct VerifyJobs {
+    all: BTreeMap<u64, VerifyJob>,
     /// What was asked about last comes first, so that abandoned work delays nobody.
     queue: VecDeque<u64>,
 }
 
-impl Jobs {
-    fn unfinished(&self) -> impl Iterator<Item = &Job> {
-        self.all.values().filter(|job| !matches!(job.stage, Stage::Done { .. }))
+impl VerifyJobs {
+    fn unfinished(&self) -> impl Iterator<Item = &VerifyJob> {
+        self.all.values().filter(|job| !matches!(job.stage, VerifyStage::Done { .. }))
     }
 
     fn is_idle(&self) -> bool {
@@ -113,7 +114,7 @@ impl Jobs {
         self.all.retain(|_, job| job.asked_at.elapsed() < LEASE);
     }
 
-    fn accept(&mut self, orders: &[Order]) -> Result<()> {
+    fn accept(&mut self, orders: &[VerifyItem]) -> Result<()> {
         self.expire();
         let asked_at = Instant::now();
         let mut queued = BTreeSet::new();
@@ -123,9 +124,14 @@ impl Jobs {
             }
             let cid = cid_of(&order.cid)?;
             let mode = if order.is_direct { PinMode::Direct } else { PinMode::Recursive };
-            let job = self.all.entry(order.id).or_insert(Job { cid, mode, stage: Stage::Queued, asked_at });
+            let job = self.all.entry(order.id).or_insert(VerifyJob {
+                cid,
+                mode,
+                stage: VerifyStage::Queued,
+                asked_at,
+            });
             job.asked_at = asked_at;
-            if job.stage == Stage::Queued {
+            if job.stage == VerifyStage::Queued {
                 queued.insert(order.id);
             }
         }
@@ -137,7 +143,7 @@ impl Jobs {
     fn start_next(&mut self) -> Option<(u64, Cid, PinMode)> {
         while let Some(id) = self.queue.pop_front() {
             if let Some(job) = self.all.get_mut(&id).filter(|job| job.asked_at.elapsed() < LEASE) {
-                job.stage = Stage::Reading;
+                job.stage = VerifyStage::Reading;
                 return Some((id, job.cid, job.mode));
             }
         }
@@ -145,7 +151,7 @@ impl Jobs {
     }
 
     fn take_result(&mut self, id: u64) -> Option<bool> {
-        let Stage::Done { is_intact } = self.all.get(&id)?.stage else { return None };
+        let VerifyStage::Done { is_intact } = self.all.get(&id)?.stage else { return None };
         self.all.remove(&id);
         Some(is_intact)
     }
@@ -153,7 +159,7 @@ impl Jobs {
 
 #[derive(Default)]
 pub(super) struct Verifier {
-    jobs: Mutex<Jobs>,
+    jobs: Mutex<VerifyJobs>,
     queued: Event,
     /// A worker has found the queue empty.
     drained: Event,
@@ -188,12 +194,12 @@ impl PlacementService {
     }
 }
 
-pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&VERIFY, |service, _, request| Box::pin(verify(service, request)));
     calls.one(&LACKS, |service, _, request| Box::pin(lacks(service, request)));
 }
 
-async fn verify(service: &PlacementService, request: Request<Order>) -> Result<Vec<Option<bool>>> {
+async fn verify(service: &PlacementService, request: VerifyRequest<VerifyItem>) -> Result<Vec<Option<bool>>> {
     let orders = request.into_items()?;
     let shared = &service.repin;
     let verifier = &shared.verifier;
@@ -211,7 +217,7 @@ async fn verify(service: &PlacementService, request: Request<Order>) -> Result<V
     Ok(orders.iter().map(|order| jobs.take_result(order.id)).collect())
 }
 
-async fn lacks(service: &PlacementService, request: Request<Vec<u8>>) -> Result<Vec<bool>> {
+async fn lacks(service: &PlacementService, request: VerifyRequest<Vec<u8>>) -> Result<Vec<bool>> {
     let cids = request.into_items()?.iter().map(|key| cid_of(key)).collect::<Result<Vec<_>>>()?;
     let ipfs = &service.local.ipfs;
     // A copy whose root block was damaged still has all its other blocks.
@@ -276,7 +282,7 @@ impl Worker for CopyVerifier {
         };
         let verdict = smol::future::or(self.service.local.ipfs.verify(&cid, mode), abandoned).await;
         if let Some(job) = verifier.jobs.lock().all.get_mut(&id) {
-            job.stage = Stage::Done { is_intact: verdict == Ok(true) };
+            job.stage = VerifyStage::Done { is_intact: verdict == Ok(true) };
         }
         let verdict = verdict.map_err(|error| error.context(format!("cannot verify the copy of {cid}")));
         verdict.map(drop).inspect_err(|error| log::warn!(target: "cluster", "{error}"))

@@ -22,7 +22,7 @@ const FAILING_BLOCKS: u64 = 20;
 
 /// The pass that is under way. There always is one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pass {
+pub(super) struct ScrubPass {
     /// The last key that was verified: a block's hash, or with Kubo a pin's CID.
     pub(super) after: Option<Vec<u8>>,
     pub(super) done: u64,
@@ -33,11 +33,11 @@ pub(super) struct Pass {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Ledger {
+pub(super) struct ScrubLedger {
     version: u32,
     /// The IPFS node that this is about. A new disk has a new one.
     pub(super) node: String,
-    pub(super) pass: Pass,
+    pub(super) pass: ScrubPass,
     pub(super) finished: Option<Timestamp>,
     pub(super) damaged: u64,
     pub(super) repaired: u64,
@@ -45,19 +45,19 @@ pub(super) struct Ledger {
     recent: Vec<u64>,
 }
 
-impl Ledger {
-    pub(super) fn new(node: String) -> Ledger {
-        Ledger { version: FORMAT, node, ..Ledger::default() }
+impl ScrubLedger {
+    pub(super) fn new(node: String) -> ScrubLedger {
+        ScrubLedger { version: FORMAT, node, ..ScrubLedger::default() }
     }
 
     /// An unreadable file only costs the position and the history, so it does not stop the peer.
-    pub(super) fn load(file: &Path) -> Ledger {
-        let Ok(text) = std::fs::read(file) else { return Ledger::new(String::new()) };
-        match serde_json::from_slice::<Ledger>(&text) {
+    pub(super) fn load(file: &Path) -> ScrubLedger {
+        let Ok(text) = std::fs::read(file) else { return ScrubLedger::new(String::new()) };
+        match serde_json::from_slice::<ScrubLedger>(&text) {
             Ok(ledger) if ledger.version == FORMAT => ledger,
             _ => {
                 log::warn!("{} is damaged or from a newer version: the scrub starts over", file.display());
-                Ledger::new(String::new())
+                ScrubLedger::new(String::new())
             }
         }
     }
@@ -78,7 +78,7 @@ impl Ledger {
 
     pub(super) fn finish(&mut self, now: Timestamp) {
         self.finished = Some(now);
-        self.pass = Pass::default();
+        self.pass = ScrubPass::default();
         self.recent.insert(0, 0);
         self.recent.truncate(JUDGED_PASSES);
     }
@@ -90,7 +90,7 @@ impl Ledger {
     }
 }
 
-impl Pass {
+impl ScrubPass {
     /// Running time until the next slice.
     pub(super) fn until_slice(&self) -> Duration {
         Duration::from_secs(SLICE.as_secs() - self.seconds % SLICE.as_secs())
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn a_pass_is_spread_evenly_and_ends_within_thirty_days() {
         let total = 1_000_000;
-        let mut pass = Pass { seconds: 17, ..Pass::default() };
+        let mut pass = ScrubPass { seconds: 17, ..ScrubPass::default() };
         loop {
             pass.seconds += pass.until_slice().as_secs();
             let Some(due) = pass.due(total) else { break };
@@ -122,13 +122,13 @@ mod tests {
             pass.done = due;
         }
         assert!(pass.seconds < 30 * 24 * 3_600 && total - pass.done < 1_500, "{pass:?}");
-        assert_eq!(Pass { requested: true, ..Pass::default() }.due(total), None);
+        assert_eq!(ScrubPass { requested: true, ..ScrubPass::default() }.due(total), None);
     }
 
     #[test]
     fn a_disk_is_failing_when_damage_recurs_or_is_widespread() {
         let after = |passes: &[u64]| {
-            let mut ledger = Ledger::new(String::new());
+            let mut ledger = ScrubLedger::new(String::new());
             for found in passes {
                 ledger.count(DamageCounts { found: *found, repaired: *found });
                 ledger.finish(Timestamp::ZERO);

@@ -12,7 +12,7 @@
 
 use data_encoding::HEXLOWER;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_cluster::backup::{check_format, LeftOut, Snapshot};
+use pinfold_cluster::backup::{check_format, LeftOut, SnapshotInfo};
 use pinfold_state::transfer::BackupRotation;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ pub enum Content {
 #[derive(Serialize, Deserialize)]
 pub struct Manifest {
     #[serde(flatten)]
-    pub snapshot: Snapshot,
+    pub snapshot: SnapshotInfo,
     pub pins: u64,
     /// Of the other files of this backup.
     pub sha256: BTreeMap<Part, String>,

@@ -10,7 +10,7 @@ use crate::cli::failure::Outcome;
 use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_cluster::backup::Secrets;
+use pinfold_cluster::backup::SavedSecrets;
 use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub struct Saved {
     /// Releases before 0.12 wrote none.
     pub manifest: Option<Manifest>,
     pub entries: Option<File>,
-    pub secrets: Option<Secrets>,
+    pub secrets: Option<SavedSecrets>,
     /// A sentence for each of its files that cannot be used.
     pub problems: Vec<String>,
     /// Where its list is, if its folder has no archives at all.

@@ -11,7 +11,8 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::types::VersionInfo;
 use pinfold_cluster::backup::{
-    check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT_WITHOUT_LIMITS,
+    check_format, BackupHeader, ExtraLine, LeftOut, SavedSecrets, SavedSharing, SnapshotInfo,
+    FORMAT_WITHOUT_LIMITS,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -30,13 +31,13 @@ pub enum WithSecrets {
 
 /// A snapshot that the peer has begun to send.
 pub struct Arriving {
-    head: Head,
+    head: BackupHeader,
     answer: Answer,
 }
 
 pub struct Fetched {
     pub manifest: Manifest,
-    pub secrets: Option<Secrets>,
+    pub secrets: Option<SavedSecrets>,
     /// All parts but the manifest, each rewound.
     pub files: BTreeMap<Part, File>,
 }
@@ -64,7 +65,7 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<Arriving> {
         answer => answer?,
     };
     let line = answer.next_line()?.unwrap_or_default();
-    let mut head: Head = serde_json::from_slice(&line)
+    let mut head: BackupHeader = serde_json::from_slice(&line)
         .map_err(|_| Failure::Transport("unexpected answer to GET /backup".to_owned()))?;
     check_format(head.snapshot.format)?;
     if head.secrets.is_none() && secrets == WithSecrets::Required {
@@ -87,17 +88,17 @@ fn ask_older(client: &Client) -> Outcome<Arriving> {
     let release = client.ask::<VersionInfo>(&Method::GET, "/version")?.0.version;
     let text =
         format!("everything but the pins and the file tree, because the board runs {release}: upgrade it");
-    let snapshot = Snapshot {
+    let snapshot = SnapshotInfo {
         format: FORMAT_WITHOUT_LIMITS,
         release,
         cluster: String::new(),
         applied: 0,
         taken: Timestamp::now().trunc(),
         left_out: vec![LeftOut::new("older_board", text)],
-        sharing: Sharing::default(),
+        sharing: SavedSharing::default(),
     };
     let answer = client.open(&Method::GET, "/allocations?tree=true")?;
-    Ok(Arriving { head: Head { snapshot, secrets: None }, answer })
+    Ok(Arriving { head: BackupHeader { snapshot, secrets: None }, answer })
 }
 
 impl Arriving {
@@ -108,7 +109,7 @@ impl Arriving {
         let mut pins = 0;
         let mut last = String::new();
         while let Some(line) = self.answer.next_line()? {
-            if Extra::is_line(&line) {
+            if ExtraLine::is_line(&line) {
                 spool.write(Part::Entries, &[&line, b"\n"])?;
                 continue;
             }
@@ -119,7 +120,7 @@ impl Arriving {
             pins += u64::from(cid != last);
             last = cid;
         }
-        let Head { snapshot, secrets } = self.head;
+        let BackupHeader { snapshot, secrets } = self.head;
         if let Some(secrets) = &secrets {
             spool.write(Part::Secrets, &[&to_json(secrets)?])?;
         }

@@ -7,7 +7,7 @@ use crate::cli::failure::{Failure, Outcome};
 use crate::cli::{commands, since};
 use hyper::Method;
 use pinfold_base::error::Error;
-use pinfold_cluster::backup::{AccountsReport, SavedAccounts, Sharing, FORMAT_WITHOUT_LIMITS};
+use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
 use pinfold_cluster::files::TreeReport;
 use pinfold_state::tree::EntryId;
 
@@ -90,7 +90,7 @@ impl Permission {
         let accounts = accounts_of(saved, folders);
         let mut withheld =
             Vec::from_iter((unmarked > 0).then(|| format!("the public marks of {unmarked} pins")));
-        let has_any = accounts.sharing != Sharing::default() || !accounts.secrets.vault.is_empty();
+        let has_any = accounts.sharing != SavedSharing::default() || !accounts.secrets.vault.is_empty();
         if has_any && !self.is_on_board {
             withheld.push("users, tokens, keys, links and public marks".to_owned());
         } else if has_any {

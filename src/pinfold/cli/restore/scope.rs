@@ -7,7 +7,7 @@ use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_cluster::backup::{Extra, InterimPin};
+use pinfold_cluster::backup::{ExtraLine, InterimPin};
 use pinfold_state::tree::{StoredCid, DERIVED_IDS};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
@@ -58,8 +58,8 @@ impl Scope {
             let extra = serde_json::from_slice(&line?)
                 .map_err(|e| Error::invalid(format!("invalid entry in the backup: {e}")))?;
             match extra {
-                Extra::OnlyLinked(cid) if !with_links => _ = self.unwanted.insert(key(&cid.0)),
-                Extra::Linked { entry, .. } if with_links => {
+                ExtraLine::OnlyLinked(cid) if !with_links => _ = self.unwanted.insert(key(&cid.0)),
+                ExtraLine::Linked { entry, .. } if with_links => {
                     self.needed.extend(entry.pins().map(|cid| key(&cid)))
                 }
                 _ => {}

@@ -9,7 +9,7 @@ use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::backup::FinishReport;
-use pinfold_cluster::files::{Change, ChangeKind, SavedContent, SavedEntry, TreeReport, TreeRules};
+use pinfold_cluster::files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
 use serde::Serialize;
 
 fn line(value: &impl Serialize) -> Result<Vec<u8>> {
@@ -69,7 +69,7 @@ impl Report {
     }
 }
 
-pub fn describe(Change { kind, path, detail }: &Change) -> String {
+pub fn describe(MergeChange { kind, path, detail }: &MergeChange) -> String {
     match kind {
         ChangeKind::Restored => format!("{path}: comes back"),
         ChangeKind::RestoredToRemoved => format!("{path}: returns to Removed"),

@@ -2,8 +2,8 @@
 //!
 //! A folder may need many log entries. It is built in [`STAGED`], where nobody sees it, and then moved into place by one.
 
-use super::place::Arrival;
-use super::{new_id, now, Files, Placed, Target};
+use super::place::IncomingEntry;
+use super::{new_id, now, Files, PlacedEntry, WriteTarget};
 use crate::MAX_ENTRIES;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
@@ -16,7 +16,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 #[derive(Default)]
-pub(crate) struct Outline {
+pub(crate) struct Subtree {
     pub(crate) top: Box<Entry>,
     /// The pin for all entries that do not name one.
     pub(crate) keeper: Option<StoredCid>,
@@ -30,7 +30,7 @@ pub(crate) struct Outline {
     hasher: RandomState,
 }
 
-impl Outline {
+impl Subtree {
     /// Adds an entry, and returns its name. Names that differ only in their Unicode form are numbered.
     pub(crate) fn add(&mut self, folder: EntryId, mut entry: Entry) -> Result<String> {
         if self.below.len() >= MAX_ENTRIES {
@@ -61,7 +61,7 @@ pub(super) fn own_copies(entry: &Entry) -> Option<ReplicationFactors> {
 
 impl Files {
     /// A copy of something under the id `top`, with new ids below it.
-    pub(super) async fn outline_of(&self, node: &Node, top: EntryId, deep: bool) -> Result<Outline> {
+    pub(super) async fn outline_of(&self, node: &Node, top: EntryId, deep: bool) -> Result<Subtree> {
         let copy = |entry: &Entry| {
             let id = new_id()?;
             let copies = own_copies(entry);
@@ -77,29 +77,29 @@ impl Files {
                 ..entry.clone()
             })
         };
-        let mut outline =
-            Outline { top: Box::new(Entry { id: top, line: top, ..copy(node)? }), ..Outline::default() };
+        let mut subtree =
+            Subtree { top: Box::new(Entry { id: top, line: top, ..copy(node)? }), ..Subtree::default() };
         if node.is_folder() && !deep {
-            (outline.top.content, outline.top.keeper) = (None, None);
+            (subtree.top.content, subtree.top.keeper) = (None, None);
         } else if node.is_folder() {
-            let mut folders = HashMap::from([(node.id, outline.top.id)]);
+            let mut folders = HashMap::from([(node.id, subtree.top.id)]);
             let mut below = self.walk(node);
             while let Some((_, node)) = below.try_next().await? {
                 let entry = copy(&node)?;
                 folders.extend(node.is_folder().then_some((node.id, entry.id)));
-                outline.add(folders[&node.folder], entry)?;
+                subtree.add(folders[&node.folder], entry)?;
             }
         }
-        Ok(outline)
+        Ok(subtree)
     }
 
     /// Builds an outline in [`STAGED`]. The last operations stay in the batch.
-    pub(super) async fn stage(&self, batch: &mut OpBatch, mut outline: Outline) -> Result<()> {
-        self.push(batch, vec![Op::put(STAGED, *outline.kept_top(), true)?]).await?;
-        outline.below.sort_unstable_by_key(|(id, ..)| *id);
-        for (_, folder, record) in outline.below {
+    pub(super) async fn stage(&self, batch: &mut OpBatch, mut subtree: Subtree) -> Result<()> {
+        self.push(batch, vec![Op::put(STAGED, *subtree.kept_top(), true)?]).await?;
+        subtree.below.sort_unstable_by_key(|(id, ..)| *id);
+        for (_, folder, record) in subtree.below {
             let put = Entry::decode(&record).and_then(|entry| {
-                Op::put(folder, Entry { keeper: entry.keeper.or(outline.keeper), ..entry }, true)
+                Op::put(folder, Entry { keeper: entry.keeper.or(subtree.keeper), ..entry }, true)
             });
             self.push(batch, vec![put?]).await?;
         }
@@ -107,26 +107,26 @@ impl Files {
     }
 
     /// Puts an outline into the tree, after the operations in `first`.
-    pub(crate) async fn graft(
+    pub(crate) async fn insert_subtree(
         &self,
         first: Vec<Op>,
-        mut outline: Outline,
-        target: &Target,
+        mut subtree: Subtree,
+        target: &WriteTarget,
         is_upload: bool,
-    ) -> Result<Placed> {
-        let name = target.name.clone().map_or_else(|| Name::new(&outline.top.name), Ok)?;
-        outline.top.name.clone_from(&name.text);
-        let arrival = Arrival {
-            entry: outline.kept_top(),
-            is_new: outline.below.is_empty(),
+    ) -> Result<PlacedEntry> {
+        let name = target.name.clone().map_or_else(|| Name::new(&subtree.top.name), Ok)?;
+        subtree.top.name.clone_from(&name.text);
+        let arrival = IncomingEntry {
+            entry: subtree.kept_top(),
+            is_new: subtree.below.is_empty(),
             is_upload,
-            is_named: outline.is_named,
+            is_named: subtree.is_named,
         };
         let merged = self.tree.child(target.folder, &name.key)?;
-        let merged = merged.filter(|there| target.merge && there.is_folder() && outline.top.is_folder());
+        let merged = merged.filter(|there| target.merge && there.is_folder() && subtree.top.is_folder());
         // Planning first refuses early, and finds a folder that is there already.
         if merged.is_none()
-            && (arrival.is_new || self.plan(&arrival, target, None)?.1.entry.id != outline.top.id)
+            && (arrival.is_new || self.plan(&arrival, target, None)?.1.entry.id != subtree.top.id)
         {
             return self.place(&first, &arrival, target).await;
         }
@@ -134,7 +134,7 @@ impl Files {
         let placing = async {
             let mut batch = OpBatch::default();
             batch.push(first);
-            self.stage(&mut batch, outline).await?;
+            self.stage(&mut batch, subtree).await?;
             self.commit(batch.take()).await?;
             let Some(there) = merged else { return self.place(&last, &arrival, target).await };
             let there = self.folder_of(target)?.down(there);
@@ -146,12 +146,12 @@ impl Files {
                 .map_or(0, |staged| staged.size.saturating_sub(there.node.size));
             self.check_shared_quota(&there, growth).await?;
             let renamed = self.merge(arrival.entry.id, there.node.id, target.taken).await?;
-            Ok(Placed {
+            Ok(PlacedEntry {
                 path: there.path(),
                 entry: there.node.entry,
                 existed: true,
                 renamed,
-                ..Placed::default()
+                ..PlacedEntry::default()
             })
         };
         let placed = Box::pin(placing).await;

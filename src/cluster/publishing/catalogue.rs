@@ -1,6 +1,6 @@
 //! Tells the [`PublicNode`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
 
-use super::policy::{has_private_files, Policy};
+use super::policy::{has_private_files, PublishingPolicy};
 use super::{PublicNetwork, PublishingService};
 use crate::Principal;
 use async_trait::async_trait;
@@ -27,17 +27,17 @@ const REST: (u32, Duration, Duration) = (10, Duration::from_millis(200), Duratio
 const LOOK: Duration = Duration::from_secs(5);
 
 /// The marked files and folders.
-pub(super) type Folders = Mutex<BTreeMap<EntryId, Marked>>;
+pub(super) type MarkedEntries = Mutex<BTreeMap<EntryId, MarkedEntry>>;
 
 #[derive(Default)]
-pub(super) struct Marked {
+pub(super) struct MarkedEntry {
     path: String,
     /// With the time when it was computed.
     root: Option<(Cid, i64)>,
     is_current: bool,
 }
 
-struct Keeper {
+struct CatalogueUpdater {
     service: Arc<PublishingService>,
     public_node: Arc<PublicNode>,
     /// Ends the rest: something may have been made private.
@@ -49,8 +49,12 @@ struct Keeper {
 pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<PublicNode>) {
     service.local.keys().until_confirmed().await;
     let events = service.local.consensus().events();
-    let keeper =
-        Arc::new(Keeper { service, public_node, urgent: Notify::default(), alarms: Mutex::default() });
+    let keeper = Arc::new(CatalogueUpdater {
+        service,
+        public_node,
+        urgent: Notify::default(),
+        alarms: Mutex::default(),
+    });
     let listen = async {
         while let Ok(event) = events.recv().await {
             keeper.hear(&event);
@@ -62,9 +66,9 @@ pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<Public
 }
 
 struct Reviewer {
-    keeper: Arc<Keeper>,
+    keeper: Arc<CatalogueUpdater>,
     /// What the last review went by.
-    policy: Policy,
+    policy: PublishingPolicy,
     /// How long it read the pins.
     took: Duration,
 }
@@ -110,7 +114,7 @@ impl PublicNetwork {
     }
 }
 
-impl Keeper {
+impl CatalogueUpdater {
     fn hear(&self, event: &Event) {
         for marked in self.service.network.folders.lock().values_mut() {
             marked.is_current &= match event {
@@ -138,7 +142,7 @@ impl Keeper {
     /// `public: all` in service.json speaks for the cluster only while the board is alone in it.
     async fn decide(&self) -> Result<()> {
         let service = &self.service;
-        if service.network.wished_scope() != PublicScope::All
+        if service.network.requested_scope() != PublicScope::All
             || service.local.publicity()?.everything.is_some()
         {
             return Ok(());
@@ -195,7 +199,7 @@ impl Keeper {
         Ok(())
     }
 
-    fn review(&self, policy: &Policy) -> Result<()> {
+    fn review(&self, policy: &PublishingPolicy) -> Result<()> {
         let pins = PinReader::new(self.service.local.state.clone());
         let tree = self.service.local.tree();
         let alarms = *self.alarms.lock();

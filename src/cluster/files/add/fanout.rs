@@ -5,7 +5,7 @@
 //! upload, or does not answer in time, is replaced if the upload needs it; where nobody can replace it, fewer are enough. Memory
 //! is bounded by [`BATCH_BYTES`] × [`BATCHES_AHEAD`] per holder.
 
-use super::holder::Kept;
+use super::holder::HolderGuard;
 use super::STORE_TIMEOUT;
 use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -36,7 +36,7 @@ const SLACK_SHARE: u32 = 10;
 
 pub(super) type Batches = async_channel::Receiver<Arc<Vec<Block>>>;
 /// Tells that a holder has accepted an upload.
-pub(super) type Accept = async_channel::Sender<()>;
+pub(super) type AcceptSignal = async_channel::Sender<()>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Board {
@@ -49,14 +49,14 @@ pub(super) struct Holder {
     board: Board,
     batches: async_channel::Sender<Arc<Vec<Block>>>,
     accepted: async_channel::Receiver<()>,
-    task: smol::Task<Result<Kept>>,
+    task: smol::Task<Result<HolderGuard>>,
 }
 
 /// Starts a holder that takes the place of another one.
-pub(super) type Spare = Box<dyn FnOnce() -> Holder + Send + Sync>;
+pub(super) type SpareHolder = Box<dyn FnOnce() -> Holder + Send + Sync>;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Needs {
+pub(super) struct AckPolicy {
     /// How many copies the content is to have.
     pub(super) wanted: usize,
     /// With fewer machines the upload fails.
@@ -67,19 +67,19 @@ pub(super) struct Needs {
 
 /// An upload that is durable on enough holders.
 #[derive(Default)]
-pub(super) struct Stored {
+pub(super) struct StoredUpload {
     /// They keep it while these live.
-    pub(super) kept: Vec<Kept>,
+    pub(super) kept: Vec<HolderGuard>,
     lost: Vec<PeerId>,
     spares: Vec<PeerId>,
     pub(super) shortfall: Option<Shortfall>,
 }
 
-pub(super) struct Spread {
+pub(super) struct BlockFanout {
     /// `None` if blocks go nowhere.
-    needs: Option<Needs>,
+    needs: Option<AckPolicy>,
     holders: Vec<Holder>,
-    spares: Vec<Spare>,
+    spares: Vec<SpareHolder>,
     batch: Vec<Block>,
     bytes: usize,
     last: [Option<cid::Cid>; 2],
@@ -90,14 +90,14 @@ pub(super) struct Spread {
     /// How many were left behind, and will fetch the content.
     behind: usize,
     first_failure: Option<Error>,
-    stored: Stored,
+    stored: StoredUpload,
 }
 
 fn machines(boards: &[Board]) -> usize {
     boards.iter().map(|board| board.machine).collect::<BTreeSet<_>>().len()
 }
 
-impl Needs {
+impl AckPolicy {
     fn boards(self) -> usize {
         self.wanted.clamp(1, BOARDS).max(self.min)
     }
@@ -123,9 +123,9 @@ impl Needs {
 }
 
 impl Holder {
-    pub(super) fn start<F>(board: Board, store: impl FnOnce(Batches, Accept) -> F) -> Holder
+    pub(super) fn start<F>(board: Board, store: impl FnOnce(Batches, AcceptSignal) -> F) -> Holder
     where
-        F: Future<Output = Result<Kept>> + Send + 'static,
+        F: Future<Output = Result<HolderGuard>> + Send + 'static,
     {
         let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
         let (accept, accepted) = async_channel::bounded(1);
@@ -133,7 +133,7 @@ impl Holder {
     }
 }
 
-impl Stored {
+impl StoredUpload {
     /// Puts the boards that stood in for others among the holders of a pin.
     pub(super) fn correct(&self, allocations: &mut Vec<PeerId>) {
         for lost in self.lost.iter().take(self.spares.len()) {
@@ -144,7 +144,7 @@ impl Stored {
 }
 
 #[async_trait]
-impl BlockSink for Spread {
+impl BlockSink for BlockFanout {
     async fn put(&mut self, block: Block) -> Result<()> {
         // Runs of equal blocks (a file of zeros) are sent once.
         if self.needs.is_none() || self.last.contains(&Some(block.cid)) {
@@ -160,14 +160,14 @@ impl BlockSink for Spread {
     }
 }
 
-impl Spread {
+impl BlockFanout {
     /// `spares` are the best first.
-    pub(super) fn new(needs: Needs, holders: Vec<Holder>, spares: Vec<Spare>) -> Spread {
-        Spread { needs: Some(needs), holders, spares, ..Spread::nowhere() }
+    pub(super) fn new(needs: AckPolicy, holders: Vec<Holder>, spares: Vec<SpareHolder>) -> BlockFanout {
+        BlockFanout { needs: Some(needs), holders, spares, ..BlockFanout::nowhere() }
     }
 
-    pub(super) fn nowhere() -> Spread {
-        Spread {
+    pub(super) fn nowhere() -> BlockFanout {
+        BlockFanout {
             needs: None,
             holders: Vec::new(),
             spares: Vec::new(),
@@ -178,7 +178,7 @@ impl Spread {
             delay: Duration::ZERO,
             behind: 0,
             first_failure: None,
-            stored: Stored::default(),
+            stored: StoredUpload::default(),
         }
     }
 
@@ -187,7 +187,7 @@ impl Spread {
     }
 
     /// Waits until enough holders have accepted the upload, and replaces those that do not.
-    async fn gather(&mut self, needs: Needs) -> Result<()> {
+    async fn gather(&mut self, needs: AckPolicy) -> Result<()> {
         let mut spares = std::mem::take(&mut self.spares).into_iter();
         let mut ready = Vec::new();
         loop {
@@ -234,7 +234,7 @@ impl Spread {
 
     /// Waits for the steps of the holders that are needed, and for the others within the slack. Returns those that have ended.
     async fn enough<T>(
-        needs: Needs,
+        needs: AckPolicy,
         mut all: Vec<Board>,
         mut steps: FuturesUnordered<impl Future<Output = (Board, Result<T>)>>,
         (began, delay): (Instant, &mut Duration),
@@ -261,7 +261,7 @@ impl Spread {
         ended
     }
 
-    async fn begin(&mut self, needs: Needs) -> Result<Instant> {
+    async fn begin(&mut self, needs: AckPolicy) -> Result<Instant> {
         if self.began.is_none() {
             self.gather(needs).await?;
         }
@@ -279,7 +279,8 @@ impl Spread {
             };
             async { (holder.board, runtime::timeout(STORE_TIMEOUT, "a holder", sent).await) }
         });
-        let mut ended = Spread::enough(needs, self.boards(), steps.collect(), (began, &mut self.delay)).await;
+        let mut ended =
+            BlockFanout::enough(needs, self.boards(), steps.collect(), (began, &mut self.delay)).await;
         for holder in std::mem::take(&mut self.holders) {
             match ended.iter().position(|(board, _)| *board == holder.board).map(|at| ended.swap_remove(at).1)
             {
@@ -310,11 +311,11 @@ impl Spread {
         }
     }
 
-    fn check(&self, needs: Needs) -> Result<()> {
+    fn check(&self, needs: AckPolicy) -> Result<()> {
         self.check_boards(needs, &self.boards())
     }
 
-    fn check_boards(&self, needs: Needs, boards: &[Board]) -> Result<()> {
+    fn check_boards(&self, needs: AckPolicy, boards: &[Board]) -> Result<()> {
         needs.check(boards)?;
         if !boards.is_empty() {
             return Ok(());
@@ -326,7 +327,7 @@ impl Spread {
     }
 
     /// Waits until enough holders have everything durably.
-    pub(super) async fn finish(mut self) -> Result<Stored> {
+    pub(super) async fn finish(mut self) -> Result<StoredUpload> {
         let Some(needs) = self.needs else { return Ok(self.stored) };
         self.send().await?;
         let began = self.begin(needs).await?;
@@ -335,7 +336,9 @@ impl Spread {
             std::mem::take(&mut self.holders).into_iter().map(|holder| (holder.board, holder.task)).collect();
         let steps = tasks.iter_mut().map(|(board, task)| async { (*board, task.await) });
         let mut done = Vec::new();
-        for (board, result) in Spread::enough(needs, all, steps.collect(), (began, &mut self.delay)).await {
+        for (board, result) in
+            BlockFanout::enough(needs, all, steps.collect(), (began, &mut self.delay)).await
+        {
             tasks.retain(|(known, _)| *known != board);
             match result {
                 Ok(kept) => {
@@ -370,10 +373,10 @@ mod tests {
 
     #[test]
     fn a_slow_board_is_waited_for_when_the_folder_demands_it() {
-        let needs = Needs { wanted: 2, min: 2, all: false };
+        let needs = AckPolicy { wanted: 2, min: 2, all: false };
         let holders = vec![holder(1, Duration::ZERO), holder(2, ANSWER + Duration::from_millis(500))];
-        let mut spread = Spread::new(needs, holders, Vec::new());
-        runtime::block_on(spread.gather(needs)).expect("both have accepted");
-        assert_eq!(spread.boards().len(), 2);
+        let mut fanout = BlockFanout::new(needs, holders, Vec::new());
+        runtime::block_on(fanout.gather(needs)).expect("both have accepted");
+        assert_eq!(fanout.boards().len(), 2);
     }
 }

@@ -9,7 +9,7 @@
 //! a second, or wait for a peer that is known to be dead.
 
 use super::PinService;
-use crate::rpc::{cid_of, Calls};
+use crate::rpc::{cid_of, Handlers};
 use crate::PinOptions;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
@@ -37,7 +37,7 @@ const OLD_ERRORS: Duration = Duration::from_secs(5);
 /// How far is this CID.
 const PROGRESS: Method<Vec<u8>, (StatusRow, u64)> = Method::of_members("cluster.progress", ASK_HOLDER);
 
-pub(crate) fn answers(calls: &Calls<'_, PinService>) {
+pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&PROGRESS, |service, _, key| {
         Box::pin(async move { service.local.tracker().glance(&cid_of(&key)?) })
     });
@@ -45,7 +45,7 @@ pub(crate) fn answers(calls: &Calls<'_, PinService>) {
 
 /// A pin, as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holding {
+pub enum PinHealth {
     Held,
     /// Work is under way.
     Waiting,
@@ -54,7 +54,7 @@ pub enum Holding {
 
 /// What one holder says.
 #[derive(Clone, Debug)]
-struct Part {
+struct HolderReport {
     peer: PeerId,
     name: String,
     /// `None`: it cannot be asked.
@@ -63,7 +63,7 @@ struct Part {
 }
 
 /// Puts together what the holders say: name, status and error of each.
-fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus, &'a str)>) -> Holding {
+fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus, &'a str)>) -> PinHealth {
     let mut held = 0;
     let mut waiting = 0;
     let mut silent = None;
@@ -81,11 +81,11 @@ fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus,
     }
     let enough = fewest > 0 && held >= fewest;
     match (failed, silent) {
-        (Some(error), _) if !enough && waiting == 0 => Holding::Failed(error),
-        _ if waiting > 0 => Holding::Waiting,
-        _ if held > 0 => Holding::Held,
-        (_, Some(error)) => Holding::Failed(error),
-        _ => Holding::Failed("no peer holds it".into()),
+        (Some(error), _) if !enough && waiting == 0 => PinHealth::Failed(error),
+        _ if waiting > 0 => PinHealth::Waiting,
+        _ if held > 0 => PinHealth::Held,
+        (_, Some(error)) => PinHealth::Failed(error),
+        _ => PinHealth::Failed("no peer holds it".into()),
     }
 }
 
@@ -98,15 +98,17 @@ fn reason(error: &str) -> &str {
     }
 }
 
-impl Holding {
+impl PinHealth {
     /// Of a pin and its global status: whether a list of what is pinned names it. One good copy is enough to be named
     /// while others are on their way.
-    pub fn of(pin: &Pin, info: &GlobalPinInfo) -> Holding {
+    pub fn of(pin: &Pin, info: &GlobalPinInfo) -> PinHealth {
         let holders = info.peer_map.values().filter(|p| p.status != TrackerStatus::Remote);
         let holding =
             judge(pin.replication_min, holders.clone().map(|p| (&*p.peername, p.status, &*p.error)));
         match holding {
-            Holding::Waiting if holders.clone().any(|p| p.status == TrackerStatus::Pinned) => Holding::Held,
+            PinHealth::Waiting if holders.clone().any(|p| p.status == TrackerStatus::Pinned) => {
+                PinHealth::Held
+            }
             other => other,
         }
     }
@@ -115,9 +117,9 @@ impl Holding {
 impl PinService {
     /// Whether a pin of the shared state is kept, asking every holder to compare with its IPFS node; `None` for
     /// what is not in the state.
-    pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, Holding)>> {
+    pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, PinHealth)>> {
         let Some(pin) = self.local.find(cid)? else { return Ok(None) };
-        let holding = Holding::of(&pin, &self.status(cid, false).await?);
+        let holding = PinHealth::of(&pin, &self.status(cid, false).await?);
         Ok(Some((pin, holding)))
     }
 
@@ -154,7 +156,7 @@ impl PinService {
         }
         match same {
             Some(pin) => {
-                if let Holding::Failed(_) = judge_parts(pin, &before, &[]) {
+                if let PinHealth::Failed(_) = judge_parts(pin, &before, &[]) {
                     self.recover(&cid, false).await?;
                 }
             }
@@ -167,7 +169,7 @@ impl PinService {
     }
 
     /// Follows a pin; errors that are in `before` count only when they are still there after a while.
-    fn watch_pin(self: &Arc<Self>, cid: Cid, before: Vec<Part>) -> BoxStream<'static, Result<u64>> {
+    fn watch_pin(self: &Arc<Self>, cid: Cid, before: Vec<HolderReport>) -> BoxStream<'static, Result<u64>> {
         let begun = Instant::now();
         let service = self.clone();
         let first = (Some(FIRST_REPORT), 0);
@@ -179,20 +181,20 @@ impl PinService {
                 let seen = loop {
                     let pause = (begun.elapsed() / 5).max(FIRST_LOOK);
                     runtime::sleep(pause.min(due.saturating_duration_since(Instant::now()))).await;
-                    let old: &[Part] = if begun.elapsed() < OLD_ERRORS { &before } else { &[] };
+                    let old: &[HolderReport] = if begun.elapsed() < OLD_ERRORS { &before } else { &[] };
                     match service.look(&cid, old).await {
-                        Ok((Holding::Waiting, _)) if Instant::now() < due => {}
+                        Ok((PinHealth::Waiting, _)) if Instant::now() < due => {}
                         seen => break seen,
                     }
                 };
                 match seen {
-                    Ok((Holding::Held, _)) => None,
+                    Ok((PinHealth::Held, _)) => None,
                     // Never less than before: holders that are done no longer count their blocks.
-                    Ok((Holding::Waiting, blocks)) => {
+                    Ok((PinHealth::Waiting, blocks)) => {
                         let blocks = blocks.max(reached);
                         Some((Ok(blocks), (Some(REPORT), blocks)))
                     }
-                    Ok((Holding::Failed(why), _)) => Some((Err(Error::ipfs(why)), (None, reached))),
+                    Ok((PinHealth::Failed(why), _)) => Some((Err(Error::ipfs(why)), (None, reached))),
                     Err(error) => Some((Err(error), (None, reached))),
                 }
             }
@@ -200,7 +202,7 @@ impl PinService {
         .boxed()
     }
 
-    async fn look(&self, cid: &Cid, old: &[Part]) -> Result<(Holding, u64)> {
+    async fn look(&self, cid: &Cid, old: &[HolderReport]) -> Result<(PinHealth, u64)> {
         let pin = self
             .local
             .find(cid)?
@@ -210,7 +212,7 @@ impl PinService {
     }
 
     /// Asks every holder at once.
-    async fn parts(&self, pin: &Pin) -> Vec<Part> {
+    async fn parts(&self, pin: &Pin) -> Vec<HolderReport> {
         let alive = self.metrics.alive();
         let key = pin.cid.to_bytes();
         let holders = self.local.consensus.members().into_iter().filter(|m| m.is_to_hold(pin));
@@ -218,12 +220,12 @@ impl PinService {
             let key = &key;
             let alive = alive.contains(&member.peer_id);
             async move {
-                let silent = Part { peer: member.peer_id, name: member.name, row: None, blocks: 0 };
+                let silent = HolderReport { peer: member.peer_id, name: member.name, row: None, blocks: 0 };
                 if !alive {
                     return silent;
                 }
                 match self.local.rpc.ask(member.peer_id, &PROGRESS, key).await {
-                    Ok((row, blocks)) => Part { row: Some(row), blocks, ..silent },
+                    Ok((row, blocks)) => HolderReport { row: Some(row), blocks, ..silent },
                     Err(error) => {
                         log::debug!("{} does not report its progress with {}: {error}", silent.name, pin.cid);
                         silent
@@ -235,8 +237,8 @@ impl PinService {
     }
 }
 
-fn judge_parts(pin: &Pin, parts: &[Part], old: &[Part]) -> Holding {
-    let is_old = |part: &Part| old.iter().any(|o| o.peer == part.peer && o.row == part.row);
+fn judge_parts(pin: &Pin, parts: &[HolderReport], old: &[HolderReport]) -> PinHealth {
+    let is_old = |part: &HolderReport| old.iter().any(|o| o.peer == part.peer && o.row == part.row);
     let holders = parts.iter().map(|part| match &part.row {
         None => (&*part.name, TrackerStatus::ClusterError, "this peer cannot be queried"),
         Some(row) if row.status != TrackerStatus::Pinned && is_old(part) => {
@@ -252,16 +254,16 @@ mod tests {
     use super::*;
     use TrackerStatus::{ClusterError, PinError, PinQueued, Pinned, Pinning, Unpinned};
 
-    fn judged(fewest: i32, statuses: &[TrackerStatus]) -> Holding {
+    fn judged(fewest: i32, statuses: &[TrackerStatus]) -> PinHealth {
         judge(fewest, statuses.iter().map(|s| ("p", *s, "why")))
     }
 
     #[test]
     fn a_dead_holder_is_not_seen_from_above_while_another_has_it() {
-        assert_eq!(judged(-1, &[Pinned, ClusterError]), Holding::Held);
-        assert_eq!(judged(2, &[Pinned, ClusterError]), Holding::Held);
-        assert_eq!(judged(-1, &[ClusterError]), Holding::Failed("p: why".into()));
-        assert_eq!(judged(-1, &[Pinning, ClusterError]), Holding::Waiting);
+        assert_eq!(judged(-1, &[Pinned, ClusterError]), PinHealth::Held);
+        assert_eq!(judged(2, &[Pinned, ClusterError]), PinHealth::Held);
+        assert_eq!(judged(-1, &[ClusterError]), PinHealth::Failed("p: why".into()));
+        assert_eq!(judged(-1, &[Pinning, ClusterError]), PinHealth::Waiting);
     }
 
     #[test]
@@ -273,11 +275,11 @@ mod tests {
 
     #[test]
     fn a_failure_counts_when_too_few_have_it_and_nobody_still_tries() {
-        assert_eq!(judged(-1, &[Pinned, PinError]), Holding::Failed("p: why".into()));
-        assert_eq!(judged(1, &[Pinned, PinError]), Holding::Held);
-        assert_eq!(judged(2, &[Pinned, PinError]), Holding::Failed("p: why".into()));
-        assert_eq!(judged(2, &[Pinned, PinError, PinQueued]), Holding::Waiting);
-        assert_eq!(judged(2, &[Pinned, Unpinned]), Holding::Waiting, "it has not heard of it yet");
-        assert_eq!(judged(1, &[]), Holding::Failed("no peer holds it".into()));
+        assert_eq!(judged(-1, &[Pinned, PinError]), PinHealth::Failed("p: why".into()));
+        assert_eq!(judged(1, &[Pinned, PinError]), PinHealth::Held);
+        assert_eq!(judged(2, &[Pinned, PinError]), PinHealth::Failed("p: why".into()));
+        assert_eq!(judged(2, &[Pinned, PinError, PinQueued]), PinHealth::Waiting);
+        assert_eq!(judged(2, &[Pinned, Unpinned]), PinHealth::Waiting, "it has not heard of it yet");
+        assert_eq!(judged(1, &[]), PinHealth::Failed("no peer holds it".into()));
     }
 }

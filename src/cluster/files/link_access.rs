@@ -1,6 +1,6 @@
 //! What the visitor of a link gets: something to look at, or a place to upload to.
 
-use super::{FileService, Files, Taken, Target};
+use super::{FileService, Files, OnConflict, WriteTarget};
 use crate::Principal;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -18,15 +18,15 @@ const LEAST_CHARGE: u64 = 4_096;
 /// How much an upload takes of it at a time; bytes.
 const INSTALMENT: u64 = 16 << 20;
 
-pub enum Visit {
-    Look(Shown),
+pub enum LinkAccess {
+    View(SharedEntry),
     Upload(DropBox),
     /// A path in the content of a pin, and the blocks for it.
     Pinned(ShareLink, Arc<dyn BlockGetter>),
 }
 
 /// What a link shows.
-pub struct Shown {
+pub struct SharedEntry {
     /// For listing what is below `top`.
     pub files: Files,
     top: NodePath,
@@ -44,25 +44,25 @@ pub struct DropBox {
 
 impl FileService {
     /// `None` unless the link is open.
-    pub fn visit(self: &Arc<Self>, link: EntryId) -> Result<Option<Visit>> {
+    pub fn visit(self: &Arc<Self>, link: EntryId) -> Result<Option<LinkAccess>> {
         if let Some(pinned) = self.linked(link)? {
-            return Ok(Some(Visit::Pinned(pinned, self.local.ipfs().block_reader(true)?)));
+            return Ok(Some(LinkAccess::Pinned(pinned, self.local.ipfs().block_reader(true)?)));
         }
         let files = self.view(Principal::stranger());
         let (Some(top), Some(node)) = (files.linked(link)?, files.tree.node(link)?) else { return Ok(None) };
         let (Some(left), EntryKind::Pointer(author)) =
             (node.terms.link.as_ref().and_then(|terms| terms.upload), &node.body)
         else {
-            return Ok(Some(Visit::Look(Shown { files, top })));
+            return Ok(Some(LinkAccess::View(SharedEntry { files, top })));
         };
         let folder = top.node.id;
         let scope = Some(TokenScope { folder, is_append_only: true });
         let files = self.view(Principal { role: Role::Member, scope, ..Principal::admin(author.clone()) });
-        Ok(Some(Visit::Upload(DropBox { files, link, folder, name: top.node.name.clone(), left })))
+        Ok(Some(LinkAccess::Upload(DropBox { files, link, folder, name: top.node.name.clone(), left })))
     }
 }
 
-impl Shown {
+impl SharedEntry {
     pub fn name(&self) -> &str {
         &self.top.node.name
     }
@@ -87,10 +87,11 @@ impl DropBox {
         if charge > self.left {
             return Err(too_large());
         }
-        let target = Target { folder: self.folder, name: Some(name), taken: Taken::KeepBoth, merge: false };
+        let target =
+            WriteTarget { folder: self.folder, name: Some(name), taken: OnConflict::KeepBoth, merge: false };
         let write = async {
             self.files.prepare().await?;
-            self.files.room(&target)?.take(length)?;
+            self.files.quota_budget(&target)?.take(length)?;
             let paid = self.pay(0, charge).await?;
             let content =
                 stream::try_unfold((content, 0, paid), |(mut content, seen, mut paid)| async move {

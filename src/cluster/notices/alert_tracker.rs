@@ -1,10 +1,10 @@
 //! Those who are told: what they know, and what to tell them next, in words.
 
-use super::ledger::{parts, trouble, Change, Ledger};
-use super::sending::State;
+use super::ledger::{parts, trouble, AlertChange, AlertLedger};
+use super::sending::NoticeState;
 use super::Notice;
-use crate::monitor::Told;
-use crate::{names, things, Attention, Concern, ExpiredPins, Overview};
+use crate::monitor::SentAlerts;
+use crate::{names, things, ExpiredPins, Overview, Problem, ProblemKind};
 use pinfold_base::advice::own;
 use pinfold_base::types::MemberHealth;
 use std::path::PathBuf;
@@ -18,30 +18,30 @@ const DRIFT: i64 = 1_800;
 
 /// See the module. Times are since the start of this process.
 #[derive(Default)]
-pub(super) struct Audience {
-    ledger: Ledger,
+pub(super) struct AlertTracker {
+    ledger: AlertLedger,
     /// How many of the pins that have expired here they know of.
     expired: u64,
 }
 
-impl Audience {
+impl AlertTracker {
     /// One that is told nothing again after a restart.
-    pub(super) fn remembered(file: PathBuf) -> Audience {
-        Audience { ledger: Ledger::open(file), expired: 0 }
+    pub(super) fn remembered(file: PathBuf) -> AlertTracker {
+        AlertTracker { ledger: AlertLedger::open(file), expired: 0 }
     }
 
     /// One that hears of what expires from here on.
-    pub(super) fn from_now(expired: &ExpiredPins) -> Audience {
-        Audience { expired: expired.count, ..Audience::default() }
+    pub(super) fn from_now(expired: &ExpiredPins) -> AlertTracker {
+        AlertTracker { expired: expired.count, ..AlertTracker::default() }
     }
 
     /// What they know, for the other members.
-    pub(super) fn told(&self, now: Duration) -> Told {
+    pub(super) fn told(&self, now: Duration) -> SentAlerts {
         self.ledger.told(now.as_secs())
     }
 
     /// Takes over what another member has told them.
-    pub(super) fn hear(&mut self, told: &Told, expired: &ExpiredPins, now: Duration) {
+    pub(super) fn hear(&mut self, told: &SentAlerts, expired: &ExpiredPins, now: Duration) {
         let before = self.ledger.last_begun(EXPIRED);
         self.ledger.hear(told, now.as_secs());
         let last = self.ledger.last_begun(EXPIRED);
@@ -57,26 +57,26 @@ impl Audience {
         expired: &ExpiredPins,
         at: Duration,
         delay: Duration,
-    ) -> Vec<(Change, Option<Notice>)> {
+    ) -> Vec<(AlertChange, Option<Notice>)> {
         let gone = (expired.count > self.expired).then(|| gone(expired, self.expired));
-        let troubles: Vec<&Attention> =
+        let troubles: Vec<&Problem> =
             now.attention.iter().filter(|a| is_told(a.concern)).chain(&gone).collect();
         let changes = self.ledger.look(&troubles, at, delay).into_iter();
         changes
             .map(|change| {
                 let notice = match &change {
-                    Change::Begun(name) => {
+                    AlertChange::Begun(name) => {
                         troubles.iter().find(|a| trouble(a) == *name).map(|a| begun(a, now))
                     }
-                    Change::Over(name) => over(name, now),
+                    AlertChange::Over(name) => over(name, now),
                 };
                 (change, notice)
             })
             .collect()
     }
 
-    pub(super) fn told_of(&mut self, change: &Change, expired: &ExpiredPins, now: Duration) {
-        if let Some((Concern::Expired, _)) = parts(change.name()) {
+    pub(super) fn told_of(&mut self, change: &AlertChange, expired: &ExpiredPins, now: Duration) {
+        if let Some((ProblemKind::Expired, _)) = parts(change.name()) {
             self.expired = expired.count;
         }
         self.ledger.told_of(change, now.as_secs());
@@ -84,39 +84,39 @@ impl Audience {
 }
 
 /// What is no trouble but advice stays on the screen.
-fn is_told(concern: Concern) -> bool {
+fn is_told(concern: ProblemKind) -> bool {
     match concern {
-        Concern::Leaderless
-        | Concern::Silent
-        | Concern::Lost
-        | Concern::Short
-        | Concern::Failed
-        | Concern::Full
-        | Concern::Disk
-        | Concern::Certificate
-        | Concern::Logins
-        | Concern::Expired => true,
+        ProblemKind::Leaderless
+        | ProblemKind::Silent
+        | ProblemKind::Lost
+        | ProblemKind::Short
+        | ProblemKind::Failed
+        | ProblemKind::Full
+        | ProblemKind::Disk
+        | ProblemKind::Certificate
+        | ProblemKind::Logins
+        | ProblemKind::Expired => true,
         // Whoever could hear of alerts that do not arrive does hear.
-        Concern::Undelivered
-        | Concern::Clock
-        | Concern::Few
-        | Concern::Colocated
-        | Concern::Versions
-        | Concern::Page
-        | Concern::Name
-        | Concern::Other => false,
+        ProblemKind::Undelivered
+        | ProblemKind::Clock
+        | ProblemKind::Few
+        | ProblemKind::Colocated
+        | ProblemKind::Versions
+        | ProblemKind::Page
+        | ProblemKind::Name
+        | ProblemKind::Other => false,
     }
 }
 
 /// What has expired since they knew of so many.
-fn gone(expired: &ExpiredPins, known: u64) -> Attention {
+fn gone(expired: &ExpiredPins, known: u64) -> Problem {
     /// Names in one sentence.
     const NAMED: usize = 3;
     let count = expired.count - known;
     let new = usize::try_from(count).unwrap_or(usize::MAX).min(expired.names.len());
     let latest = expired.names.iter().skip(expired.names.len() - new).take(NAMED);
-    Attention {
-        concern: Concern::Expired,
+    Problem {
+        concern: ProblemKind::Expired,
         peer: String::new(),
         what: format!(
             "{} expired and {} removed: {}",
@@ -133,9 +133,9 @@ fn name_of(peer: &str, now: &Overview) -> String {
     board.map_or(peer, MemberHealth::label).to_owned()
 }
 
-fn begun(trouble: &Attention, now: &Overview) -> Notice {
+fn begun(trouble: &Problem, now: &Overview) -> Notice {
     let board = name_of(&trouble.peer, now);
-    Notice::new(trouble.concern, State::Begun, board, trouble.what.clone(), trouble.command.clone())
+    Notice::new(trouble.concern, NoticeState::Begun, board, trouble.what.clone(), trouble.command.clone())
 }
 
 /// That something is well again; `None` when the board that it was about is gone.
@@ -146,31 +146,31 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
     }
     let board = name_of(peer, now);
     let what = match concern {
-        Concern::Leaderless => "there is a leader again, so things can be added".to_owned(),
-        Concern::Silent => format!("{board} is back"),
-        Concern::Lost => "everything has a reachable copy again".to_owned(),
-        Concern::Short => "everything has enough copies again".to_owned(),
+        ProblemKind::Leaderless => "there is a leader again, so things can be added".to_owned(),
+        ProblemKind::Silent => format!("{board} is back"),
+        ProblemKind::Lost => "everything has a reachable copy again".to_owned(),
+        ProblemKind::Short => "everything has enough copies again".to_owned(),
         // Files that were deleted early do not come back.
-        Concern::Full if peer.is_empty() => return None,
-        Concern::Full => format!("the store of {board} has free space again"),
-        Concern::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
+        ProblemKind::Full if peer.is_empty() => return None,
+        ProblemKind::Full => format!("the store of {board} has free space again"),
+        ProblemKind::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
         // A board that is off does not say so.
-        Concern::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
-        Concern::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
-        Concern::Disk => format!("{board} no longer finds damaged blocks"),
-        Concern::Certificate => format!("the certificate of {board} was renewed"),
-        Concern::Logins => format!("the failed logins at {board} have stopped"),
-        Concern::Expired
-        | Concern::Undelivered
-        | Concern::Clock
-        | Concern::Few
-        | Concern::Colocated
-        | Concern::Versions
-        | Concern::Page
-        | Concern::Name
-        | Concern::Other => return None,
+        ProblemKind::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
+        ProblemKind::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
+        ProblemKind::Disk => format!("{board} no longer finds damaged blocks"),
+        ProblemKind::Certificate => format!("the certificate of {board} was renewed"),
+        ProblemKind::Logins => format!("the failed logins at {board} have stopped"),
+        ProblemKind::Expired
+        | ProblemKind::Undelivered
+        | ProblemKind::Clock
+        | ProblemKind::Few
+        | ProblemKind::Colocated
+        | ProblemKind::Versions
+        | ProblemKind::Page
+        | ProblemKind::Name
+        | ProblemKind::Other => return None,
     };
-    Some(Notice::new(concern, State::Over, board, what, own("overview")))
+    Some(Notice::new(concern, NoticeState::Over, board, what, own("overview")))
 }
 
 #[cfg(test)]
@@ -200,7 +200,7 @@ mod tests {
     }
 
     /// What is told at this minute, when these have expired by then.
-    fn hear(people: &mut Audience, expired: &[&str], minute: u64) -> Vec<String> {
+    fn hear(people: &mut AlertTracker, expired: &[&str], minute: u64) -> Vec<String> {
         let names = expired.iter().map(|name| (*name).to_owned()).collect();
         let expired = ExpiredPins { count: expired.len() as u64, names };
         let news = people.news(&overview(), &expired, minutes(minute), DELAY);
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn what_expires_is_told_by_name_in_one_message_an_hour() {
-        let mut people = Audience::default();
+        let mut people = AlertTracker::default();
         assert!(hear(&mut people, &["a"], 0).is_empty(), "more may follow");
         let told = hear(&mut people, &["a", "b"], 3);
         assert!(
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn who_takes_over_tells_only_what_expired_since() {
-        let (mut first, mut second) = (Audience::default(), Audience::default());
+        let (mut first, mut second) = (AlertTracker::default(), AlertTracker::default());
         hear(&mut first, &["a"], 0);
         assert_eq!(hear(&mut first, &["a"], 3).len(), 1);
         let (told, one) = (first.told(minutes(3)), ExpiredPins { count: 1, names: ["a".to_owned()].into() });

@@ -3,9 +3,9 @@
 //! Who asks wants one answer and not one for each board. A pin stands as *pinned* when as many boards have it as it wants at
 //! least; boards that are off at this moment are taken to have what they had, unless all of its holders are.
 
-use super::status::Rows;
+use super::status::PeerRows;
 use super::PinService;
-use crate::placement::copies::{Copies, Verdict};
+use crate::placement::copies::{CopyCounts, CopyVerdict};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use pinfold_base::error::Result;
@@ -37,30 +37,30 @@ impl RequestStatus {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaSummary {
-    pub standing: RequestStatus,
+    pub status: RequestStatus,
     /// Boards in reach that have it.
     pub copies: u16,
     pub wanted: u16,
 }
 
 impl ReplicaSummary {
-    pub(crate) fn of(copies: Copies) -> ReplicaSummary {
-        let standing = match copies.judge() {
-            Verdict::Kept => RequestStatus::Pinned,
+    pub(crate) fn of(copies: CopyCounts) -> ReplicaSummary {
+        let expected = match copies.judge() {
+            CopyVerdict::Kept => RequestStatus::Pinned,
             _ if copies.pinning > 0 => RequestStatus::Pinning,
             _ if copies.queued > 0 => RequestStatus::Queued,
             _ if copies.failed > 0 => RequestStatus::Failed,
-            Verdict::Short | Verdict::Copying => RequestStatus::Pinned,
-            Verdict::Awaited | Verdict::Lost => RequestStatus::Failed,
+            CopyVerdict::Short | CopyVerdict::Copying => RequestStatus::Pinned,
+            CopyVerdict::Awaited | CopyVerdict::Lost => RequestStatus::Failed,
         };
         let number = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
         let wanted = copies.named.max(copies.fewest.unwrap_or(0));
-        ReplicaSummary { standing, copies: number(copies.there), wanted: number(wanted) }
+        ReplicaSummary { status: expected, copies: number(copies.there), wanted: number(wanted) }
     }
 }
 
 /// A pin of which the holders are still to be asked.
-struct Open<T> {
+struct UnresolvedPin<T> {
     key: Vec<u8>,
     made: T,
     fewest: i32,
@@ -69,25 +69,25 @@ struct Open<T> {
 }
 
 impl PinService {
-    pub fn replica_summary(&self, pin: &Pin, said: &GlobalPinInfo) -> ReplicaSummary {
-        ReplicaSummary::of(self.placement.copies(pin, said))
+    pub fn replica_summary(&self, pin: &Pin, reported: &GlobalPinInfo) -> ReplicaSummary {
+        ReplicaSummary::of(self.placement.copies(pin, reported))
     }
 
     /// What `make` makes of each pin, and how that stands, in the order of the pins' keys. `make` runs off the executor.
-    pub async fn pins_with_standing<T: Send + 'static>(
+    pub async fn pins_with_summaries<T: Send + 'static>(
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
     ) -> Result<BoxStream<'static, Result<Vec<(T, ReplicaSummary)>>>> {
         let pages = self.pins_with_copies(make).await?;
-        let stand = |(made, copies)| (made, ReplicaSummary::of(copies));
-        Ok(pages.map(move |page| Ok(page?.into_iter().map(stand).collect())).boxed())
+        let summary = |(made, copies)| (made, ReplicaSummary::of(copies));
+        Ok(pages.map(move |page| Ok(page?.into_iter().map(summary).collect())).boxed())
     }
 
     /// The same with what the holders of each pin have of it.
     pub(crate) async fn pins_with_copies<T: Send + 'static>(
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
-    ) -> Result<BoxStream<'static, Result<Vec<(T, Copies)>>>> {
+    ) -> Result<BoxStream<'static, Result<Vec<(T, CopyCounts)>>>> {
         let peers = self.rows_of_each().await?;
         let members: Arc<[Member]> = peers.iter().map(|rows| rows.member.clone()).collect();
         let pages = self.local.pages_of_pins(PAGE, move |pins| {
@@ -95,7 +95,7 @@ impl PinService {
                 let made = make(pin)?;
                 let holders = members.iter().enumerate().filter(|(_, member)| member.is_to_hold(pin));
                 let holders = holders.map(|(place, _)| place).collect();
-                Some(Open { key: pin.cid.to_bytes(), made, fewest: pin.replication_min, holders })
+                Some(UnresolvedPin { key: pin.cid.to_bytes(), made, fewest: pin.replication_min, holders })
             };
             pins.iter().filter_map(open).collect::<Vec<_>>()
         });
@@ -110,14 +110,14 @@ impl PinService {
     }
 }
 
-async fn count<T>(page: Vec<Open<T>>, peers: &mut [Rows]) -> Vec<(T, Copies)> {
+async fn count<T>(page: Vec<UnresolvedPin<T>>, peers: &mut [PeerRows]) -> Vec<(T, CopyCounts)> {
     let mut counted = Vec::with_capacity(page.len());
     for pin in page {
-        let mut said = Vec::with_capacity(pin.holders.len());
+        let mut reported = Vec::with_capacity(pin.holders.len());
         for place in pin.holders {
-            said.push(peers[place].said_of(&pin.key).await);
+            reported.push(peers[place].status_of(&pin.key).await);
         }
-        counted.push((pin.made, Copies::of(pin.fewest, said)));
+        counted.push((pin.made, CopyCounts::of(pin.fewest, reported)));
     }
     counted
 }
@@ -133,13 +133,13 @@ mod tests {
         use TrackerStatus::{
             ClusterError, PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned,
         };
-        let of = |fewest, said: &[TrackerStatus]| {
-            ReplicaSummary::of(Copies::of(
+        let of = |fewest, reported: &[TrackerStatus]| {
+            ReplicaSummary::of(CopyCounts::of(
                 fewest,
-                said.iter().map(|status| HolderStatus { status: *status, attempts: 0 }),
+                reported.iter().map(|status| HolderStatus { status: *status, attempts: 0 }),
             ))
         };
-        for (fewest, said, standing) in [
+        for (fewest, reported, expected) in [
             (2, &[Pinned, Pinned][..], RequestStatus::Pinned),
             (1, &[Pinned, PinError], RequestStatus::Pinned),
             (2, &[Pinned, PinError], RequestStatus::Failed),
@@ -152,7 +152,7 @@ mod tests {
             (-1, &[Pinned, Unpinned], RequestStatus::Queued),
             (1, &[], RequestStatus::Failed),
         ] {
-            assert_eq!(of(fewest, said).standing, standing, "{fewest} {said:?}");
+            assert_eq!(of(fewest, reported).status, expected, "{fewest} {reported:?}");
         }
         let short = of(3, &[Pinned, ClusterError]);
         assert_eq!((short.copies, short.wanted), (1, 3), "one is off, and a third was never found");

@@ -1,7 +1,7 @@
 //! The way of all new content into the cluster: choose its holders, send them the blocks, and wait until enough have them.
 
-use super::holder::{store_here, store_there, Committing};
-use super::spread::{Board, Holder, Needs, Spare, Spread};
+use super::fanout::{AckPolicy, BlockFanout, Board, Holder, SpareHolder};
+use super::holder::{store_locally, store_remotely, PendingCommit};
 use super::AddOptions;
 use crate::files::FileService;
 use crate::PinOptions;
@@ -14,55 +14,55 @@ use pinfold_ipfs::unixfs::BlockSink;
 use pinfold_state::Pin;
 use std::sync::Arc;
 
-pub(crate) struct Storing {
+pub(crate) struct BlockUpload {
     service: Arc<FileService>,
     options: Box<PinOptions>,
     holders: Vec<PeerId>,
     /// Empty for a pin on every board.
     allocations: Vec<PeerId>,
-    spread: Box<Spread>,
+    fanout: Box<BlockFanout>,
 }
 
-impl Storing {
-    pub(crate) async fn begin(service: &Arc<FileService>, options: PinOptions) -> Result<Storing> {
+impl BlockUpload {
+    pub(crate) async fn begin(service: &Arc<FileService>, options: PinOptions) -> Result<BlockUpload> {
         let (holders, allocations) = service.holders(&options, false).await?;
-        let spread = Box::new(service.spread(&holders, &allocations, service.needs(&options))?);
-        Ok(Storing { service: service.clone(), options: Box::new(options), holders, allocations, spread })
+        let fanout = Box::new(service.fanout(&holders, &allocations, service.needs(&options))?);
+        Ok(BlockUpload { service: service.clone(), options: Box::new(options), holders, allocations, fanout })
     }
 
     /// The same for `add`, which may keep the blocks on this peer, leave them unpinned, or only hash them.
-    pub(super) async fn for_add(service: &Arc<FileService>, add: &AddOptions) -> Result<Storing> {
+    pub(super) async fn for_add(service: &Arc<FileService>, add: &AddOptions) -> Result<BlockUpload> {
         let options = Box::new(add.pin.clone());
         let (holders, allocations) =
             if add.only_hash { Default::default() } else { service.holders(&options, add.local).await? };
-        let needs = Needs { all: add.no_pin, ..service.needs(&options) };
-        let spread = if add.only_hash {
-            Spread::nowhere()
+        let needs = AckPolicy { all: add.no_pin, ..service.needs(&options) };
+        let fanout = if add.only_hash {
+            BlockFanout::nowhere()
         } else if add.local {
-            service.spread(&holders, &[], Needs { wanted: 1, ..needs })?
+            service.fanout(&holders, &[], AckPolicy { wanted: 1, ..needs })?
         } else {
-            service.spread(&holders, &allocations, needs)?
+            service.fanout(&holders, &allocations, needs)?
         };
-        Ok(Storing { service: service.clone(), options, holders, allocations, spread: Box::new(spread) })
+        Ok(BlockUpload { service: service.clone(), options, holders, allocations, fanout: Box::new(fanout) })
     }
 
     /// For blocks that belong with those of a pin: they go to its holders, and to nobody else.
-    pub(crate) fn beside(service: &Arc<FileService>, pin: &Pin) -> Result<Storing> {
+    pub(crate) fn beside(service: &Arc<FileService>, pin: &Pin) -> Result<BlockUpload> {
         let mut holders = service.metrics.alive();
         holders.retain(|peer| pin.is_allocated_to(peer));
         let options = Box::new(PinOptions::of(pin.clone()));
-        let spread = Box::new(service.spread(&holders, &[], service.needs(&options))?);
-        Ok(Storing {
+        let fanout = Box::new(service.fanout(&holders, &[], service.needs(&options))?);
+        Ok(BlockUpload {
             service: service.clone(),
             options,
             holders,
             allocations: pin.allocations.clone(),
-            spread,
+            fanout,
         })
     }
 
     pub(crate) fn sink(&mut self) -> &mut dyn BlockSink {
-        &mut *self.spread
+        &mut *self.fanout
     }
 
     pub(super) fn holders(&self) -> Vec<String> {
@@ -70,14 +70,14 @@ impl Storing {
     }
 
     /// Waits until the blocks are durable, and returns what keeps them until their pins are committed.
-    pub(super) async fn flush(&mut self) -> Result<Committing> {
-        let stored = Box::pin(std::mem::replace(&mut *self.spread, Spread::nowhere()).finish()).await?;
+    pub(super) async fn flush(&mut self) -> Result<PendingCommit> {
+        let stored = Box::pin(std::mem::replace(&mut *self.fanout, BlockFanout::nowhere()).finish()).await?;
         let planned = self.allocations.clone();
         stored.correct(&mut self.allocations);
         if self.allocations != planned {
             self.holders.clone_from(&self.allocations);
         }
-        Ok(Committing::new(&self.service, stored))
+        Ok(PendingCommit::new(&self.service, stored))
     }
 
     /// The pin of a root whose blocks have been flushed.
@@ -86,7 +86,7 @@ impl Storing {
     }
 
     /// Both steps, for a single root.
-    pub(crate) async fn finish(mut self, root: Cid) -> Result<(Pin, Committing)> {
+    pub(crate) async fn finish(mut self, root: Cid) -> Result<(Pin, PendingCommit)> {
         let committing = self.flush().await?;
         Ok((self.pin(root)?, committing))
     }
@@ -126,7 +126,12 @@ impl FileService {
     }
 
     /// Starts to send blocks to these holders. The pin's `allocations` tell whether other boards can stand in for them.
-    fn spread(self: &Arc<Self>, holders: &[PeerId], allocations: &[PeerId], needs: Needs) -> Result<Spread> {
+    fn fanout(
+        self: &Arc<Self>,
+        holders: &[PeerId],
+        allocations: &[PeerId],
+        needs: AckPolicy,
+    ) -> Result<BlockFanout> {
         let mut spares = Vec::new();
         if !allocations.is_empty() {
             let candidates = self.metrics.candidates();
@@ -136,26 +141,26 @@ impl FileService {
         }
         let board = |peer: &PeerId| Board { peer: *peer, machine: self.metrics.machine_of(peer) };
         needs.check(&holders.iter().chain(&spares).map(board).collect::<Vec<_>>())?;
-        let spare = |board: Board| -> Spare {
+        let spare = |board: Board| -> SpareHolder {
             let service = self.clone();
             Box::new(move || service.holder(board))
         };
         let holders = holders.iter().map(|peer| self.holder(board(peer))).collect();
-        Ok(Spread::new(needs, holders, spares.iter().map(board).map(spare).collect()))
+        Ok(BlockFanout::new(needs, holders, spares.iter().map(board).map(spare).collect()))
     }
 
     fn holder(self: &Arc<Self>, board: Board) -> Holder {
         let service = self.clone();
         // This peer is not asked by a call: that would copy every byte of an upload twice more.
         if board.peer == self.local.me {
-            return Holder::start(board, |batches, accept| store_here(service, batches, accept));
+            return Holder::start(board, |batches, accept| store_locally(service, batches, accept));
         }
-        Holder::start(board, |batches, accept| store_there(service, board.peer, batches, accept))
+        Holder::start(board, |batches, accept| store_remotely(service, board.peer, batches, accept))
     }
 
-    fn needs(&self, options: &PinOptions) -> Needs {
+    fn needs(&self, options: &PinOptions) -> AckPolicy {
         let (fewest, _) = self.pins.factors_or_defaults(options);
         let wanted = usize::try_from(fewest).unwrap_or_else(|_| self.local.holder_ids().len());
-        Needs { wanted, min: options.min_boards.into(), all: false }
+        AckPolicy { wanted, min: options.min_boards.into(), all: false }
     }
 }

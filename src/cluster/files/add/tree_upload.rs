@@ -1,7 +1,9 @@
 //! An upload that goes into the file tree: entries are noted as its files and folders are finished.
 
 use super::AddOptions;
-use crate::files::{entry_of, new_id, unmarked, FileService, Files, Outline, Placed, Room, Target};
+use crate::files::{
+    entry_of, new_id, unmarked, FileService, Files, PlacedEntry, QuotaBudget, Subtree, WriteTarget,
+};
 use crate::PinOptions;
 use bstr::{BStr, BString, ByteSlice as _};
 use pinfold_base::error::Result;
@@ -14,24 +16,27 @@ use pinfold_state::{mark_in, Pin};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-pub(super) struct Filing {
+pub(super) struct TreeUpload {
     files: Files,
-    target: Target,
-    pub(super) room: Room,
+    target: WriteTarget,
+    pub(super) budget: QuotaBudget,
     /// Whether the client gave a number of copies, which the entry then keeps.
     has_copies: bool,
     is_added: bool,
     /// Ids and attributes of the folders, by their paths in the upload.
     folders: HashMap<BString, (EntryId, Attributes)>,
     /// By the name of their root.
-    growing: HashMap<BString, Outline>,
+    growing: HashMap<BString, Subtree>,
     /// In the order of the upload's roots.
-    finished: VecDeque<Outline>,
+    finished: VecDeque<Subtree>,
 }
 
-impl Filing {
+impl TreeUpload {
     /// Gives the options their folder's number of copies. `None` for an upload that is only pinned.
-    pub(super) fn of(service: &Arc<FileService>, options: &mut AddOptions) -> Result<Option<Box<Filing>>> {
+    pub(super) fn of(
+        service: &Arc<FileService>,
+        options: &mut AddOptions,
+    ) -> Result<Option<Box<TreeUpload>>> {
         let Some((principal, target)) = options.into.take() else { return Ok(None) };
         let files = service.view(principal);
         files.check_upload(options)?;
@@ -43,10 +48,19 @@ impl Filing {
                 (inherited.replication_min, inherited.replication_max);
         }
         pin.min_boards = inherited.min_boards;
-        let room = files.room(&target)?;
+        let room = files.quota_budget(&target)?;
         let (folders, growing, finished) = Default::default();
         let is_added = options.is_added && service.local.has_claims() && files.principal().is_admin();
-        Ok(Some(Box::new(Filing { files, target, room, has_copies, is_added, folders, growing, finished })))
+        Ok(Some(Box::new(TreeUpload {
+            files,
+            target,
+            budget: room,
+            has_copies,
+            is_added,
+            folders,
+            growing,
+            finished,
+        })))
     }
 
     /// The id and attributes of a folder. Those above it get theirs first.
@@ -78,18 +92,18 @@ impl Filing {
         entry.id = own.map_or(entry.id, |(id, _)| id);
         if *path != root {
             let inside = &path[if wrap { 0 } else { root.len() + 1 }..];
-            let outline = self.growing.entry(root).or_default();
-            let stored = outline.add(folder, entry)?;
-            if stored != name && outline.renamed.len() < RenamedPath::MAX {
+            let subtree = self.growing.entry(root).or_default();
+            let stored = subtree.add(folder, entry)?;
+            if stored != name && subtree.renamed.len() < RenamedPath::MAX {
                 let from = raw::text(inside);
                 let to = format!("{}{stored}", from.strip_suffix(&name).unwrap_or_default());
-                outline.renamed.push(RenamedPath { from, to });
+                subtree.renamed.push(RenamedPath { from, to });
             }
             return Ok(());
         }
-        let mut outline = own.and_then(|_| self.growing.remove(&root)).unwrap_or_default();
-        (*outline.top, outline.keeper) = (entry, Some(StoredCid(done.cid)));
-        self.finished.push_back(outline);
+        let mut subtree = own.and_then(|_| self.growing.remove(&root)).unwrap_or_default();
+        (*subtree.top, subtree.keeper) = (entry, Some(StoredCid(done.cid)));
+        self.finished.push_back(subtree);
         Ok(())
     }
 
@@ -99,36 +113,36 @@ impl Filing {
         service: &FileService,
         mut pin: Pin,
         options: &PinOptions,
-    ) -> Result<Placed> {
-        let mut outline = self.finished.pop_front().unwrap_or_default();
-        let renamed = std::mem::take(&mut outline.renamed);
-        outline.top.copies = self.has_copies.then(|| pin.factors());
+    ) -> Result<PlacedEntry> {
+        let mut subtree = self.finished.pop_front().unwrap_or_default();
+        let renamed = std::mem::take(&mut subtree.renamed);
+        subtree.top.copies = self.has_copies.then(|| pin.factors());
         let is_named = !options.name.is_empty() && !options.keep.name;
         pin.name = self.files.pin_name(
             &self.target,
             if is_named {
                 &options.name
             } else {
-                self.target.name.as_ref().map_or(&outline.top.name, |name| &name.text)
+                self.target.name.as_ref().map_or(&subtree.top.name, |name| &name.text)
             },
         )?;
         let cid = pin.cid;
         let mut ops = Vec::new();
         if self.is_added {
-            let copies = outline.top.copies.take();
+            let copies = subtree.top.copies.take();
             // A pin's number never lowers that of its folder, but the one who adds a file may.
             let above = self.files.copies_at(&self.target)?;
-            outline.top.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
-            outline.top.terms.claim = Claim::Added(Box::new(AddedClaim { copies, ..AddedClaim::of(&pin) }));
-            outline.is_named = is_named;
+            subtree.top.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
+            subtree.top.terms.claim = Claim::Added(Box::new(AddedClaim { copies, ..AddedClaim::of(&pin) }));
+            subtree.is_named = is_named;
             pin = unmarked(pin);
         } else if !service.local.has_claims() {
             (pin, ops) = self.amend_record(service, pin, options, is_named).await?;
         }
-        ops.extend(self.files.keeping(&pin)?);
+        ops.extend(self.files.claim_ops(&pin)?);
         // The pin's mark covers only this version of a folder.
-        let folder = Some(outline.top.id).filter(|_| outline.top.is_folder() && options.is_public());
-        let mut placed = Box::pin(self.files.graft(ops, outline, &self.target, true)).await?;
+        let folder = Some(subtree.top.id).filter(|_| subtree.top.is_folder() && options.is_public());
+        let mut placed = Box::pin(self.files.insert_subtree(ops, subtree, &self.target, true)).await?;
         if let Some(folder) = folder {
             service.network.change_publicity(PublicChange::MarkEntry(folder, true)).await?;
         }

@@ -1,7 +1,7 @@
 //! What the leader does for the tree by itself. It reads what is due from the state, so a new leader carries on.
 
-use super::ages::Ages;
-use super::full_board::Pressure;
+use super::ages::RemovalAges;
+use super::full_board::SpacePressure;
 use super::{FileService, Files};
 use crate::Principal;
 use async_trait::async_trait;
@@ -24,85 +24,89 @@ const LONGEST_REST: u32 = 100;
 const ABANDONED: Duration = Duration::from_secs(3_600);
 
 /// One of the leader's jobs, with what it remembers between rounds.
-enum Job {
+enum LeaderJob {
     Update,
     CheckClaims,
     SplitPins { seen: u64 },
     ConvertPins { failures: u32 },
     ConvertLinks,
-    Expire(Ages),
-    MakeRoom(Ages, Pressure),
+    Expire(RemovalAges),
+    MakeRoom(RemovalAges, SpacePressure),
     DropAbandoned(Vec<Node>),
 }
 
-impl Job {
+impl LeaderJob {
     /// The worker's name, and what the log says that it cannot do.
     fn labels(&self) -> (&'static str, &'static str) {
         match self {
-            Job::Update => ("tree-update", "update the file tree"),
-            Job::CheckClaims => ("tree-check-claims", "check the claims of files"),
-            Job::SplitPins { .. } => ("tree-split-pins", "release the pin of a folder"),
-            Job::ConvertPins { .. } => ("tree-convert-pins", "turn named pins into files"),
-            Job::ConvertLinks => ("tree-convert-links", "convert share links"),
-            Job::Expire(_) => ("tree-expiry", "delete expired files"),
-            Job::MakeRoom(..) => ("tree-make-room", "make room"),
-            Job::DropAbandoned(_) => ("tree-abandoned-uploads", "clean up after uploads"),
+            LeaderJob::Update => ("tree-update", "update the file tree"),
+            LeaderJob::CheckClaims => ("tree-check-claims", "check the claims of files"),
+            LeaderJob::SplitPins { .. } => ("tree-split-pins", "release the pin of a folder"),
+            LeaderJob::ConvertPins { .. } => ("tree-convert-pins", "turn named pins into files"),
+            LeaderJob::ConvertLinks => ("tree-convert-links", "convert share links"),
+            LeaderJob::Expire(_) => ("tree-expiry", "delete expired files"),
+            LeaderJob::MakeRoom(..) => ("tree-make-room", "make room"),
+            LeaderJob::DropAbandoned(_) => ("tree-abandoned-uploads", "clean up after uploads"),
         }
     }
 
     async fn run(&mut self, files: &Files) -> Result<()> {
         match self {
-            Job::Update => {
+            LeaderJob::Update => {
                 files.purge().await?;
                 Box::pin(files.review()).await?;
                 Box::pin(files.make_homes()).await
             }
-            Job::CheckClaims => Box::pin(files.check_claims()).await,
-            Job::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,
-            Job::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
-            Job::ConvertLinks => Box::pin(files.convert_links()).await,
-            Job::Expire(ages) => Box::pin(files.expire(ages)).await,
-            Job::MakeRoom(ages, pressure) => Box::pin(files.make_room(ages, pressure)).await,
-            Job::DropAbandoned(seen) => files.drop_abandoned(seen).await,
+            LeaderJob::CheckClaims => Box::pin(files.check_claims()).await,
+            LeaderJob::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,
+            LeaderJob::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
+            LeaderJob::ConvertLinks => Box::pin(files.convert_links()).await,
+            LeaderJob::Expire(ages) => Box::pin(files.expire(ages)).await,
+            LeaderJob::MakeRoom(ages, pressure) => Box::pin(files.make_room(ages, pressure)).await,
+            LeaderJob::DropAbandoned(seen) => files.drop_abandoned(seen).await,
         }
     }
 }
 
 /// Runs a job again and again while this peer leads.
-struct Upkeep {
+struct LeaderWorker {
     files: Files,
-    job: Job,
+    job: LeaderJob,
     pause: Duration,
     is_failing: bool,
 }
 
 pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
     let interval = service.local.settings.state_sync_interval;
-    let ages = Ages::default();
+    let ages = RemovalAges::default();
     let jobs = [
-        (Job::Update, TICK),
-        (Job::CheckClaims, TICK),
-        (Job::SplitPins { seen: 0 }, TICK),
-        (Job::ConvertPins { failures: 0 }, TICK),
-        (Job::ConvertLinks, TICK),
-        (Job::Expire(ages.clone()), interval),
-        (Job::MakeRoom(ages, Pressure::new()), interval.min(MEASURE)),
-        (Job::DropAbandoned(Vec::new()), ABANDONED),
+        (LeaderJob::Update, TICK),
+        (LeaderJob::CheckClaims, TICK),
+        (LeaderJob::SplitPins { seen: 0 }, TICK),
+        (LeaderJob::ConvertPins { failures: 0 }, TICK),
+        (LeaderJob::ConvertLinks, TICK),
+        (LeaderJob::Expire(ages.clone()), interval),
+        (LeaderJob::MakeRoom(ages, SpacePressure::new()), interval.min(MEASURE)),
+        (LeaderJob::DropAbandoned(Vec::new()), ABANDONED),
     ];
-    let upkeep =
-        |(job, pause)| Upkeep { files: service.view(Principal::board()), job, pause, is_failing: false };
+    let upkeep = |(job, pause)| LeaderWorker {
+        files: service.view(Principal::board()),
+        job,
+        pause,
+        is_failing: false,
+    };
     jobs.into_iter().map(|job| service.local.workers.start(upkeep(job))).collect()
 }
 
 #[async_trait]
-impl Worker for Upkeep {
+impl Worker for LeaderWorker {
     fn name(&self) -> String {
         self.job.labels().0.into()
     }
 
     async fn wait(&mut self, last: Option<Round>) {
         // Splitting spends its time waiting for the holders, which calls for no rest.
-        let worked = last.filter(|_| !matches!(self.job, Job::SplitPins { .. }));
+        let worked = last.filter(|_| !matches!(self.job, LeaderJob::SplitPins { .. }));
         let rest = worked.map_or(Duration::ZERO, |last| last.took * REST);
         runtime::doze(rest.clamp(self.pause, self.pause.saturating_mul(LONGEST_REST))).await;
     }
