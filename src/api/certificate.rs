@@ -41,7 +41,7 @@ pub(super) struct BoardCertificate {
     label: String,
     /// Whether a listener listens on IPv6. Such addresses may change daily, so they are left out otherwise.
     ipv6: AtomicBool,
-    current: smol::lock::Mutex<Option<Served>>,
+    current: smol::lock::Mutex<Option<ServedCertificate>>,
     /// When renewing the shared certificate last failed.
     failed: parking_lot::Mutex<Option<Instant>>,
 }
@@ -55,7 +55,7 @@ pub(super) struct CertificateSet {
     floating: Option<IpAddr>,
 }
 
-struct Served {
+struct ServedCertificate {
     shown: CertificateSet,
     acceptor: TlsAcceptor,
     /// For connections to the floating address.
@@ -88,8 +88,8 @@ fn key_of(issued: &IssuedCertificate) -> Option<Arc<CertifiedKey>> {
     certified(chain, PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok()?).ok().map(Arc::new)
 }
 
-impl Served {
-    fn new(shown: CertificateSet) -> Option<Served> {
+impl ServedCertificate {
+    fn new(shown: CertificateSet) -> Option<ServedCertificate> {
         let own = key_of(&shown.own)?;
         let shared = shown.shared.as_ref().map_or(Some(own.clone()), key_of)?;
         let acceptor = |is_floating| {
@@ -97,7 +97,7 @@ impl Served {
             let config = choosing(Arc::new(ByName { cluster_name, shared, own, is_floating })).ok()?;
             Some(TlsAcceptor::from(Arc::new(config)))
         };
-        Some(Served {
+        Some(ServedCertificate {
             acceptor: acceptor(false)?,
             floating_acceptor: acceptor(true)?,
             shown,
@@ -106,9 +106,14 @@ impl Served {
     }
 
     /// A missing or damaged file only costs a new certificate.
-    fn load(file: &Path) -> Option<Served> {
+    fn load(file: &Path) -> Option<ServedCertificate> {
         let own = serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
-        Served::new(CertificateSet { own, shared: None, cluster_name: String::new(), floating: None })
+        ServedCertificate::new(CertificateSet {
+            own,
+            shared: None,
+            cluster_name: String::new(),
+            floating: None,
+        })
     }
 }
 
@@ -134,10 +139,10 @@ impl BoardCertificate {
         self.renew(&mut *self.current.lock().await).await
     }
 
-    async fn renew(&self, current: &mut Option<Served>) -> Result<CertificateSet> {
+    async fn renew(&self, current: &mut Option<ServedCertificate>) -> Result<CertificateSet> {
         if current.is_none() {
             let file = self.file.clone();
-            *current = runtime::unblock(move || Served::load(&file)).await;
+            *current = runtime::unblock(move || ServedCertificate::load(&file)).await;
         }
         let known = current.as_ref().map(|served| served.shown.clone());
         let shown = self.check(known.as_ref().map(|known| known.own.clone())).await;
@@ -146,7 +151,7 @@ impl BoardCertificate {
         }
         let shown = shown?;
         if known.as_ref() != Some(&shown) {
-            let served = Served::new(shown.clone());
+            let served = ServedCertificate::new(shown.clone());
             *current = Some(served.ok_or_else(|| Error::internal("the new certificate cannot be served"))?);
         }
         Ok(shown)

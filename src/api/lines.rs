@@ -13,9 +13,9 @@ use std::io::Write as _;
 
 /// Peer ids as text: the same few in every line, and dear to make.
 #[derive(Default)]
-pub struct Holders(Vec<(PeerId, String)>);
+pub struct PeerIdCache(Vec<(PeerId, String)>);
 
-impl Holders {
+impl PeerIdCache {
     fn text(&mut self, peer: &PeerId) -> &str {
         let known = self.0.iter().position(|(id, _)| id == peer).unwrap_or_else(|| {
             self.0.push((*peer, peer.to_string()));
@@ -26,7 +26,7 @@ impl Holders {
 }
 
 /// A pin as `GET /allocations` lists it.
-pub fn append_pin(out: &mut Vec<u8>, pin: &Pin, holders: &mut Holders) -> Result<()> {
+pub fn append_pin(out: &mut Vec<u8>, pin: &Pin, holders: &mut PeerIdCache) -> Result<()> {
     let Pin {
         cid,
         kind,
@@ -156,7 +156,7 @@ mod tests {
             Pin { pin_update: Some(old), ..pin() },
             Pin { reference: Some(old), ..held },
         ];
-        let (mut written, mut wanted, mut holders) = (Vec::new(), Vec::new(), Holders::default());
+        let (mut written, mut wanted, mut holders) = (Vec::new(), Vec::new(), PeerIdCache::default());
         for pin in &pins {
             append_pin(&mut written, pin, &mut holders).expect("a line");
             json::append(&mut wanted, &pin.to_json()).expect("a line");

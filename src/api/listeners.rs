@@ -5,11 +5,11 @@ use super::certificate::{BoardCertificate, CertificateSet};
 use super::rest::{Rest, Uploads};
 use super::{gateway, metrics, pinning, proxy, redirect};
 use crate::http::access_control::AccessControl;
-use crate::http::auth::{Logins, ReadOnly};
+use crate::http::auth::{LoginState, ReadOnly};
 use crate::http::encryption::Encryption;
 use crate::http::middleware::Middleware;
-use crate::http::server::{Limits, Server, ServerConfig};
-use crate::http::tls::Tls;
+use crate::http::server::{Server, ServerConfig, ServerLimits};
+use crate::http::tls::TlsFiles;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -37,17 +37,17 @@ pub struct Listeners {
     folder: PeerFolder,
     cluster: Cluster,
     pub(super) test_alert: TestAlert,
-    logins: Arc<Logins>,
+    logins: Arc<LoginState>,
     certificate: Arc<BoardCertificate>,
     uploads: Uploads,
     /// What the open listeners go by; locked while they change.
     config: smol::lock::Mutex<Config>,
-    open: Mutex<Vec<Open>>,
+    open: Mutex<Vec<RunningListener>>,
     /// The REST API in the peer's folder. It stays open throughout, since reloads are asked for there.
     socket: Mutex<Option<Server>>,
 }
 
-struct Open {
+struct RunningListener {
     listener: &'static ListenerSpec,
     server: Server,
     scheme: &'static str,
@@ -57,7 +57,7 @@ struct Open {
     _page: Option<OpenPage>,
 }
 
-impl Open {
+impl RunningListener {
     fn into_servers(self) -> impl Iterator<Item = Server> {
         [self.server].into_iter().chain(self.redirect)
     }
@@ -79,7 +79,7 @@ impl Backend<'_> {
         what: &str,
         http: &HttpListener<'_>,
     ) -> Result<(AccessControl, ServerConfig)> {
-        let configured = Tls::of(what, self.folder, http.ssl_cert_file, http.ssl_key_file).await?;
+        let configured = TlsFiles::of(what, self.folder, http.ssl_cert_file, http.ssl_key_file).await?;
         let issued = http.issued_tls().then(|| {
             if http.listen.iter().filter_map(|address| host_port(address)?.ip()).any(|ip| ip.is_ipv6()) {
                 self.listeners.certificate.include_ipv6();
@@ -91,7 +91,7 @@ impl Backend<'_> {
         let access_control = AccessControl::of(http, self.folder, self.listeners.logins.clone(), &readers)?;
         let listen = http.listen.iter().map(ToString::to_string).collect();
         let tls = configured.map(Encryption::Configured).or(issued);
-        Ok((access_control, ServerConfig { listen, tls, limits: Limits::of(&http.limits) }))
+        Ok((access_control, ServerConfig { listen, tls, limits: ServerLimits::of(&http.limits) }))
     }
 }
 
@@ -115,7 +115,7 @@ impl Listeners {
             cluster: cluster.clone(),
 
             test_alert,
-            logins: Logins::new(cluster.local().accounts().clone(), cluster.local().keys())?,
+            logins: LoginState::new(cluster.local().accounts().clone(), cluster.local().keys())?,
             certificate: Arc::new(BoardCertificate::new(cluster.clone(), folder, &config.cluster.peername)),
             uploads: Uploads::new(config.restapi.clone().unwrap_or_default().upload_idle_timeout),
             config: smol::lock::Mutex::new(config.clone()),
@@ -151,12 +151,12 @@ impl Listeners {
             let http = config.http_listeners().find(|http| http.listener.section == listener.section)?;
             Some((http.api, config.restapi.as_ref().map(|api| &api.read_only_users)))
         }
-        let changed: Vec<Open> = self
+        let changed: Vec<RunningListener> = self
             .open
             .lock()
             .extract_if(.., |open| api(old, open.listener) != api(new, open.listener))
             .collect();
-        close(changed.into_iter().flat_map(Open::into_servers)).await;
+        close(changed.into_iter().flat_map(RunningListener::into_servers)).await;
         for http in new.http_listeners().collect::<Vec<_>>() {
             let (listener, section) = (http.listener, http.listener.section);
             if self.with_server(section, |_| ()).is_some() {
@@ -182,7 +182,7 @@ impl Listeners {
         Ok(())
     }
 
-    async fn open_one(self: &Arc<Self>, http: &HttpListener<'_>, config: &Config) -> Result<Open> {
+    async fn open_one(self: &Arc<Self>, http: &HttpListener<'_>, config: &Config) -> Result<RunningListener> {
         let backend = &Backend { config, folder: &self.folder, cluster: &self.cluster, listeners: self };
         let server = match http.api {
             Api::Rest(section) => start_rest(http, section, backend).await,
@@ -211,7 +211,7 @@ impl Listeners {
                 is_announced: everywhere.is_some(),
             })
         });
-        Ok(Open {
+        Ok(RunningListener {
             listener: http.listener,
             _page: page,
             server,
@@ -239,7 +239,7 @@ impl Listeners {
                 .collect(),
             false => vec![*at],
         };
-        let shown = |Open { listener, server, scheme, .. }: &Open| {
+        let shown = |RunningListener { listener, server, scheme, .. }: &RunningListener| {
             let beyond: Vec<SocketAddr> =
                 server.local_addrs().into_iter().filter(|at| !at.ip().is_loopback()).collect();
             let port = beyond.first()?.port();
@@ -275,7 +275,7 @@ impl Listeners {
         let _unchanged = self.config.lock().await;
         let open = std::mem::take(&mut *self.open.lock());
         let socket = self.socket.lock().take();
-        close(open.into_iter().flat_map(Open::into_servers).chain(socket)).await;
+        close(open.into_iter().flat_map(RunningListener::into_servers).chain(socket)).await;
     }
 }
 
@@ -320,7 +320,7 @@ async fn start_rest(
 
 /// Serves the REST API on the socket of the peer's folder, to which the folder itself controls access: nobody is asked for a
 /// password there. Where no socket can be made the commands take the way of all others.
-async fn start_own(path: &Path, rest: Rest, limits: Limits) -> Option<Server> {
+async fn start_own(path: &Path, rest: Rest, limits: ServerLimits) -> Option<Server> {
     let listen = vec![format!("/unix{}", path.display())];
     let started = Server::bind(ServerConfig { listen, tls: None, limits }, Arc::new(rest)).await;
     let closed = started.and_then(|server| {

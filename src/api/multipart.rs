@@ -76,7 +76,7 @@ where
 
 /// What comes next in the stream.
 #[derive(Debug, PartialEq, Eq)]
-enum At {
+enum ParserState {
     Preamble,
     /// Just behind a boundary.
     Boundary,
@@ -87,8 +87,8 @@ enum At {
 struct Parser<S> {
     body: S,
     buffer: BytesMut,
-    needle: Needle,
-    at: At,
+    needle: BoundaryFinder,
+    at: ParserState,
     parts: usize,
     /// For messages: the part that came last.
     last: BString,
@@ -98,27 +98,27 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
     fn new(body: S, boundary: &str) -> Self {
         // The first boundary may have no line break before it; with one in front all look the same.
         let buffer = BytesMut::from(&b"\r\n"[..]);
-        let needle = Needle::new(format!("\r\n--{boundary}").into_bytes());
-        Parser { body, buffer, needle, at: At::Preamble, parts: 0, last: BString::default() }
+        let needle = BoundaryFinder::new(format!("\r\n--{boundary}").into_bytes());
+        Parser { body, buffer, needle, at: ParserState::Preamble, parts: 0, last: BString::default() }
     }
 
     async fn next(&mut self) -> Result<Option<AddPart>> {
         loop {
             match self.at {
-                At::End => return Ok(None),
-                At::Preamble => {
+                ParserState::End => return Ok(None),
+                ParserState::Preamble => {
                     if let Some(at) = self.needle.find(&self.buffer) {
                         self.buffer.advance(at + self.needle.len());
-                        self.at = At::Boundary;
+                        self.at = ParserState::Boundary;
                     } else if self.buffer.len() > MAX_PREAMBLE {
                         return Err(Error::invalid("multipart: no boundary at the beginning of the body"));
                     } else {
                         self.fill().await?;
                     }
                 }
-                At::Boundary => {
+                ParserState::Boundary => {
                     if self.closing().await? {
-                        self.at = At::End;
+                        self.at = ParserState::End;
                         if self.parts == 0 {
                             return Err(Error::invalid("the upload contains no file"));
                         }
@@ -134,15 +134,15 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
                     }
                     self.last.clone_from(&headers.path);
                     let kind = match headers.kind {
-                        Kind::File => {
-                            self.at = At::File;
+                        PartType::File => {
+                            self.at = ParserState::File;
                             PartKind::File
                         }
-                        Kind::Directory => {
+                        PartType::Directory => {
                             self.small_content(0, "a folder").await?;
                             PartKind::Directory
                         }
-                        Kind::Symlink => {
+                        PartType::Symlink => {
                             let target = self.small_content(MAX_TARGET, "a symbolic link").await?;
                             if target.is_empty() || target.contains(&0) {
                                 return Err(Error::invalid(format!(
@@ -156,7 +156,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
                     let PartHeaders { path, attributes, .. } = headers;
                     return Ok(Some(AddPart::Begin { path, kind, attributes }));
                 }
-                At::File => {
+                ParserState::File => {
                     if let Some(data) = self.content().await? {
                         return Ok(Some(AddPart::Data(data)));
                     }
@@ -189,7 +189,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
                 let data = self.buffer.split_to(at).freeze();
                 if data.is_empty() {
                     self.buffer.advance(self.needle.len());
-                    self.at = At::Boundary;
+                    self.at = ParserState::Boundary;
                     return Ok(None);
                 }
                 return Ok(Some(data));
@@ -243,7 +243,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
 
     /// The header lines of a part, up to and without the blank line.
     async fn header_block(&mut self) -> Result<Bytes> {
-        let blank = Needle::new(b"\r\n\r\n".to_vec());
+        let blank = BoundaryFinder::new(b"\r\n\r\n".to_vec());
         loop {
             if self.buffer.starts_with(b"\r\n") {
                 self.buffer.advance(2);
@@ -267,7 +267,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum PartType {
     File,
     Directory,
     Symlink,
@@ -276,14 +276,14 @@ enum Kind {
 #[derive(Debug, PartialEq, Eq)]
 struct PartHeaders {
     path: BString,
-    kind: Kind,
+    kind: PartType,
     attributes: Attributes,
 }
 
 impl PartHeaders {
     fn parse(block: &[u8]) -> Result<Self> {
         let mut headers =
-            PartHeaders { path: BString::default(), kind: Kind::File, attributes: Attributes::default() };
+            PartHeaders { path: BString::default(), kind: PartType::File, attributes: Attributes::default() };
         for line in block.split_str("\r\n").filter(|line| !line.is_empty()) {
             let (name, value) = line.split_once_str(":").ok_or_else(|| {
                 Error::invalid(format!("multipart: \"{}\" is not a header line", line.as_bstr()))
@@ -302,9 +302,9 @@ impl PartHeaders {
                 b"content-type" => {
                     let kind = value.split(|b| *b == b';').next().unwrap_or_default().trim_ascii();
                     if kind.eq_ignore_ascii_case(b"application/x-directory") {
-                        headers.kind = Kind::Directory;
+                        headers.kind = PartType::Directory;
                     } else if kind.eq_ignore_ascii_case(b"application/symlink") {
-                        headers.kind = Kind::Symlink;
+                        headers.kind = PartType::Symlink;
                     } else if kind.to_ascii_lowercase().starts_with(b"multipart/") {
                         return Err(Error::invalid("multipart: nested parts are not supported"));
                     }
@@ -390,19 +390,19 @@ fn parameter(text: &[u8], wanted: &str) -> Option<BString> {
 }
 
 /// Searches bytes by Horspool's method: it looks at about one byte in a boundary's length.
-struct Needle {
+struct BoundaryFinder {
     bytes: Vec<u8>,
     skip: [u8; 256],
 }
 
-impl Needle {
+impl BoundaryFinder {
     fn new(bytes: Vec<u8>) -> Self {
         let clamp = |n: usize| u8::try_from(n).unwrap_or(u8::MAX);
         let mut skip = [clamp(bytes.len()); 256];
         for (at, byte) in bytes.iter().enumerate().take(bytes.len() - 1) {
             skip[usize::from(*byte)] = clamp(bytes.len() - 1 - at);
         }
-        Needle { bytes, skip }
+        BoundaryFinder { bytes, skip }
     }
 
     fn len(&self) -> usize {

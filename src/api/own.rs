@@ -5,7 +5,7 @@
 //! address: with the plain password of the file, or with an expiring token that is signed by a hashed one, which cannot be
 //! typed. The certificate is not checked: it is our own file, on our own machine, and may well be what is wrong.
 
-use crate::http::auth::token::{self, Claims};
+use crate::http::auth::token::{self, TokenPayload};
 use crate::http::endpoint::{Address, Endpoint};
 use bytes::Bytes;
 use hyper::header::AUTHORIZATION;
@@ -68,7 +68,7 @@ fn authorization(api: &RestApiConfig, secret: &Secret) -> Result<Option<String>>
         let pair = data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes());
         return Ok(Some(format!("Basic {pair}")));
     }
-    let claims = Claims::of(user, Some(Timestamp::now().plus(TOKEN_LIFE)));
+    let claims = TokenPayload::of(user, Some(Timestamp::now().plus(TOKEN_LIFE)));
     let password = Password::parse(password).context(format!("the user \"{user}\""))?;
     Ok(token::issue(&claims, &password, secret.psk().as_ref()).map(|token| format!("Bearer {token}")))
 }
@@ -161,12 +161,12 @@ impl OwnApi {
     fn decode(&self, path: &str, status: StatusCode, body: &[u8]) -> Result<Value> {
         let body = String::from_utf8_lossy(body);
         if status.as_u16() >= 400 {
-            let said: Option<ErrorBody> = serde_json::from_str(&body).ok();
-            let said = said.map_or_else(
+            let message: Option<ErrorBody> = serde_json::from_str(&body).ok();
+            let message = message.map_or_else(
                 || format!("status {}: {}", status.as_u16(), body.trim()),
                 |error| error.message,
             );
-            return Err(Error::new(Kind::Conflict, said));
+            return Err(Error::new(Kind::Conflict, message));
         }
         // Streamed answers are one value per line.
         let values: std::result::Result<Vec<Value>, _> =

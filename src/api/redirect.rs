@@ -2,8 +2,8 @@
 
 use crate::http::browsers::without_port;
 use crate::http::encryption::insist;
-use crate::http::server::{Limits, Server, ServerConfig};
-use crate::http::{full, Remote, Request, Response, Service};
+use crate::http::server::{Server, ServerConfig, ServerLimits};
+use crate::http::{full, RemoteAddress, Request, Response, Service};
 use async_trait::async_trait;
 use hyper::header::{HeaderValue, HOST};
 use hyper::StatusCode;
@@ -24,7 +24,7 @@ pub(super) async fn bind(port: u32, page_port: u16) -> Result<Server> {
 
 /// Redirects from a socket that systemd has opened.
 pub fn adopt(listener: TcpListener, page_port: u16) -> Result<Server> {
-    Server::adopt(listener, Limits::default(), Arc::new(Redirect { page_port }))
+    Server::adopt(listener, ServerLimits::default(), Arc::new(Redirect { page_port }))
 }
 
 #[async_trait]
@@ -39,7 +39,7 @@ impl Service for Redirect {
 
     async fn call(&self, request: Request) -> Response {
         let (mut head, _) = request.into_parts();
-        let remote = head.extensions.get::<Remote>().and_then(|remote| remote.0);
+        let remote = head.extensions.get::<RemoteAddress>().and_then(|remote| remote.0);
         if !remote.is_some_and(|remote| is_nearby(remote.ip())) {
             return self.failure(&Error::forbidden("this port answers only the board's own network"));
         }

@@ -1,8 +1,8 @@
 //! PUT, MKCOL, DELETE, COPY and MOVE.
 
 use super::checksums::ExpectedChecksums;
-use super::conditions::Reach;
-use super::{refuse, response, Answer, DavCall, Refusal};
+use super::conditions::WriteExtent;
+use super::{refuse, response, DavCall, DavError, DavResult};
 use crate::http::{Body, Response};
 use crate::serving::entries::tag;
 use bytes::Bytes;
@@ -18,10 +18,10 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// Why something could not be put at a path: its folder is missing, or its name is not as expected.
-pub(super) fn unplaced(error: Error) -> Refusal {
+pub(super) fn unplaced(error: Error) -> DavError {
     match error.kind() {
-        Kind::NotFound => Refusal(StatusCode::CONFLICT, error.to_string()),
-        Kind::Conflict => Refusal(StatusCode::PRECONDITION_FAILED, error.to_string()),
+        Kind::NotFound => DavError(StatusCode::CONFLICT, error.to_string()),
+        Kind::Conflict => DavError(StatusCode::PRECONDITION_FAILED, error.to_string()),
         _ => error.into(),
     }
 }
@@ -66,7 +66,7 @@ impl DavCall {
         )
     }
 
-    pub(super) async fn put(mut self) -> Answer {
+    pub(super) async fn put(mut self) -> DavResult {
         if self.call.headers.contains_key("content-range") {
             return refuse(StatusCode::BAD_REQUEST, "a part of a file cannot be replaced: send all of it");
         }
@@ -77,9 +77,9 @@ impl DavCall {
         let seen = current.as_ref().map(|current| current.node.expected());
         let taken = if self.is_conditional() { OnConflict::Expect(seen) } else { OnConflict::Replace };
         let target = self.files.target(&self.path, taken).map_err(unplaced)?;
-        self.pass(
+        self.check_preconditions(
             current.as_ref(),
-            &[(&self.path, if seen.is_some() { Reach::Content } else { Reach::Name })],
+            &[(&self.path, if seen.is_some() { WriteExtent::Content } else { WriteExtent::Name })],
         )
         .await?;
         let length = ["x-expected-entity-length", "content-length"]
@@ -108,14 +108,14 @@ impl DavCall {
         }
     }
 
-    async fn set_given_time(&self, path: &TreePath, placed: &PlacedEntry) -> Answer<()> {
+    async fn set_given_time(&self, path: &TreePath, placed: &PlacedEntry) -> DavResult<()> {
         if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
             self.files.set(&self.files.get(path)?, vec![EntrySetting::Modified(time)]).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn make_folder(mut self) -> Answer {
+    pub(super) async fn make_folder(mut self) -> DavResult {
         let exists = || refuse(StatusCode::METHOD_NOT_ALLOWED, "this name already exists");
         if self.call.body.try_next().await?.is_some() {
             return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "MKCOL takes no body");
@@ -124,7 +124,7 @@ impl DavCall {
             return exists();
         }
         let target = self.files.target(&self.path, OnConflict::Refuse).map_err(unplaced)?;
-        self.pass(None, &[(&self.path, Reach::Name)]).await?;
+        self.check_preconditions(None, &[(&self.path, WriteExtent::Name)]).await?;
         let placed = match self.files.make_folder(&target, Folder::default()).await {
             Err(error) if error.kind() == Kind::Conflict => return exists(),
             made => made.map_err(unplaced)?,
@@ -133,15 +133,15 @@ impl DavCall {
         Ok(self.placed(&placed))
     }
 
-    pub(super) async fn delete(self) -> Answer {
+    pub(super) async fn delete(self) -> DavResult {
         let current = self.files.get(&self.path)?;
-        let locks = self.pass(Some(&current), &[(&self.path, Reach::Name)]).await?;
+        let locks = self.check_preconditions(Some(&current), &[(&self.path, WriteExtent::Name)]).await?;
         self.files.remove(&current).await?;
         self.clear(&locks).await;
         Ok(response(StatusCode::NO_CONTENT, &[], String::new()))
     }
 
-    pub(super) async fn transfer(self, moves: bool) -> Answer {
+    pub(super) async fn transfer(self, moves: bool) -> DavResult {
         let from = self.files.get(&self.path)?;
         let destination = self
             .call
@@ -174,8 +174,11 @@ impl DavCall {
             return refuse(StatusCode::CONFLICT, "the destination is a folder: add the file's name to it");
         }
         let target = self.files.target(&to, taken).map_err(unplaced)?;
-        let writes = [(&self.path, if moves { Reach::Name } else { Reach::Nothing }), (&to, Reach::Name)];
-        let locks = self.pass(Some(&from), &writes).await?;
+        let writes = [
+            (&self.path, if moves { WriteExtent::Name } else { WriteExtent::Nothing }),
+            (&to, WriteExtent::Name),
+        ];
+        let locks = self.check_preconditions(Some(&from), &writes).await?;
         let placed = match moves {
             true => self.files.rename(from, &target).await,
             false => self.files.copy(&from, &target, self.depth()? != Some(0)).await,

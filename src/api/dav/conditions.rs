@@ -1,6 +1,6 @@
 //! What a write has to pass: `If-Match`, `If-None-Match`, `If-Unmodified-Since`, WebDAV's `If`, and other clients' locks.
 
-use super::{refuse, Answer, DavCall};
+use super::{refuse, DavCall, DavResult};
 use crate::serving::conditions::{is_unmodified, judge};
 use crate::serving::entries::tag;
 use hyper::StatusCode;
@@ -10,7 +10,7 @@ use pinfold_state::tree::NodePath;
 
 /// One parenthesis of an `If` header: all of its conditions must hold for its resource.
 #[derive(Debug, PartialEq)]
-struct List<'h> {
+struct ConditionList<'h> {
     url: Option<&'h str>,
     /// Each with whether it is negated.
     conditions: Vec<(bool, Condition<'h>)>,
@@ -22,7 +22,7 @@ enum Condition<'h> {
     Tag(&'h str),
 }
 
-fn parse(mut rest: &str) -> Option<Vec<List<'_>>> {
+fn parse(mut rest: &str) -> Option<Vec<ConditionList<'_>>> {
     let (mut lists, mut url, mut open, mut not) = (Vec::new(), None, None::<Vec<_>>, false);
     loop {
         rest = rest.trim_start();
@@ -42,7 +42,9 @@ fn parse(mut rest: &str) -> Option<Vec<List<'_>>> {
             ("N" | "n", Some(_)) => not = true,
             ("<", Some(list)) => list.push((std::mem::take(&mut not), Condition::Token(inside))),
             ("[", Some(list)) => list.push((std::mem::take(&mut not), Condition::Tag(inside))),
-            (")", Some(list)) if !list.is_empty() => lists.push(List { url, conditions: open.take()? }),
+            (")", Some(list)) if !list.is_empty() => {
+                lists.push(ConditionList { url, conditions: open.take()? })
+            }
             _ => return None,
         }
     }
@@ -50,7 +52,7 @@ fn parse(mut rest: &str) -> Option<Vec<List<'_>>> {
 
 /// How much of the tree a write changes at a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum WriteExtent {
     Nothing,
     Content,
     /// Also what its folder lists, and everything below it.
@@ -61,12 +63,12 @@ pub(super) fn covers(lock: &Lock, path: &TreePath) -> bool {
     TreePath::parse(&lock.path).is_ok_and(|root| path.is_within(&root) && (lock.deep || root.is_within(path)))
 }
 
-fn guards(lock: &Lock, path: &TreePath, reach: Reach) -> bool {
+fn guards(lock: &Lock, path: &TreePath, reach: WriteExtent) -> bool {
     let is_around = || {
         path.split().is_ok_and(|(folder, _)| covers(lock, &folder))
             || TreePath::parse(&lock.path).is_ok_and(|root| root.is_within(path))
     };
-    reach != Reach::Nothing && covers(lock, path) || reach == Reach::Name && is_around()
+    reach != WriteExtent::Nothing && covers(lock, path) || reach == WriteExtent::Name && is_around()
 }
 
 impl DavCall {
@@ -78,13 +80,13 @@ impl DavCall {
             || self.call.header("if").is_some_and(|header| header.contains('['))
     }
 
-    fn lists(&self) -> Answer<Vec<List<'_>>> {
+    fn lists(&self) -> DavResult<Vec<ConditionList<'_>>> {
         parse(self.call.header("if").unwrap_or_default())
             .map_or_else(|| refuse(StatusCode::BAD_REQUEST, "the If header is malformed"), Ok)
     }
 
     /// The lock tokens that the client submits.
-    pub(super) fn tokens(&self) -> Answer<Vec<&str>> {
+    pub(super) fn tokens(&self) -> DavResult<Vec<&str>> {
         let conditions = self.lists()?.into_iter().flat_map(|list| list.conditions);
         Ok(conditions
             .filter_map(|one| if let (false, Condition::Token(token)) = one { Some(token) } else { None })
@@ -92,11 +94,11 @@ impl DavCall {
     }
 
     /// Checks all conditions, where `current` is what the request's path has; the locks near the given paths.
-    pub(super) async fn pass(
+    pub(super) async fn check_preconditions(
         &self,
         current: Option<&NodePath>,
-        writes: &[(&TreePath, Reach)],
-    ) -> Answer<Locks> {
+        writes: &[(&TreePath, WriteExtent)],
+    ) -> DavResult<Locks> {
         let mut locks = Locks::default();
         for (path, _) in writes {
             let earlier = std::mem::replace(&mut locks, self.files.locks(path, LockRequest::Look).await?);
@@ -129,7 +131,7 @@ impl DavCall {
         Ok(locks)
     }
 
-    fn holds(&self, list: &List<'_>, locks: &Locks, writes: &[(&TreePath, Reach)]) -> bool {
+    fn holds(&self, list: &ConditionList<'_>, locks: &Locks, writes: &[(&TreePath, WriteExtent)]) -> bool {
         let Ok(path) = list.url.map_or_else(|| Ok(self.path.clone()), |url| self.path_of(url)) else {
             return false;
         };
@@ -152,7 +154,7 @@ impl DavCall {
     }
 }
 
-pub(super) fn locked<T>() -> Answer<T> {
+pub(super) fn locked<T>() -> DavResult<T> {
     refuse(
         StatusCode::LOCKED,
         "another program has locked this: close it there, or wait for the lock to expire",
@@ -169,7 +171,7 @@ mod tests {
         assert_eq!(lists[0].conditions, [(false, Condition::Token("t:1")), (false, Condition::Tag("\"x\""))]);
         assert_eq!(
             lists[1],
-            List { url: Some("/dav/a"), conditions: vec![(true, Condition::Token("DAV:no-lock"))] }
+            ConditionList { url: Some("/dav/a"), conditions: vec![(true, Condition::Token("DAV:no-lock"))] }
         );
         for bad in ["(", "()", "((<a>))", "(<a)", "[\"x\"]", "(Nö<a>)", "ä", "(<a>) x"] {
             assert_eq!(parse(bad), None, "{bad}");

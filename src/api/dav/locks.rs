@@ -1,8 +1,8 @@
 //! LOCK and UNLOCK.
 
 use super::changes::unplaced;
-use super::conditions::{covers, locked, Reach};
-use super::{refuse, response, xml, Answer, DavCall};
+use super::conditions::{covers, locked, WriteExtent};
+use super::{refuse, response, xml, DavCall, DavResult};
 use futures::stream::{self, StreamExt as _};
 use hyper::header::HeaderValue;
 use hyper::StatusCode;
@@ -34,15 +34,15 @@ pub(super) fn active(root: &str, lock: &Lock) -> String {
 }
 
 impl DavCall {
-    pub(super) async fn lock(mut self) -> Answer {
+    pub(super) async fn lock(mut self) -> DavResult {
         let (body, current) = (self.body().await?, self.files.find(&self.path)?);
         // This also refuses the top folder, whose lock would reach into everybody's private one.
         let target = self.files.target(&self.path, OnConflict::Refuse).map_err(unplaced)?;
         current.as_ref().map_or(Ok(()), |current| self.files.check_write(current))?;
         let locks = self
-            .pass(
+            .check_preconditions(
                 current.as_ref(),
-                &[(&self.path, if current.is_some() { Reach::Nothing } else { Reach::Name })],
+                &[(&self.path, if current.is_some() { WriteExtent::Nothing } else { WriteExtent::Name })],
             )
             .await?;
         let lock = match &body {
@@ -111,7 +111,7 @@ impl DavCall {
         }
     }
 
-    fn wanted(&self, body: &str, locks: &Locks) -> Answer<Lock> {
+    fn wanted(&self, body: &str, locks: &Locks) -> DavResult<Lock> {
         let document = xml::parse(body, "lockinfo")?;
         let owner = xml::child(document.root_element(), "owner").map(xml::standalone).unwrap_or_default();
         let Some(scope) =
@@ -127,7 +127,7 @@ impl DavCall {
         })
     }
 
-    fn refreshed(&self, locks: &Locks) -> Answer<Lock> {
+    fn refreshed(&self, locks: &Locks) -> DavResult<Lock> {
         for token in self.tokens()? {
             let plain = self.plain_lock(token.to_owned());
             match self.own(locks, token) {
@@ -147,7 +147,7 @@ impl DavCall {
         })
     }
 
-    pub(super) async fn unlock(self) -> Answer {
+    pub(super) async fn unlock(self) -> DavResult {
         // Explorer leaves out the brackets.
         let Some(token) = self.call.header("lock-token").map(|token| token.trim_matches(['<', '>'])) else {
             return refuse(StatusCode::BAD_REQUEST, "the Lock-Token header is missing");

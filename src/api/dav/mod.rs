@@ -20,7 +20,7 @@ mod xml;
 
 pub(super) use properties::of_server;
 
-use super::serving::blocks::Blocks;
+use super::serving::blocks::BlockReader;
 use super::serving::entries;
 use crate::http::middleware::Call;
 use crate::http::query::decode;
@@ -44,21 +44,21 @@ struct DavCall {
 }
 
 /// Why a request fails: clients act on the status, people read the sentence.
-struct Refusal(StatusCode, String);
+struct DavError(StatusCode, String);
 
-type Answer<T = Response> = Result<T, Refusal>;
+type DavResult<T = Response> = Result<T, DavError>;
 
-fn refuse<T>(status: StatusCode, why: &str) -> Answer<T> {
-    Err(Refusal(status, why.to_owned()))
+fn refuse<T>(status: StatusCode, why: &str) -> DavResult<T> {
+    Err(DavError(status, why.to_owned()))
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for DavError {
+    fn from(error: Error) -> DavError {
         let status = match error.kind() {
             Kind::TooLarge => StatusCode::INSUFFICIENT_STORAGE,
             kind => super::precise_status(kind),
         };
-        Refusal(status, error.message().to_owned())
+        DavError(status, error.message().to_owned())
     }
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn answer(method: &str, files: Files, call: Call) -> Response {
             _ => dav.unlock().await,
         }
     };
-    Box::pin(answering).await.unwrap_or_else(|Refusal(status, why)| {
+    Box::pin(answering).await.unwrap_or_else(|DavError(status, why)| {
         let allow = if status == StatusCode::METHOD_NOT_ALLOWED { METHODS } else { "" };
         // Explorer would remember a 404 for a minute.
         let headers = [
@@ -109,17 +109,17 @@ pub(super) async fn answer(method: &str, files: Files, call: Call) -> Response {
 }
 
 impl DavCall {
-    async fn get(self) -> Answer {
+    async fn get(self) -> DavResult {
         let node = self.files.get(&self.path)?.node;
         if node.is_folder() {
             let hint = "This is a network drive: connect to this address with a file manager or another WebDAV client.\n";
             return Ok(response(StatusCode::OK, &[("content-type", TEXT)], hint.into()));
         }
-        Ok(entries::send(Blocks::of_entry(&self.files, &node)?, &node, &self.call).await?)
+        Ok(entries::send(BlockReader::of_entry(&self.files, &node)?, &node, &self.call).await?)
     }
 
     /// The `Depth` header; `None` is infinity, which is also the default.
-    fn depth(&self) -> Answer<Option<u8>> {
+    fn depth(&self) -> DavResult<Option<u8>> {
         // Office appends ",noroot".
         match self
             .call
@@ -136,7 +136,7 @@ impl DavCall {
     }
 
     /// The path that a URL in a header names. Its host is ignored, since a proxy may have changed ours.
-    fn path_of(&self, url: &str) -> Answer<TreePath> {
+    fn path_of(&self, url: &str) -> DavResult<TreePath> {
         let path = match url.split_once("://").filter(|_| !url.starts_with('/')) {
             Some((_, rest)) => rest.find('/').map_or("", |start| &rest[start..]),
             None => url,

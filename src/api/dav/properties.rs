@@ -1,7 +1,7 @@
 //! PROPFIND and PROPPATCH. A property is known by `{namespace}name`.
 
-use super::conditions::{covers, Reach};
-use super::{locks, xml, Answer, DavCall, DRIVE};
+use super::conditions::{covers, WriteExtent};
+use super::{locks, xml, DavCall, DavResult, DRIVE};
 use crate::http::middleware::Call;
 use crate::http::{streamed, Response};
 use crate::serving::entries::{http_date, length, tag};
@@ -78,7 +78,7 @@ pub(crate) fn of_server(call: &Call) -> pinfold_base::Result<Response> {
 
 /// What a PROPFIND asks for, and what is needed to answer it.
 #[derive(Default)]
-struct Wish {
+struct PropfindRequest {
     named: Vec<String>,
     all: bool,
     only_names: bool,
@@ -90,9 +90,9 @@ struct Wish {
     room: Option<u64>,
 }
 
-impl Wish {
-    fn read(body: Option<&str>) -> Answer<Wish> {
-        let Some(body) = body else { return Ok(Wish { all: true, ..Wish::default() }) };
+impl PropfindRequest {
+    fn read(body: Option<&str>) -> DavResult<PropfindRequest> {
+        let Some(body) = body else { return Ok(PropfindRequest { all: true, ..PropfindRequest::default() }) };
         let document = xml::parse(body, "propfind")?;
         let part = |name| xml::child(document.root_element(), name);
         let (list, only_names) = (part("prop").or(part("include")), part("propname").is_some());
@@ -101,7 +101,7 @@ impl Wish {
             return xml::malformed("it has none of prop, allprop and propname");
         }
         let named = list.iter().flat_map(Node::children).filter(Node::is_element).map(key).collect();
-        Ok(Wish { named, all, only_names, ..Wish::default() })
+        Ok(PropfindRequest { named, all, only_names, ..PropfindRequest::default() })
     }
 
     fn live(&self, key: &str, entry: &Entry, path: &dyn Fn() -> Option<TreePath>) -> Option<String> {
@@ -182,7 +182,7 @@ fn setting(key: &str, value: Option<Node<'_, '_>>) -> Option<EntrySetting> {
 }
 
 /// The properties that a PROPPATCH names, in its order.
-fn patches(body: &str) -> Answer<Vec<(String, Option<EntrySetting>)>> {
+fn patches(body: &str) -> DavResult<Vec<(String, Option<EntrySetting>)>> {
     let (document, mut all) = (xml::parse(body, "propertyupdate")?, Vec::new());
     for step in document.root_element().children() {
         let sets = step.has_tag_name((xml::DAV, "set"));
@@ -195,42 +195,42 @@ fn patches(body: &str) -> Answer<Vec<(String, Option<EntrySetting>)>> {
 }
 
 impl DavCall {
-    pub(super) async fn find_properties(mut self) -> Answer {
-        let (mut wish, depth) = (Wish::read(self.body().await?.as_deref())?, self.depth()?);
+    pub(super) async fn find_properties(mut self) -> DavResult {
+        let (mut requested, depth) = (PropfindRequest::read(self.body().await?.as_deref())?, self.depth()?);
         let mut found = self.files.get(&self.path)?;
-        if depth.is_none() || wish.named.iter().any(|key| key.ends_with("quota-used-bytes")) {
+        if depth.is_none() || requested.named.iter().any(|key| key.ends_with("quota-used-bytes")) {
             found.node = self.files.with_visible_totals(found.node).await?;
         }
-        wish.is_single = depth == Some(0) || !found.node.is_folder();
+        requested.is_single = depth == Some(0) || !found.node.is_folder();
         if depth.is_none() && found.node.files() > MAX_DEEP {
             return Ok(xml::document(StatusCode::FORBIDDEN, "error", "<D:propfind-finite-depth/>"));
         }
-        if wish.all && wish.is_single || wish.named.iter().any(|key| key == LOCKS) {
+        if requested.all && requested.is_single || requested.named.iter().any(|key| key == LOCKS) {
             // Reading works without a leader.
-            wish.locks = self.files.locks(&self.path, LockRequest::Look).await.unwrap_or_default().held;
+            requested.locks = self.files.locks(&self.path, LockRequest::Look).await.unwrap_or_default().held;
         }
-        wish.room = self.files.free_space(&found);
-        wish.root = self.root;
+        requested.room = self.files.free_space(&found);
+        requested.root = self.root;
         let (path, [start, end]) = (self.path, xml::frame("multistatus"));
-        let href = format!("{}{}", wish.root, path.escaped());
-        let first = wish.describe(&href, &found.node, &|| Some(path.clone()));
+        let href = format!("{}{}", requested.root, path.escaped());
+        let first = requested.describe(&href, &found.node, &|| Some(path.clone()));
         let response = xml::document(StatusCode::MULTI_STATUS, "multistatus", &first);
-        if wish.is_single {
+        if requested.is_single {
             return Ok(response);
         }
         let below = if depth.is_none() { self.files.walk(&found.node) } else { self.files.list(&found.node) };
         let others = below.map_ok(move |(inside, node)| {
             let href = inside.split('/').fold(href.clone(), |href, name| href + "/" + &escaped(name));
-            wish.describe(&href, &node, &|| TreePath::parse(&format!("{path}/{inside}")).ok())
+            requested.describe(&href, &node, &|| TreePath::parse(&format!("{path}/{inside}")).ok())
         });
         let all = stream::iter([Ok(start + &first)]).chain(others).chain(stream::iter([Ok(end)]));
         Ok(response.map(|_| streamed(together(all), None)))
     }
 
-    pub(super) async fn patch_properties(mut self) -> Answer {
+    pub(super) async fn patch_properties(mut self) -> DavResult {
         let patches = patches(&self.body().await?.unwrap_or_default())?;
         let found = self.files.get(&self.path)?;
-        self.pass(Some(&found), &[(&self.path, Reach::Content)]).await?;
+        self.check_preconditions(Some(&found), &[(&self.path, WriteExtent::Content)]).await?;
         let (mut allowed, mut refused) = (String::new(), String::new());
         for (key, setting) in &patches {
             element(if setting.is_some() { &mut allowed } else { &mut refused }, key, "");

@@ -1,6 +1,6 @@
 //! XML from clients, within limits, and XML for them.
 
-use super::{refuse, response, Answer, DavCall, Refusal};
+use super::{refuse, response, DavCall, DavError, DavResult};
 use crate::http::Response;
 use hyper::StatusCode;
 use pinfold_base::error::Kind;
@@ -15,11 +15,11 @@ const MAX_DEPTH: usize = 32;
 
 impl DavCall {
     /// The request's body; `None` if it is blank.
-    pub(super) async fn body(&mut self) -> Answer<Option<String>> {
+    pub(super) async fn body(&mut self) -> DavResult<Option<String>> {
         let body =
             std::mem::take(&mut self.call.body).collect(MAX_BODY).await.map_err(|error| {
                 match error.kind() {
-                    Kind::TooLarge => Refusal(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
+                    Kind::TooLarge => DavError(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
                     _ => error.into(),
                 }
             })?;
@@ -39,12 +39,12 @@ fn decoded(body: &[u8]) -> Option<String> {
     String::from_utf16(&units?).ok()
 }
 
-pub(super) fn malformed<T>(why: &str) -> Answer<T> {
+pub(super) fn malformed<T>(why: &str) -> DavResult<T> {
     refuse(StatusCode::BAD_REQUEST, &format!("the request body is not valid WebDAV XML: {why}"))
 }
 
 /// Parses a document without a DTD, whose root must be the DAV element `root`.
-pub(super) fn parse<'t>(text: &'t str, root: &str) -> Answer<Document<'t>> {
+pub(super) fn parse<'t>(text: &'t str, root: &str) -> DavResult<Document<'t>> {
     let options = ParsingOptions { allow_dtd: false, nodes_limit: MAX_NODES, ..ParsingOptions::default() };
     let document =
         Document::parse_with_options(text, options).or_else(|error| malformed(&error.to_string()))?;

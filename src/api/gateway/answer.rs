@@ -1,18 +1,18 @@
 //! A content path answered: the file, the folder's page, or the blocks, with what lets others keep a copy of it.
 
-use super::page::{self, Links};
-use super::path::{follow, GatewayPath, Resolved};
-use super::redirects::{self, Answer};
-use super::{header, text, Gateway, Refused};
+use super::page::{self, LinkBase};
+use super::path::{follow, GatewayPath, ResolvedNode};
+use super::redirects::{self, RuleMatch};
+use super::{header, text, Gateway, GatewayError};
 use crate::http::{empty, full, streamed, Response, ResponseBody};
 use crate::precise_status;
 use crate::query::Query;
-use crate::serving::blocks::Blocks;
-use crate::serving::conditions::{judge, wanted, Instead};
-use crate::serving::file::{bytes, File};
-use crate::serving::form::{CarWish, Form, Wish};
+use crate::serving::blocks::BlockReader;
+use crate::serving::conditions::{judge, wanted, ConditionOutcome};
+use crate::serving::file::{bytes, ServedFile};
+use crate::serving::form::{CarOptions, FormatRequest, ResponseFormat};
 use crate::serving::name::{disposition, given};
-use crate::serving::tar::{Archive, Reading};
+use crate::serving::tar::{GetterSource, TarWriter};
 use crate::serving::{car, gathered, media, preview};
 use bstr::{BStr, ByteSlice as _};
 use bytes::Bytes;
@@ -38,7 +38,7 @@ const OWN_PAGE: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src '
 const PLAIN: &[u8] = b"/-_.~!$&'()*+,:;=@";
 
 #[derive(Clone)]
-pub(super) struct Asked<'r> {
+pub(super) struct GatewayRequest<'r> {
     pub(super) path: GatewayPath,
     /// The path as it stands in the address, decoded as far as its letters go.
     pub(super) address: String,
@@ -52,30 +52,36 @@ pub(super) struct Asked<'r> {
 }
 
 /// What is being answered, in the form that was wanted.
-struct Content<'r> {
-    asked: &'r Asked<'r>,
-    wish: Wish,
-    blocks: Arc<Blocks>,
+struct ResolvedContent<'r> {
+    asked: &'r GatewayRequest<'r>,
+    requested: FormatRequest,
+    blocks: Arc<BlockReader>,
     /// The blocks that need no fetching.
-    local: Arc<Blocks>,
-    found: Resolved,
+    local: Arc<BlockReader>,
+    found: ResolvedNode,
 }
 
 impl Gateway {
-    pub(super) async fn content(&self, files: &Files, asked: &Asked<'_>) -> Result<Response, Refused> {
+    pub(super) async fn content(
+        &self,
+        files: &Files,
+        asked: &GatewayRequest<'_>,
+    ) -> Result<Response, GatewayError> {
         let ipfs = files.ipfs_for(&[asked.path.root.to_string()]).await?;
-        let wish = Wish::of(asked.query, asked.headers);
+        let requested = FormatRequest::of(asked.query, asked.headers);
         let cached = asked.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let only_here = cached.is_some_and(|value| value.contains("only-if-cached"));
-        let blocks = Blocks::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit);
+        let blocks = BlockReader::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit);
         if only_here && blocks.get(&asked.path.root).await.is_err() {
             let text = format!("{:?} not in local datastore", asked.path.to_string());
-            return Err(Refused::new(StatusCode::PRECONDITION_FAILED, &text));
+            return Err(GatewayError::new(StatusCode::PRECONDITION_FAILED, &text));
         }
-        let local = Blocks::of(ipfs.block_reader(false)?, self.limit);
+        let local = BlockReader::of(ipfs.block_reader(false)?, self.limit);
         match follow(blocks.clone(), &asked.path).await {
-            Ok(found) => Content { asked, wish, blocks, local, found }.answer().await,
-            Err(error) if error.kind() == Kind::NotFound && asked.origin.is_some() && wish.form.is_none() => {
+            Ok(found) => ResolvedContent { asked, requested, blocks, local, found }.answer().await,
+            Err(error)
+                if error.kind() == Kind::NotFound && asked.origin.is_some() && requested.form.is_none() =>
+            {
                 let redirected = redirected(asked, &blocks, local).await?;
                 redirected.ok_or_else(|| unresolved(&asked.path, &error))
             }
@@ -86,10 +92,10 @@ impl Gateway {
 
 /// What the site's own rules say of an address that it lacks.
 async fn redirected(
-    asked: &Asked<'_>,
-    blocks: &Arc<Blocks>,
-    local: Arc<Blocks>,
-) -> Result<Option<Response>, Refused> {
+    asked: &GatewayRequest<'_>,
+    blocks: &Arc<BlockReader>,
+    local: Arc<BlockReader>,
+) -> Result<Option<Response>, GatewayError> {
     let rules = asked.path.sibling(&format!("/{}", redirects::FILE))?;
     let Ok(found) = follow(blocks.clone(), &rules).await else { return Ok(None) };
     let node = Node::load(&**blocks, &found.cid).await?;
@@ -99,8 +105,8 @@ async fn redirected(
     let file = gathered(unixfs::cat(blocks.clone(), found.cid, None).await?).await?;
     let (status, path) = match redirects::find(&file, &asked.address, asked.raw_query)? {
         None => return Ok(None),
-        Some(Answer::Elsewhere(status, address)) => return Ok(Some(moved(status, &address))),
-        Some(Answer::Content(status, path)) => (status, path),
+        Some(RuleMatch::Elsewhere(status, address)) => return Ok(Some(moved(status, &address))),
+        Some(RuleMatch::Content(status, path)) => (status, path),
     };
     let path = asked.path.sibling(&path)?;
     let found = follow(blocks.clone(), &path).await.map_err(|error| unresolved(&path, &error))?;
@@ -109,17 +115,23 @@ async fn redirected(
     // A page that says what is missing is sent whole, whatever part was wanted of the thing itself.
     let no_conditions = HeaderMap::new();
     let headers = if status == StatusCode::OK { asked.headers } else { &no_conditions };
-    let asked = Asked { path, address, headers, ..asked.clone() };
-    let mut response = Content { asked: &asked, wish: Wish::default(), blocks: blocks.clone(), local, found }
-        .answer()
-        .await?;
+    let asked = GatewayRequest { path, address, headers, ..asked.clone() };
+    let mut response = ResolvedContent {
+        asked: &asked,
+        requested: FormatRequest::default(),
+        blocks: blocks.clone(),
+        local,
+        found,
+    }
+    .answer()
+    .await?;
     if response.status() == StatusCode::OK {
         *response.status_mut() = status;
     }
     Ok(Some(response))
 }
 
-impl Asked<'_> {
+impl GatewayRequest<'_> {
     fn is_download(&self) -> bool {
         self.query.get("download") == Some("true")
     }
@@ -135,16 +147,16 @@ impl Asked<'_> {
         moved(StatusCode::MOVED_PERMANENTLY, &format!("{}/{query}", escaped(&self.address)))
     }
 
-    fn links(&self) -> Links {
+    fn links(&self) -> LinkBase {
         let here = self.address.split('/').filter(|name| !name.is_empty());
         let here: String = here.map(|name| format!("/{}", percent::encode(&raw::bytes(name)))).collect();
         let middleware = self.origin.as_ref().map(|host| format!("//{host}")).unwrap_or_default();
-        Links { here, middleware }
+        LinkBase { here, middleware }
     }
 }
 
-impl Content<'_> {
-    async fn answer(&self) -> Result<Response, Refused> {
+impl ResolvedContent<'_> {
+    async fn answer(&self) -> Result<Response, GatewayError> {
         let (asked, found) = (self.asked, &self.found);
         if !found.rest.is_empty() {
             let path = asked.path.to_string();
@@ -154,10 +166,10 @@ impl Content<'_> {
                  implemented: try reading {:?} instead",
                 path.trim_end_matches('/').strip_suffix(&inside).unwrap_or(&path)
             );
-            return Err(Refused::new(StatusCode::NOT_IMPLEMENTED, &text));
+            return Err(GatewayError::new(StatusCode::NOT_IMPLEMENTED, &text));
         }
         let mut response = self.in_form().await?;
-        if let Some(location) = &self.wish.location {
+        if let Some(location) = &self.requested.location {
             let location = format!("{}?{location}", escaped(&asked.address));
             response.headers_mut().insert(names::CONTENT_LOCATION, header(&location));
         }
@@ -166,30 +178,37 @@ impl Content<'_> {
         Ok(response)
     }
 
-    async fn in_form(&self) -> Result<Response, Refused> {
-        let bad = |text: &str| Err(Refused::new(StatusCode::BAD_REQUEST, text));
+    async fn in_form(&self) -> Result<Response, GatewayError> {
+        let bad = |text: &str| Err(GatewayError::new(StatusCode::BAD_REQUEST, text));
         let (cid, is_file) = (self.found.cid, [DAG_PB, RAW].contains(&self.found.cid.codec()));
-        match self.wish.form {
+        match self.requested.form {
             _ if is_file && self.asked.query.get("format") == Some("preview") => {
                 let mut response = preview::send(self.blocks.clone(), cid).await?;
                 response.headers_mut().insert(names::CACHE_CONTROL, header(FOR_A_WEEK));
                 Ok(response)
             }
-            Some(Form::Raw) => {
+            Some(ResponseFormat::Raw) => {
                 let block = self.blocks.get(&cid).await?;
-                self.whole(block, Form::Raw.media(), &format!("\"{cid}.raw\""), ("attachment", "bin"))
+                self.whole(
+                    block,
+                    ResponseFormat::Raw.media(),
+                    &format!("\"{cid}.raw\""),
+                    ("attachment", "bin"),
+                )
             }
-            Some(Form::Car) => self.car().await,
-            Some(Form::Tar) => self.tar().await,
-            Some(Form::IpnsRecord) => bad(&format!("{} is not an IPNS link", self.asked.path)),
-            Some(Form::Unknown) => bad("unsupported response format requested"),
-            Some(form @ (Form::DagJson | Form::DagCbor)) if is_file => Err(other_codec(form, &cid)),
+            Some(ResponseFormat::Car) => self.car().await,
+            Some(ResponseFormat::Tar) => self.tar().await,
+            Some(ResponseFormat::IpnsRecord) => bad(&format!("{} is not an IPNS link", self.asked.path)),
+            Some(ResponseFormat::Unknown) => bad("unsupported response format requested"),
+            Some(form @ (ResponseFormat::DagJson | ResponseFormat::DagCbor)) if is_file => {
+                Err(other_codec(form, &cid))
+            }
             _ if is_file => self.file_or_folder().await,
             _ => self.codec().await,
         }
     }
 
-    async fn file_or_folder(&self) -> Result<Response, Refused> {
+    async fn file_or_folder(&self) -> Result<Response, GatewayError> {
         let (asked, cid) = (self.asked, self.found.cid);
         let block = self.blocks.get(&cid).await?;
         let node = Node::read(&cid, block.clone())?;
@@ -225,7 +244,13 @@ impl Content<'_> {
     }
 
     /// A file or a symbolic link, under a tag and a name.
-    async fn file(&self, cid: Cid, node: Node, tag: &str, name: Option<&BStr>) -> Result<Response, Refused> {
+    async fn file(
+        &self,
+        cid: Cid,
+        node: Node,
+        tag: &str,
+        name: Option<&BStr>,
+    ) -> Result<Response, GatewayError> {
         let asked = self.asked;
         let given = given(asked.query);
         let size = match &node {
@@ -234,12 +259,12 @@ impl Content<'_> {
         };
         let range = match wanted(asked.headers, tag, size) {
             Ok(range) => range,
-            Err(instead) => return Ok(said(instead, tag)),
+            Err(instead) => return Ok(condition_response(instead, tag)),
         };
         let (response, media) = if let Node::Symlink(target) = node {
             (bytes(Bytes::from(Vec::from(target)), range), "inode/symlink".to_owned())
         } else {
-            let file = File { blocks: self.blocks.clone(), cid, size };
+            let file = ServedFile { blocks: self.blocks.clone(), cid, size };
             let name = given.as_deref().map(BStr::new).or(name);
             let media = match name.and_then(|name| media::by_name(name)) {
                 Some(media) => media,
@@ -264,10 +289,10 @@ impl Content<'_> {
         media: &str,
         tag: &str,
         (kind, extension): (&str, &str),
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, GatewayError> {
         let range = match wanted(self.asked.headers, tag, block.len() as u64) {
             Ok(range) => range,
-            Err(instead) => return Ok(said(instead, tag)),
+            Err(instead) => return Ok(condition_response(instead, tag)),
         };
         let mut response = labelled(bytes(block, range), media, tag, FOR_EVER);
         self.attached(&mut response, kind, &format!("{}.{extension}", self.found.cid));
@@ -282,10 +307,10 @@ impl Content<'_> {
         headers.insert(names::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     }
 
-    async fn car(&self) -> Result<Response, Refused> {
+    async fn car(&self) -> Result<Response, GatewayError> {
         let (asked, found) = (self.asked, &self.found);
-        let wish = CarWish::of(asked.query, &self.wish)?;
-        let options = format!("{} {wish:?}", asked.path);
+        let requested = CarOptions::of(asked.query, &self.requested)?;
+        let options = format!("{} {requested:?}", asked.path);
         let tag = format!("W/\"{}.car.{:08x}\"", asked.path.root, crc32fast::hash(options.as_bytes()));
         if let Err(instead) = judge(asked.headers, &[&tag]) {
             return Ok(instead.response(&tag, FOR_EVER));
@@ -293,17 +318,17 @@ impl Content<'_> {
         let body = match asked.head {
             true => empty(),
             false => {
-                let archive = car::archive(self.blocks.clone(), found.cid, &found.proof, &wish).await?;
+                let archive = car::archive(self.blocks.clone(), found.cid, &found.proof, &requested).await?;
                 streamed(archive, None)
             }
         };
-        let mut response = labelled(Response::new(body), &wish.media(), &tag, FOR_EVER);
+        let mut response = labelled(Response::new(body), &requested.media(), &tag, FOR_EVER);
         response.headers_mut().insert(names::ACCEPT_RANGES, HeaderValue::from_static("none"));
         self.attached(&mut response, "attachment", &format!("{}.car", asked.path.joined()));
         Ok(response)
     }
 
-    async fn tar(&self) -> Result<Response, Refused> {
+    async fn tar(&self) -> Result<Response, GatewayError> {
         let cid = self.found.cid;
         let tag = format!("W/\"{cid}.x-tar\"");
         if let Err(instead) = judge(self.asked.headers, &[&tag]) {
@@ -313,37 +338,38 @@ impl Content<'_> {
         let body = match self.asked.head {
             true => empty(),
             false => {
-                let source = Arc::new(Reading(self.blocks.clone()));
-                let archive = Archive::new(source, cid.to_string().into(), 0, entry, entries);
+                let source = Arc::new(GetterSource(self.blocks.clone()));
+                let archive = TarWriter::new(source, cid.to_string().into(), 0, entry, entries);
                 streamed(self.blocks.begin(archive.into_stream().boxed()).await?, None)
             }
         };
-        let mut response = labelled(Response::new(body), Form::Tar.media(), &tag, FOR_EVER);
+        let mut response = labelled(Response::new(body), ResponseFormat::Tar.media(), &tag, FOR_EVER);
         self.attached(&mut response, "attachment", &format!("{cid}.tar"));
         Ok(response)
     }
 
     /// A block that is no file.
-    async fn codec(&self) -> Result<Response, Refused> {
+    async fn codec(&self) -> Result<Response, GatewayError> {
         let (asked, cid) = (self.asked, self.found.cid);
         let (own, others) = match cid.codec() {
-            DAG_JSON => (Form::DagJson, [Form::DagJson, Form::Json]),
-            DAG_CBOR => (Form::DagCbor, [Form::DagCbor, Form::Cbor]),
-            JSON => (Form::Json, [Form::DagJson, Form::Json]),
-            CBOR => (Form::Cbor, [Form::DagCbor, Form::Cbor]),
+            DAG_JSON => (ResponseFormat::DagJson, [ResponseFormat::DagJson, ResponseFormat::Json]),
+            DAG_CBOR => (ResponseFormat::DagCbor, [ResponseFormat::DagCbor, ResponseFormat::Cbor]),
+            JSON => (ResponseFormat::Json, [ResponseFormat::DagJson, ResponseFormat::Json]),
+            CBOR => (ResponseFormat::Cbor, [ResponseFormat::DagCbor, ResponseFormat::Cbor]),
             other => {
                 let text = format!(
                     "{cid} has the codec 0x{other:x}, which is not a file: fetch it with ?format=raw"
                 );
-                return Err(Refused::new(StatusCode::NOT_ACCEPTABLE, &text));
+                return Err(GatewayError::new(StatusCode::NOT_ACCEPTABLE, &text));
             }
         };
-        let form = self.wish.form.unwrap_or(own);
+        let form = self.requested.form.unwrap_or(own);
         if !others.contains(&form) {
             return Err(other_codec(form, &cid));
         }
-        let is_shown = [Form::DagJson, Form::DagCbor].contains(&own) && !asked.is_download();
-        if is_shown && self.wish.html && self.wish.form.is_none() {
+        let is_shown =
+            [ResponseFormat::DagJson, ResponseFormat::DagCbor].contains(&own) && !asked.is_download();
+        if is_shown && self.requested.html && self.requested.form.is_none() {
             if !asked.address.ends_with('/') {
                 return Ok(asked.with_slash());
             }
@@ -357,7 +383,7 @@ impl Content<'_> {
         }
         let block = self.blocks.get(&cid).await?;
         let kind = match form {
-            Form::DagJson | Form::Json => ("inline", "json"),
+            ResponseFormat::DagJson | ResponseFormat::Json => ("inline", "json"),
             _ => ("attachment", "cbor"),
         };
         self.whole(block, form.media(), &format!("\"{cid}.{}\"", form.name()), kind)
@@ -365,7 +391,7 @@ impl Content<'_> {
 }
 
 /// That a block is wanted as what it is not.
-fn other_codec(form: Form, cid: &Cid) -> Refused {
+fn other_codec(form: ResponseFormat, cid: &Cid) -> GatewayError {
     let codec = match cid.codec() {
         RAW => "raw",
         DAG_PB => "dag-pb",
@@ -379,22 +405,22 @@ fn other_codec(form: Form, cid: &Cid) -> Refused {
          ?format=raw and convert client-side",
         form.media()
     );
-    Refused::new(StatusCode::NOT_ACCEPTABLE, &text)
+    GatewayError::new(StatusCode::NOT_ACCEPTABLE, &text)
 }
 
 /// That a path leads nowhere, or nobody gave what is on it.
-fn unresolved(path: &GatewayPath, error: &Error) -> Refused {
+fn unresolved(path: &GatewayPath, error: &Error) -> GatewayError {
     let text = format!("failed to resolve {path}: {}", error.message());
-    Refused::new(precise_status(error.kind()), &text)
+    GatewayError::new(precise_status(error.kind()), &text)
 }
 
 /// What is sent in place of bytes, in the words of Kubo's gateway.
-fn said(instead: Instead, tag: &str) -> Response {
+fn condition_response(instead: ConditionOutcome, tag: &str) -> Response {
     let response = instead.response(tag, FOR_EVER);
     match instead {
-        Instead::Beyond(_) => text(response, "invalid range: failed to overlap"),
-        Instead::Malformed => text(response, "invalid range request: invalid range"),
-        Instead::Unchanged | Instead::Changed => response,
+        ConditionOutcome::Beyond(_) => text(response, "invalid range: failed to overlap"),
+        ConditionOutcome::Malformed => text(response, "invalid range request: invalid range"),
+        ConditionOutcome::Unchanged | ConditionOutcome::Changed => response,
     }
 }
 

@@ -23,11 +23,11 @@ mod redirects;
 use super::query::{decode, Query};
 use super::{precise_status, Backend};
 use crate::http::access::AccessFile;
-use crate::http::access_control::{principal, AccessControl, Who};
-use crate::http::auth::{Caller, Refusal};
+use crate::http::access_control::{principal, AccessControl, RouteAccess};
+use crate::http::auth::{AuthError, Caller};
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
-use answer::{moved, Asked};
+use answer::{moved, GatewayRequest};
 use async_trait::async_trait;
 use host::HostName;
 use hyper::header::{HeaderName, HeaderValue, ALLOW, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -71,15 +71,15 @@ struct Gateway {
 
 /// A refusal, and what it carries besides its sentence.
 #[derive(Debug)]
-struct Refused {
+struct GatewayError {
     status: StatusCode,
     text: String,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
-impl Refused {
-    fn new(status: StatusCode, text: &str) -> Refused {
-        Refused { status, text: text.to_owned(), headers: Vec::new() }
+impl GatewayError {
+    fn new(status: StatusCode, text: &str) -> GatewayError {
+        GatewayError { status, text: text.to_owned(), headers: Vec::new() }
     }
 
     fn response(self) -> Response {
@@ -111,9 +111,9 @@ fn path_of(uri: &str) -> Option<String> {
     Some(format!("/{scheme}/{}", escaped.collect::<String>()))
 }
 
-impl From<Error> for Refused {
-    fn from(error: Error) -> Refused {
-        Refused::new(precise_status(error.kind()), error.message())
+impl From<Error> for GatewayError {
+    fn from(error: Error) -> GatewayError {
+        GatewayError::new(precise_status(error.kind()), error.message())
     }
 }
 
@@ -144,7 +144,7 @@ pub(super) async fn start(
 }
 
 impl Gateway {
-    async fn answer(&self, request: &Request) -> Result<Response, Refused> {
+    async fn answer(&self, request: &Request) -> Result<Response, GatewayError> {
         let (method, uri) = (request.method(), request.uri());
         if *method == Method::OPTIONS {
             return Ok(Response::new(empty()));
@@ -155,11 +155,11 @@ impl Gateway {
         for text in hosts.into_iter().chain([decode(uri.path(), false)]).flatten() {
             files
                 .check_named(&text)
-                .map_err(|error| Refused::new(precise_status(error.kind()), error.message()))?;
+                .map_err(|error| GatewayError::new(precise_status(error.kind()), error.message()))?;
         }
         if ![Method::GET, Method::HEAD].contains(method) {
             let text = format!("Method {method} not allowed: read only access");
-            let mut refused = Refused::new(StatusCode::METHOD_NOT_ALLOWED, &text);
+            let mut refused = GatewayError::new(StatusCode::METHOD_NOT_ALLOWED, &text);
             for allowed in ["GET", "HEAD", "OPTIONS"] {
                 refused.headers.push((ALLOW, HeaderValue::from_static(allowed)));
             }
@@ -196,7 +196,7 @@ impl Gateway {
                 if let Some(uri) = query.get("uri").filter(|_| below.is_empty()) {
                     let path = path_of(uri).ok_or_else(|| {
                         let text = "uri query parameter scheme must be ipfs or ipns";
-                        Refused::new(StatusCode::BAD_REQUEST, text)
+                        GatewayError::new(StatusCode::BAD_REQUEST, text)
                     })?;
                     return Ok(moved(StatusCode::MOVED_PERMANENTLY, &path));
                 }
@@ -204,7 +204,7 @@ impl Gateway {
                 let is_worker = request.headers().get("service-worker").is_some_and(|kind| kind == "script");
                 if is_worker && !below.contains('/') {
                     let text = "navigator.serviceWorker: registration is not allowed for this scope";
-                    return Err(Refused::new(StatusCode::BAD_REQUEST, text));
+                    return Err(GatewayError::new(StatusCode::BAD_REQUEST, text));
                 }
                 if space == "/ipfs/" && (below.starts_with("ipfs/") || below.starts_with("ipns/")) {
                     return Ok(moved(StatusCode::MOVED_PERMANENTLY, &with_query(&format!("/{below}"))));
@@ -212,7 +212,7 @@ impl Gateway {
                 let (root, names) = below.split_at(below.find('/').unwrap_or(below.len()));
                 if root.is_empty() {
                     let text = format!("invalid path {path:?}: path does not have enough components");
-                    return Err(Refused::new(StatusCode::BAD_REQUEST, &text));
+                    return Err(GatewayError::new(StatusCode::BAD_REQUEST, &text));
                 }
                 if space == "/ipns/" {
                     return Box::pin(self.named(request, &query, &place, root, names)).await;
@@ -239,7 +239,7 @@ impl Gateway {
         origin: Option<String>,
     ) -> Response {
         let (shown, uri) = (content.to_string(), content.uri());
-        let asked = Asked {
+        let asked = GatewayRequest {
             path: content,
             address: decode(request.uri().path(), false).unwrap_or_default(),
             query,
@@ -249,7 +249,7 @@ impl Gateway {
             origin,
         };
         let answer = self.content(&self.cluster.files().view(principal(request.extensions())), &asked).await;
-        let mut response = answer.unwrap_or_else(Refused::response);
+        let mut response = answer.unwrap_or_else(GatewayError::response);
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Other letters do not survive in a header.
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {
@@ -258,8 +258,8 @@ impl Gateway {
         response
     }
 
-    fn refuse(refusal: Refusal) -> Response {
-        let mut response = Refused::new(refusal.status, refusal.error.message()).response();
+    fn refuse(refusal: AuthError) -> Response {
+        let mut response = GatewayError::new(refusal.status, refusal.error.message()).response();
         refusal.dress(&mut response);
         response
     }
@@ -290,9 +290,11 @@ impl Service for Gateway {
     }
 
     async fn call(&self, mut request: Request) -> Response {
-        let mut response = match self.access_control.admit(&mut request, Who::Reader, None).await {
+        let mut response = match self.access_control.admit(&mut request, RouteAccess::Reader, None).await {
             Err(refusal) => Gateway::refuse(refusal),
-            Ok(caller) => Caller::bind(caller, self.answer(&request).await.unwrap_or_else(Refused::response)),
+            Ok(caller) => {
+                Caller::bind(caller, self.answer(&request).await.unwrap_or_else(GatewayError::response))
+            }
         };
         for (name, values) in CORS {
             for value in values {
@@ -303,6 +305,6 @@ impl Service for Gateway {
     }
 
     fn failure(&self, error: &Error) -> Response {
-        Refused::new(precise_status(error.kind()), error.message()).response()
+        GatewayError::new(precise_status(error.kind()), error.message()).response()
     }
 }

@@ -3,12 +3,12 @@
 use super::answer::moved;
 use super::host::{self, HostName};
 use super::path::GatewayPath;
-use super::{header, Gateway, Refused};
+use super::{header, Gateway, GatewayError};
 use crate::http::access_control::principal;
 use crate::http::{full, is_https, Request, Response};
 use crate::query::Query;
 use crate::serving::conditions::judge;
-use crate::serving::form::{Form, Wish};
+use crate::serving::form::{FormatRequest, ResponseFormat};
 use crate::serving::name::{disposition, given};
 use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use hyper::StatusCode;
@@ -27,7 +27,7 @@ impl Gateway {
         place: &HostName,
         written: &str,
         below: &str,
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, GatewayError> {
         // People also write a key as a CID of another codec.
         let key = ipns::parse(written).or_else(|| ipns::of_hash(&exact_cid(written).ok()?));
         let name = match key {
@@ -64,7 +64,7 @@ impl Gateway {
             }
             _ => None,
         };
-        if Wish::of(query, request.headers()).form == Some(Form::IpnsRecord) {
+        if FormatRequest::of(query, request.headers()).form == Some(ResponseFormat::IpnsRecord) {
             return match key.is_some() && below.len() <= 1 {
                 true => self.record(request, query, &name).await,
                 false => Err(Error::invalid(
@@ -78,8 +78,8 @@ impl Gateway {
     }
 
     /// The website of a host that has a DNSLink.
-    pub(super) async fn website(&self, request: &Request, query: &Query) -> Result<Response, Refused> {
-        let not_found = || Refused::new(StatusCode::NOT_FOUND, "404 page not found");
+    pub(super) async fn website(&self, request: &Request, query: &Query) -> Result<Response, GatewayError> {
+        let not_found = || GatewayError::new(StatusCode::NOT_FOUND, "404 page not found");
         let (host, bare) = host::of(request.headers()).ok_or_else(not_found)?;
         let name = Some(bare.to_ascii_lowercase())
             .filter(|name| names::is_domain(name) && !name.ends_with(".local"));
@@ -122,7 +122,7 @@ impl Gateway {
         response
     }
 
-    async fn record(&self, request: &Request, query: &Query, name: &str) -> Result<Response, Refused> {
+    async fn record(&self, request: &Request, query: &Query, name: &str) -> Result<Response, GatewayError> {
         let (pointer, _) =
             self.cluster.network().look_up(name, false).await.map_err(|error| unresolved(name, &error))?;
         let (tag, kept) =
@@ -149,7 +149,7 @@ fn cached_for(ttl: Duration) -> String {
     format!("public, max-age={}", ttl.as_secs())
 }
 
-fn unresolved(name: &str, error: &Error) -> Refused {
+fn unresolved(name: &str, error: &Error) -> GatewayError {
     let status = match error.kind() {
         Kind::Forbidden => StatusCode::FORBIDDEN,
         // No board is public.
@@ -157,5 +157,5 @@ fn unresolved(name: &str, error: &Error) -> Refused {
         Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    Refused::new(status, &format!("failed to resolve /ipns/{name}: {error}"))
+    GatewayError::new(status, &format!("failed to resolve /ipns/{name}: {error}"))
 }

@@ -4,7 +4,7 @@
 
 use super::path::GatewayPath;
 use crate::human;
-use crate::serving::blocks::Blocks;
+use crate::serving::blocks::BlockReader;
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, tile, END};
 use crate::serving::{media, together};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 const MOST_OPENED: usize = 200;
 
 /// Where the links of a page lead.
-pub(super) struct Links {
+pub(super) struct LinkBase {
     /// The folder as its entries name it: `/ipfs/CID/a`, or `/a` under an origin of its own.
     pub(super) here: String,
     /// What stands before `/ipfs/…`: nothing, or `//` and the host that has all contents.
@@ -32,7 +32,7 @@ pub(super) struct Links {
 }
 
 /// The beginning, with the way to what the page is about.
-fn index(path: &GatewayPath, links: &Links) -> String {
+fn index(path: &GatewayPath, links: &LinkBase) -> String {
     let mut page = begin(&path.to_string());
     let (space, root) = (path.namespace(), path.root_text());
     let mut address = if path.is_website {
@@ -56,9 +56,9 @@ fn index(path: &GatewayPath, links: &Links) -> String {
 /// `local` fetches nothing: a folder can be listed without its contents.
 pub(super) fn folder(
     path: &GatewayPath,
-    links: Links,
+    links: LinkBase,
     entries: BoxStream<'static, Result<PbLink>>,
-    local: Arc<Blocks>,
+    local: Arc<BlockReader>,
 ) -> BoxStream<'static, Result<Bytes>> {
     let mut head = index(path, &links);
     head.push_str("<ul class=\"tiles\">\n");
@@ -81,7 +81,7 @@ pub(super) fn folder(
     together(stream::iter([Ok::<_, Error>(head)]).chain(rows).chain(stream::iter([Ok(tail)])))
 }
 
-fn row(links: &Links, entry: &PbLink, is_folder: bool) -> String {
+fn row(links: &LinkBase, entry: &PbLink, is_folder: bool) -> String {
     let escaped = percent::encode(&entry.name);
     let cid = entry.cid.to_string();
     // Escaped twice, as Kubo's pages have it; the reader of `filename` knows.
@@ -97,7 +97,7 @@ fn row(links: &Links, entry: &PbLink, is_folder: bool) -> String {
 }
 
 /// The page of a block that is no file: what it is, and where to get it.
-pub(super) fn block(path: &GatewayPath, links: &Links, cid: &Cid, codec: &str, size: usize) -> String {
+pub(super) fn block(path: &GatewayPath, links: &LinkBase, cid: &Cid, codec: &str, size: usize) -> String {
     let mut page = index(path, links);
     let _ = write!(
         page,
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn names_of_strangers_stay_text() {
         let cid: Cid = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o".parse().expect("cid");
-        let links = Links { here: "/x".into(), middleware: String::new() };
+        let links = LinkBase { here: "/x".into(), middleware: String::new() };
         let row = row(&links, &PbLink { name: "\"><img>".into(), cid, size: 3 }, false);
         assert!(row.contains("href=\"/x/%22%3E%3Cimg%3E\">&#34;&gt;&lt;img&gt;</a>"), "{row}");
     }

@@ -141,7 +141,7 @@ pub(super) fn dns_label(cid: &Cid) -> String {
 }
 
 /// Where a path leads.
-pub(super) struct Resolved {
+pub(super) struct ResolvedNode {
     /// The last block's CID.
     pub(super) cid: Cid,
     /// The root, and what each name leads to.
@@ -153,13 +153,13 @@ pub(super) struct Resolved {
 }
 
 /// A reader that remembers what was read through it, in order: the blocks that prove a path.
-struct Remembering {
+struct RecordingGetter {
     blocks: Arc<dyn BlockGetter>,
     read: Mutex<Vec<Cid>>,
 }
 
 #[async_trait]
-impl BlockGetter for Remembering {
+impl BlockGetter for RecordingGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         let block = self.blocks.get(cid).await?;
         let mut read = self.read.lock();
@@ -174,11 +174,11 @@ fn no_link(name: &BStr, under: &Cid) -> Error {
     Error::not_found(format!("no link named {:?} under {under}", name.to_str_lossy()))
 }
 
-pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> Result<Resolved> {
+pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> Result<ResolvedNode> {
     // A name may point below a CID.
     let names: Vec<BString> =
         path.target.iter().flat_map(|target| &target.path.names).chain(&path.names).cloned().collect();
-    let reader = Remembering { blocks, read: Mutex::new(Vec::new()) };
+    let reader = RecordingGetter { blocks, read: Mutex::new(Vec::new()) };
     let (mut cid, mut roots, mut at) = (path.root, vec![path.root], 0);
     while at < names.len() {
         let (name, block) = (names[at].as_ref(), reader.get(&cid).await?);
@@ -205,7 +205,7 @@ pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> 
     let rest = names[at..].to_vec();
     let mut proof = reader.read.into_inner();
     proof.retain(|read| *read != cid);
-    Ok(Resolved { cid, roots, proof, rest })
+    Ok(ResolvedNode { cid, roots, proof, rest })
 }
 
 /// Steps through a value up to a link, and how many names that took; `None` when the path ends inside.

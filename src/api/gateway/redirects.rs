@@ -18,7 +18,7 @@ const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
 const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
 
 #[derive(Debug)]
-struct Rule<'t> {
+struct RedirectRule<'t> {
     from: &'t str,
     to: &'t str,
     status: u16,
@@ -26,7 +26,7 @@ struct Rule<'t> {
 
 /// What a rule says of an address.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum RuleMatch {
     Elsewhere(StatusCode, String),
     /// The content of this path below the root, under this status.
     Content(StatusCode, String),
@@ -43,7 +43,7 @@ pub(super) fn too_large() -> Error {
 
 /// What the file says of a path, which is decoded and begins with a slash; `None` when no rule fits. A redirect takes the
 /// query of the request along.
-pub(super) fn find(file: &[u8], path: &str, query: Option<&str>) -> Result<Option<Answer>> {
+pub(super) fn find(file: &[u8], path: &str, query: Option<&str>) -> Result<Option<RuleMatch>> {
     let text = std::str::from_utf8(file).map_err(|_| bad("it is not text"))?;
     let mut rules = Vec::new();
     for (n, line) in text.lines().enumerate() {
@@ -57,15 +57,15 @@ pub(super) fn find(file: &[u8], path: &str, query: Option<&str>) -> Result<Optio
     let Some((rule, values)) = fitting else { return Ok(None) };
     let status = StatusCode::from_u16(rule.status).unwrap_or(StatusCode::MOVED_PERMANENTLY);
     Ok(Some(match status.is_redirection() {
-        true => Answer::Elsewhere(status, with_query(fill(rule.to, &values), query)?),
+        true => RuleMatch::Elsewhere(status, with_query(fill(rule.to, &values), query)?),
         false => {
             let path = rule.to.split(['?', '#']).next().unwrap_or_default();
-            Answer::Content(status, fill(path, &values))
+            RuleMatch::Content(status, fill(path, &values))
         }
     }))
 }
 
-fn rule(line: &str) -> Result<Rule<'_>, String> {
+fn rule(line: &str) -> Result<RedirectRule<'_>, String> {
     let mut words = line.split_whitespace();
     let (from, to) = words.next().zip(words.next()).ok_or("a rule needs a path and a target")?;
     let status = words.next().unwrap_or("301");
@@ -85,7 +85,7 @@ fn rule(line: &str) -> Result<Rule<'_>, String> {
     if !to.starts_with('/') && !is_address {
         return Err("the target must be a path, or a URL for 3xx".into());
     }
-    Ok(Rule { from, to, status })
+    Ok(RedirectRule { from, to, status })
 }
 
 /// What stands for the placeholders of a pattern in a path that fits it.
@@ -156,15 +156,15 @@ mod tests {
     fn the_first_rule_that_fits_counts() {
         let of = |path: &str| find(SITE.as_bytes(), path, None).expect("good").expect("a rule");
         let elsewhere =
-            |status, to: &str| Answer::Elsewhere(StatusCode::from_u16(status).expect("status"), to.into());
+            |status, to: &str| RuleMatch::Elsewhere(StatusCode::from_u16(status).expect("status"), to.into());
         assert_eq!(of("/redirect-one"), elsewhere(301, "/one.html"));
         assert_eq!(of("/302-two/"), elsewhere(302, "/two.html"));
         assert_eq!(of("/posts/2022/a b"), elsewhere(301, "/articles/2022/a%20b"));
         assert_eq!(of("/splat/a/b.html"), elsewhere(301, "/to/a/b.html"));
-        assert_eq!(of("/splat"), Answer::Content(StatusCode::OK, "/index.html".into()));
+        assert_eq!(of("/splat"), RuleMatch::Content(StatusCode::OK, "/index.html".into()));
         assert_eq!(of("/out"), elsewhere(307, "https://example.org/x"));
-        assert_eq!(of("/not-found/x"), Answer::Content(StatusCode::NOT_FOUND, "/404.html".into()));
-        assert_eq!(of("/posts/2022"), Answer::Content(StatusCode::OK, "/index.html".into()));
+        assert_eq!(of("/not-found/x"), RuleMatch::Content(StatusCode::NOT_FOUND, "/404.html".into()));
+        assert_eq!(of("/posts/2022"), RuleMatch::Content(StatusCode::OK, "/index.html".into()));
         assert_eq!(find(b"/a /b", "/c", None).expect("good"), None);
     }
 
@@ -173,10 +173,10 @@ mod tests {
         let of = |rule: &str, path: &str, query: &str| {
             find(rule.as_bytes(), path, Some(query)).expect("good").expect("a rule")
         };
-        let moved = |to: &str| Answer::Elsewhere(StatusCode::FOUND, to.into());
+        let moved = |to: &str| RuleMatch::Elsewhere(StatusCode::FOUND, to.into());
         assert_eq!(
             of("/blog/:slug /articles/:slug.html 200", "/blog/a b", ""),
-            Answer::Content(StatusCode::OK, "/articles/a%20b.html".into())
+            RuleMatch::Content(StatusCode::OK, "/articles/a%20b.html".into())
         );
         assert_eq!(of("/in/:code /login?code=:code 302", "/in/a&b", ""), moved("/login?code=a%26b"));
         assert_eq!(of("/:s/:slug /:slug/:s 302", "/1/2", ""), moved("/2/1"));
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(of("/a https://example.org 302", "/a", "y"), moved("https://example.org?y="));
         assert_eq!(
             of("/app/* /app/?x=1 200", "/app/x", "y=2"),
-            Answer::Content(StatusCode::OK, "/app/".into())
+            RuleMatch::Content(StatusCode::OK, "/app/".into())
         );
     }
 

@@ -4,17 +4,17 @@
 //! 2. credentials ([`super::auth`]),
 //! 3. the caller's role.
 //!
-//! What a call asks of its caller is said by [`Who`]; routes have to say it ([`super::routes`]). A request that gets through
+//! What a call asks of its caller is said by [`RouteAccess`]; routes have to say it ([`super::routes`]). A request that gets through
 //! carries a [`Principal`], by which the services judge the rest.
 //!
 //! It must never: let somebody do more because of the listener that they came to.
 
 use super::access::AccessFile;
-use super::auth::credentials::Presented;
-use super::auth::{Auth, Caller, Lease, Logins, ReadOnly, Refusal};
-use super::browsers::{is_part_of_own_page, Browsers, Pages};
+use super::auth::credentials::PresentedCredentials;
+use super::auth::{Auth, AuthError, Caller, LoginLease, LoginState, ReadOnly};
+use super::browsers::{is_part_of_own_page, AllowedOrigins, BrowserGuard};
 use super::message::is_forwarded;
-use super::{local_user, Remote, Request};
+use super::{local_user, RemoteAddress, Request};
 use hyper::{HeaderMap, Method};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
@@ -25,9 +25,9 @@ use pinfold_config::{Api, HttpListener, LoginRule, PeerFolder};
 use pinfold_state::tree::Viewer;
 use std::sync::Arc;
 
-/// Who may make a call. Members, guests and tokens for one folder get only as far as [`Who::admits_limited`] says.
+/// Who may make a call. Members, guests and tokens for one folder get only as far as [`RouteAccess::admits_limited`] says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum RouteAccess {
     Anyone,
     /// Whoever has a link, which is in the address and says what it shows.
     Linked,
@@ -47,23 +47,23 @@ pub enum Who {
     Socket,
 }
 
-impl Who {
+impl RouteAccess {
     /// Whether the call goes by paths, and so is open to those who see nothing of pins and boards.
     pub fn admits_limited(self) -> bool {
-        self <= Who::Guest || matches!(self, Who::Member | Who::Person)
+        self <= RouteAccess::Guest || matches!(self, RouteAccess::Member | RouteAccess::Person)
     }
 
     pub fn name(self) -> &'static str {
         match self {
-            Who::Anyone => "anyone",
-            Who::Linked => "link",
-            Who::Guest => "guest",
-            Who::Reader => "reader",
-            Who::Member => "member",
-            Who::Person => "person",
-            Who::Owner => "owner",
-            Who::Admin => "admin",
-            Who::Socket => "socket",
+            RouteAccess::Anyone => "anyone",
+            RouteAccess::Linked => "link",
+            RouteAccess::Guest => "guest",
+            RouteAccess::Reader => "reader",
+            RouteAccess::Member => "member",
+            RouteAccess::Person => "person",
+            RouteAccess::Owner => "owner",
+            RouteAccess::Admin => "admin",
+            RouteAccess::Socket => "socket",
         }
     }
 }
@@ -76,7 +76,7 @@ pub struct AccessControl {
     has_sessions: bool,
     local_network_only: bool,
     readers: ReadOnly,
-    browsers: Browsers,
+    browsers: BrowserGuard,
     access_file: Option<AccessFile>,
 }
 
@@ -85,7 +85,7 @@ impl AccessControl {
     pub fn of(
         http: &HttpListener<'_>,
         folder: &PeerFolder,
-        logins: Arc<Logins>,
+        logins: Arc<LoginState>,
         readers: &ReadOnly,
     ) -> Result<AccessControl> {
         let (section, login) = (http.listener.section, http.login());
@@ -96,7 +96,7 @@ impl AccessControl {
             has_sessions: matches!(http.api, Api::Rest(_)),
             local_network_only: matches!(http.api, Api::Rest(api) | Api::Pinning(api) if api.local_network_only),
             readers: readers.and(section, http.read_only_users),
-            browsers: Browsers::new(section, &listen, http.allowed_hosts, login == LoginRule::Everyone),
+            browsers: BrowserGuard::new(section, &listen, http.allowed_hosts, login == LoginRule::Everyone),
             access_file: folder.file(http.log_file).map(AccessFile::open).transpose()?,
         })
     }
@@ -120,11 +120,11 @@ impl AccessControl {
     pub async fn admit(
         &self,
         request: &mut Request,
-        who: Who,
-        pages: Option<&Pages<'_>>,
-    ) -> Result<Option<Arc<Caller>>, Refusal> {
+        who: RouteAccess,
+        pages: Option<&AllowedOrigins<'_>>,
+    ) -> Result<Option<Arc<Caller>>, AuthError> {
         let (method, headers) = (request.method(), request.headers());
-        let remote = request.extensions().get::<Remote>().copied().unwrap_or(Remote(None));
+        let remote = request.extensions().get::<RemoteAddress>().copied().unwrap_or(RemoteAddress(None));
         if self.local_network_only && remote.0.is_some_and(|client| !is_nearby(client.ip())) {
             let refusal = "this board answers only its local network: connect from there, or through a VPN";
             return Err(Error::forbidden(refusal).into());
@@ -137,16 +137,16 @@ impl AccessControl {
             pages.map_or(Ok(()), |pages| pages.judge(method, headers))?;
         }
         // Browsers send no credentials with a preflight.
-        if who <= Who::Linked || *method == Method::OPTIONS {
+        if who <= RouteAccess::Linked || *method == Method::OPTIONS {
             return Ok(None);
         }
         let caller = self.identify(headers, remote).await?.map(Arc::new);
         if let Err(error) = self.authorise(caller.as_deref(), who, headers, remote).await {
-            return Err(Refusal { user: caller.map(|caller| caller.name()), ..error.into() });
+            return Err(AuthError { user: caller.map(|caller| caller.name()), ..error.into() });
         }
         let principal = self.principal(caller.as_deref(), headers, remote)?;
         request.extensions_mut().insert(principal);
-        request.body_mut().lease = caller.clone().map(Lease::new);
+        request.body_mut().lease = caller.clone().map(LoginLease::new);
         Ok(caller)
     }
 
@@ -155,7 +155,7 @@ impl AccessControl {
         &self,
         caller: Option<&Caller>,
         headers: &HeaderMap,
-        remote: Remote,
+        remote: RemoteAddress,
     ) -> Result<Principal> {
         let principal = match caller {
             Some(caller) => caller.principal(&self.readers)?,
@@ -165,7 +165,7 @@ impl AccessControl {
         Ok(Principal { address: remote.0.map(|address| address.ip()), ..principal })
     }
 
-    pub fn requires_login(&self, headers: &HeaderMap, remote: Remote) -> bool {
+    pub fn requires_login(&self, headers: &HeaderMap, remote: RemoteAddress) -> bool {
         match self.login {
             LoginRule::Nobody => false,
             LoginRule::OtherMachines => !remote.is_loopback() || is_forwarded(headers),
@@ -174,20 +174,25 @@ impl AccessControl {
     }
 
     /// Who asks; `None` for someone who need not say.
-    pub async fn identify(&self, headers: &HeaderMap, remote: Remote) -> Result<Option<Caller>, Refusal> {
+    pub async fn identify(
+        &self,
+        headers: &HeaderMap,
+        remote: RemoteAddress,
+    ) -> Result<Option<Caller>, AuthError> {
         let Some(auth) = &self.auth else { return Ok(None) };
         let is_required = self.requires_login(headers, remote);
-        let is_ours =
-            |given: &Presented| is_required || auth.recognises(given, self.login != LoginRule::Nobody);
-        let session = self.has_sessions.then(|| Presented::session(headers)).flatten();
+        let is_ours = |given: &PresentedCredentials| {
+            is_required || auth.recognises(given, self.login != LoginRule::Nobody)
+        };
+        let session = self.has_sessions.then(|| PresentedCredentials::session(headers)).flatten();
         if let Some(session) = &session {
             if let Ok(caller) = auth.check(session, remote).await {
                 return Ok(Some(caller));
             }
         }
-        let found = match Presented::authorization(headers).filter(is_ours) {
+        let found = match PresentedCredentials::authorization(headers).filter(is_ours) {
             Some(given) => auth.check(&given, remote).await.map(Some),
-            None if is_required => Err(Refusal::anonymous()),
+            None if is_required => Err(AuthError::anonymous()),
             None => Ok(None),
         };
         // The page has its own form.
@@ -199,22 +204,22 @@ impl AccessControl {
     pub async fn authorise(
         &self,
         caller: Option<&Caller>,
-        who: Who,
+        who: RouteAccess,
         headers: &HeaderMap,
-        remote: Remote,
+        remote: RemoteAddress,
     ) -> Result<()> {
         if let Some(caller) = caller {
             if !who.admits_limited() {
                 caller.principal(&self.readers)?.check_unlimited()?;
             }
-            if who >= Who::Member {
+            if who >= RouteAccess::Member {
                 caller.may_write(&self.readers)?;
             }
         }
         let refusal = match (who, caller) {
-            (Who::Socket, _) if self.auth.is_some() => "only commands on the board itself may do this",
-            (Who::Person | Who::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
-            (Who::Person | Who::Admin, None) if !is_peers_user(headers, remote).await => {
+            (RouteAccess::Socket, _) if self.auth.is_some() => "only commands on the board itself may do this",
+            (RouteAccess::Person | RouteAccess::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
+            (RouteAccess::Person | RouteAccess::Admin, None) if !is_peers_user(headers, remote).await => {
                 "managing users and tokens requires a login: sign in, or run `pinfold user` on the board, with sudo if it \
                  runs as a service"
             }
@@ -224,14 +229,26 @@ impl AccessControl {
     }
 
     /// Checks what someone has typed into the page.
-    pub async fn sign_in(&self, name: String, password: String, remote: Remote) -> Result<Caller, Refusal> {
+    pub async fn sign_in(
+        &self,
+        name: String,
+        password: String,
+        remote: RemoteAddress,
+    ) -> Result<Caller, AuthError> {
         let auth =
             self.auth.as_ref().ok_or_else(|| Error::forbidden("the folder's socket needs no sign-in"))?;
-        auth.check(&Presented::Password { name, password }, remote).await.map_err(Refusal::without_prompt)
+        auth.check(&PresentedCredentials::Password { name, password }, remote)
+            .await
+            .map_err(AuthError::without_prompt)
     }
 
     /// Checks a share link's password, no faster than a user's. The folder's socket needs none.
-    pub async fn check_link_password(&self, hash: &str, given: &str, remote: Remote) -> Result<(), Refusal> {
+    pub async fn check_link_password(
+        &self,
+        hash: &str,
+        given: &str,
+        remote: RemoteAddress,
+    ) -> Result<(), AuthError> {
         let Some(auth) = &self.auth else { return Ok(()) };
         auth.link_password(hash, given, remote).await
     }
@@ -251,7 +268,7 @@ impl AccessControl {
 }
 
 /// Whether the request comes from a program of the user that the peer runs as, who can read its folder anyway.
-pub async fn is_peers_user(headers: &HeaderMap, remote: Remote) -> bool {
+pub async fn is_peers_user(headers: &HeaderMap, remote: RemoteAddress) -> bool {
     match remote.0 {
         None => true,
         Some(client) => !is_forwarded(headers) && runtime::unblock(move || local_user::is_ours(client)).await,

@@ -17,7 +17,7 @@
 //! *Embedding.* An image or a frame of foreign content tells the page whether this peer has it, without a word of CORS.
 //! Browsers say with `Sec-Fetch-Site` where such a request comes from, and it is refused whatever the answer would have been;
 //! a link that somebody follows is no page's request. The calls that ipfs-cluster does not have, content among them, are
-//! refused to every page that the rules do not name ([`Reads`]).
+//! refused to every page that the rules do not name ([`ReadableBy`]).
 //!
 //! Programs send no `Origin` and a `Host` that they were told: nothing changes for them.
 
@@ -33,14 +33,14 @@ use std::net::IpAddr;
 const SHOWN: usize = 80;
 
 #[derive(Clone, Debug)]
-pub struct Browsers {
+pub struct BrowserGuard {
     /// Names under which the API may be asked; `None` when any will do.
     names: Option<BTreeSet<String>>,
     /// The key that the sentence names: `api.restapi.allowed_hosts`.
     key: String,
 }
 
-impl Browsers {
+impl BrowserGuard {
     /// The rules for an API that listens on these multiaddresses, in the section `section` of the configuration. Without
     /// `allowed_hosts` it goes by any name. `authenticated`: it asks for a password.
     pub fn new(
@@ -51,14 +51,14 @@ impl Browsers {
     ) -> Self {
         let key = format!("{section}.allowed_hosts");
         let some = allowed_hosts.filter(|hosts| !authenticated && hosts.iter().all(|host| host != "*"));
-        let Some(allowed_hosts) = some else { return Browsers { names: None, key } };
+        let Some(allowed_hosts) = some else { return BrowserGuard { names: None, key } };
         let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let listened = listen.iter().filter_map(|address| match address.split('/').collect::<Vec<_>>()[..] {
             ["", "dns" | "dns4" | "dns6", name, ..] => Some(name.to_owned()),
             _ => None,
         });
         let names = allowed_hosts.iter().cloned().chain(listened).chain([machine]);
-        Browsers { names: Some(names.map(|name| plain(&name)).collect()), key }
+        BrowserGuard { names: Some(names.map(|name| plain(&name)).collect()), key }
     }
 
     /// The first way: under which name was the API asked?
@@ -84,7 +84,7 @@ impl Browsers {
 
 /// Which web pages may read what a call answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reads {
+pub enum ReadableBy {
     /// Every page.
     All,
     /// Those that the CORS rules let: from others the browser keeps the answer.
@@ -95,12 +95,12 @@ pub enum Reads {
 
 /// The web pages that may make a call.
 #[derive(Clone, Copy, Debug)]
-pub struct Pages<'c> {
+pub struct AllowedOrigins<'c> {
     pub cors: &'c Cors,
-    pub reads: Reads,
+    pub reads: ReadableBy,
 }
 
-impl Pages<'_> {
+impl AllowedOrigins<'_> {
     /// Whether the page that sent a request, if one did, may make it.
     ///
     /// # Errors
@@ -131,7 +131,7 @@ impl Pages<'_> {
     fn read(&self, headers: &HeaderMap) -> Result<()> {
         let origin = text(headers, ORIGIN.as_str());
         if origin.is_empty() {
-            return match self.reads != Reads::All && is_embedded(headers) {
+            return match self.reads != ReadableBy::All && is_embedded(headers) {
                 true => Err(Error::forbidden(
                     "a web page of another origin may not embed this: name its origin in cors_allowed_origins of the API's \
                      section, and let its script fetch it",
@@ -139,7 +139,10 @@ impl Pages<'_> {
                 false => Ok(()),
             };
         }
-        if self.reads != Reads::Named || is_own(origin, headers) || self.cors.permits(&Method::GET, headers) {
+        if self.reads != ReadableBy::Named
+            || is_own(origin, headers)
+            || self.cors.permits(&Method::GET, headers)
+        {
             return Ok(());
         }
         Err(Error::forbidden(format!(
@@ -216,10 +219,10 @@ mod tests {
         pairs.iter().map(pair).collect()
     }
 
-    fn rules(allowed: &[&str]) -> Browsers {
+    fn rules(allowed: &[&str]) -> BrowserGuard {
         let listen = ["/ip4/127.0.0.1/tcp/9094".to_owned(), "/dns4/Pi.Example.org/tcp/9094".to_owned()];
         let allowed: Vec<String> = allowed.iter().map(|s| (*s).to_owned()).collect();
-        Browsers::new("api.restapi", &listen, Some(&allowed), false)
+        BrowserGuard::new("api.restapi", &listen, Some(&allowed), false)
     }
 
     #[test]
@@ -261,8 +264,8 @@ mod tests {
         }
         let asked = headers(&[("host", "evil.example")]);
         rules(&["*"]).host(&asked).expect("whoever says so");
-        Browsers::new("api.restapi", &[], Some(&[]), true).host(&asked).expect("a password protects");
-        Browsers::new("api.gateway", &[], None, false).host(&asked).expect("any name");
+        BrowserGuard::new("api.restapi", &[], Some(&[]), true).host(&asked).expect("a password protects");
+        BrowserGuard::new("api.gateway", &[], None, false).host(&asked).expect("any name");
     }
 
     #[test]
@@ -270,7 +273,7 @@ mod tests {
         let cors = Cors::default();
         let from = |origin: &str| headers(&[("host", "127.0.0.1:9094"), ("origin", origin)]);
         let ask = |method: Method, origin: &str, cors: &Cors| {
-            Pages { cors, reads: Reads::Allowed }.judge(&method, &from(origin))
+            AllowedOrigins { cors, reads: ReadableBy::Allowed }.judge(&method, &from(origin))
         };
         ask(Method::GET, "http://evil.example", &cors).expect("reading is for the CORS headers to say");
         for origin in ["http://evil.example", "null", "http://127.0.0.1:9095", "http://127.0.0.1"] {
@@ -286,17 +289,19 @@ mod tests {
         ask(Method::POST, "https://ui.example", &narrow).expect("that page");
         ask(Method::POST, "https://evil.example", &narrow).expect_err("not that one");
         let curl = headers(&[("host", "127.0.0.1")]);
-        Pages { cors: &cors, reads: Reads::Named }.judge(&Method::POST, &curl).expect("no page");
+        AllowedOrigins { cors: &cors, reads: ReadableBy::Named }
+            .judge(&Method::POST, &curl)
+            .expect("no page");
     }
 
     #[test]
     fn only_named_pages_show_what_is_kept_here() {
         let open = Cors { origins: vec!["*".into(), "https://ui.example".into()], ..Cors::default() };
         let named = open.for_named_pages();
-        let asks = |reads: Reads, pairs: &[(&'static str, &str)]| {
-            let cors = if reads == Reads::Named { &named } else { &open };
+        let asks = |reads: ReadableBy, pairs: &[(&'static str, &str)]| {
+            let cors = if reads == ReadableBy::Named { &named } else { &open };
             let asked = headers(&[&[("host", "127.0.0.1:9094")], pairs].concat());
-            Pages { cors, reads }.judge(&Method::GET, &asked)
+            AllowedOrigins { cors, reads }.judge(&Method::GET, &asked)
         };
         for good in [
             &[][..],
@@ -311,22 +316,22 @@ mod tests {
                 ("sec-fetch-dest", "document"),
             ],
         ] {
-            asks(Reads::Named, good).unwrap_or_else(|error| panic!("{good:?}: {error}"));
+            asks(ReadableBy::Named, good).unwrap_or_else(|error| panic!("{good:?}: {error}"));
         }
         for origin in ["https://evil.example", "null"] {
             let page = [("origin", origin)];
-            let error = asks(Reads::Named, &page).expect_err(origin);
+            let error = asks(ReadableBy::Named, &page).expect_err(origin);
             assert!(error.message().contains("cors_allowed_origins"), "{error}");
-            asks(Reads::Allowed, &page).expect("the browser keeps the answer from it");
+            asks(ReadableBy::Allowed, &page).expect("the browser keeps the answer from it");
         }
         for part in [
             &[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "no-cors")][..],
             &[("sec-fetch-site", "same-site"), ("sec-fetch-mode", "no-cors")],
             &[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "object")],
         ] {
-            asks(Reads::Named, part).expect_err("it would tell what is here");
-            asks(Reads::Allowed, part).expect_err("as well");
-            asks(Reads::All, part).expect("no secret");
+            asks(ReadableBy::Named, part).expect_err("it would tell what is here");
+            asks(ReadableBy::Allowed, part).expect_err("as well");
+            asks(ReadableBy::All, part).expect("no secret");
         }
     }
 }

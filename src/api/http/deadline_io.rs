@@ -8,16 +8,16 @@
 //! *Trailers.* hyper sends a declared trailer only to clients whose request said `TE: trailers`. ipfs-cluster
 //! sends `X-Stream-Error` to all, and its clients never ask. So this layer adds that header line after each
 //! request line. To find the next request line it follows `Content-Length`; a chunked or otherwise unusual
-//! request makes it stop looking ([`Connection::is_opaque`]), and the server then closes the connection after
+//! request makes it stop looking ([`ConnectionState::is_opaque`]), and the server then closes the connection after
 //! that answer. A client that confuses this layer confuses only the reading of its own stream: hyper stays the
 //! only one that decides where a request ends.
 //!
 //! *Long queries.* Where a server takes them, this layer takes out of a request line what is too long for hyper, see
-//! [`long`](super::long).
+//! [`long_query`](super::long_query).
 //!
 //! It must never: change, hold back or drop any other byte of what the client sent.
 
-use super::long::{LongQuery, Rest, Room, SHOWN};
+use super::long_query::{LineBudget, LineTail, LongQuery, SHOWN};
 use bytes::{Buf, Bytes};
 use futures::io::{AsyncRead, AsyncWrite};
 use parking_lot::Mutex;
@@ -41,7 +41,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// How long a connection may keep us waiting.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     /// For a whole request head, and for the first byte on a new connection.
     pub head: Duration,
     /// Between two requests.
@@ -52,7 +52,7 @@ pub(super) struct Patience {
 
 /// What the server knows about a connection while it lives.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct ConnectionState {
     in_flight: AtomicUsize,
     opaque: AtomicBool,
     idle_since: Mutex<Instant>,
@@ -62,13 +62,13 @@ pub(super) struct Connection {
     long_query: Mutex<Option<LongQuery>>,
 }
 
-/// What a request waits for: an index into `Connection::waiting`.
+/// What a request waits for: an index into `ConnectionState::waiting`.
 const BODY: usize = 0;
 const ANSWER: usize = 1;
 
-impl Connection {
+impl ConnectionState {
     pub(super) fn new() -> Self {
-        Connection {
+        ConnectionState {
             in_flight: AtomicUsize::new(0),
             opaque: AtomicBool::new(false),
             idle_since: Mutex::new(Instant::now()),
@@ -82,7 +82,7 @@ impl Connection {
         self.long_query.lock().take()
     }
 
-    /// A request was read; its answer is not finished until [`Connection::end`].
+    /// A request was read; its answer is not finished until [`ConnectionState::end`].
     pub(super) fn begin(&self) {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
     }
@@ -126,7 +126,7 @@ impl Connection {
 
 /// Where in the stream of requests the next byte belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum ScanPhase {
     /// Between requests; blank lines are skipped, as hyper does.
     Start,
     RequestLine,
@@ -141,7 +141,7 @@ enum Phase {
 
 /// Why this layer stops at a byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stop {
+enum StopReason {
     /// A request line has ended.
     Ended,
     /// Its query is too long for hyper from here on.
@@ -150,8 +150,8 @@ enum Stop {
 
 /// Follows the requests on a connection, byte by byte, to find the ends of request lines.
 #[derive(Debug)]
-struct Scanner {
-    phase: Phase,
+struct RequestScanner {
+    phase: ScanPhase,
     /// Bytes of a request line that hyper gets, and whether this one has a query.
     shown: usize,
     asks: bool,
@@ -161,10 +161,10 @@ struct Scanner {
     unusual: bool,
 }
 
-impl Scanner {
+impl RequestScanner {
     fn new(shown: usize) -> Self {
-        Scanner {
-            phase: Phase::Start,
+        RequestScanner {
+            phase: ScanPhase::Start,
             shown,
             asks: false,
             line: Vec::with_capacity(LINE_LOOK),
@@ -175,36 +175,36 @@ impl Scanner {
     }
 
     /// Follows `bytes` up to where this layer has to do something and returns the offset of that, or to the end.
-    fn scan(&mut self, bytes: &[u8]) -> Option<(usize, Stop)> {
+    fn scan(&mut self, bytes: &[u8]) -> Option<(usize, StopReason)> {
         let mut at = 0;
         while let Some(&byte) = bytes.get(at) {
             match self.phase {
                 // This layer takes the rest of a line by itself.
-                Phase::Opaque | Phase::Rest => return None,
-                Phase::Body(left) => {
+                ScanPhase::Opaque | ScanPhase::Rest => return None,
+                ScanPhase::Body(left) => {
                     let here = (bytes.len() - at) as u64;
-                    self.phase = if left > here { Phase::Body(left - here) } else { Phase::Start };
+                    self.phase = if left > here { ScanPhase::Body(left - here) } else { ScanPhase::Start };
                     at += left.min(here) as usize;
                     continue;
                 }
-                Phase::Start => {
+                ScanPhase::Start => {
                     if byte != b'\r' && byte != b'\n' {
-                        (self.phase, self.line_length, self.asks) = (Phase::RequestLine, 1, false);
+                        (self.phase, self.line_length, self.asks) = (ScanPhase::RequestLine, 1, false);
                     }
                 }
-                Phase::RequestLine => {
+                ScanPhase::RequestLine => {
                     if byte == b'\n' {
-                        (self.phase, self.line_length) = (Phase::Headers, 0);
-                        return Some((at + 1, Stop::Ended));
+                        (self.phase, self.line_length) = (ScanPhase::Headers, 0);
+                        return Some((at + 1, StopReason::Ended));
                     }
                     self.line_length += 1;
                     self.asks |= byte == b'?';
                     if self.line_length == self.shown && self.asks {
-                        (self.phase, self.line_length) = (Phase::Rest, 0);
-                        return Some((at + 1, Stop::TooLong));
+                        (self.phase, self.line_length) = (ScanPhase::Rest, 0);
+                        return Some((at + 1, StopReason::TooLong));
                     }
                 }
-                Phase::Headers => {
+                ScanPhase::Headers => {
                     if byte == b'\n' {
                         self.end_of_line();
                     } else {
@@ -225,9 +225,9 @@ impl Scanner {
         if line.is_empty() && self.line_length <= 1 {
             let length = self.content_length.take().unwrap_or(0);
             self.phase = match (self.unusual, length) {
-                (true, _) => Phase::Opaque,
-                (false, 0) => Phase::Start,
-                (false, n) => Phase::Body(n),
+                (true, _) => ScanPhase::Opaque,
+                (false, 0) => ScanPhase::Start,
+                (false, n) => ScanPhase::Body(n),
             };
         } else if let Some(colon) = line.iter().position(|b| *b == b':') {
             let (name, value) = (&line[..colon], &line[colon + 1..]);
@@ -280,13 +280,13 @@ impl Deadline {
 
 pub(super) struct DeadlineIo {
     inner: Box<dyn Duplex>,
-    connection: Arc<Connection>,
-    patience: Patience,
-    scanner: Scanner,
+    connection: Arc<ConnectionState>,
+    patience: Timeouts,
+    scanner: RequestScanner,
     /// Where long queries are taken.
-    room: Option<Arc<Room>>,
+    room: Option<Arc<LineBudget>>,
     /// What is taken out of a request line.
-    rest: Option<Rest>,
+    rest: Option<LineTail>,
     /// What hyper gets next.
     adding: Bytes,
     /// Bytes read from the socket but not looked at yet, from `raw_at` on.
@@ -301,16 +301,16 @@ pub(super) struct DeadlineIo {
 impl DeadlineIo {
     pub(super) fn new(
         inner: Box<dyn Duplex>,
-        connection: Arc<Connection>,
-        patience: Patience,
-        room: Option<Arc<Room>>,
+        connection: Arc<ConnectionState>,
+        patience: Timeouts,
+        room: Option<Arc<LineBudget>>,
     ) -> Self {
         let shown = if room.is_some() { SHOWN } else { usize::MAX };
         DeadlineIo {
             inner,
             connection,
             patience,
-            scanner: Scanner::new(shown),
+            scanner: RequestScanner::new(shown),
             room,
             rest: None,
             adding: Bytes::new(),
@@ -328,26 +328,26 @@ impl DeadlineIo {
         let before = self.scanner.phase;
         let found = self.scanner.scan(buf);
         match self.scanner.phase {
-            Phase::RequestLine | Phase::Rest | Phase::Headers => {
-                if before == Phase::Start || self.head_began.is_none() {
+            ScanPhase::RequestLine | ScanPhase::Rest | ScanPhase::Headers => {
+                if before == ScanPhase::Start || self.head_began.is_none() {
                     self.head_began = Some(Instant::now());
                 }
             }
             phase => {
                 self.head_began = None;
                 self.first = false;
-                if phase == Phase::Opaque {
+                if phase == ScanPhase::Opaque {
                     self.connection.opaque.store(true, Ordering::Relaxed);
                 }
             }
         }
         match found {
-            Some((end, Stop::Ended)) => {
+            Some((end, StopReason::Ended)) => {
                 self.adding = Bytes::from_static(TE_LINE);
                 end
             }
-            Some((end, Stop::TooLong)) => {
-                self.rest = self.room.clone().map(Rest::new);
+            Some((end, StopReason::TooLong)) => {
+                self.rest = self.room.clone().map(LineTail::new);
                 end
             }
             None => buf.len(),
@@ -374,11 +374,11 @@ impl DeadlineIo {
             }
             Poll::Pending => {
                 // Of a chunked body the end is not known here; its silence has a limit of its own.
-                self.connection.waits(BODY, matches!(self.scanner.phase, Phase::Body(_)));
+                self.connection.waits(BODY, matches!(self.scanner.phase, ScanPhase::Body(_)));
                 if !self.read_deadline(cx) {
                     return Poll::Pending;
                 }
-                if self.scanner.phase == Phase::Start {
+                if self.scanner.phase == ScanPhase::Start {
                     // Nothing was promised: end it as if the client had.
                     return Poll::Ready(Ok(0));
                 }
@@ -411,12 +411,12 @@ impl DeadlineIo {
             self.put_back(&buf[end.unwrap_or(read)..read]);
             if !rest.add(&buf[..end.unwrap_or(read)]) {
                 // hyper refuses it as too long.
-                (self.scanner.phase, self.adding) = (Phase::Opaque, rest.give_up().into());
+                (self.scanner.phase, self.adding) = (ScanPhase::Opaque, rest.give_up().into());
             } else if end.is_some() {
                 let (query, mut after) = rest.end();
                 after.extend_from_slice(TE_LINE);
                 *self.connection.long_query.lock() = Some(query);
-                (self.scanner.phase, self.adding) = (Phase::Headers, after.into());
+                (self.scanner.phase, self.adding) = (ScanPhase::Headers, after.into());
             } else {
                 self.rest = Some(rest);
             }
@@ -428,12 +428,12 @@ impl DeadlineIo {
         let patience = self.patience;
         let (first, began) = (self.first, self.head_began);
         match self.scanner.phase {
-            Phase::RequestLine | Phase::Rest | Phase::Headers => {
+            ScanPhase::RequestLine | ScanPhase::Rest | ScanPhase::Headers => {
                 // The deadline is the head's, not this read's.
                 self.reading.at = began.map(|b| b + patience.head);
                 self.reading.poll(cx, || Instant::now() + patience.head)
             }
-            Phase::Start => {
+            ScanPhase::Start => {
                 let limit = if first { patience.head } else { patience.idle };
                 // hyper may ask for the next request while it still answers the last one, and not again when it
                 // has. So there is always a timer; when it fires too early, it is set to what is left.
@@ -523,11 +523,11 @@ mod tests {
     use futures::AsyncReadExt;
 
     /// What hyper would get when the stream arrives in pieces of `step` bytes.
-    fn through(stream: &[u8], step: usize) -> (Vec<u8>, Phase) {
-        let (mut scanner, mut out) = (Scanner::new(usize::MAX), Vec::new());
+    fn through(stream: &[u8], step: usize) -> (Vec<u8>, ScanPhase) {
+        let (mut scanner, mut out) = (RequestScanner::new(usize::MAX), Vec::new());
         for piece in stream.chunks(step) {
             let mut rest = piece;
-            while let Some((n, Stop::Ended)) = scanner.scan(rest) {
+            while let Some((n, StopReason::Ended)) = scanner.scan(rest) {
                 out.extend_from_slice(&rest[..n]);
                 out.extend_from_slice(TE_LINE);
                 rest = &rest[n..];
@@ -548,7 +548,7 @@ mod tests {
         for step in 1..=sent.len() {
             let (got, phase) = through(sent, step);
             assert_eq!(String::from_utf8_lossy(&got), String::from_utf8_lossy(want), "step {step}");
-            assert_eq!(phase, Phase::Start);
+            assert_eq!(phase, ScanPhase::Start);
         }
     }
 
@@ -566,7 +566,7 @@ mod tests {
             let (got, phase) = through(sent.as_bytes(), 7);
             let want = format!("POST / HTTP/1.1\r\nTE: trailers\r\n{head}\r\n\r\n{rest}");
             assert_eq!(String::from_utf8_lossy(&got), want);
-            assert_eq!(phase, Phase::Opaque, "{head}");
+            assert_eq!(phase, ScanPhase::Opaque, "{head}");
         }
     }
 
@@ -580,11 +580,12 @@ mod tests {
             .concat()
             .replace("1.1\r\n", "1.1\r\nTE: trailers\r\n");
         for size in [1, 100, SHOWN, 1 << 20] {
-            let connection = Arc::new(Connection::new());
+            let connection = Arc::new(ConnectionState::new());
             let minute = Duration::from_secs(60);
-            let patience = Patience { head: minute, idle: minute, write: minute };
+            let patience = Timeouts { head: minute, idle: minute, write: minute };
             let client = Box::new(futures::io::Cursor::new(sent.clone().into_bytes()));
-            let mut deadline_io = DeadlineIo::new(client, connection.clone(), patience, Some(Room::new()));
+            let mut deadline_io =
+                DeadlineIo::new(client, connection.clone(), patience, Some(LineBudget::new()));
             let (mut got, mut queries, mut piece) = (Vec::new(), Vec::new(), vec![0; size]);
             loop {
                 let read = pinfold_base::runtime::block_on(deadline_io.read(&mut piece)).expect("bytes");
@@ -599,7 +600,7 @@ mod tests {
             *request.uri_mut() = want[5..SHOWN].parse().expect("an address");
             request.extensions_mut().insert(queries.pop().expect("the rest of the query"));
             assert_eq!(
-                (super::super::long::query(&request.into_parts().0), queries.len()),
+                (super::super::long_query::query(&request.into_parts().0), queries.len()),
                 (long.as_str().into(), 0)
             );
         }

@@ -1,7 +1,7 @@
 //! Which connections use TLS, and with whose certificate.
 
 use super::listen::Socket;
-use super::tls::Tls;
+use super::tls::TlsFiles;
 use super::{full, Response};
 use async_trait::async_trait;
 use futures_rustls::TlsAcceptor;
@@ -26,7 +26,7 @@ pub trait Issuer: Send + Sync {
 #[derive(Clone)]
 pub enum Encryption {
     /// TLS for everyone, with the owner's files.
-    Configured(Tls),
+    Configured(TlsFiles),
     /// TLS for other machines. Programs on this one may go on speaking plain HTTP to the same port.
     Issued(Arc<dyn Issuer>),
 }

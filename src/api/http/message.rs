@@ -8,7 +8,7 @@
 //! It must never: hold a whole upload in memory, or wait without a deadline for bytes that a client owes.
 
 use super::access::AccessFile;
-use super::auth::Lease;
+use super::auth::LoginLease;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
@@ -52,9 +52,9 @@ pub trait Service: Send + Sync + 'static {
 
 /// Where a request came from; an extension of every [`Request`]. `None` on a Unix socket.
 #[derive(Clone, Copy, Debug)]
-pub struct Remote(pub Option<SocketAddr>);
+pub struct RemoteAddress(pub Option<SocketAddr>);
 
-impl Remote {
+impl RemoteAddress {
     pub(super) fn is_loopback(self) -> bool {
         self.0.is_none_or(|address| address.ip().to_canonical().is_loopback())
     }
@@ -69,7 +69,7 @@ pub(super) fn is_forwarded(headers: &hyper::HeaderMap) -> bool {
 
 /// Who sent the request, for the access log; an extension that an API may put on its [`Response`].
 #[derive(Clone, Debug)]
-pub struct User(pub String);
+pub struct LoggedUser(pub String);
 
 /// An extension of a [`Request`] that came over TLS.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ pub struct Body {
     expects_continue: bool,
     polled: bool,
     /// It also fails when its sender's login ends.
-    pub(super) lease: Option<Lease>,
+    pub(super) lease: Option<LoginLease>,
 }
 
 impl Body {
@@ -207,15 +207,15 @@ pub fn streamed(
     stream: impl Stream<Item = Result<Bytes>> + Send + 'static,
     length: Option<u64>,
 ) -> ResponseBody {
-    Streamed { stream: Box::pin(stream), left: length }.boxed_unsync()
+    StreamedBody { stream: Box::pin(stream), left: length }.boxed_unsync()
 }
 
-struct Streamed {
+struct StreamedBody {
     stream: Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>,
     left: Option<u64>,
 }
 
-impl hyper::body::Body for Streamed {
+impl hyper::body::Body for StreamedBody {
     type Data = Bytes;
     type Error = Error;
 

@@ -3,13 +3,13 @@
 //! its route.
 
 use super::access::AccessFile;
-use super::access_control::{AccessControl, Who};
+use super::access_control::{AccessControl, RouteAccess};
 use super::auth::Caller;
-use super::browsers::{Pages, Reads};
+use super::browsers::{AllowedOrigins, ReadableBy};
 use super::cors::Cors;
 use super::query::{decode, Query};
-use super::routes::{Known, On, Route, Routes};
-use super::{empty, full, is_https, prefix, Body, Remote, Request, Response};
+use super::routes::{Route, RouteOrigin, Routes, ServedBy};
+use super::{empty, full, is_https, prefix, Body, RemoteAddress, Request, Response};
 use async_trait::async_trait;
 use hyper::header::{
     HeaderMap, HeaderName, HeaderValue, ACCESS_CONTROL_REQUEST_METHOD, CONTENT_TYPE, LOCATION,
@@ -37,7 +37,7 @@ pub struct Call {
     /// Who asks; `None` without authentication.
     pub caller: Option<Arc<Caller>>,
     pub principal: Principal,
-    pub remote: Remote,
+    pub remote: RemoteAddress,
     pub https: bool,
     pub body: Body,
 }
@@ -65,7 +65,7 @@ impl Call {
 
 /// An API with a table of routes.
 #[async_trait]
-pub trait Routed: Send + Sync + Sized + 'static {
+pub trait RoutedApi: Send + Sync + Sized + 'static {
     /// Whether a `*` in `cors_allowed_origins` was written for what this API has in common with ipfs-cluster's.
     const HEEDS_STAR: bool;
 
@@ -78,7 +78,7 @@ pub trait Routed: Send + Sync + Sized + 'static {
 }
 
 /// The answer to an error under the status of its kind.
-pub fn failure(api: &impl Routed, error: &Error) -> Response {
+pub fn failure(api: &impl RoutedApi, error: &Error) -> Response {
     let code = error.kind().http_status();
     api.failed(StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error)
 }
@@ -138,7 +138,7 @@ impl Middleware {
     }
 
     /// Answers a request, by its route if it may come so far.
-    pub async fn serve<A: Routed>(&self, mut request: Request, api: &A) -> Response {
+    pub async fn serve<A: RoutedApi>(&self, mut request: Request, api: &A) -> Response {
         let (method, asked) = (request.method().clone(), request.headers().clone());
         let path = components(request.uri());
         let words = path.as_ref().map_or(&[][..], |path| trimmed(path));
@@ -147,26 +147,27 @@ impl Middleware {
             true => None,
             false => without_slash(&request),
         };
-        let is_ours = !A::HEEDS_STAR || route.is_some_and(|route| route.known == Known::Pinfold);
+        let is_ours = !A::HEEDS_STAR || route.is_some_and(|route| route.known == RouteOrigin::Pinfold);
         let (cors, reads) = match is_ours {
-            true => (&self.cors_of_named, Reads::Named),
-            false if self.is_open() => (&self.cors, Reads::All),
-            false => (&self.cors, Reads::Allowed),
+            true => (&self.cors_of_named, ReadableBy::Named),
+            false if self.is_open() => (&self.cors, ReadableBy::All),
+            false => (&self.cors, ReadableBy::Allowed),
         };
-        let who = route.map_or(Who::Owner, |route| route.who);
+        let who = route.map_or(RouteAccess::Owner, |route| route.who);
         // Where it leads says who may go there.
-        let who = if redirect.is_some() { who.min(Who::Guest) } else { who };
-        let caller = match self.access_control.admit(&mut request, who, Some(&Pages { cors, reads })).await {
-            Ok(caller) => caller,
-            Err(refusal) => {
-                let mut response = self.dressed(api.failed(refusal.status, &refusal.error));
-                if refusal.user.is_some() {
-                    cors.apply(&method, &asked, response.headers_mut());
+        let who = if redirect.is_some() { who.min(RouteAccess::Guest) } else { who };
+        let caller =
+            match self.access_control.admit(&mut request, who, Some(&AllowedOrigins { cors, reads })).await {
+                Ok(caller) => caller,
+                Err(refusal) => {
+                    let mut response = self.dressed(api.failed(refusal.status, &refusal.error));
+                    if refusal.user.is_some() {
+                        cors.apply(&method, &asked, response.headers_mut());
+                    }
+                    refusal.dress(&mut response);
+                    return response;
                 }
-                refusal.dress(&mut response);
-                return response;
-            }
-        };
+            };
         if Cors::is_preflight(&method, &asked) {
             let mut response = Response::new(empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
@@ -215,7 +216,7 @@ fn wanted<'r>(method: &'r Method, headers: &'r HeaderMap) -> &'r str {
     }
 }
 
-async fn respond<A: Routed>(
+async fn respond<A: RoutedApi>(
     api: &A,
     route: Option<&Route<A>>,
     path: Vec<String>,
@@ -226,11 +227,13 @@ async fn respond<A: Routed>(
     let (parts, body) = request.into_parts();
     let query = Query::parse(parts.uri.query().unwrap_or(""))?;
     let route = route.ok_or_else(|| Error::not_found("not found"))?;
-    if route.on == On::Holders && api.is_witness() {
+    if route.on == ServedBy::Holders && api.is_witness() {
         return Err(Error::forbidden("this peer is a witness, which only votes: use another board"));
     }
-    let (head, remote) =
-        (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied().unwrap_or(Remote(None)));
+    let (head, remote) = (
+        parts.method == Method::HEAD,
+        parts.extensions.get::<RemoteAddress>().copied().unwrap_or(RemoteAddress(None)),
+    );
     let principal = super::access_control::principal(&parts.extensions);
     api.respond(
         route,

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `server`, `deadline_io`, `listen`, `tls` | the server and its limits |
 //! | `encryption` | which connections use TLS, and with whose certificate |
-//! | `long` | queries too long for an address |
+//! | `long_query` | queries too long for an address |
 //! | `message` | requests, answers, the trait of an API |
 //! | `access` | access logs in files |
 //! | `access_control` | who is let in, the same at every listener |
@@ -28,7 +28,7 @@ pub mod encryption;
 pub mod endpoint;
 mod listen;
 mod local_user;
-pub mod long;
+pub mod long_query;
 mod message;
 pub mod middleware;
 pub mod prefix;
@@ -39,5 +39,6 @@ pub mod stream;
 pub mod tls;
 
 pub use message::{
-    empty, full, is_https, streamed, Body, Remote, Request, Response, ResponseBody, Service, User,
+    empty, full, is_https, streamed, Body, LoggedUser, RemoteAddress, Request, Response, ResponseBody,
+    Service,
 };

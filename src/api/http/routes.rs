@@ -5,7 +5,7 @@
 //! (`/SCRIPT.js`), and `..` at the end for all that follows. One that ends with a slash may be asked with and without it; all
 //! others only without. The first row that fits counts.
 
-use super::access_control::Who;
+use super::access_control::RouteAccess;
 use super::middleware::Call;
 use super::Response;
 use futures::future::BoxFuture;
@@ -15,14 +15,14 @@ use std::fmt::Write as _;
 /// Who else has a route: web pages for which `cors_allowed_origins` is `*` may ask what ipfs-cluster has, for whose API that was
 /// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum RouteOrigin {
     IpfsCluster,
     Pinfold,
 }
 
 /// Which peers answer a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum On {
+pub enum ServedBy {
     /// All but witnesses.
     Holders,
     /// Witnesses too: the route changes nothing and names no content.
@@ -33,9 +33,9 @@ pub struct Route<A: 'static> {
     /// `HEAD` is `GET` without a body.
     pub method: &'static str,
     pub path: &'static str,
-    pub who: Who,
-    pub known: Known,
-    pub on: On,
+    pub who: RouteAccess,
+    pub known: RouteOrigin,
+    pub on: ServedBy,
     /// A sentence.
     pub about: &'static str,
     pub answer: for<'a> fn(&'a A, Call) -> BoxFuture<'a, Result<Response>>,
@@ -55,9 +55,9 @@ macro_rules! routes {
         $crate::http::routes::Routes::new(vec![$($crate::http::routes::Route {
             method: stringify!($method),
             path: $path,
-            who: $crate::http::access_control::Who::$who,
-            known: $crate::http::routes::Known::$known,
-            on: $crate::http::routes::On::$on,
+            who: $crate::http::access_control::RouteAccess::$who,
+            known: $crate::http::routes::RouteOrigin::$known,
+            on: $crate::http::routes::ServedBy::$on,
             about: $about,
             answer: |$this: &$api, $call: $crate::http::middleware::Call| Box::pin(async move { $answer }),
         }),+])
@@ -67,38 +67,38 @@ pub(crate) use routes;
 
 /// A word of a path.
 #[derive(Debug)]
-enum Word {
+enum PathSegment {
     Is(&'static str),
     /// Any that ends so.
     Ends(&'static str),
 }
 
-impl Word {
+impl PathSegment {
     fn fits(&self, word: &str) -> bool {
         match self {
-            Word::Is(known) => word == *known,
-            Word::Ends(end) => word.ends_with(end),
+            PathSegment::Is(known) => word == *known,
+            PathSegment::Ends(end) => word.ends_with(end),
         }
     }
 }
 
-struct Pattern {
-    words: Vec<Word>,
+struct PathPattern {
+    words: Vec<PathSegment>,
     /// Whether more may follow.
     is_open: bool,
 }
 
-impl Pattern {
-    fn parse(path: &'static str) -> Pattern {
+impl PathPattern {
+    fn parse(path: &'static str) -> PathPattern {
         let path = if path.len() > 1 { path.trim_end_matches('/') } else { path };
         let whole = path.strip_suffix("/..");
         let words = whole.unwrap_or(path).split('/').skip(1).map(|word| {
             match word.trim_start_matches(|c: char| c.is_ascii_uppercase()) {
-                end if end.len() < word.len() => Word::Ends(end),
-                _ => Word::Is(word),
+                end if end.len() < word.len() => PathSegment::Ends(end),
+                _ => PathSegment::Is(word),
             }
         });
-        Pattern { words: words.collect(), is_open: whole.is_some() }
+        PathPattern { words: words.collect(), is_open: whole.is_some() }
     }
 
     fn fits(&self, path: &[String]) -> bool {
@@ -107,16 +107,16 @@ impl Pattern {
     }
 }
 
-pub struct Routes<A: 'static>(Vec<(Pattern, Route<A>)>);
+pub struct Routes<A: 'static>(Vec<(PathPattern, Route<A>)>);
 
 impl<A> Routes<A> {
     pub fn new(table: Vec<Route<A>>) -> Routes<A> {
-        Routes(table.into_iter().map(|route| (Pattern::parse(route.path), route)).collect())
+        Routes(table.into_iter().map(|route| (PathPattern::parse(route.path), route)).collect())
     }
 
     /// The route of a request, by the decoded words of its path.
     pub fn find(&self, method: &str, path: &[String]) -> Option<&Route<A>> {
-        let fits = |(pattern, route): &&(Pattern, Route<A>)| route.method == method && pattern.fits(path);
+        let fits = |(pattern, route): &&(PathPattern, Route<A>)| route.method == method && pattern.fits(path);
         self.0.iter().find(fits).map(|(_, route)| route)
     }
 
@@ -129,8 +129,8 @@ impl<A> Routes<A> {
         let mut page =
             String::from("| request | who | ipfs-cluster | on a witness | what |\n|---|---|---|---|---|\n");
         for Route { method, path, who, known, on, about, .. } in self.iter() {
-            let known = if *known == Known::IpfsCluster { "yes" } else { "no" };
-            let witness = if *on == On::AllPeers { "yes" } else { "no" };
+            let known = if *known == RouteOrigin::IpfsCluster { "yes" } else { "no" };
+            let witness = if *on == ServedBy::AllPeers { "yes" } else { "no" };
             let _ = writeln!(page, "| `{method} {path}` | {} | {known} | {witness} | {about} |", who.name());
         }
         page

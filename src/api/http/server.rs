@@ -1,7 +1,7 @@
 //! A generic HTTP/1.1 server: hyper 1 on smol, with every limit that hyper leaves to its user.
 //!
 //! One [`Server`] serves one [`Service`] on any number of sockets. What strangers can make it do is bounded:
-//! connections in all and per address ([`Limits`]), heads in size and time, bodies and answers in
+//! connections in all and per address ([`ServerLimits`]), heads in size and time, bodies and answers in
 //! silence, TLS handshakes in time. When all places are taken, the connection that has been idle longest makes
 //! room, else the one whose client has made us wait longest; only when every one is really busy is a newcomer told
 //! 503. Running out of file descriptors costs a pause,
@@ -12,12 +12,12 @@
 //! It must never: start a thread, buffer a request or an answer whole, or know anything about pins.
 
 use super::access::{without_keys, AccessFile};
-use super::deadline_io::{Connection, DeadlineIo, Duplex, Patience};
+use super::deadline_io::{ConnectionState, DeadlineIo, Duplex, Timeouts};
 use super::encryption::{insist, Encryption};
 use super::listen::{Listener, Socket, BACKLOG};
-use super::long::Room;
+use super::long_query::LineBudget;
 use super::message::Encrypted;
-use super::{Body, Remote, Response, ResponseBody, Service, User};
+use super::{Body, LoggedUser, RemoteAddress, Response, ResponseBody, Service};
 use bytes::Bytes;
 use futures::future::{select, Either, FutureExt};
 use futures::io::AsyncWriteExt;
@@ -79,7 +79,7 @@ const REFUSE_TIME: Duration = Duration::from_millis(500);
 
 /// How much a server puts up with. Zero durations mean "the default", never "for ever".
 #[derive(Clone, Debug)]
-pub struct Limits {
+pub struct ServerLimits {
     /// Connections in all.
     pub connections: usize,
     /// Connections per remote address; this machine's own addresses are exempt.
@@ -95,13 +95,13 @@ pub struct Limits {
     /// A client that does not read.
     pub write_timeout: Duration,
     /// Whether queries may be too long for an address; the service reads them by
-    /// [`query`](super::long::query).
+    /// [`query`](super::long_query::query).
     pub long_queries: bool,
 }
 
-impl Default for Limits {
+impl Default for ServerLimits {
     fn default() -> Self {
-        Limits {
+        ServerLimits {
             connections: MAX_CONNECTIONS,
             per_address: MAX_PER_ADDRESS,
             header_bytes: MIN_HEADER_BYTES,
@@ -114,10 +114,10 @@ impl Default for Limits {
     }
 }
 
-impl Limits {
+impl ServerLimits {
     /// Those that a section of the configuration sets.
-    pub fn of(set: &HttpLimits) -> Limits {
-        Limits {
+    pub fn of(set: &HttpLimits) -> ServerLimits {
+        ServerLimits {
             connections: set.max_connections as usize,
             per_address: set.max_connections_per_address as usize,
             header_bytes: set.max_header_bytes as usize,
@@ -130,7 +130,7 @@ impl Limits {
     }
 
     fn or_defaults(mut self) -> Self {
-        let default = Limits::default();
+        let default = ServerLimits::default();
         for (value, default) in [
             (&mut self.header_timeout, default.header_timeout),
             (&mut self.idle_timeout, default.idle_timeout),
@@ -153,7 +153,7 @@ pub struct ServerConfig {
     /// Multiaddresses (see [`super::listen`]); all of them must be had.
     pub listen: Vec<String>,
     pub tls: Option<Encryption>,
-    pub limits: Limits,
+    pub limits: ServerLimits,
 }
 
 /// A running server; dropping it cuts everything at once, [`Server::close`] ends it politely.
@@ -176,22 +176,22 @@ impl std::fmt::Debug for Server {
 
 struct Shared {
     service: Arc<dyn Service>,
-    limits: Limits,
+    limits: ServerLimits,
     tls: Option<Encryption>,
-    places: Mutex<Places>,
+    places: Mutex<ConnectionTable>,
     /// For long queries, if they are taken.
-    room: Option<Arc<Room>>,
+    room: Option<Arc<LineBudget>>,
 }
 
 #[derive(Default)]
-struct Places {
+struct ConnectionTable {
     next: u64,
-    taken: HashMap<u64, Seat>,
+    taken: HashMap<u64, ConnectionSlot>,
 }
 
-struct Seat {
+struct ConnectionSlot {
     remote: Option<IpAddr>,
-    connection: Arc<Connection>,
+    connection: Arc<ConnectionState>,
     task: smol::Task<()>,
 }
 
@@ -211,7 +211,7 @@ impl Server {
     /// Serves plain HTTP on a socket that listens already.
     pub fn adopt(
         listener: std::net::TcpListener,
-        limits: Limits,
+        limits: ServerLimits,
         service: Arc<dyn Service>,
     ) -> Result<Server> {
         let listener =
@@ -226,7 +226,7 @@ impl Server {
     fn start(listeners: Vec<Listener>, config: ServerConfig, service: Arc<dyn Service>) -> Server {
         let (stop, stopped) = async_channel::bounded(1);
         let (alive, gone) = async_channel::bounded(1);
-        let room = config.limits.long_queries.then(Room::new);
+        let room = config.limits.long_queries.then(LineBudget::new);
         let shared = Arc::new(Shared {
             service,
             room,
@@ -317,7 +317,7 @@ async fn accept(
                     log::warn!("{}: cannot accept a connection: {error}", shared.service.name());
                 }
                 // If descriptors ran out, an idle connection gives one back.
-                evict(&mut shared.places.lock(), |_| true, Connection::idle_since);
+                evict(&mut shared.places.lock(), |_| true, ConnectionState::idle_since);
                 runtime::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -356,7 +356,7 @@ fn admit(
     }
     let id = places.next;
     places.next += 1;
-    let connection = Arc::new(Connection::new());
+    let connection = Arc::new(ConnectionState::new());
     let (work, state) = (shared.clone(), connection.clone());
     // Spawned under the lock: the task's own end looks for its place, which is there by then.
     let task = runtime::spawn(async move {
@@ -370,21 +370,21 @@ fn admit(
         }
         drop(alive);
     });
-    places.taken.insert(id, Seat { remote: address, connection, task });
+    places.taken.insert(id, ConnectionSlot { remote: address, connection, task });
 }
 
 /// Closes the connection among `which` that has been idle longest, else the one that has been stalled longest. False
 /// when there is none.
-fn make_room(places: &mut Places, which: impl Fn(&Seat) -> bool) -> bool {
-    let stalled = |c: &Connection| c.stalled_since().filter(|since| since.elapsed() >= STALLED);
-    evict(places, &which, Connection::idle_since) || evict(places, &which, stalled)
+fn make_room(places: &mut ConnectionTable, which: impl Fn(&ConnectionSlot) -> bool) -> bool {
+    let stalled = |c: &ConnectionState| c.stalled_since().filter(|since| since.elapsed() >= STALLED);
+    evict(places, &which, ConnectionState::idle_since) || evict(places, &which, stalled)
 }
 
 /// Closes the connection among `which` for which `since` is the longest ago. False when there is none.
 fn evict(
-    places: &mut Places,
-    which: impl Fn(&Seat) -> bool,
-    since: impl Fn(&Connection) -> Option<Instant>,
+    places: &mut ConnectionTable,
+    which: impl Fn(&ConnectionSlot) -> bool,
+    since: impl Fn(&ConnectionState) -> Option<Instant>,
 ) -> bool {
     let oldest = places
         .taken
@@ -420,7 +420,7 @@ async fn serve(
     shared: Arc<Shared>,
     socket: Socket,
     remote: Option<SocketAddr>,
-    connection: Arc<Connection>,
+    connection: Arc<ConnectionState>,
     stopped: async_channel::Receiver<Infallible>,
 ) {
     let limits = &shared.limits;
@@ -445,10 +445,11 @@ async fn serve(
         }
     };
     let patience =
-        Patience { head: limits.header_timeout, idle: limits.idle_timeout, write: limits.write_timeout };
+        Timeouts { head: limits.header_timeout, idle: limits.idle_timeout, write: limits.write_timeout };
     let io = runtime::HyperIo(DeadlineIo::new(stream, connection.clone(), patience, shared.room.clone()));
     let head = limits.header_bytes + HEADER_SLOP;
-    let entry = Entry { shared: shared.clone(), connection, remote, encrypted, stopped: stopped.clone() };
+    let entry =
+        ConnectionService { shared: shared.clone(), connection, remote, encrypted, stopped: stopped.clone() };
     let serving = http1::Builder::new()
         // `DeadlineIo` keeps this deadline; hyper's would also cover idle connections.
         .header_read_timeout(None)
@@ -476,16 +477,16 @@ async fn serve(
 }
 
 /// hyper's view of one connection's service.
-struct Entry {
+struct ConnectionService {
     shared: Arc<Shared>,
-    connection: Arc<Connection>,
+    connection: Arc<ConnectionState>,
     remote: Option<SocketAddr>,
     encrypted: bool,
     stopped: async_channel::Receiver<Infallible>,
 }
 
-impl hyper::service::Service<hyper::Request<Incoming>> for Entry {
-    type Response = hyper::Response<Tracked>;
+impl hyper::service::Service<hyper::Request<Incoming>> for ConnectionService {
+    type Response = hyper::Response<TrackedBody>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
@@ -496,7 +497,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Entry {
         if self.encrypted {
             request.extensions_mut().insert(Encrypted);
         }
-        let running = Running::begin(self.connection.clone());
+        let running = BusyGuard::begin(self.connection.clone());
         let (shared, remote, stopped) = (self.shared.clone(), self.remote, self.stopped.clone());
         Box::pin(async move {
             let mut response = answer(shared, remote, running, request).await;
@@ -509,16 +510,16 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Entry {
 }
 
 /// Marks a connection as busy from a request's head to the last byte of its answer.
-struct Running(Arc<Connection>);
+struct BusyGuard(Arc<ConnectionState>);
 
-impl Running {
-    fn begin(connection: Arc<Connection>) -> Self {
+impl BusyGuard {
+    fn begin(connection: Arc<ConnectionState>) -> Self {
         connection.begin();
-        Running(connection)
+        BusyGuard(connection)
     }
 }
 
-impl Drop for Running {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.0.end();
     }
@@ -527,13 +528,13 @@ impl Drop for Running {
 async fn answer(
     shared: Arc<Shared>,
     remote: Option<SocketAddr>,
-    running: Running,
+    running: BusyGuard,
     request: hyper::Request<Incoming>,
-) -> hyper::Response<Tracked> {
+) -> hyper::Response<TrackedBody> {
     let service = &shared.service;
     let mut line = AccessLine::new(&**service, remote, &request);
     let (mut parts, incoming) = request.into_parts();
-    parts.extensions.insert(Remote(remote));
+    parts.extensions.insert(RemoteAddress(remote));
     let body = Body::new(incoming, shared.limits.body_timeout, parts.headers.contains_key(EXPECT));
     let headers: usize =
         parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
@@ -548,7 +549,7 @@ async fn answer(
         service.failure(&Error::invalid("an HTTP/1.1 request must have a Host header"))
     } else if shared.tls.is_some()
         && parts.extensions.get::<Encrypted>().is_none()
-        && !Remote(remote).is_loopback()
+        && !RemoteAddress(remote).is_loopback()
     {
         insist(&parts)
     } else {
@@ -566,19 +567,19 @@ async fn answer(
     }
     if let Some(line) = &mut line {
         line.status = response.status().as_u16();
-        line.user = response.extensions().get::<User>().map(|u| u.0.clone());
+        line.user = response.extensions().get::<LoggedUser>().map(|u| u.0.clone());
     }
-    response.map(|inner| Tracked { inner, line, _running: running })
+    response.map(|inner| TrackedBody { inner, line, _running: running })
 }
 
 /// An answer's body that knows when it ends: for the access log, and for who is idle.
-struct Tracked {
+struct TrackedBody {
     inner: ResponseBody,
     line: Option<AccessLine>,
-    _running: Running,
+    _running: BusyGuard,
 }
 
-impl hyper::body::Body for Tracked {
+impl hyper::body::Body for TrackedBody {
     type Data = Bytes;
     type Error = Error;
 

@@ -11,7 +11,7 @@ use std::net::TcpStream;
 
 /// A toy API that remembers what it was asked.
 #[derive(Default)]
-struct Toy {
+struct TestService {
     seen: Mutex<Vec<String>>,
     /// `/wait` answers when something comes here.
     go: Mutex<Option<async_channel::Receiver<()>>>,
@@ -25,7 +25,7 @@ fn plain_failure(error: &Error) -> Response {
 }
 
 #[async_trait]
-impl Service for Toy {
+impl Service for TestService {
     fn name(&self) -> &'static str {
         "toy"
     }
@@ -90,14 +90,14 @@ impl Service for Toy {
     }
 }
 
-fn start_with(limits: Limits) -> (Server, Arc<Toy>) {
-    let toy = Arc::new(Toy::default());
+fn start_with(limits: ServerLimits) -> (Server, Arc<TestService>) {
+    let toy = Arc::new(TestService::default());
     let config = ServerConfig { listen: vec!["/ip4/127.0.0.1/tcp/0".into()], limits, tls: None };
     (block_on(Server::bind(config, toy.clone())).expect("bind"), toy)
 }
 
-fn start() -> (Server, Arc<Toy>) {
-    start_with(Limits::default())
+fn start() -> (Server, Arc<TestService>) {
+    start_with(ServerLimits::default())
 }
 
 fn connect(server: &Server) -> TcpStream {
@@ -245,7 +245,7 @@ fn heads_have_a_largest_size() {
         |n: usize| format!("GET /?a={} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", "a".repeat(n));
     assert!(play(&server, asking(60_000).as_bytes()).ends_with("hello"));
     assert!(play(&server, asking(70_000).as_bytes()).starts_with("HTTP/1.1 4"));
-    let (server, _) = start_with(Limits { header_bytes: 100_000, ..Limits::default() });
+    let (server, _) = start_with(ServerLimits { header_bytes: 100_000, ..ServerLimits::default() });
     assert!(play(&server, with(90_000).as_bytes()).ends_with("hello"));
     assert!(play(&server, with(200_000).as_bytes()).starts_with("HTTP/1.1 431 "));
 }
@@ -253,7 +253,8 @@ fn heads_have_a_largest_size() {
 #[test]
 fn slow_heads_and_idle_connections_are_closed() {
     let short = Duration::from_millis(300);
-    let (server, _) = start_with(Limits { header_timeout: short, idle_timeout: short, ..Limits::default() });
+    let (server, _) =
+        start_with(ServerLimits { header_timeout: short, idle_timeout: short, ..ServerLimits::default() });
     for sent in ["", "GET / HT", "GET / HTTP/1.1\r\nHost: x\r\nX: y"] {
         let began = Instant::now();
         assert_eq!(play(&server, sent.as_bytes()), "", "{sent:?}");
@@ -280,8 +281,12 @@ fn slow_heads_and_idle_connections_are_closed() {
 #[test]
 fn a_long_running_request_is_not_idle() {
     let short = Duration::from_millis(100);
-    let limits =
-        Limits { header_timeout: short, idle_timeout: short, body_timeout: short, ..Limits::default() };
+    let limits = ServerLimits {
+        header_timeout: short,
+        idle_timeout: short,
+        body_timeout: short,
+        ..ServerLimits::default()
+    };
     let (server, toy) = start_with(limits);
     let (go, wait) = async_channel::bounded(1);
     *toy.go.lock() = Some(wait);
@@ -299,7 +304,7 @@ fn a_long_running_request_is_not_idle() {
 #[test]
 fn silence_in_a_body_is_an_error_but_slowness_is_not() {
     let short = Duration::from_millis(300);
-    let (server, _) = start_with(Limits { body_timeout: short, ..Limits::default() });
+    let (server, _) = start_with(ServerLimits { body_timeout: short, ..ServerLimits::default() });
     let head = "POST /echo HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 10\r\n\r\n";
     let text = play(&server, format!("{head}abc").as_bytes());
     assert!(text.starts_with("HTTP/1.1 500 ") && text.contains("no data received"), "{text}");
@@ -315,7 +320,7 @@ fn silence_in_a_body_is_an_error_but_slowness_is_not() {
 #[test]
 fn a_client_that_does_not_read_is_dropped() {
     let short = Duration::from_millis(300);
-    let (server, _) = start_with(Limits { write_timeout: short, ..Limits::default() });
+    let (server, _) = start_with(ServerLimits { write_timeout: short, ..ServerLimits::default() });
     let mut stream = connect(&server);
     stream.write_all(get("/endless").as_bytes()).expect("send");
     wait_for("the connection is taken", || server.connections() == 1);
@@ -401,7 +406,7 @@ fn a_panic_costs_one_request() {
 
 #[test]
 fn a_thousand_idle_connections_shut_nobody_out() {
-    let (server, toy) = start_with(Limits { connections: 60, ..Limits::default() });
+    let (server, toy) = start_with(ServerLimits { connections: 60, ..ServerLimits::default() });
     // One of them is busy, and must survive the crowd.
     let (go, wait) = async_channel::bounded(1);
     *toy.go.lock() = Some(wait);
@@ -423,7 +428,7 @@ fn a_thousand_idle_connections_shut_nobody_out() {
 
 #[test]
 fn when_all_are_busy_a_newcomer_is_told_so() {
-    let (server, toy) = start_with(Limits { connections: 2, ..Limits::default() });
+    let (server, toy) = start_with(ServerLimits { connections: 2, ..ServerLimits::default() });
     let (go, wait) = async_channel::bounded::<()>(1);
     *toy.go.lock() = Some(wait);
     let mut busy = [connect(&server), connect(&server)];

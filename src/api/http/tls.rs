@@ -43,7 +43,7 @@ const COMPLAIN: i64 = 24 * 3600;
 
 /// A certificate and its key, as two files. A clone is the same.
 #[derive(Clone)]
-pub struct Tls {
+pub struct TlsFiles {
     inner: Arc<Inner>,
 }
 
@@ -56,50 +56,55 @@ struct Inner {
 }
 
 struct State {
-    serving: Loaded,
+    serving: LoadedCertificate,
     looked: Instant,
     /// Files that do not load: what they looked like, since when, and whether that was told.
-    bad: Option<(Stamps, Instant, bool)>,
+    bad: Option<(FileStamps, Instant, bool)>,
     /// When, by the wall clock, the certificate's time was complained of.
     complained: Option<i64>,
 }
 
 #[derive(Clone)]
-struct Loaded {
-    stamps: Stamps,
+struct LoadedCertificate {
+    stamps: FileStamps,
     config: Arc<ServerConfig>,
     validity: Validity,
 }
 
 /// What tells that a file is another one than before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stamp {
+struct FileStamp {
     modified: (i64, i64),
     size: u64,
     inode: (u64, u64),
 }
 
 /// Certificate and key. `None`: not there at this moment.
-type Stamps = [Option<Stamp>; 2];
+type FileStamps = [Option<FileStamp>; 2];
 
-impl std::fmt::Debug for Tls {
+impl std::fmt::Debug for TlsFiles {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Tls").field("certificate", &self.inner.certificate).finish_non_exhaustive()
     }
 }
 
-impl Tls {
-    /// [`Tls::open`] for the files that a section of the configuration names; `None` when it names none.
-    pub async fn of(what: &str, folder: &PeerFolder, certificate: &str, key: &str) -> Result<Option<Tls>> {
+impl TlsFiles {
+    /// [`TlsFiles::open`] for the files that a section of the configuration names; `None` when it names none.
+    pub async fn of(
+        what: &str,
+        folder: &PeerFolder,
+        certificate: &str,
+        key: &str,
+    ) -> Result<Option<TlsFiles>> {
         match folder.file(certificate).zip(folder.file(key)) {
-            Some((certificate, key)) => Tls::open(what, &certificate, &key).await.map(Some),
+            Some((certificate, key)) => TlsFiles::open(what, &certificate, &key).await.map(Some),
             None => Ok(None),
         }
     }
 
     /// Loads the pair for `what` (`REST API`), complains of the certificate's time if there is reason to, and follows
     /// the files from here on.
-    pub async fn open(what: &str, certificate: &Path, key: &Path) -> Result<Tls> {
+    pub async fn open(what: &str, certificate: &Path, key: &Path) -> Result<TlsFiles> {
         let (what, certificate, key) = (what.to_owned(), certificate.to_owned(), key.to_owned());
         let tls = runtime::unblock(move || {
             let serving = load(&certificate, &key)?;
@@ -107,7 +112,7 @@ impl Tls {
             let inner = Inner { what, certificate, key, state: Mutex::new(state) };
             inner.complain(Timestamp::now());
             inner.warn_of_readers();
-            Ok::<_, Error>(Tls { inner: Arc::new(inner) })
+            Ok::<_, Error>(TlsFiles { inner: Arc::new(inner) })
         })
         .await?;
         runtime::spawn(follow(Arc::downgrade(&tls.inner))).detach();
@@ -161,7 +166,7 @@ impl Inner {
         self.complain(Timestamp::now());
     }
 
-    fn keep_old(&self, stamps: Stamps, error: &Error) {
+    fn keep_old(&self, stamps: FileStamps, error: &Error) {
         let mut state = self.state.lock();
         let since = match state.bad {
             Some((bad, since, _)) if bad == stamps => since,
@@ -200,9 +205,9 @@ impl Inner {
     }
 }
 
-fn stamp(path: &Path) -> Option<Stamp> {
+fn stamp(path: &Path) -> Option<FileStamp> {
     let meta = std::fs::metadata(path).ok()?;
-    Some(Stamp {
+    Some(FileStamp {
         modified: (meta.mtime(), meta.mtime_nsec()),
         size: meta.len(),
         inode: (meta.dev(), meta.ino()),
@@ -219,12 +224,12 @@ pub fn check(certificate: &Path, key: &Path) -> Result<()> {
     load(certificate, key).map(drop)
 }
 
-fn load(certificate: &Path, key: &Path) -> Result<Loaded> {
+fn load(certificate: &Path, key: &Path) -> Result<LoadedCertificate> {
     // Taken before reading: a file that changes meanwhile is looked at again.
     let stamps = [stamp(certificate), stamp(key)];
     let read = || {
         let (chain, validity) = chain(certificate)?;
-        Ok(Loaded { stamps, config: Arc::new(config(chain, certificate, key)?), validity })
+        Ok(LoadedCertificate { stamps, config: Arc::new(config(chain, certificate, key)?), validity })
     };
     read().map_err(|e: Error| e.context("error loading TLS certificate/key"))
 }

@@ -8,9 +8,9 @@
 //! Pages go on by time (`before`), and many clients know times to the millisecond only. So a page never ends within one, even
 //! if it gets longer than was wanted. Pins that were not asked for here have whole seconds; their CID decides about the rest.
 
-mod wanted;
+mod filter;
 
-pub(super) use wanted::{Comparison, Wanted};
+pub(super) use filter::{NameMatching, RequestFilter};
 
 use cid::Cid;
 use futures::StreamExt;
@@ -39,10 +39,10 @@ const MILLISECOND: i64 = 1_000_000;
 const STATUSES_AT_ONCE: usize = 8;
 
 #[derive(Clone, Debug)]
-pub(super) struct Part {
+pub(super) struct ListingQuery {
     /// Only requests for these; empty: for any.
     pub(super) cids: Vec<Cid>,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: RequestFilter,
     /// Where it begins: with the first that is older.
     pub(super) before: Option<Timestamp>,
     pub(super) limit: usize,
@@ -57,21 +57,21 @@ pub(super) fn request_of(pin: &Pin, id: u64, pins: &PinView) -> Option<PinReques
 
 /// One request on the list.
 #[derive(Clone, Copy)]
-struct Entry {
+struct ListedRequest {
     /// Nanoseconds since 1970.
     created: i64,
     /// Where the key of its pin begins in [`Listing::keys`].
     at: u32,
     length: u8,
-    stand: ReplicaSummary,
+    summary: ReplicaSummary,
 }
 
 struct Listing {
-    wanted: Wanted,
+    wanted: RequestFilter,
     /// The keys of the pins, one after the other.
     keys: Vec<u8>,
     /// Newest first.
-    entries: Vec<Entry>,
+    entries: Vec<ListedRequest>,
     /// The state that it is of.
     applied: u64,
     made: Instant,
@@ -81,17 +81,17 @@ struct Listing {
 pub(super) struct FoundPin {
     pub(super) pin: Pin,
     pub(super) request: PinRequest,
-    pub(super) stand: ReplicaSummary,
+    pub(super) summary: ReplicaSummary,
 }
 
 impl Listing {
-    fn of(wanted: Wanted, applied: u64) -> Listing {
+    fn of(wanted: RequestFilter, applied: u64) -> Listing {
         let (keys, entries) = (Vec::new(), Vec::new());
         Listing { wanted, keys, entries, applied, made: Instant::now(), took: Duration::ZERO }
     }
 
-    fn add(&mut self, cid: &Cid, created: &[Timestamp], stand: ReplicaSummary) -> Result<()> {
-        if created.is_empty() || !self.wanted.takes_standing(stand.status) {
+    fn add(&mut self, cid: &Cid, created: &[Timestamp], summary: ReplicaSummary) -> Result<()> {
+        if created.is_empty() || !self.wanted.accepts_status(summary.status) {
             return Ok(());
         }
         let key = cid.to_bytes();
@@ -101,7 +101,7 @@ impl Listing {
         };
         self.keys.extend(key);
         let entries = created.iter().map(|at| at.unix_nanos());
-        self.entries.extend(entries.map(|created| Entry { created, at, length, stand }));
+        self.entries.extend(entries.map(|created| ListedRequest { created, at, length, summary }));
         Ok(())
     }
 
@@ -141,14 +141,14 @@ impl Listing {
     }
 
     /// A request as it is now; `None` when it has ended.
-    fn find(&self, pins: &PinView, entry: &Entry) -> Result<Option<FoundPin>> {
+    fn find(&self, pins: &PinView, entry: &ListedRequest) -> Result<Option<FoundPin>> {
         let at = entry.at as usize;
         let cid = Cid::try_from(&self.keys[at..at + usize::from(entry.length)])
             .map_err(|e| Error::internal(format!("the listing contains a damaged CID: {e}")))?;
         let Some(pin) = pins.find(&cid)? else { return Ok(None) };
         let own = request_of(&pin, 0, pins).filter(|own| own.created.unix_nanos() == entry.created);
         let asked = || pin.requests.iter().find(|known| known.created.unix_nanos() == entry.created).cloned();
-        Ok(own.or_else(asked).map(|request| FoundPin { pin, request, stand: entry.stand }))
+        Ok(own.or_else(asked).map(|request| FoundPin { pin, request, summary: entry.summary }))
     }
 }
 
@@ -166,7 +166,7 @@ impl Listings {
     }
 
     /// The page that is wanted, and how many requests there are from there on.
-    pub(super) async fn page(&self, pins: &PinView, part: Part) -> Result<(usize, Vec<FoundPin>)> {
+    pub(super) async fn page(&self, pins: &PinView, part: ListingQuery) -> Result<(usize, Vec<FoundPin>)> {
         let listing = match part.cids.is_empty() {
             true => self.of_all(pins, &part).await?,
             false => Arc::new(Listings::of_some(pins, &part).await?),
@@ -175,26 +175,26 @@ impl Listings {
         runtime::unblock(move || listing.page(&pins, part.before, part.limit)).await
     }
 
-    async fn of_some(pins: &PinView, part: &Part) -> Result<Listing> {
+    async fn of_some(pins: &PinView, part: &ListingQuery) -> Result<Listing> {
         let mut listing = Listing::of(part.wanted.clone(), 0);
         let mut cids = part.cids.clone();
         cids.sort_unstable();
         cids.dedup();
         let found = cids.iter().map(|cid| pins.find(cid)).collect::<Result<Vec<_>>>()?;
         let asked = found.into_iter().flatten().map(|pin| async move {
-            let said = pins.status(&pin.cid, false).await?;
-            let stand = pins.replica_summary(&pin, &said);
-            Ok::<_, Error>((pin, stand))
+            let info = pins.status(&pin.cid, false).await?;
+            let summary = pins.replica_summary(&pin, &info);
+            Ok::<_, Error>((pin, summary))
         });
         let mut asked = futures::stream::iter(asked).buffered(STATUSES_AT_ONCE);
-        while let Some((pin, stand)) = asked.next().await.transpose()? {
-            listing.add(&pin.cid, &part.wanted.of(&pin, pins), stand)?;
+        while let Some((pin, summary)) = asked.next().await.transpose()? {
+            listing.add(&pin.cid, &part.wanted.of(&pin, pins), summary)?;
         }
         listing.finish();
         Ok(listing)
     }
 
-    async fn of_all(&self, pins: &PinView, part: &Part) -> Result<Arc<Listing>> {
+    async fn of_all(&self, pins: &PinView, part: &ListingQuery) -> Result<Arc<Listing>> {
         let _turn = self.making.lock().await;
         let applied = self.cluster.local().consensus().status().applied;
         let fits = |listing: &&Arc<Listing>| {
@@ -213,14 +213,14 @@ impl Listings {
         let plain = if part.wanted.files_of.is_none() { pins.plain_with_summaries().await? } else { None };
         let mut pages = match plain {
             Some(plain) => {
-                let page = plain.iter().filter_map(|(pin, stand)| Some((make(pin)?, *stand)));
+                let page = plain.iter().filter_map(|(pin, summary)| Some((make(pin)?, *summary)));
                 futures::stream::iter([Ok(page.collect())]).boxed()
             }
             None => pins.with_summaries(make).await?,
         };
         while let Some(page) = pages.next().await.transpose()? {
-            for ((cid, created), stand) in page {
-                listing.add(&cid, &created, stand)?;
+            for ((cid, created), summary) in page {
+                listing.add(&cid, &created, summary)?;
             }
         }
         let listing = runtime::unblock(move || {

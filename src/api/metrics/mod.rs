@@ -1,7 +1,7 @@
 //! Figures for Prometheus (port 8888, `/metrics`): numbers only, no names, CIDs or addresses.
 //!
 //! A scrape is answered from memory, and must be: it comes every few seconds, and most when something is wrong. What needs a
-//! walk over all pins ([`Slow`]) is measured beside it, as often as `reporting_interval` says, and never for more than a
+//! walk over all pins ([`PinStats`]) is measured beside it, as often as `reporting_interval` says, and never for more than a
 //! twentieth of the time.
 
 mod table;
@@ -9,7 +9,7 @@ mod table;
 pub use table::documentation;
 
 use super::Backend;
-use crate::http::access_control::{principal, AccessControl, Who};
+use crate::http::access_control::{principal, AccessControl, RouteAccess};
 use crate::http::server::Server;
 use crate::http::{empty, full, Request, Response, Service};
 use async_trait::async_trait;
@@ -30,7 +30,7 @@ use pinfold_tracker::{StatusFilter, TrackerStatus};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use table::{Source, TABLE};
+use table::{ValueSource, TABLE};
 
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// How long a scrape waits for what is being measured, and for the IPFS node.
@@ -41,7 +41,7 @@ const REST: u32 = 20;
 const ROWS: usize = 5_000;
 
 /// What a scrape sees.
-struct Reading {
+struct Scrape {
     pins: u64,
     tree: Option<TreeTotals>,
     queued: usize,
@@ -52,20 +52,20 @@ struct Reading {
     leads: bool,
     store: Option<RepoStat>,
     bitswap: Option<bitswap::Stats>,
-    process: Option<Process>,
-    slow: Option<Arc<Slow>>,
+    process: Option<ProcessStats>,
+    slow: Option<Arc<PinStats>>,
 }
 
 /// What the kernel says of this process.
 #[derive(Clone, Copy)]
-struct Process {
+struct ProcessStats {
     memory: u64,
     seconds: f64,
     started: u64,
 }
 
 /// What takes a walk over all pins.
-struct Slow {
+struct PinStats {
     pin_errors: u64,
     held: u64,
     /// `None` on a witness.
@@ -76,24 +76,24 @@ struct Slow {
 
 /// The last of these, and who waits for the next.
 #[derive(Default)]
-struct Measured {
-    known: Mutex<Known>,
+struct PinStatsCache {
+    known: Mutex<CacheState>,
     news: Notify,
 }
 
 #[derive(Default)]
-struct Known {
-    last: Option<Arc<Slow>>,
+struct CacheState {
+    last: Option<Arc<PinStats>>,
     next: Option<Instant>,
     running: bool,
 }
 
-struct Metrics {
+struct MetricsApi {
     cluster: Cluster,
 
     access_control: AccessControl,
     interval: Duration,
-    measured: Arc<Measured>,
+    measured: Arc<PinStatsCache>,
 }
 
 /// Starts to serve them.
@@ -103,7 +103,7 @@ pub(super) async fn start(
     backend: &Backend<'_>,
 ) -> Result<Server> {
     let (access_control, served) = backend.access_control("metrics for Prometheus", http).await?;
-    let metrics = Metrics {
+    let metrics = MetricsApi {
         cluster: backend.cluster.clone(),
 
         access_control,
@@ -113,12 +113,12 @@ pub(super) async fn start(
     Server::bind(served, Arc::new(metrics)).await
 }
 
-impl Metrics {
-    async fn read(&self, ipfs: &dyn Ipfs) -> Reading {
+impl MetricsApi {
+    async fn read(&self, ipfs: &dyn Ipfs) -> Scrape {
         let (slow, store) =
             futures::join!(self.slow(), runtime::timeout(PATIENCE, "the IPFS node", ipfs.repo_stat()));
         let (queued, pinning) = self.cluster.local().under_way();
-        Reading {
+        Scrape {
             pins: self.cluster.local().count(),
             tree: self.cluster.local().tree_totals().ok(),
             queued,
@@ -134,7 +134,7 @@ impl Metrics {
     }
 
     /// What was measured last. Who comes when it is due sees to the next; the first is waited for a little.
-    async fn slow(&self) -> Option<Arc<Slow>> {
+    async fn slow(&self) -> Option<Arc<PinStats>> {
         let (due, is_first) = {
             let mut known = self.measured.known.lock();
             let due = !known.running && known.next.is_none_or(|next| next <= Instant::now());
@@ -156,9 +156,9 @@ fn leads(cluster: &Cluster) -> bool {
     status.leader == Some(status.raft_id)
 }
 
-async fn measure(cluster: Cluster, interval: Duration, measured: Arc<Measured>) {
+async fn measure(cluster: Cluster, interval: Duration, measured: Arc<PinStatsCache>) {
     let began = Instant::now();
-    let slow = Slow::measure(&cluster).await;
+    let slow = PinStats::measure(&cluster).await;
     let mut known = measured.known.lock();
     match slow {
         Ok(slow) => known.last = Some(Arc::new(slow)),
@@ -170,8 +170,8 @@ async fn measure(cluster: Cluster, interval: Duration, measured: Arc<Measured>) 
     measured.news.notify();
 }
 
-impl Slow {
-    async fn measure(cluster: &Cluster) -> Result<Slow> {
+impl PinStats {
+    async fn measure(cluster: &Cluster) -> Result<PinStats> {
         let content = match leads(cluster) {
             true => Some(cluster.health().content_health_for(&Principal::admin(Viewer::Other)).await?),
             false => None,
@@ -192,12 +192,12 @@ impl Slow {
         } else {
             Some(cluster.placement().scrub_status_here().await?)
         };
-        Ok(Slow { pin_errors, held, scrub, content })
+        Ok(PinStats { pin_errors, held, scrub, content })
     }
 }
 
 /// Memory, processor time and start of this process; `None` where `/proc` does not say.
-fn process() -> Option<Process> {
+fn process() -> Option<ProcessStats> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The name before it may hold anything, brackets too.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
@@ -207,23 +207,23 @@ fn process() -> Option<Process> {
     let boot: u64 = boot.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok())?;
     #[allow(clippy::cast_precision_loss)]
     let seconds = (field(14)? + field(15)?) as f64 / ticks as f64;
-    Some(Process {
+    Some(ProcessStats {
         memory: field(24)? * rustix::param::page_size() as u64,
         seconds,
         started: boot + field(22)? / ticks,
     })
 }
 
-fn text(reading: &Reading) -> String {
+fn text(reading: &Scrape) -> String {
     let mut out = String::new();
     // Memory takes all.
     for metric in TABLE {
         let name = metric.name;
         let value = match metric.source {
-            Source::Read(read) => read(reading).map(|value| format!("{name} {value}\n")),
-            Source::Counted(count) => Some(format!("{name} {}\n", count.get())),
-            Source::Timed(timing) => Some(classes(name, timing)),
-            Source::Version => Some(format!("{name}{{version=\"{}\"}} 1\n", pinfold_base::VERSION)),
+            ValueSource::Read(read) => read(reading).map(|value| format!("{name} {value}\n")),
+            ValueSource::Counted(count) => Some(format!("{name} {}\n", count.get())),
+            ValueSource::Timed(timing) => Some(classes(name, timing)),
+            ValueSource::Version => Some(format!("{name}{{version=\"{}\"}} 1\n", pinfold_base::VERSION)),
         };
         if let Some(value) = value {
             let _ =
@@ -249,7 +249,7 @@ fn classes(name: &str, timing: &Histogram) -> String {
 }
 
 #[async_trait]
-impl Service for Metrics {
+impl Service for MetricsApi {
     fn name(&self) -> &'static str {
         "metrics for Prometheus"
     }
@@ -259,7 +259,7 @@ impl Service for Metrics {
     }
 
     async fn call(&self, mut request: Request) -> Response {
-        if let Err(refusal) = self.access_control.admit(&mut request, Who::Reader, None).await {
+        if let Err(refusal) = self.access_control.admit(&mut request, RouteAccess::Reader, None).await {
             let mut response = plain(refusal.status, refusal.error.message());
             refusal.dress(&mut response);
             return response;

@@ -1,33 +1,33 @@
 //! The table of all figures: what is served, and `docs/reference/metrics.md`, are made of it.
 
-use super::Reading;
+use super::Scrape;
 use pinfold_base::meter::{self, Counter, Histogram};
 use pinfold_cluster::ScrubStatus;
 
 /// What Prometheus calls the kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MetricType {
     Gauge,
     /// Grows from the start of the process on.
     Counter,
     Histogram,
 }
 
-impl Kind {
+impl MetricType {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Kind::Gauge => "gauge",
-            Kind::Counter => "counter",
-            Kind::Histogram => "histogram",
+            MetricType::Gauge => "gauge",
+            MetricType::Counter => "counter",
+            MetricType::Histogram => "histogram",
         }
     }
 }
 
 /// Where a figure comes from.
 #[derive(Clone, Copy)]
-pub(super) enum Source {
+pub(super) enum ValueSource {
     /// `None`: it is not known now, and left out.
-    Read(fn(&Reading) -> Option<f64>),
+    Read(fn(&Scrape) -> Option<f64>),
     Counted(&'static Counter),
     Timed(&'static Histogram),
     /// 1, with the version beside it.
@@ -36,25 +36,25 @@ pub(super) enum Source {
 
 pub(super) struct Metric {
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: MetricType,
     pub(super) help: &'static str,
-    pub(super) source: Source,
+    pub(super) source: ValueSource,
 }
 
-const fn gauge(name: &'static str, help: &'static str, read: fn(&Reading) -> Option<f64>) -> Metric {
-    Metric { name, kind: Kind::Gauge, help, source: Source::Read(read) }
+const fn gauge(name: &'static str, help: &'static str, read: fn(&Scrape) -> Option<f64>) -> Metric {
+    Metric { name, kind: MetricType::Gauge, help, source: ValueSource::Read(read) }
 }
 
-const fn grows(name: &'static str, help: &'static str, read: fn(&Reading) -> Option<f64>) -> Metric {
-    Metric { name, kind: Kind::Counter, help, source: Source::Read(read) }
+const fn grows(name: &'static str, help: &'static str, read: fn(&Scrape) -> Option<f64>) -> Metric {
+    Metric { name, kind: MetricType::Counter, help, source: ValueSource::Read(read) }
 }
 
 const fn counter(name: &'static str, help: &'static str, count: &'static Counter) -> Metric {
-    Metric { name, kind: Kind::Counter, help, source: Source::Counted(count) }
+    Metric { name, kind: MetricType::Counter, help, source: ValueSource::Counted(count) }
 }
 
 const fn timing(name: &'static str, help: &'static str, timing: &'static Histogram) -> Metric {
-    Metric { name, kind: Kind::Histogram, help, source: Source::Timed(timing) }
+    Metric { name, kind: MetricType::Histogram, help, source: ValueSource::Timed(timing) }
 }
 
 fn one(yes: bool) -> Option<f64> {
@@ -66,7 +66,7 @@ fn number(value: u64) -> Option<f64> {
     Some(value as f64)
 }
 
-fn scrub(reading: &Reading) -> Option<&ScrubStatus> {
+fn scrub(reading: &Scrape) -> Option<&ScrubStatus> {
     reading.slow.as_ref()?.scrub.as_ref()
 }
 
@@ -104,9 +104,9 @@ pub(super) static TABLE: &[Metric] = &[
     ),
     Metric {
         name: "pinfold_info",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1, with the version as a label.",
-        source: Source::Version,
+        source: ValueSource::Version,
     },
     gauge("pinfold_leader", "1 on the board that leads the cluster, 0 on all others.", |r| one(r.leads)),
     gauge(

@@ -4,7 +4,7 @@
 //! and a `limit` beyond the highest counts as that.
 
 use super::MAX_NAME;
-use crate::listing::{Comparison, Part, Wanted};
+use crate::listing::{ListingQuery, NameMatching, RequestFilter};
 use crate::query::Query;
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
@@ -24,7 +24,7 @@ fn bad(option: &str, why: impl std::fmt::Display) -> Error {
 }
 
 /// Reads the options.
-pub(super) fn parse(query: &Query) -> Result<Part> {
+pub(super) fn parse(query: &Query) -> Result<ListingQuery> {
     let time = |option: &str| {
         query.get(option).map(|text| Timestamp::parse(text).map_err(|e| bad(option, e))).transpose()
     };
@@ -41,14 +41,14 @@ pub(super) fn parse(query: &Query) -> Result<Part> {
         Some(Err(e)) => return Err(bad("limit", e)),
     };
     let meta = query.get("meta").map(serde_json::from_str).transpose();
-    Ok(Part {
+    Ok(ListingQuery {
         cids,
-        wanted: Wanted {
+        wanted: RequestFilter {
             files_of: None,
             beside_files: false,
             name: name(query)?,
             meta: meta.map_err(|e| bad("meta", e))?.unwrap_or_default(),
-            standings: standings(query)?,
+            statuses: statuses(query)?,
             after: time("after")?,
         },
         before: time("before")?,
@@ -56,27 +56,27 @@ pub(super) fn parse(query: &Query) -> Result<Part> {
     })
 }
 
-fn name(query: &Query) -> Result<Option<(String, Comparison)>> {
+fn name(query: &Query) -> Result<Option<(String, NameMatching)>> {
     let Some(name) = query.get("name") else { return Ok(None) };
     if name.chars().count() > MAX_NAME {
         return Err(bad("name", format!("it is longer than {MAX_NAME} characters")));
     }
     let comparison = match query.get("match") {
-        Some("iexact") => Comparison { partial: false, folded: true },
-        Some("partial") => Comparison { partial: true, folded: false },
-        Some("ipartial") => Comparison { partial: true, folded: true },
-        _ => Comparison { partial: false, folded: false },
+        Some("iexact") => NameMatching { partial: false, folded: true },
+        Some("partial") => NameMatching { partial: true, folded: false },
+        Some("ipartial") => NameMatching { partial: true, folded: true },
+        _ => NameMatching { partial: false, folded: false },
     };
     let name = if comparison.folded { composed(&name.to_lowercase()).into_owned() } else { name.to_owned() };
     Ok(Some((name, comparison)))
 }
 
 /// A comma list. Without one, what is pinned.
-fn standings(query: &Query) -> Result<Vec<RequestStatus>> {
+fn statuses(query: &Query) -> Result<Vec<RequestStatus>> {
     let Some(text) = query.get("status") else { return Ok(vec![RequestStatus::Pinned]) };
     let names: Vec<&str> = text.split(',').map(str::trim).collect();
     let known = RequestStatus::ALL.into_iter().filter(|(_, name)| names.contains(name));
-    let known: Vec<RequestStatus> = known.map(|(standing, _)| standing).collect();
+    let known: Vec<RequestStatus> = known.map(|(request_status, _)| request_status).collect();
     match known.is_empty() {
         true => Err(bad("status", format!("\"{text}\" contains none of queued, pinning, pinned, failed"))),
         false => Ok(known),
@@ -87,24 +87,24 @@ fn standings(query: &Query) -> Result<Vec<RequestStatus>> {
 mod tests {
     use super::*;
 
-    fn parsed(query: &str) -> Result<Part> {
+    fn parsed(query: &str) -> Result<ListingQuery> {
         super::parse(&Query::parse(query).expect("a query"))
     }
 
     #[test]
     fn options_are_read_or_named() {
         let usual = parsed("").expect("nothing");
-        assert_eq!((usual.limit, usual.wanted.standings), (10, vec![RequestStatus::Pinned]));
+        assert_eq!((usual.limit, usual.wanted.statuses), (10, vec![RequestStatus::Pinned]));
         assert_eq!(
             parsed("limit=99999999999999999999").map(|f| f.limit).map_err(|e| e.kind()),
             Err(pinfold_base::Kind::Invalid)
         );
         for looks in ["name=x", "cid=bafkqaaa", "meta={}"] {
-            assert_eq!(parsed(looks).expect(looks).wanted.standings, [RequestStatus::Pinned], "{looks}");
+            assert_eq!(parsed(looks).expect(looks).wanted.statuses, [RequestStatus::Pinned], "{looks}");
         }
         assert_eq!(parsed("limit=5000").expect("many").limit, MAX_LIMIT);
         assert_eq!(
-            parsed("status=xx,failed").expect("one is known").wanted.standings,
+            parsed("status=xx,failed").expect("one is known").wanted.statuses,
             [RequestStatus::Failed]
         );
         let many = vec!["bafkqaaa"; MAX_CIDS + 1].join(",");

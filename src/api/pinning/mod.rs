@@ -15,7 +15,7 @@ mod filter;
 use super::listing::{request_of, FoundPin, Listings};
 use super::Backend;
 use crate::http::access::AccessFile;
-use crate::http::middleware::{self, Call, Middleware, Routed, JSON};
+use crate::http::middleware::{self, Call, Middleware, RoutedApi, JSON};
 use crate::http::routes::{routes, Route, Routes};
 use crate::http::server::Server;
 use crate::http::{empty, Body, Request, Response, Service};
@@ -43,8 +43,8 @@ const MAX_NAME: usize = 255;
 const MAX_DELEGATES: usize = 20;
 
 /// The table of this API's routes. What `docs/reference/api.md` says of them is made of it.
-pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
-    routes! { Pinning:
+pub(super) static ROUTES: LazyLock<Routes<PinningApi>> = LazyLock::new(|| {
+    routes! { PinningApi:
         GET "/pins" Reader IpfsCluster Holders "Pin requests, newest first, in pages.",
             |api, call| api.list(&call).await;
         POST "/pins" Owner IpfsCluster Holders "Adds a pin request.",
@@ -69,7 +69,7 @@ pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
     }
 });
 
-pub(super) struct Pinning {
+pub(super) struct PinningApi {
     cluster: Cluster,
     middleware: Middleware,
     listings: Listings,
@@ -85,11 +85,11 @@ pub(super) async fn start(
     let middleware = Middleware::new(http.listener.section, config, access_control)?;
     let cluster = backend.cluster.clone();
     let listings = Listings::new(cluster.clone());
-    Server::bind(served, Arc::new(Pinning { cluster, middleware, listings })).await
+    Server::bind(served, Arc::new(PinningApi { cluster, middleware, listings })).await
 }
 
 #[derive(Debug, Deserialize)]
-struct Wanted {
+struct PinBody {
     cid: String,
     name: Option<String>,
     origins: Option<Vec<String>>,
@@ -102,14 +102,14 @@ struct PinStatus {
     requestid: String,
     status: RequestStatus,
     created: Timestamp,
-    pin: Shown,
+    pin: PinObject,
     delegates: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     info: BTreeMap<&'static str, String>,
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct PinObject {
     cid: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
@@ -120,18 +120,18 @@ struct Shown {
 }
 
 #[derive(Serialize)]
-struct Page {
+struct PinResults {
     count: usize,
     results: Vec<PinStatus>,
 }
 
-impl Wanted {
+impl PinBody {
     async fn read(body: Body) -> Result<(cid::Cid, PinOptions)> {
         let text = text::whole(body.collect(MAX_BODY).await?);
         let read = text.and_then(|text| {
-            serde_json::from_str::<Wanted>(&text).map_err(|e| Error::invalid(e.to_string()))
+            serde_json::from_str::<PinBody>(&text).map_err(|e| Error::invalid(e.to_string()))
         });
-        read.and_then(Wanted::checked).context("error decoding request body")
+        read.and_then(PinBody::checked).context("error decoding request body")
     }
 
     fn checked(self) -> Result<(cid::Cid, PinOptions)> {
@@ -153,7 +153,7 @@ impl Wanted {
     }
 }
 
-impl Pinning {
+impl PinningApi {
     fn pins(&self, call: &Call) -> Result<PinView> {
         self.cluster.files().view(call.principal.clone()).pins()
     }
@@ -164,9 +164,9 @@ impl Pinning {
         part.wanted.files_of = Some(call.principal.viewer.clone());
         let (count, found) = self.listings.page(&pins, part).await?;
         let shown =
-            |found: FoundPin| Pinning::shown(&pins, &found.pin, found.request, found.stand.status, None);
+            |found: FoundPin| PinningApi::shown(&pins, &found.pin, found.request, found.summary.status, None);
         let results = found.into_iter().map(shown);
-        middleware::json(StatusCode::OK, &Page { count, results: results.collect() })
+        middleware::json(StatusCode::OK, &PinResults { count, results: results.collect() })
     }
 
     async fn remove(&self, call: &Call) -> Result<Response> {
@@ -179,24 +179,27 @@ impl Pinning {
 
     async fn add(&self, call: Call, instead_of: Option<RequestId>) -> Result<Response> {
         let pins = self.pins(&call)?;
-        let (cid, options) = Wanted::read(call.body).await?;
+        let (cid, options) = PinBody::read(call.body).await?;
         let (pin, request) =
             self.cluster.files().view(call.principal).request(cid, &options, instead_of).await?;
         // Whether it is there already, the client asks by the id.
         middleware::json(
             StatusCode::ACCEPTED,
-            &Pinning::shown(&pins, &pin, request, RequestStatus::Queued, None),
+            &PinningApi::shown(&pins, &pin, request, RequestStatus::Queued, None),
         )
     }
 
     async fn one(&self, call: &Call) -> Result<Response> {
         let (pins, which) = (self.pins(call)?, named(call.word(1))?);
-        let said = pins.status(&which.cid, false).await?;
+        let reported = pins.status(&which.cid, false).await?;
         // After the question: what the answer is about is the pin as it is now.
         let pin = pins.get(&which.cid).await?;
         let request = request_of(&pin, which.id, &pins).ok_or_else(|| Error::not_found("no such request"))?;
-        let standing = pins.replica_summary(&pin, &said).status;
-        middleware::json(StatusCode::OK, &Pinning::shown(&pins, &pin, request, standing, Some(&said)))
+        let request_status = pins.replica_summary(&pin, &reported).status;
+        middleware::json(
+            StatusCode::OK,
+            &PinningApi::shown(&pins, &pin, request, request_status, Some(&reported)),
+        )
     }
 
     fn shown(
@@ -204,10 +207,12 @@ impl Pinning {
         pin: &Pin,
         request: PinRequest,
         status: RequestStatus,
-        said: Option<&GlobalPinInfo>,
+        reported: Option<&GlobalPinInfo>,
     ) -> PinStatus {
-        let faults =
-            said.into_iter().flat_map(|said| said.peer_map.values()).filter(|on| !on.error.is_empty());
+        let faults = reported
+            .into_iter()
+            .flat_map(|reported| reported.peer_map.values())
+            .filter(|on| !on.error.is_empty());
         let faults: Vec<String> = faults.map(|on| format!("{}: {}", on.peername, on.error)).collect();
         let mut delegates = pins.ipfs_addresses(pin);
         delegates.truncate(MAX_DELEGATES);
@@ -215,7 +220,7 @@ impl Pinning {
             requestid: RequestId { cid: pin.cid, id: request.id }.to_string(),
             status,
             created: request.created,
-            pin: Shown {
+            pin: PinObject {
                 cid: pin.cid.to_string(),
                 name: request.name,
                 origins: pin.origins.iter().map(ToString::to_string).collect(),
@@ -238,7 +243,7 @@ pub(super) fn refused(status: StatusCode, reason: &str) -> Response {
 }
 
 #[async_trait]
-impl Service for Pinning {
+impl Service for PinningApi {
     fn name(&self) -> &'static str {
         "pinning service API"
     }
@@ -261,11 +266,11 @@ impl Service for Pinning {
 }
 
 #[async_trait]
-impl Routed for Pinning {
+impl RoutedApi for PinningApi {
     /// ipfs-cluster serves it as well, but never did a pinfold that a configuration was written for.
     const HEEDS_STAR: bool = false;
 
-    fn routes() -> &'static Routes<Pinning> {
+    fn routes() -> &'static Routes<PinningApi> {
         &ROUTES
     }
 
@@ -273,7 +278,7 @@ impl Routed for Pinning {
         self.cluster.local().is_witness()
     }
 
-    async fn respond(&self, route: &Route<Pinning>, call: Call) -> Result<Response> {
+    async fn respond(&self, route: &Route<PinningApi>, call: Call) -> Result<Response> {
         let files = self.cluster.files().view(call.principal.clone());
         call.words().try_for_each(|word| files.check_named(word))?;
         let is_pin = call.word(0) == "pins";

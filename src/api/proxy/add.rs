@@ -3,10 +3,10 @@
 //! Kubo's names for options become ours; what this version cannot do, or what makes no sense in a cluster, is refused
 //! in words before a byte is read, for an option that is ignored gives another CID than the one that was asked for.
 
-use super::{Origin, Proxy, ProxyCall};
+use super::{Proxy, ProxyBackend, ProxyCall};
 use crate::http::Response;
 use crate::query::Query;
-use crate::rest::add::{add_options, reply, upload, Warning};
+use crate::rest::add::{add_options, reply, upload, ShortfallWarning};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
@@ -27,7 +27,7 @@ const REFUSED: [(&str, &str); 2] = [
 ];
 
 #[derive(Serialize)]
-struct Line {
+struct AddLine {
     #[serde(rename = "Name")]
     name: String,
     #[serde(rename = "Hash", skip_serializing_if = "Option::is_none")]
@@ -37,12 +37,12 @@ struct Line {
     #[serde(rename = "Size", skip_serializing_if = "Option::is_none")]
     size: Option<String>,
     #[serde(flatten)]
-    sent: Sent,
+    sent: SentAttributes,
 }
 
 /// Mode and time that came with a file or folder, whether they are kept or not.
 #[derive(Clone, Debug, Default, Serialize)]
-struct Sent {
+struct SentAttributes {
     #[serde(rename = "Mode", skip_serializing_if = "Option::is_none")]
     mode: Option<String>,
     #[serde(rename = "Mtime", skip_serializing_if = "is_zero")]
@@ -51,11 +51,11 @@ struct Sent {
     nanos: u32,
 }
 
-impl Sent {
-    fn of(attributes: &Attributes) -> Sent {
+impl SentAttributes {
+    fn of(attributes: &Attributes) -> SentAttributes {
         let (seconds, nanos) = attributes.mtime.unwrap_or_default();
         let mode = attributes.mode.filter(|mode| *mode > 0).map(|mode| format!("0{mode:o}"));
-        Sent { mode, seconds, nanos }
+        SentAttributes { mode, seconds, nanos }
     }
 }
 
@@ -64,12 +64,12 @@ fn is_zero<N: Default + PartialEq>(n: &N) -> bool {
 }
 
 /// What was sent with each thing that lies in no folder, by name. Kubo says the same of all that is in it.
-type Roots = Arc<Mutex<HashMap<String, Sent>>>;
+type RootAttributes = Arc<Mutex<HashMap<String, SentAttributes>>>;
 
-fn note(roots: &Roots, part: &Result<AddPart>) {
+fn note(roots: &RootAttributes, part: &Result<AddPart>) {
     if let Ok(AddPart::Begin { path, attributes, .. }) = part {
         if *attributes != Attributes::default() && !path.contains(&b'/') {
-            roots.lock().insert(path.to_string(), Sent::of(attributes));
+            roots.lock().insert(path.to_string(), SentAttributes::of(attributes));
         }
     }
 }
@@ -77,7 +77,7 @@ fn note(roots: &Roots, part: &Result<AddPart>) {
 impl Proxy {
     /// `--to-files`: a new name in the file tree, or with a final slash an existing folder.
     async fn direct_to_files(&self, call: &ProxyCall, text: &str, options: &mut AddOptions) -> Result<()> {
-        if !matches!(self.origin, Origin::Embedded(_)) {
+        if !matches!(self.origin, ProxyBackend::Embedded(_)) {
             return Err(Error::invalid("`ipfs files` is Kubo's own here, not the cluster's file tree; omit it, or use `pinfold add --into`"));
         }
         if options.only_hash
@@ -118,7 +118,7 @@ impl Proxy {
         let files = self.files(&call);
         let upload =
             upload(&call.parts.headers, call.body).map_err(|e| e.context("error reading request"))?;
-        let roots = Roots::default();
+        let roots = RootAttributes::default();
         let noted = roots.clone();
         let upload = upload
             .inspect(move |part| {
@@ -127,7 +127,7 @@ impl Proxy {
                 }
             })
             .boxed();
-        let warning = Warning::default();
+        let warning = ShortfallWarning::default();
         let added = warning.watch(files.add(options, upload).await?);
         let lines = added.filter_map(move |line| {
             let shown = match silent {
@@ -145,7 +145,7 @@ impl Proxy {
 }
 
 /// A line as Kubo writes it: a file without a name is called by its CID.
-fn as_kubo(line: AddedOutput, wrap: bool, roots: &Roots) -> Line {
+fn as_kubo(line: AddedOutput, wrap: bool, roots: &RootAttributes) -> AddLine {
     let root = line.name.split('/').next().unwrap_or_default();
     // Nothing follows a root's own line, and an upload may have many roots.
     let is_last = line.cid.is_some() && line.name == root;
@@ -159,7 +159,7 @@ fn as_kubo(line: AddedOutput, wrap: bool, roots: &Roots) -> Line {
         _ => line.name,
     };
     let size = line.cid.is_some().then(|| line.size.to_string());
-    Line { name, hash: line.cid, bytes: line.bytes, size, sent }
+    AddLine { name, hash: line.cid, bytes: line.bytes, size, sent }
 }
 
 fn options(query: &Query) -> Result<AddOptions> {
@@ -255,7 +255,7 @@ mod tests {
             size,
             allocations: Vec::new(),
         };
-        let roots = Roots::default();
+        let roots = RootAttributes::default();
         let text = |line, wrap| serde_json::to_string(&as_kubo(line, wrap, &roots)).expect("JSON");
         assert_eq!(text(line("f", None, 7, 0), false), r#"{"Name":"f","Bytes":7}"#);
         assert_eq!(text(line("f", Some("Qm"), 0, 20), false), r#"{"Name":"f","Hash":"Qm","Size":"20"}"#);

@@ -12,7 +12,7 @@
 //! With the embedded node the policy is Kubo's default: pages that this machine served itself, at any name of loopback
 //! and at the port they are asking.
 
-use super::forward::Forward;
+use super::forward::Upstream;
 use crate::http::empty;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Uri};
@@ -64,7 +64,7 @@ pub(super) fn page(request: &HeaderMap) -> Result<Option<String>, TurnedAway> {
 }
 
 /// Headers that were asked for, and when.
-type Remembered = Option<(Instant, Result<HeaderMap, ()>)>;
+type CachedHeaders = Option<(Instant, Result<HeaderMap, ()>)>;
 
 /// The policy of a daemon behind the proxy.
 pub(super) struct FromKubo {
@@ -74,9 +74,9 @@ pub(super) struct FromKubo {
     extra: Vec<HeaderName>,
     /// `extract_headers_ttl`; zero: for ever.
     ttl: Duration,
-    extracted: Mutex<Remembered>,
+    extracted: Mutex<CachedHeaders>,
     /// The answer to an `OPTIONS` without an origin, which is the same for every path.
-    no_page: Mutex<Remembered>,
+    no_page: Mutex<CachedHeaders>,
 }
 
 impl FromKubo {
@@ -105,7 +105,7 @@ impl FromKubo {
     /// [`TurnedAway`] when the daemon would not let this page in.
     pub(super) async fn headers(
         &self,
-        kubo: &Forward,
+        kubo: &Upstream,
         path: &str,
         page: Option<&str>,
     ) -> Result<HeaderMap, TurnedAway> {
@@ -126,7 +126,7 @@ impl FromKubo {
         Ok(headers)
     }
 
-    async fn remembered<F>(&self, slot: &Mutex<Remembered>, ask: impl FnOnce() -> F) -> Option<HeaderMap>
+    async fn remembered<F>(&self, slot: &Mutex<CachedHeaders>, ask: impl FnOnce() -> F) -> Option<HeaderMap>
     where
         F: std::future::Future<Output = Result<HeaderMap>>,
     {
@@ -146,14 +146,14 @@ impl FromKubo {
         asked.ok()
     }
 
-    async fn extract(&self, kubo: &Forward) -> Result<HeaderMap> {
+    async fn extract(&self, kubo: &Upstream) -> Result<HeaderMap> {
         let response = kubo.post(self.path.clone()).await?;
         Ok(chosen(response.headers(), &self.extra))
     }
 }
 
 /// Asks what the daemon would tell this page about this path.
-async fn preflight(kubo: &Forward, path: &str, page: Option<&str>) -> Result<HeaderMap> {
+async fn preflight(kubo: &Upstream, path: &str, page: Option<&str>) -> Result<HeaderMap> {
     let bad = |e: &dyn std::fmt::Display| Error::invalid(format!("cannot request {path:?}: {e}"));
     let mut request = hyper::Request::new(empty());
     *request.method_mut() = Method::OPTIONS;

@@ -15,7 +15,7 @@
 //! It must never: hold a body, send a request twice that may have been acted upon, or take the daemon's silence
 //! for an answer.
 
-use crate::http::{long, streamed, Body, Request, Response, ResponseBody};
+use crate::http::{long_query, streamed, Body, Request, Response, ResponseBody};
 use bytes::Bytes;
 use futures::Stream;
 use http_body_util::BodyExt;
@@ -56,16 +56,16 @@ const HOP_BY_HOP: [&str; 9] = [
 type Connection = pool::Connection<ResponseBody>;
 
 /// The IPFS daemon behind the proxy.
-pub(super) struct Forward {
+pub(super) struct Upstream {
     dialer: Dialer,
     idle: Arc<ConnectionPool<ResponseBody>>,
     authorization: Option<HeaderValue>,
 }
 
-impl Forward {
+impl Upstream {
     /// The daemon at these addresses, and what it wants to hear from this peer itself.
     pub(super) fn new(dialer: Dialer, authorization: Option<HeaderValue>) -> Self {
-        Forward { dialer, idle: Arc::new(ConnectionPool::new(MAX_IDLE)), authorization }
+        Upstream { dialer, idle: Arc::new(ConnectionPool::new(MAX_IDLE)), authorization }
     }
 
     /// Passes a request on, and its answer back.
@@ -86,7 +86,7 @@ impl Forward {
         mut parts: Parts,
         body: Option<impl Stream<Item = Result<Bytes>> + Send + 'static>,
     ) -> Result<Response> {
-        long::must_be_whole(&parts)?;
+        long_query::must_be_whole(&parts)?;
         remove_hop_by_hop(&mut parts.headers);
         let length = parts.headers.get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok()?.parse().ok());
         let body = body.map_or_else(crate::http::empty, |body| streamed(body, length));
@@ -148,7 +148,7 @@ impl Forward {
         let (mut parts, incoming) = response.into_parts();
         remove_hop_by_hop(&mut parts.headers);
         let idle = self.idle.clone();
-        let body = Answer { incoming, ended: false, connection: Some(connection), idle };
+        let body = UpstreamBody { incoming, ended: false, connection: Some(connection), idle };
         hyper::Response::from_parts(parts, body.boxed_unsync())
     }
 }
@@ -202,14 +202,14 @@ fn broken(target: &DialTarget, what: &str, error: &hyper::Error) -> Error {
 }
 
 /// The daemon's body on its way to the client; gives the connection back when it was read to its end.
-struct Answer {
+struct UpstreamBody {
     incoming: Incoming,
     ended: bool,
     connection: Option<Connection>,
     idle: Arc<ConnectionPool<ResponseBody>>,
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for UpstreamBody {
     type Data = Bytes;
     type Error = Error;
 
@@ -241,7 +241,7 @@ impl hyper::body::Body for Answer {
     }
 }
 
-impl Drop for Answer {
+impl Drop for UpstreamBody {
     fn drop(&mut self) {
         let Some(connection) = self.connection.take() else { return };
         if !self.ended && !self.incoming.is_end_stream() {
@@ -261,7 +261,7 @@ mod tests {
 
     /// A daemon that gives these answers, one after the other, over as many connections as it is asked for; and what
     /// it was sent, head by head.
-    fn daemon(answers: Vec<&'static str>) -> (Forward, mpsc::Receiver<(usize, String)>) {
+    fn daemon(answers: Vec<&'static str>) -> (Upstream, mpsc::Receiver<(usize, String)>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
         let port = listener.local_addr().expect("address").port();
         let (tell, heads) = mpsc::channel();
@@ -289,7 +289,7 @@ mod tests {
             }
         });
         let node = format!("/ip4/127.0.0.1/tcp/{port}").parse().expect("address");
-        (Forward::new(Dialer::new("node_multiaddress", &[node], false).expect("dialer"), None), heads)
+        (Upstream::new(Dialer::new("node_multiaddress", &[node], false).expect("dialer"), None), heads)
     }
 
     fn request(headers: &[(&'static str, &'static str)]) -> hyper::Request<ResponseBody> {

@@ -6,11 +6,11 @@
 //!
 //! It must never: hold an archive, or hold one up for longer than the daemon does.
 
-use super::forward::Forward;
+use super::forward::Upstream;
 use super::node::archive::{Line, Root, MAX_ROOTS};
 use super::node::upload::Files;
-use super::put::{with_option, Lines};
-use super::{words, Origin, Proxy, ProxyCall};
+use super::put::{with_option, JsonLines};
+use super::{responses, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use bytes::Bytes;
@@ -33,7 +33,9 @@ const MAX_WORDS: usize = 16;
 
 impl Proxy {
     pub(super) async fn import(&self, call: ProxyCall) -> Result<Response> {
-        let Origin::Kubo(kubo, _) = &self.origin else { return Ok(self.pass(call.into_request()?).await) };
+        let ProxyBackend::Kubo(kubo, _) = &self.origin else {
+            return Ok(self.forward_to_node(call.into_request()?).await);
+        };
         let pins = self.files(&call).pins()?;
         let turn = pins.hold_collections()?;
         let ProxyCall { mut parts, body, .. } = call;
@@ -61,8 +63,8 @@ impl Proxy {
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
-        let import = Import {
-            said: Some((Lines::of(response.into_body()), roots)),
+        let import = DagImport {
+            upstream: Some((JsonLines::of(response.into_body()), roots)),
             roots: Vec::new(),
             words: Vec::new(),
             kubo: kubo.clone(),
@@ -72,25 +74,25 @@ impl Proxy {
         let lines = stream::try_unfold(import, |mut import| async move {
             Ok::<_, Error>(import.next().await?.map(|line| (line, import)))
         });
-        Ok(words::streamed(ndjson(lines.boxed(), OnSuccess::NoTrailer).await?))
+        Ok(responses::streamed(ndjson(lines.boxed(), OnSuccess::NoTrailer).await?))
     }
 }
 
 /// An import under way: first the daemon's answer, then root by root, then what the daemon said.
-struct Import {
-    said: Option<(Lines, smol::Task<Result<Vec<Cid>>>)>,
+struct DagImport {
+    upstream: Option<(JsonLines, smol::Task<Result<Vec<Cid>>>)>,
     /// Both are taken from the end.
     roots: Vec<Cid>,
     words: Vec<Value>,
-    kubo: Arc<Forward>,
+    kubo: Arc<Upstream>,
     pins: PinView,
     /// Keeps what is to be pinned from collections until it is.
     _turn: RwLockReadGuardArc<()>,
 }
 
-impl Import {
+impl DagImport {
     async fn next(&mut self) -> Result<Option<Value>> {
-        if let Some((mut lines, roots)) = self.said.take() {
+        if let Some((mut lines, roots)) = self.upstream.take() {
             while let Some(line) = lines.next().await? {
                 if self.words.len() < MAX_WORDS {
                     self.words.push(line);
@@ -110,13 +112,13 @@ impl Import {
 }
 
 /// Pins a root in the cluster, if the daemon has all of it.
-async fn pin(kubo: &Forward, pins: &PinView, root: &Cid) -> Result<()> {
+async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<()> {
     let response = kubo.post(format!("/api/v0/dag/stat?arg={root}&progress=false&offline=true")).await?;
     let whole = response.status() == StatusCode::OK;
-    let mut lines = Lines::of(response.into_body());
-    while let Some(said) = lines.next().await? {
+    let mut lines = JsonLines::of(response.into_body());
+    while let Some(upstream) = lines.next().await? {
         if !whole {
-            return Err(Error::ipfs(said["Message"].as_str().unwrap_or("some blocks are missing")));
+            return Err(Error::ipfs(upstream["Message"].as_str().unwrap_or("some blocks are missing")));
         }
     }
     pins.pin_what_came_here(*root).await.map(drop)

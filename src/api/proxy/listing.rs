@@ -4,10 +4,10 @@
 //! says so in a header, see [`COMPOSITE`](pinfold_ipfs::kubo::COMPOSITE)) asks in order to compare, so it gets what *is*
 //! kept: a pin that failed here is not in its list, and it can see, say and repair that.
 //!
-//! Of something that is named, the list also says which pinned folder contains it ([`within`](super::within)).
+//! Of something that is named, the list also says which pinned folder contains it ([`indirect`](super::indirect)).
 
 use super::paths::path;
-use super::{words, Proxy, ProxyCall};
+use super::{responses, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{streamed, Response};
 use bytes::Bytes;
@@ -30,20 +30,20 @@ const KEYS_TOGETHER: usize = 256;
 
 /// `type=`: which pins are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
+enum TypeFilter {
     All,
     Only(PinMode),
     /// What a recursive pin reaches: told only of what is named, for nothing of that is in a cluster's list.
     Indirect,
 }
 
-impl Wanted {
+impl TypeFilter {
     fn parse(text: &str) -> Result<Self> {
         match text {
-            "" | "all" => Ok(Wanted::All),
-            "recursive" => Ok(Wanted::Only(PinMode::Recursive)),
-            "direct" => Ok(Wanted::Only(PinMode::Direct)),
-            "indirect" => Ok(Wanted::Indirect),
+            "" | "all" => Ok(TypeFilter::All),
+            "recursive" => Ok(TypeFilter::Only(PinMode::Recursive)),
+            "direct" => Ok(TypeFilter::Only(PinMode::Direct)),
+            "indirect" => Ok(TypeFilter::Indirect),
             other => Err(Error::invalid(format!(
                 "invalid type '{other}', must be one of {{direct, indirect, recursive, all}}"
             ))),
@@ -52,25 +52,25 @@ impl Wanted {
 
     fn matches(self, pin: &Pin) -> bool {
         match self {
-            Wanted::All => true,
-            Wanted::Only(mode) => pin.mode == mode,
-            Wanted::Indirect => false,
+            TypeFilter::All => true,
+            TypeFilter::Only(mode) => pin.mode == mode,
+            TypeFilter::Indirect => false,
         }
     }
 }
 
 /// A pin in the streamed form.
 #[derive(Serialize)]
-struct Line {
+struct PinLine {
     #[serde(rename = "Cid")]
     cid: String,
     #[serde(flatten)]
-    key: Key,
+    key: PinEntry,
 }
 
 /// A pin in the other form.
 #[derive(Serialize)]
-struct Key {
+struct PinEntry {
     #[serde(rename = "Type")]
     kind: Cow<'static, str>,
     #[serde(rename = "Name", skip_serializing_if = "Option::is_none")]
@@ -78,38 +78,38 @@ struct Key {
 }
 
 #[derive(Serialize)]
-struct Keys {
+struct PinMap {
     #[serde(rename = "Keys")]
-    keys: BTreeMap<String, Key>,
+    keys: BTreeMap<String, PinEntry>,
 }
 
 #[derive(Clone, Copy)]
-struct Show {
+struct ListOptions {
     names: bool,
 }
 
-impl Show {
-    fn key(self, pin: &Pin) -> Key {
+impl ListOptions {
+    fn key(self, pin: &Pin) -> PinEntry {
         let kind = if pin.mode == PinMode::Direct { "direct" } else { "recursive" };
-        Key { kind: kind.into(), name: self.names.then(|| pin.name.clone()) }
+        PinEntry { kind: kind.into(), name: self.names.then(|| pin.name.clone()) }
     }
 
-    fn line(self, pin: &Pin) -> Line {
-        Line { cid: pin.cid.to_string(), key: self.key(pin) }
+    fn line(self, pin: &Pin) -> PinLine {
+        PinLine { cid: pin.cid.to_string(), key: self.key(pin) }
     }
 
     /// Of what a recursive pin reaches.
-    fn below(self, cid: &Cid, root: &Cid) -> Line {
+    fn below(self, cid: &Cid, root: &Cid) -> PinLine {
         let kind = format!("indirect through {root}").into();
-        Line { cid: cid.to_string(), key: Key { kind, name: self.names.then(String::new) } }
+        PinLine { cid: cid.to_string(), key: PinEntry { kind, name: self.names.then(String::new) } }
     }
 }
 
 impl Proxy {
     pub(super) async fn pin_ls(&self, call: &ProxyCall) -> Result<Response> {
-        let wanted = Wanted::parse(call.query.get("type").unwrap_or_default())?;
+        let wanted = TypeFilter::parse(call.query.get("type").unwrap_or_default())?;
         let part = call.query.get("name").filter(|part| !part.is_empty()).map(str::to_owned);
-        let show = Show { names: call.query.flag("names", false)? || part.is_some() };
+        let show = ListOptions { names: call.query.flag("names", false)? || part.is_some() };
         let streamed = call.query.flag("stream", false)? || call.query.flag("s", false)?;
         let arguments = call.arguments();
         if !arguments.is_empty() {
@@ -121,7 +121,7 @@ impl Proxy {
                 return lines_of(stream::iter(found).map(Ok).boxed()).await;
             }
             let keys = found.into_iter().map(|line| (line.cid, line.key)).collect();
-            return words::answer(&Keys { keys });
+            return responses::answer(&PinMap { keys });
         }
         let files = self.files(call);
         let pins = if call.composite { kept(files.pins()?).await? } else { files.pins()?.all() };
@@ -137,7 +137,13 @@ impl Proxy {
         }
     }
 
-    async fn one(&self, text: &str, wanted: Wanted, call: &ProxyCall, show: Show) -> Result<Line> {
+    async fn one(
+        &self,
+        text: &str,
+        wanted: TypeFilter,
+        call: &ProxyCall,
+        show: ListOptions,
+    ) -> Result<PinLine> {
         let files = self.files(call);
         let cid = match text.starts_with('/') {
             true => self.cluster.network().resolve(&path(text)?).await?,
@@ -153,7 +159,7 @@ impl Proxy {
             return Ok(show.line(pin));
         }
         let is_root = pin.is_some_and(|pin| pin.mode == PinMode::Recursive);
-        if call.composite || is_root || matches!(wanted, Wanted::Only(_)) {
+        if call.composite || is_root || matches!(wanted, TypeFilter::Only(_)) {
             return Err(not_pinned());
         }
         let root = self.pinned_through(&cid, files).await?.ok_or_else(not_pinned)?;
@@ -186,23 +192,23 @@ async fn held(pins: &PinView, info: &pinfold_base::types::GlobalPinInfo) -> Resu
     Ok((PinHealth::of(&pin, info) == PinHealth::Held).then_some(pin))
 }
 
-async fn lines_of(lines: BoxStream<'static, Result<Line>>) -> Result<Response> {
-    Ok(words::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
+async fn lines_of(lines: BoxStream<'static, Result<PinLine>>) -> Result<Response> {
+    Ok(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
 }
 
 /// The whole list as one JSON object, written while it is read. An error on the way cuts the connection: there
 /// is no other way to say that an object is not all.
-async fn whole(pins: BoxStream<'static, Result<Pin>>, show: Show) -> Result<Response> {
+async fn whole(pins: BoxStream<'static, Result<Pin>>, show: ListOptions) -> Result<Response> {
     let mut pages = pins.ready_chunks(KEYS_TOGETHER);
     // What fails at once still has its status.
     let first = pages.next().await.map(|page| text_of(page, show, true)).transpose()?;
     let rest = pages.map(move |page| text_of(page, show, false));
     let open = stream::iter([Ok(Bytes::from_static(b"{\"Keys\":{")), Ok(first.unwrap_or_default())]);
     let close = stream::iter([Ok(Bytes::from_static(b"}}"))]);
-    Ok(words::streamed(Response::new(streamed(open.chain(rest).chain(close), None))))
+    Ok(responses::streamed(Response::new(streamed(open.chain(rest).chain(close), None))))
 }
 
-fn text_of(page: Vec<Result<Pin>>, show: Show, first: bool) -> Result<Bytes> {
+fn text_of(page: Vec<Result<Pin>>, show: ListOptions, first: bool) -> Result<Bytes> {
     let mut text = Vec::new();
     for (n, pin) in page.into_iter().enumerate() {
         let pin = pin?;
@@ -231,7 +237,7 @@ mod tests {
         pin
     }
 
-    fn listed(count: u64, show: Show) -> serde_json::Value {
+    fn listed(count: u64, show: ListOptions) -> serde_json::Value {
         let pins = stream::iter((0..count).map(|n| Ok(pin(n)))).boxed();
         block_on(async {
             let response = whole(pins, show).await.expect("answer");
@@ -242,11 +248,11 @@ mod tests {
 
     #[test]
     fn the_whole_list_is_one_object_however_long_it_is() {
-        assert_eq!(listed(0, Show { names: false }).to_string(), r#"{"Keys":{}}"#);
-        let got = listed(200, Show { names: false });
+        assert_eq!(listed(0, ListOptions { names: false }).to_string(), r#"{"Keys":{}}"#);
+        let got = listed(200, ListOptions { names: false });
         assert_eq!(got["Keys"].as_object().expect("keys").len(), 200);
         assert_eq!(got["Keys"][pin(3).cid.to_string()].to_string(), r#"{"Type":"recursive"}"#);
-        let got = listed(1, Show { names: true });
+        let got = listed(1, ListOptions { names: true });
         assert_eq!(got["Keys"][pin(0).cid.to_string()]["Name"], "n<0>");
     }
 
@@ -255,7 +261,7 @@ mod tests {
         let mut direct = pin(1);
         direct.mode = PinMode::Direct;
         let matches = |text: &str| {
-            let wanted = Wanted::parse(text).expect(text);
+            let wanted = TypeFilter::parse(text).expect(text);
             (wanted.matches(&pin(0)), wanted.matches(&direct))
         };
         assert_eq!(matches(""), (true, true));
@@ -263,6 +269,9 @@ mod tests {
         assert_eq!(matches("recursive"), (true, false));
         assert_eq!(matches("direct"), (false, true));
         assert_eq!(matches("indirect"), (false, false));
-        assert!(Wanted::parse("x").expect_err("x").message().starts_with("invalid type 'x', must be one of"));
+        assert!(TypeFilter::parse("x")
+            .expect_err("x")
+            .message()
+            .starts_with("invalid type 'x', must be one of"));
     }
 }

@@ -7,7 +7,7 @@
 //! | file | what |
 //! |---|---|
 //! | `pins`, `listing` | `pin/add`, `pin/rm`, `pin/update`; `pin/ls` |
-//! | `within` | which pinned folder contains something |
+//! | `indirect` | which pinned folder contains something |
 //! | `add` | `add` |
 //! | `repo` | `repo/stat`, `repo/gc` |
 //! | `put` | `block/put`, `dag/put` with `pin=true` |
@@ -15,9 +15,9 @@
 //! | `paths` | what clients name |
 //! | `forward` | everything else, to the daemon and back, streaming |
 //! | `node` | everything else, answered by the embedded node |
-//! | `visitors` | what of that other machines may ask, and users who may only read |
+//! | `allowlist` | what of that other machines may ask, and users who may only read |
 //! | `cors` | which web pages may ask, as the daemon says |
-//! | `words` | Kubo's JSON and errors |
+//! | `responses` | Kubo's JSON and errors |
 //!
 //! Clients written for Kubo and for ipfs-cluster's proxy must not notice the difference: methods, shapes, status
 //! codes and messages are the recorded ones. When the daemon is down the proxy says so (502) and lives on.
@@ -26,28 +26,28 @@
 //! do what the daemon would not let it do.
 
 mod add;
+mod allowlist;
 mod cors;
 mod forward;
 mod import;
+mod indirect;
 mod listing;
 pub mod node;
 mod paths;
 mod pins;
 mod put;
 mod repo;
-mod visitors;
-mod within;
-mod words;
+mod responses;
 
 use super::query::{decode, Query};
 use super::Backend;
 use crate::http::access::AccessFile;
-use crate::http::access_control::{principal, AccessControl, Who};
-use crate::http::auth::{Caller, Refusal};
+use crate::http::access_control::{principal, AccessControl, RouteAccess};
+use crate::http::auth::{AuthError, Caller};
 use crate::http::server::Server;
-use crate::http::{empty, long, Body, Remote, Request, Response, Service};
+use crate::http::{empty, long_query, Body, RemoteAddress, Request, Response, Service};
 use async_trait::async_trait;
-use forward::Forward;
+use forward::Upstream;
 use hyper::header::{HeaderMap, HeaderValue, ALLOW, AUTHORIZATION, CONTENT_TYPE, SERVER};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
@@ -64,14 +64,14 @@ use std::sync::Arc;
 const AGENT: &str = concat!("ipfs-cluster/ipfsproxy/", env!("CARGO_PKG_VERSION"));
 
 /// Who answers what is not intercepted: an IPFS daemon, or the embedded node of this peer.
-enum Origin {
-    Kubo(Arc<Forward>, Box<cors::FromKubo>),
+enum ProxyBackend {
+    Kubo(Arc<Upstream>, Box<cors::FromKubo>),
     Embedded(node::Addresses),
 }
 
 struct Proxy {
     cluster: Cluster,
-    origin: Origin,
+    origin: ProxyBackend,
     access_control: AccessControl,
 }
 
@@ -104,11 +104,11 @@ pub(super) async fn start(
             let dialer = Dialer::new("node_multiaddress", &config.node_multiaddress, config.node_https)?;
             let (path, extra) = (&config.extract_headers_path, &config.extract_headers_extra);
             let policy = cors::FromKubo::new(path, extra, config.extract_headers_ttl)?;
-            Origin::Kubo(Arc::new(Forward::new(dialer, authorization)), Box::new(policy))
+            ProxyBackend::Kubo(Arc::new(Upstream::new(dialer, authorization)), Box::new(policy))
         }
         IpfsSection::Embedded(_) => {
             let gateway = backend.config.gateway.as_ref().map(|gateway| &gateway.http_listen_multiaddress);
-            Origin::Embedded(node::Addresses {
+            ProxyBackend::Embedded(node::Addresses {
                 api: config.listen_multiaddress.clone(),
                 gateway: gateway.cloned().unwrap_or_default(),
             })
@@ -119,7 +119,7 @@ pub(super) async fn start(
 
 /// The intercepted calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verb {
+enum InterceptedCall {
     PinAdd,
     PinRm,
     PinLs,
@@ -134,22 +134,22 @@ enum Verb {
 
 /// What a request asks of the cluster, and the argument that is part of its path; `None` for what is not
 /// intercepted. Kubo's commands are POST; GET and PUT count as ipfs-cluster counts them.
-fn verb(method: &Method, path: &str) -> Option<(Verb, Option<String>)> {
+fn verb(method: &Method, path: &str) -> Option<(InterceptedCall, Option<String>)> {
     if ![Method::POST, Method::GET, Method::PUT].contains(method) {
         return None;
     }
     let names: Vec<&str> = path.strip_prefix("/api/v0/")?.split('/').collect();
     let (verb, argument) = match names.as_slice() {
-        ["pin", "add", rest @ ..] => (Verb::PinAdd, rest),
-        ["pin", "rm", rest @ ..] => (Verb::PinRm, rest),
-        ["pin", "ls", rest @ ..] => (Verb::PinLs, rest),
-        ["pin", "update"] => return Some((Verb::PinUpdate, None)),
-        ["add"] => return Some((Verb::Add, None)),
-        ["repo", "stat"] => return Some((Verb::RepoStat, None)),
-        ["repo", "gc"] => return Some((Verb::RepoGc, None)),
-        ["block", "put"] => return Some((Verb::BlockPut, None)),
-        ["dag", "put"] => return Some((Verb::DagPut, None)),
-        ["dag", "import"] => return Some((Verb::DagImport, None)),
+        ["pin", "add", rest @ ..] => (InterceptedCall::PinAdd, rest),
+        ["pin", "rm", rest @ ..] => (InterceptedCall::PinRm, rest),
+        ["pin", "ls", rest @ ..] => (InterceptedCall::PinLs, rest),
+        ["pin", "update"] => return Some((InterceptedCall::PinUpdate, None)),
+        ["add"] => return Some((InterceptedCall::Add, None)),
+        ["repo", "stat"] => return Some((InterceptedCall::RepoStat, None)),
+        ["repo", "gc"] => return Some((InterceptedCall::RepoGc, None)),
+        ["block", "put"] => return Some((InterceptedCall::BlockPut, None)),
+        ["dag", "put"] => return Some((InterceptedCall::DagPut, None)),
+        ["dag", "import"] => return Some((InterceptedCall::DagImport, None)),
         _ => return None,
     };
     match argument {
@@ -174,7 +174,7 @@ struct ProxyCall {
 
 impl ProxyCall {
     fn new(argument: Option<String>, parts: Parts, body: Body) -> Result<ProxyCall> {
-        let query = Query::parse(&long::query(&parts))?;
+        let query = Query::parse(&long_query::query(&parts))?;
         let composite = parts.headers.contains_key(COMPOSITE);
         Ok(ProxyCall { argument, piped: Vec::new(), query, composite, parts, body })
     }
@@ -194,25 +194,25 @@ impl ProxyCall {
 
     /// The request as it came, for the IPFS side.
     fn into_request(self) -> Result<Request> {
-        long::must_be_whole(&self.parts)?;
+        long_query::must_be_whole(&self.parts)?;
         Ok(Request::from_parts(self.parts, self.body))
     }
 }
 
 impl Proxy {
     /// Who may ask this.
-    fn asked_by(&self, request: &Request) -> Who {
+    fn asked_by(&self, request: &Request) -> RouteAccess {
         let (method, path) = (request.method(), request.uri().path());
         let reads = match verb(method, path) {
-            Some((verb, _)) => matches!(verb, Verb::PinLs | Verb::RepoStat),
+            Some((verb, _)) => matches!(verb, InterceptedCall::PinLs | InterceptedCall::RepoStat),
             None => {
-                visitors::may_read(method, path)
-                    || matches!(self.origin, Origin::Embedded(_)) && visitors::reads_files(path)
+                allowlist::may_read(method, path)
+                    || matches!(self.origin, ProxyBackend::Embedded(_)) && allowlist::reads_files(path)
             }
         };
         match reads {
-            true => Who::Reader,
-            false => Who::Owner,
+            true => RouteAccess::Reader,
+            false => RouteAccess::Owner,
         }
     }
 
@@ -220,20 +220,22 @@ impl Proxy {
     async fn answer(&self, request: Request) -> Response {
         let verb = verb(request.method(), request.uri().path());
         // The embedded node pins what it imports in the cluster itself.
-        let own = |verb: &Verb| *verb == Verb::DagImport && matches!(self.origin, Origin::Embedded(_));
+        let own = |verb: &InterceptedCall| {
+            *verb == InterceptedCall::DagImport && matches!(self.origin, ProxyBackend::Embedded(_))
+        };
         let Some((verb, argument)) = verb.filter(|(verb, _)| !own(verb)) else {
-            return self.pass(request).await;
+            return self.forward_to_node(request).await;
         };
         let (parts, body) = request.into_parts();
         let headers = match self.courtesy(&parts.headers, parts.uri.path()).await {
             Ok(headers) => headers,
-            Err(cors::TurnedAway) => return words::plain(StatusCode::FORBIDDEN),
+            Err(cors::TurnedAway) => return responses::plain(StatusCode::FORBIDDEN),
         };
         let done = match ProxyCall::new(argument, parts, body) {
             Ok(call) => self.intercepted(verb, call).await,
             Err(error) => Err(error),
         };
-        let mut response = done.unwrap_or_else(|error| words::refuse(&error));
+        let mut response = done.unwrap_or_else(|error| responses::refuse(&error));
         dress(response.headers_mut(), headers);
         response.headers_mut().insert(SERVER, HeaderValue::from_static(AGENT));
         response
@@ -250,7 +252,7 @@ impl Proxy {
             return Ok(());
         }
         let (files, query) =
-            (self.cluster.files().view(principal(&request.extensions)), long::query(request));
+            (self.cluster.files().view(principal(&request.extensions)), long_query::query(request));
         let path = decode(request.uri.path(), false).unwrap_or_default();
         if ["refs/local", "repo/ls"].iter().any(|listing| path.contains(listing)) {
             files.check_unrestricted().await?;
@@ -260,25 +262,29 @@ impl Proxy {
         files.ipfs_for(&texts).await.map(drop)
     }
 
-    async fn intercepted(&self, verb: Verb, mut call: ProxyCall) -> Result<Response> {
-        if matches!(verb, Verb::PinAdd | Verb::PinRm) {
+    async fn intercepted(&self, verb: InterceptedCall, mut call: ProxyCall) -> Result<Response> {
+        if matches!(verb, InterceptedCall::PinAdd | InterceptedCall::PinRm) {
             call.take_piped().await?;
         }
         match verb {
-            Verb::PinAdd => self.pin_add(&call).await,
-            Verb::PinRm => self.pin_rm(&call).await,
-            Verb::PinLs => self.pin_ls(&call).await,
-            Verb::PinUpdate => self.pin_update(&call).await,
-            Verb::Add => self.add(call).await,
-            Verb::RepoStat => self.repo_stat(&call).await,
-            Verb::RepoGc => self.repo_gc(&call).await,
-            Verb::BlockPut | Verb::DagPut if call.query.flag("pin", false)? => self.put(call).await,
-            Verb::DagImport
+            InterceptedCall::PinAdd => self.pin_add(&call).await,
+            InterceptedCall::PinRm => self.pin_rm(&call).await,
+            InterceptedCall::PinLs => self.pin_ls(&call).await,
+            InterceptedCall::PinUpdate => self.pin_update(&call).await,
+            InterceptedCall::Add => self.add(call).await,
+            InterceptedCall::RepoStat => self.repo_stat(&call).await,
+            InterceptedCall::RepoGc => self.repo_gc(&call).await,
+            InterceptedCall::BlockPut | InterceptedCall::DagPut if call.query.flag("pin", false)? => {
+                self.put(call).await
+            }
+            InterceptedCall::DagImport
                 if call.query.flag("pin-roots", true)? && !call.query.flag("local-only", false)? =>
             {
                 self.import(call).await
             }
-            Verb::BlockPut | Verb::DagPut | Verb::DagImport => Ok(self.pass(call.into_request()?).await),
+            InterceptedCall::BlockPut | InterceptedCall::DagPut | InterceptedCall::DagImport => {
+                Ok(self.forward_to_node(call.into_request()?).await)
+            }
         }
     }
 
@@ -286,25 +292,25 @@ impl Proxy {
     async fn courtesy(&self, request: &HeaderMap, path: &str) -> Result<HeaderMap, cors::TurnedAway> {
         let page = cors::page(request)?;
         match &self.origin {
-            Origin::Kubo(kubo, policy) => policy.headers(kubo, path, page.as_deref()).await,
-            Origin::Embedded(_) => cors::own(request, page.as_deref()),
+            ProxyBackend::Kubo(kubo, policy) => policy.headers(kubo, path, page.as_deref()).await,
+            ProxyBackend::Embedded(_) => cors::own(request, page.as_deref()),
         }
     }
 
     /// What nobody intercepts.
-    async fn pass(&self, request: Request) -> Response {
-        let remote = request.extensions().get::<Remote>().copied();
+    async fn forward_to_node(&self, request: Request) -> Response {
+        let remote = request.extensions().get::<RemoteAddress>().copied();
         match &self.origin {
-            Origin::Kubo(..) if !visitors::may_ask(remote, request.uri().path()) => words::refuse_with(
+            ProxyBackend::Kubo(..) if !allowlist::may_ask(remote, request.uri().path()) => responses::refuse_with(
                 StatusCode::FORBIDDEN,
                 "other machines may only use this proxy for content and pins: run this on the IPFS daemon's own \
                  machine",
             ),
-            Origin::Kubo(kubo, _) => match kubo.forward(request).await {
+            ProxyBackend::Kubo(kubo, _) => match kubo.forward(request).await {
                 Ok(response) => response,
                 Err(error) => not_forwarded(&error),
             },
-            Origin::Embedded(addresses) => self.answered_here(addresses, request).await,
+            ProxyBackend::Embedded(addresses) => self.answered_here(addresses, request).await,
         }
     }
 
@@ -312,7 +318,7 @@ impl Proxy {
     async fn answered_here(&self, addresses: &node::Addresses, request: Request) -> Response {
         let allowed =
             cors::page(request.headers()).and_then(|page| cors::own(request.headers(), page.as_deref()));
-        let Ok(headers) = allowed else { return words::plain(StatusCode::FORBIDDEN) };
+        let Ok(headers) = allowed else { return responses::plain(StatusCode::FORBIDDEN) };
         let mut response = match *request.method() {
             Method::OPTIONS => {
                 let mut response = Response::new(empty());
@@ -330,14 +336,14 @@ impl Proxy {
 /// The answer when a request did not get through to the daemon.
 fn not_forwarded(error: &Error) -> Response {
     match error.kind() {
-        Kind::Unavailable => words::refuse_with(StatusCode::BAD_GATEWAY, error.message()),
-        _ => words::refuse(error),
+        Kind::Unavailable => responses::refuse_with(StatusCode::BAD_GATEWAY, error.message()),
+        _ => responses::refuse(error),
     }
 }
 
 /// A refusal in Kubo's form, with its challenges.
-fn refused(refusal: Refusal) -> Response {
-    let mut response = words::refuse_with(refusal.status, refusal.error.message());
+fn refused(refusal: AuthError) -> Response {
+    let mut response = responses::refuse_with(refusal.status, refusal.error.message());
     refusal.dress(&mut response);
     response
 }
@@ -380,15 +386,15 @@ impl Service for Proxy {
         let (parts, body) = request.into_parts();
         let response = match self.check_private(&parts).await {
             Ok(()) => Box::pin(self.answer(Request::from_parts(parts, body))).await,
-            Err(error) => words::refuse_with(StatusCode::FORBIDDEN, error.message()),
+            Err(error) => responses::refuse_with(StatusCode::FORBIDDEN, error.message()),
         };
         Caller::bind(caller, response)
     }
 
     fn failure(&self, error: &Error) -> Response {
         match error.kind() {
-            Kind::Invalid => words::refuse_with(StatusCode::BAD_REQUEST, error.message()),
-            _ => words::refuse(error),
+            Kind::Invalid => responses::refuse_with(StatusCode::BAD_REQUEST, error.message()),
+            _ => responses::refuse(error),
         }
     }
 }
@@ -400,10 +406,10 @@ mod tests {
     #[test]
     fn what_is_intercepted_is_the_recorded_list() {
         let at = |method: &Method, path: &str| verb(method, &format!("/api/v0/{path}"));
-        assert_eq!(at(&Method::POST, "pin/add"), Some((Verb::PinAdd, None)));
-        assert_eq!(at(&Method::GET, "pin/ls"), Some((Verb::PinLs, None)));
-        assert_eq!(at(&Method::PUT, "pin/rm/a%2Fb"), Some((Verb::PinRm, Some("a/b".into()))));
-        assert_eq!(at(&Method::POST, "add"), Some((Verb::Add, None)));
+        assert_eq!(at(&Method::POST, "pin/add"), Some((InterceptedCall::PinAdd, None)));
+        assert_eq!(at(&Method::GET, "pin/ls"), Some((InterceptedCall::PinLs, None)));
+        assert_eq!(at(&Method::PUT, "pin/rm/a%2Fb"), Some((InterceptedCall::PinRm, Some("a/b".into()))));
+        assert_eq!(at(&Method::POST, "add"), Some((InterceptedCall::Add, None)));
         for passed in ["pin/verify", "pin", "pin/add/a/b", "add/x", "repo/stat/x", "version", "pin/remote/ls"]
         {
             assert_eq!(at(&Method::POST, passed), None, "{passed}");

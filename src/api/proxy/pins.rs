@@ -6,7 +6,7 @@
 //! what clusters above this one rely on. All arguments are checked before the first is acted upon.
 
 use super::paths::{path, pin_path};
-use super::{words, Proxy, ProxyCall};
+use super::{responses, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use cid::Cid;
@@ -31,7 +31,7 @@ const MAX_FOLLOWED: usize = 1_000;
 /// `{"Pins":[…]}`, or how far it is.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Line {
+enum PinOutput {
     Progress {
         #[serde(rename = "Progress")]
         blocks: u64,
@@ -70,7 +70,7 @@ impl Proxy {
                 async move { view.pin(cid, options?).await }
             };
             together(cids.iter().zip(options).map(pin).collect()).await?;
-            return words::answer(&pins(&cids));
+            return responses::answer(&pins(&cids));
         }
         if cids.len() > MAX_FOLLOWED {
             return Err(Error::too_large(format!(
@@ -82,7 +82,7 @@ impl Proxy {
         for (cid, wanted) in cids.iter().zip(options) {
             followed.push(view.pin_and_follow(*cid, wanted).await?);
         }
-        Ok(words::streamed(ndjson(progress_lines(followed, cids), OnSuccess::NoTrailer).await?))
+        Ok(responses::streamed(ndjson(progress_lines(followed, cids), OnSuccess::NoTrailer).await?))
     }
 
     pub(super) async fn pin_rm(&self, call: &ProxyCall) -> Result<Response> {
@@ -100,13 +100,13 @@ impl Proxy {
         }
         let files = self.files(call);
         together(cids.iter().map(|cid| files.unpin(*cid, None)).collect()).await?;
-        words::answer(&pins(&cids))
+        responses::answer(&pins(&cids))
     }
 
     pub(super) async fn pin_update(&self, call: &ProxyCall) -> Result<Response> {
         let arguments = call.arguments();
         let required = |name: &str| {
-            words::refuse_with(StatusCode::BAD_REQUEST, &format!("argument \"{name}\" is required"))
+            responses::refuse_with(StatusCode::BAD_REQUEST, &format!("argument \"{name}\" is required"))
         };
         let Some(from) = arguments.first() else { return Ok(required("from-path")) };
         let Some(to) = arguments.get(1) else { return Ok(required("to-path")) };
@@ -131,7 +131,7 @@ impl Proxy {
         if unpin && from != to {
             self.files(call).unpin(from, None).await?;
         }
-        words::answer(&pins(&[from, to]))
+        responses::answer(&pins(&[from, to]))
     }
 
     /// A recursive pin is not made direct by pinning; said in Kubo's words, by which clients know.
@@ -176,20 +176,20 @@ fn pin_paths(call: &ProxyCall) -> Result<Vec<ContentPath>> {
     }
 }
 
-fn pins(cids: &[Cid]) -> Line {
-    Line::Pins { pins: cids.iter().map(ToString::to_string).collect() }
+fn pins(cids: &[Cid]) -> PinOutput {
+    PinOutput::Pins { pins: cids.iter().map(ToString::to_string).collect() }
 }
 
 /// One line per look at any of the pins, the sum of all, and at the end their names.
 fn progress_lines(
     followed: Vec<BoxStream<'static, Result<u64>>>,
     cids: Vec<Cid>,
-) -> BoxStream<'static, Result<Line>> {
+) -> BoxStream<'static, Result<PinOutput>> {
     let mut reached = vec![0; followed.len()];
     let tagged = followed.into_iter().enumerate().map(|(n, steps)| steps.map(move |step| (n, step)).boxed());
     let steps = stream::select_all(tagged).map(move |(n, step)| {
         reached[n] = step?;
-        Ok(Line::Progress { blocks: reached.iter().sum() })
+        Ok(PinOutput::Progress { blocks: reached.iter().sum() })
     });
     let end = stream::once(async move { Ok(pins(&cids)) });
     // After an error there is no end to tell.

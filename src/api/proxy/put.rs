@@ -3,7 +3,7 @@
 //! The IPFS side is told not to pin (its own pins are not the cluster's), and every CID that its answer names is
 //! pinned in the cluster before the line goes on to the client.
 
-use super::{words, Origin, Proxy, ProxyCall};
+use super::{responses, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{Response, ResponseBody};
 use bytes::{Buf, BytesMut};
@@ -24,19 +24,19 @@ impl Proxy {
         let files = self.files(&call);
         let pins = files.pins()?;
         let kept = match &self.origin {
-            Origin::Embedded(_) => {
+            ProxyBackend::Embedded(_) => {
                 (files.ipfs_for(&[]).await?.embedded().map(|node| node.keep_what_is_put()), None)
             }
-            Origin::Kubo(..) => (None, Some(pins.hold_collections()?)),
+            ProxyBackend::Kubo(..) => (None, Some(pins.hold_collections()?)),
         };
         let mut request = call.into_request()?;
         *request.uri_mut() = with_option(request.uri(), "pin", "false")?;
-        let response = self.pass(request).await;
+        let response = self.forward_to_node(request).await;
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
         let lines = pinned(pins, kept, response.into_body());
-        Ok(words::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
+        Ok(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
 
 /// The lines of an answer, each given on when what it names is pinned; until then `kept` keeps it.
 fn pinned(pins: PinView, kept: impl Send + 'static, body: ResponseBody) -> BoxStream<'static, Result<Value>> {
-    let reader = Lines::of(body);
+    let reader = JsonLines::of(body);
     stream::unfold(Some((reader, pins, kept)), |state| async move {
         let (mut reader, pins, kept) = state?;
         let line = match reader.next().await {
@@ -75,14 +75,14 @@ async fn pin_named(pins: &PinView, line: Value) -> Result<Value> {
 }
 
 /// JSON values in a body, one per line.
-pub(super) struct Lines {
+pub(super) struct JsonLines {
     body: Option<ResponseBody>,
     buffer: BytesMut,
 }
 
-impl Lines {
-    pub(super) fn of(body: ResponseBody) -> Lines {
-        Lines { body: Some(body), buffer: BytesMut::new() }
+impl JsonLines {
+    pub(super) fn of(body: ResponseBody) -> JsonLines {
+        JsonLines { body: Some(body), buffer: BytesMut::new() }
     }
 
     /// The next value; `None` at the good end.
@@ -150,7 +150,7 @@ mod tests {
         let read = |pieces: &[&'static str]| {
             let pieces: Vec<_> = pieces.iter().map(|p| Ok(Bytes::from_static(p.as_bytes()))).collect();
             let body = http::streamed(stream::iter(pieces), None);
-            let mut lines = Lines::of(body);
+            let mut lines = JsonLines::of(body);
             block_on(async {
                 let mut out = Vec::new();
                 while let Some(line) = lines.next().await? {

@@ -1,7 +1,7 @@
 //! `repo/stat` and `repo/gc`: the repositories of all peers as one.
 
 use super::node::REPO_VERSION;
-use super::{words, Proxy, ProxyCall};
+use super::{responses, Proxy, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use futures::StreamExt;
@@ -26,7 +26,7 @@ struct Stat {
 }
 /// A removed block, or with `stream-errors` why one could not be removed.
 #[derive(Serialize)]
-struct Removed {
+struct GcOutput {
     #[serde(rename = "Key")]
     key: CidLink,
     #[serde(rename = "Error", skip_serializing_if = "String::is_empty")]
@@ -51,7 +51,7 @@ impl Proxy {
             true => format!("fs-repo@{REPO_VERSION}"),
             false => facts.version,
         };
-        words::answer(&Stat {
+        responses::answer(&Stat {
             repo_size: stat.repo_size,
             storage_max: stat.storage_max,
             objects: facts.objects,
@@ -66,8 +66,8 @@ impl Proxy {
         let removed = self.files(call).pins()?.stream_garbage().await?.filter_map(move |key| {
             let line = match key {
                 Ok(_) if silent => None,
-                Ok(cid) => Some(Ok(Removed { key: CidLink { cid }, error: String::new() })),
-                Err(error) if errors_as_lines => Some(Ok(Removed {
+                Ok(cid) => Some(Ok(GcOutput { key: CidLink { cid }, error: String::new() })),
+                Err(error) if errors_as_lines => Some(Ok(GcOutput {
                     key: CidLink { cid: String::new() },
                     error: error.message().to_owned(),
                 })),
@@ -75,6 +75,6 @@ impl Proxy {
             };
             std::future::ready(line)
         });
-        Ok(words::streamed(ndjson(removed.boxed(), OnSuccess::NoTrailer).await?))
+        Ok(responses::streamed(ndjson(removed.boxed(), OnSuccess::NoTrailer).await?))
     }
 }

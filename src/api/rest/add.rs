@@ -35,7 +35,7 @@ impl Rest {
         self.direct_upload(&call, &mut options).await?;
         let files = self.files(&call);
         let upload = upload(&call.headers, call.body)?;
-        let warning = Warning::default();
+        let warning = ShortfallWarning::default();
         let added = warning.watch(files.add(options, upload).await?);
         Ok(warning.mark(reply(added, streamed).await?))
     }
@@ -43,9 +43,9 @@ impl Rest {
 
 /// Reports a shortfall in a header, unless the answer has begun before that is known.
 #[derive(Default)]
-pub(crate) struct Warning(Arc<OnceLock<Shortfall>>);
+pub(crate) struct ShortfallWarning(Arc<OnceLock<Shortfall>>);
 
-impl Warning {
+impl ShortfallWarning {
     pub(crate) fn watch(
         &self,
         added: BoxStream<'static, Result<AddedOutput>>,
@@ -136,7 +136,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
             "replacing a name works for files that are pinned without an expiry: omit format=car, no-pin and expire-in",
         ));
     }
-    let import = import_wish(query)?;
+    let import = import_settings(query)?;
     // What does not go together is refused at once; what the IPFS daemon adds to it is known later.
     import.clone().settle()?;
     Ok(AddOptions {
@@ -158,7 +158,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
 }
 
 /// How files are to become blocks, as far as the client says it.
-fn import_wish(query: &Query) -> Result<ImportSettings> {
+fn import_settings(query: &Query) -> Result<ImportSettings> {
     let given = |name: &str| query.get(name).map(|_| query.flag(name, false)).transpose();
     let layout = match query.get("layout") {
         None => given("trickle")?.map(|trickle| if trickle { Layout::Trickle } else { Layout::Balanced }),

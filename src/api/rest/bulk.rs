@@ -87,11 +87,11 @@ fn entries(
     may_be_empty: bool,
 ) -> impl Stream<Item = Result<ListEntry>> + Send {
     let reading =
-        Reading { body, list: PinListReader::default(), form, is_empty: !may_be_empty, done: false };
+        ListBody { body, list: PinListReader::default(), form, is_empty: !may_be_empty, done: false };
     stream::unfold(reading, |mut reading| async move { Some((reading.next().await?, reading)) })
 }
 
-struct Reading<B> {
+struct ListBody<B> {
     body: B,
     list: PinListReader,
     /// It may have come by `curl -d`.
@@ -101,7 +101,7 @@ struct Reading<B> {
     done: bool,
 }
 
-impl<B: Stream<Item = Result<Bytes>> + Unpin> Reading<B> {
+impl<B: Stream<Item = Result<Bytes>> + Unpin> ListBody<B> {
     async fn next(&mut self) -> Option<Result<ListEntry>> {
         loop {
             match self.list.next_entry() {

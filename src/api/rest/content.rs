@@ -3,7 +3,7 @@
 //! | what | answer |
 //! |---|---|
 //! | a file | its bytes, with length, `Range` and an `ETag` (content never changes) |
-//! | a folder, or anything with `format=json` | one JSON object: `cid`, `size`, `kind` and `entries`, each a [`Listed`] (of a file: itself) |
+//! | a folder, or anything with `format=json` | one JSON object: `cid`, `size`, `kind` and `entries`, each a [`ListedEntry`] (of a file: itself) |
 //! | anything with `format=tar` or `format=zip` | an archive, made while it is sent |
 //! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone, and with `salvage=true` without those that no board has |
 //!
@@ -12,15 +12,15 @@
 //! labelled as anything a browser would run. It must never: write, pin, or hold a file in memory.
 
 use super::{switch, Rest, RestCall};
-use crate::http::middleware::Routed as _;
+use crate::http::middleware::RoutedApi as _;
 use crate::http::{full, streamed, Response};
 use crate::query::decode_cid;
-use crate::serving::blocks::{Blocks, FIRST_BLOCKS};
-use crate::serving::conditions::{wanted, Instead};
-use crate::serving::file::File;
-use crate::serving::form::{CarWish, Wish};
+use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
+use crate::serving::conditions::{wanted, ConditionOutcome};
+use crate::serving::file::ServedFile;
+use crate::serving::form::{CarOptions, FormatRequest};
 use crate::serving::name::disposition;
-use crate::serving::tar::{Archive, Extensions, Reading};
+use crate::serving::tar::{GetterSource, TarExtensions, TarWriter};
 use crate::serving::{car, media, together, zip};
 use bstr::{BString, ByteSlice as _};
 use futures::stream::{self, BoxStream, StreamExt};
@@ -43,7 +43,7 @@ pub const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
 
 /// An entry of a folder, as `format=json` lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Listed {
+pub struct ListedEntry {
     pub name: String,
     pub cid: String,
     /// Content in bytes; 0 for folders.
@@ -55,9 +55,9 @@ pub struct Listed {
     pub target: Option<String>,
 }
 
-impl From<DirEntry> for Listed {
+impl From<DirEntry> for ListedEntry {
     fn from(entry: DirEntry) -> Self {
-        Listed {
+        ListedEntry {
             kind: kind_name(entry.kind).into(),
             name: entry.name.to_string(),
             cid: entry.cid.to_string(),
@@ -84,7 +84,10 @@ impl Rest {
             return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
         let ipfs = self.files(call).ipfs_for(&[target.root.to_string()]).await?;
-        match self.content_at(call, Blocks::of(ipfs.block_reader(true)?, FIRST_BLOCKS), &target.path).await {
+        match self
+            .content_at(call, BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS), &target.path)
+            .await
+        {
             Err(error) => self.unread(error),
             found => found,
         }
@@ -102,13 +105,13 @@ impl Rest {
     pub(super) async fn content_at(
         &self,
         call: &RestCall,
-        blocks: Arc<Blocks>,
+        blocks: Arc<BlockReader>,
         path: &ContentPath,
     ) -> Result<Response> {
         let cid = unixfs::resolve(&*blocks, path).await?;
         if call.query.get("format") == Some("car") {
-            let wish = CarWish::of(&call.query, &Wish::of(&call.query, &call.headers))?;
-            let archive = car::archive(blocks, cid, &[], &wish).await?;
+            let requested = CarOptions::of(&call.query, &FormatRequest::of(&call.query, &call.headers))?;
+            let archive = car::archive(blocks, cid, &[], &requested).await?;
             return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;
@@ -116,14 +119,14 @@ impl Rest {
         let mut response = match (call.query.get("format"), kind) {
             (Some("tar"), _) => {
                 let name = archived_name(call.query.get("as"), ".tar", path);
-                let archive = Archive::new(Arc::new(Reading(blocks.clone())), name, 0, entry, entries)
-                    .with(Extensions::of(&call.query)?);
+                let archive = TarWriter::new(Arc::new(GetterSource(blocks.clone())), name, 0, entry, entries)
+                    .with(TarExtensions::of(&call.query)?);
                 let archive = blocks.begin(archive.into_stream().boxed()).await?;
                 labelled(Response::new(streamed(archive, None)), "application/x-tar")
             }
             (Some("zip"), _) => {
                 let name = archived_name(call.query.get("as"), ".zip", path);
-                let plan = zip::Plan::of_dag(&Reading(blocks.clone()), name, entry).await?;
+                let plan = zip::ZipPlan::of_dag(&GetterSource(blocks.clone()), name, entry).await?;
                 labelled(zip::send(blocks, plan, call.head).await?, zip::MEDIA)
             }
             (Some("json"), NodeKind::File | NodeKind::Symlink) => {
@@ -163,15 +166,15 @@ pub(super) fn labelled(mut response: Response, media: &str) -> Response {
     response
 }
 
-async fn file(call: &RestCall, blocks: Arc<Blocks>, entry: &DirEntry) -> Result<Response> {
+async fn file(call: &RestCall, blocks: Arc<BlockReader>, entry: &DirEntry) -> Result<Response> {
     let tag = format!("\"{}\"", entry.cid);
     let range = match wanted(&call.headers, &tag, entry.size) {
         Ok(range) => range,
         // What is not understood means everything.
-        Err(Instead::Malformed) => None,
+        Err(ConditionOutcome::Malformed) => None,
         Err(instead) => return Ok(instead.response(&tag, "")),
     };
-    let mut response = File { blocks, cid: entry.cid, size: entry.size }.send(range, call.head).await?;
+    let mut response = ServedFile { blocks, cid: entry.cid, size: entry.size }.send(range, call.head).await?;
     response.headers_mut().extend(HeaderValue::try_from(tag).ok().map(|tag| (header::ETAG, tag)));
     Ok(response)
 }
@@ -201,7 +204,7 @@ fn listing(entry: DirEntry, entries: BoxStream<'static, Result<DirEntry>>) -> Re
         kind: kind_name(entry.kind),
         target: entry.target.map(|target| target.to_string()),
     };
-    with_entries(&head, entries.map(|entry| entry.map(Listed::from)).boxed())
+    with_entries(&head, entries.map(|entry| entry.map(ListedEntry::from)).boxed())
 }
 
 /// One JSON object with a last field `entries`, written while they are read. An error after its beginning cuts the

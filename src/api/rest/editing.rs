@@ -2,7 +2,7 @@
 
 use super::files::stat;
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::http::access_control::Who;
+use crate::http::access_control::RouteAccess;
 use crate::http::Response;
 use crate::serving::preview::{picture_type, SMALL};
 use pinfold_base::error::{Error, Result};
@@ -97,7 +97,7 @@ impl Rest {
             let allowed = self
                 .middleware
                 .access_control()
-                .authorise(call.caller.as_deref(), Who::Person, &call.headers, call.remote)
+                .authorise(call.caller.as_deref(), RouteAccess::Person, &call.headers, call.remote)
                 .await;
             allowed.map_err(|_| {
                 Error::forbidden(

@@ -29,7 +29,7 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 const LINES: &str = "application/x-ndjson";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum EventFormat {
     /// `text/event-stream`.
     Stream,
     /// A JSON object on each line.
@@ -51,10 +51,10 @@ struct PinData<'a> {
 
 impl Rest {
     pub(super) async fn events(&self, call: &RestCall) -> Result<Response> {
-        let form = Form::of(call)?;
+        let form = EventFormat::of(call)?;
         let mark = mark(self.cluster.local().consensus().status().cluster_id);
         let subscription = self.cluster.events().subscribe(start(call, &mark)?).await?;
-        let teller = Teller {
+        let teller = EventWriter {
             cluster: self.cluster.clone(),
             files: self.files(call),
             of_files: switch(call, "files")?,
@@ -77,15 +77,15 @@ impl Rest {
         let all = futures::StreamExt::chain(stream::iter([hello]), rest);
         let frames = futures::StreamExt::map(all, |text| Ok(Frame::data(Bytes::from(text))));
         let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
-        let kind = if form == Form::Lines { LINES } else { "text/event-stream" };
+        let kind = if form == EventFormat::Lines { LINES } else { "text/event-stream" };
         let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store"), (BUFFERING, "no")];
         response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
         Ok(response)
     }
 }
 
-impl Form {
-    fn of(call: &RestCall) -> Result<Form> {
+impl EventFormat {
+    fn of(call: &RestCall) -> Result<EventFormat> {
         let accepts = |headers: &HeaderMap| {
             headers
                 .get_all(ACCEPT)
@@ -93,29 +93,29 @@ impl Form {
                 .any(|value| value.to_str().is_ok_and(|value| value.contains(LINES)))
         };
         match call.query.get("format") {
-            Some("lines") => Ok(Form::Lines),
+            Some("lines") => Ok(EventFormat::Lines),
             Some(other) => Err(Error::invalid(format!(
                 "unknown format={other}: use format=lines for JSON lines, or omit it for an event stream"
             ))),
-            None if accepts(&call.headers) => Ok(Form::Lines),
-            None => Ok(Form::Stream),
+            None if accepts(&call.headers) => Ok(EventFormat::Lines),
+            None => Ok(EventFormat::Stream),
         }
     }
 
     fn heartbeat(self) -> &'static str {
         match self {
-            Form::Stream => ":\n\n",
-            Form::Lines => "\n",
+            EventFormat::Stream => ":\n\n",
+            EventFormat::Lines => "\n",
         }
     }
 
     fn write(self, out: &mut String, id: Option<&str>, event: &str, data: &Value) {
         match self {
-            Form::Stream => {
+            EventFormat::Stream => {
                 let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
                 *out += &format!("{id}event: {event}\ndata: {data}\n\n");
             }
-            Form::Lines => {
+            EventFormat::Lines => {
                 let mut line = json!({ "event": event, "data": data });
                 if let Some(id) = id {
                     line["id"] = id.into();
@@ -163,16 +163,16 @@ fn read_id(id: &str, mark: &str) -> Option<SubscriptionStart> {
     })
 }
 
-struct Teller {
+struct EventWriter {
     cluster: Cluster,
     files: Files,
     /// Whether changes of files are wanted.
     of_files: bool,
-    form: Form,
+    form: EventFormat,
     mark: String,
 }
 
-impl Teller {
+impl EventWriter {
     fn id(&self, place: LogPosition) -> String {
         match place.step {
             LogPosition::LAST => format!("{}.{}", place.index, self.mark),
@@ -286,7 +286,7 @@ mod tests {
     fn a_name_is_no_event_of_its_own() {
         let mut out = String::new();
         let data = json!({ "name": "a\r\n\r\nevent: removed\u{2028}" });
-        Form::Stream.write(&mut out, Some("1.0.x"), "put", &data);
+        EventFormat::Stream.write(&mut out, Some("1.0.x"), "put", &data);
         assert_eq!(out.lines().count(), 4, "{out}");
         assert!(out.starts_with("id: 1.0.x\nevent: put\ndata: {") && out.ends_with("}\n\n"), "{out}");
     }

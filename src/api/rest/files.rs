@@ -14,10 +14,10 @@ use super::sorting::{PageRequest, SortedPage};
 use super::{answer, switch, Rest, RestCall};
 use crate::http::{streamed, Response};
 use crate::query::decode_cid;
-use crate::serving::blocks::Blocks;
+use crate::serving::blocks::BlockReader;
 use crate::serving::category::category;
 use crate::serving::name::disposition;
-use crate::serving::tar::Extensions;
+use crate::serving::tar::TarExtensions;
 use crate::serving::{entries, preview, zip};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
@@ -183,17 +183,17 @@ impl Rest {
         let name = if node.name.is_empty() { "files" } else { &node.name };
         let (mut response, name, saves) = match call.query.get("format") {
             None => (
-                entries::send(Blocks::of_entry(files, node)?, node, call).await?,
+                entries::send(BlockReader::of_entry(files, node)?, node, call).await?,
                 name.to_owned(),
                 switch(call, "download")?,
             ),
             Some("tar") => {
                 let below = selected(files, node, call);
                 let archive = entries::archive(
-                    Blocks::of_entry(files, node)?,
+                    BlockReader::of_entry(files, node)?,
                     entries::listed(name, node),
                     below,
-                    Extensions::of(&call.query)?,
+                    TarExtensions::of(&call.query)?,
                 )
                 .await?;
                 (
@@ -206,13 +206,13 @@ impl Rest {
                 let below =
                     selected(files, node, call).try_filter(|(_, node)| ready(is_listed(node))).boxed();
                 let plan = entries::zip_plan(entries::listed(name, node), below).await?;
-                let archive = zip::send(Blocks::of_entry(files, node)?, plan, call.head).await?;
+                let archive = zip::send(BlockReader::of_entry(files, node)?, plan, call.head).await?;
                 (labelled(archive, zip::MEDIA), format!("{name}.zip"), true)
             }
             Some("preview") => {
                 let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
                 let mut response = preview::send(
-                    Blocks::of_entry(files, node)?,
+                    BlockReader::of_entry(files, node)?,
                     cid.ok_or_else(|| Error::not_found("a folder has no preview"))?,
                 )
                 .await?;

@@ -13,7 +13,7 @@ use pinfold_state::Member;
 impl Rest {
     pub(super) async fn collect_garbage(&self, call: &RestCall) -> Result<Response> {
         let batches = self.pins(call)?.collect_garbage(call.query.local()).await?;
-        let mut report = Report { out: br#"{"peer_map":{"#.to_vec(), ..Report::default() };
+        let mut report = GcReport { out: br#"{"peer_map":{"#.to_vec(), ..GcReport::default() };
         let frames = batches.map(Some).chain(stream::iter([None])).map(move |batch| {
             match batch {
                 Some((member, cids)) => report.add(&member, cids)?,
@@ -26,7 +26,7 @@ impl Rest {
 }
 
 #[derive(Default)]
-struct Report {
+struct GcReport {
     out: Vec<u8>,
     /// Whose list of keys is open.
     peer: Option<PeerId>,
@@ -34,7 +34,7 @@ struct Report {
     error: Option<Error>,
 }
 
-impl Report {
+impl GcReport {
     fn add(&mut self, member: &Member, cids: Result<Vec<String>>) -> Result<()> {
         if self.peer != Some(member.peer_id) {
             let (comma, id) = (if self.close_peer()? { "," } else { "" }, member.peer_id);

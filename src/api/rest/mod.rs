@@ -38,7 +38,7 @@ mod visitors;
 
 pub use content::KIND;
 
-pub use content::Listed;
+pub use content::ListedEntry;
 pub use machine::MAX_PACKAGE;
 pub(super) use routes::ROUTES;
 pub(super) use uploads::Uploads;
@@ -46,7 +46,7 @@ pub(super) use uploads::Uploads;
 use super::listing::Listings;
 use super::Listeners;
 use crate::http::access::AccessFile;
-use crate::http::middleware::{self, Call as RestCall, Middleware, Routed, JSON};
+use crate::http::middleware::{self, Call as RestCall, Middleware, RoutedApi, JSON};
 use crate::http::routes::{Route, Routes};
 use crate::http::{empty, Request, Response, Service};
 use async_trait::async_trait;
@@ -171,7 +171,7 @@ impl Service for Rest {
 }
 
 #[async_trait]
-impl Routed for Rest {
+impl RoutedApi for Rest {
     const HEEDS_STAR: bool = true;
 
     fn routes() -> &'static Routes<Rest> {

@@ -10,7 +10,7 @@
 use super::files::shown;
 use super::{answer, switch, Rest, RestCall};
 use crate::http::Response;
-use crate::listing::{Comparison, FoundPin, Part, Wanted};
+use crate::listing::{FoundPin, ListingQuery, NameMatching, RequestFilter};
 use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Result};
@@ -34,7 +34,7 @@ const AT_ONCE: usize = 16;
 
 /// How well a name fits a word; better ones are greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
+enum MatchQuality {
     /// The CID begins so; a path may follow.
     Beginning,
     /// The word leads into it; the longer the name, the better.
@@ -44,19 +44,19 @@ enum Fit {
 }
 
 /// How a pin fits under one of its names, if it does.
-fn fit(word: &str, name: &str, cid: &str) -> Option<Fit> {
+fn fit(word: &str, name: &str, cid: &str) -> Option<MatchQuality> {
     if (!name.is_empty() && word == name) || word == cid {
-        return Some(Fit::Whole);
+        return Some(MatchQuality::Whole);
     }
     if !name.is_empty() && word.strip_prefix(name).is_some_and(|rest| rest.starts_with('/')) {
-        return Some(Fit::Inside(name.len()));
+        return Some(MatchQuality::Inside(name.len()));
     }
     let beginning = word.split('/').next().unwrap_or_default();
-    (beginning.len() >= MIN_BEGINNING && cid.starts_with(beginning)).then_some(Fit::Beginning)
+    (beginning.len() >= MIN_BEGINNING && cid.starts_with(beginning)).then_some(MatchQuality::Beginning)
 }
 
 /// What a pin may be meant by, best first.
-fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(Fit, NameMatch)> {
+fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(MatchQuality, NameMatch)> {
     let cid = pin.cid.to_string();
     // A pin that only the tree needs goes by its CID alone.
     let unnamed = String::new();
@@ -90,7 +90,7 @@ impl Rest {
             move |pin| fits(pin).is_some(),
             move |pins| pins.iter().filter_map(&fit).collect::<Vec<_>>(),
         );
-        let mut best = if meant.is_empty() { Fit::Beginning } else { Fit::Whole };
+        let mut best = if meant.is_empty() { MatchQuality::Beginning } else { MatchQuality::Whole };
         while let Some(page) = pages.next().await.transpose()? {
             for (fit, one) in page {
                 if fit > best {
@@ -150,7 +150,7 @@ impl Rest {
             files
                 .replica_summary(&node)
                 .await
-                .map(|stand| named(raw::shown(&path), cid, Some(node.size), created, stand))
+                .map(|summary| named(raw::shown(&path), cid, Some(node.size), created, summary))
         };
         page.results =
             futures::stream::iter(newest.into_iter().rev()).map(row).buffered(AT_ONCE).try_collect().await?;
@@ -165,21 +165,21 @@ impl Rest {
         if call.principal.is_limited() {
             return answer(&self.named_files(call, before, limit).await?);
         }
-        let wanted = Wanted {
-            name: search.map(|search| (search, Comparison { partial: true, folded: true })),
+        let wanted = RequestFilter {
+            name: search.map(|search| (search, NameMatching { partial: true, folded: true })),
             meta: BTreeMap::new(),
-            standings: RequestStatus::ALL.iter().map(|(standing, _)| *standing).collect(),
+            statuses: RequestStatus::ALL.iter().map(|(request_status, _)| *request_status).collect(),
             after: None,
             files_of: None,
             beside_files: !switch(call, "pins")?,
         };
         let view = self.pins(call)?;
         let (count, found) =
-            self.listings.page(&view, Part { cids: Vec::new(), wanted, before, limit }).await?;
-        let contents: Vec<_> = found.iter().map(|found| (found.pin.cid, found.stand.copies > 0)).collect();
+            self.listings.page(&view, ListingQuery { cids: Vec::new(), wanted, before, limit }).await?;
+        let contents: Vec<_> = found.iter().map(|found| (found.pin.cid, found.summary.copies > 0)).collect();
         let sizes = view.sizes(&contents).await?;
-        let row = |(FoundPin { pin, request, stand }, size)| {
-            named(request.name, pin.cid.to_string(), size, request.created, stand)
+        let row = |(FoundPin { pin, request, summary }, size)| {
+            named(request.name, pin.cid.to_string(), size, request.created, summary)
         };
         let pins = NamedPage { count, results: found.into_iter().zip(sizes).map(row).collect() };
         answer(&merged([self.named_files(call, before, limit).await?, pins], limit))
@@ -191,17 +191,17 @@ fn named(
     cid: String,
     size: Option<u64>,
     created: Timestamp,
-    stand: ReplicaSummary,
+    summary: ReplicaSummary,
 ) -> NamedContent {
     let status =
-        RequestStatus::ALL.iter().find(|(known, _)| *known == stand.status).map_or("", |(_, name)| *name);
+        RequestStatus::ALL.iter().find(|(known, _)| *known == summary.status).map_or("", |(_, name)| *name);
     NamedContent {
         name,
         cid,
         size,
         created,
-        copies: stand.copies,
-        wanted: stand.wanted,
+        copies: summary.copies,
+        wanted: summary.wanted,
         status: status.to_owned(),
     }
 }
@@ -226,14 +226,14 @@ mod tests {
     fn a_word_means_a_name_before_a_path_and_a_path_before_a_beginning() {
         let cid = "bafybeigdyrzt5sfp7udm7hu76uh7y26nf3efuylqabf3oclgtqy55fbzdi";
         for (word, name, wanted) in [
-            ("holiday", "holiday", Some(Fit::Whole)),
-            (cid, "", Some(Fit::Whole)),
-            ("holiday/2024/beach.jpg", "holiday", Some(Fit::Inside(7))),
-            ("holiday/2024/beach.jpg", "holiday/2024", Some(Fit::Inside(12))),
+            ("holiday", "holiday", Some(MatchQuality::Whole)),
+            (cid, "", Some(MatchQuality::Whole)),
+            ("holiday/2024/beach.jpg", "holiday", Some(MatchQuality::Inside(7))),
+            ("holiday/2024/beach.jpg", "holiday/2024", Some(MatchQuality::Inside(12))),
             ("holidays", "holiday", None),
             ("Holiday", "holiday", None),
-            (&cid[..12], "x", Some(Fit::Beginning)),
-            (&format!("{}/a", &cid[..12]), "x", Some(Fit::Beginning)),
+            (&cid[..12], "x", Some(MatchQuality::Beginning)),
+            (&format!("{}/a", &cid[..12]), "x", Some(MatchQuality::Beginning)),
             (&cid[..7], "x", None),
             ("", "", None),
             ("/x", "", None),
@@ -241,9 +241,9 @@ mod tests {
             assert_eq!(fit(word, name, cid), wanted, "{word:?} {name:?}");
         }
         assert!(
-            Fit::Whole > Fit::Inside(12)
-                && Fit::Inside(12) > Fit::Inside(7)
-                && Fit::Inside(1) > Fit::Beginning
+            MatchQuality::Whole > MatchQuality::Inside(12)
+                && MatchQuality::Inside(12) > MatchQuality::Inside(7)
+                && MatchQuality::Inside(1) > MatchQuality::Beginning
         );
     }
 }

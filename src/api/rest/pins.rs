@@ -3,7 +3,7 @@
 use super::{answer, as_json, switch, Rest, RestCall};
 use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::Response;
-use crate::lines::{append_pin, append_status, Holders};
+use crate::lines::{append_pin, append_status, PeerIdCache};
 use crate::query::decode_cid;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
@@ -76,7 +76,7 @@ impl Rest {
             PINS_TOGETHER,
             move |pin| wanted.matches(pin.kind),
             move |page| {
-                let (mut lines, mut holders) = (Vec::new(), Holders::default());
+                let (mut lines, mut holders) = (Vec::new(), PeerIdCache::default());
                 page.into_iter()
                     .try_for_each(|pin| append_pin(&mut lines, &files.with_version(pin)?, &mut holders))?;
                 Ok(lines)

@@ -3,7 +3,7 @@
 use super::{answer, form, no_content, Rest, RestCall};
 use crate::certificate::CertificateSet;
 use crate::http::browsers::without_port;
-use crate::http::middleware::Routed as _;
+use crate::http::middleware::RoutedApi as _;
 use crate::http::{full, Response};
 use futures::channel::oneshot;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN};

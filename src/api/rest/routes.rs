@@ -300,13 +300,13 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::access_control::Who;
+    use crate::http::access_control::RouteAccess;
 
     #[test]
     fn readers_and_strangers_change_nothing() {
-        for route in ROUTES.iter().filter(|route| route.who < Who::Member) {
-            let is_own_login =
-                ["/token", "/session", "/users/NAME"].contains(&route.path) || route.who == Who::Linked;
+        for route in ROUTES.iter().filter(|route| route.who < RouteAccess::Member) {
+            let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path)
+                || route.who == RouteAccess::Linked;
             assert!(
                 is_own_login || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
                 "{} {}",

@@ -1,10 +1,10 @@
 //! `/session`: signing in and out on the page. Signing in needs no majority, so the page is there on bad days too.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::http::access_control::Who;
+use crate::http::access_control::RouteAccess;
 use crate::http::auth::credentials::cookie;
-use crate::http::middleware::{failure, Routed as _};
-use crate::http::{Response, User};
+use crate::http::middleware::{failure, RoutedApi as _};
+use crate::http::{LoggedUser, Response};
 use hyper::header::{HeaderValue, CACHE_CONTROL, SET_COOKIE};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::Role;
@@ -26,7 +26,7 @@ struct SignIn {
 
 /// What the page needs to know before it shows anything.
 #[derive(Serialize)]
-struct Visitor {
+struct SessionInfo {
     user: Option<String>,
     login_required: bool,
     /// May manage users and tokens.
@@ -48,7 +48,7 @@ impl Rest {
         let principal =
             access_control.principal(caller, headers, call.remote).ok().filter(|_| identified.is_ok());
         let person = principal.clone().filter(|_| caller.is_some_and(|caller| caller.is_person()));
-        let mut response = answer(&Visitor {
+        let mut response = answer(&SessionInfo {
             folder: person
                 .map(|person| self.cluster.files().view(person).own_folder())
                 .transpose()?
@@ -58,7 +58,7 @@ impl Rest {
             login_required: access_control.requires_login(headers, call.remote),
             admin: identified.is_ok()
                 && !self.cluster.local().is_witness()
-                && access_control.authorise(caller, Who::Admin, headers, call.remote).await.is_ok(),
+                && access_control.authorise(caller, RouteAccess::Admin, headers, call.remote).await.is_ok(),
             can_change_password: caller.is_some_and(|caller| caller.user().is_some()),
         })?;
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -78,7 +78,7 @@ impl Rest {
         };
         let session = caller.begin_session(if stay { LASTING } else { BRIEF })?;
         let mut response = no_content();
-        response.extensions_mut().insert(User(caller.name()));
+        response.extensions_mut().insert(LoggedUser(caller.name()));
         with_cookie(response, &call, &session, stay.then_some(LASTING))
     }
 

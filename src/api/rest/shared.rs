@@ -11,7 +11,7 @@ use crate::http::middleware::failure;
 use crate::http::{full, streamed, Response};
 use crate::human;
 use crate::query::Query;
-use crate::serving::blocks::{Blocks, FIRST_BLOCKS};
+use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, is_wanted, message, tile, END};
 use crate::serving::{entries::listed, preview, together};
@@ -77,7 +77,7 @@ impl Rest {
                     .map(|found| found.map(|(name, node)| listed(&name, &node)));
                 return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, entries.boxed()));
             }
-            Some(LinkAccess::Pinned(link, blocks)) => (link, Blocks::of(blocks, FIRST_BLOCKS)),
+            Some(LinkAccess::Pinned(link, blocks)) => (link, BlockReader::of(blocks, FIRST_BLOCKS)),
         };
         let mut path = ContentPath::from(link.cid);
         path.names = link.path.split('/').filter(|name| !name.is_empty()).map(raw::bytes).collect();

@@ -21,7 +21,7 @@ const PUNCTUATION: u8 = 2;
 const NUMBER: u8 = 3;
 
 #[derive(Clone, Copy)]
-enum Column {
+enum SortColumn {
     Name,
     Date,
     Size,
@@ -29,7 +29,7 @@ enum Column {
 }
 
 pub(super) struct PageRequest {
-    column: Column,
+    column: SortColumn,
     is_reversed: bool,
     after: Vec<u8>,
     limit: usize,
@@ -48,10 +48,10 @@ impl PageRequest {
     pub(super) fn of(query: &Query) -> Result<Option<PageRequest>> {
         let column = match query.get("sort") {
             None => return Ok(None),
-            Some("name") => Column::Name,
-            Some("date") => Column::Date,
-            Some("size") => Column::Size,
-            Some("type") => Column::Type,
+            Some("name") => SortColumn::Name,
+            Some("date") => SortColumn::Date,
+            Some("size") => SortColumn::Size,
+            Some("type") => SortColumn::Type,
             Some(other) => {
                 return Err(Error::invalid(format!("sort={other} must be name, date, size or type")))
             }
@@ -73,10 +73,10 @@ impl PageRequest {
     fn key(&self, entry: &Entry) -> Vec<u8> {
         let mut key = vec![u8::from(!entry.is_folder())];
         match self.column {
-            Column::Date => key.extend(entry.modified.abs_diff(i64::MIN).to_be_bytes()),
-            Column::Size => key.extend(entry.size.to_be_bytes()),
-            Column::Type if !entry.is_folder() => push_name(&mut key, extension(&entry.name)),
-            Column::Type | Column::Name => {}
+            SortColumn::Date => key.extend(entry.modified.abs_diff(i64::MIN).to_be_bytes()),
+            SortColumn::Size => key.extend(entry.size.to_be_bytes()),
+            SortColumn::Type if !entry.is_folder() => push_name(&mut key, extension(&entry.name)),
+            SortColumn::Type | SortColumn::Name => {}
         }
         push_name(&mut key, &entry.name);
         key.extend(entry.id.to_be_bytes());

@@ -20,7 +20,7 @@ const MARGIN: i32 = 4;
 
 /// An invitation, and what a new board needs.
 #[derive(Serialize)]
-pub(super) struct Invited {
+pub(super) struct IssuedInvitation {
     #[serde(flatten)]
     invitation: InvitationInfo,
     /// What `pinfold join` asks for.
@@ -34,7 +34,7 @@ pub(super) struct Invited {
 }
 
 /// Whom a board with a token finds.
-pub(super) struct Hosts {
+pub(super) struct ContactPeers {
     cluster_name: String,
     peers: Vec<Multiaddr>,
     opens_page: bool,
@@ -42,7 +42,7 @@ pub(super) struct Hosts {
 
 impl Rest {
     /// Where boards can come to, if a token may be shown to who asks.
-    pub(super) async fn may_show_token(&self, call: &RestCall) -> Result<Hosts> {
+    pub(super) async fn may_show_token(&self, call: &RestCall) -> Result<ContactPeers> {
         if call.caller.as_ref().is_some_and(|caller| caller.is_named_token()) {
             return Err(Error::forbidden("an invited board would outlast this token: use a password"));
         }
@@ -67,11 +67,15 @@ impl Rest {
         let is_wanted =
             !switch(call, "closed")? && !switch(call, "witness")? && self.cluster.local().has_roles();
         let opens_page = is_wanted && self.listeners()?.is_page_open().await;
-        Ok(Hosts { cluster_name: id.peername, peers, opens_page })
+        Ok(ContactPeers { cluster_name: id.peername, peers, opens_page })
     }
 
     /// The token of an invitation that was just made.
-    pub(super) fn with_token(&self, invitation: InvitationInfo, hosts: Hosts) -> Result<Invited> {
+    pub(super) fn with_token(
+        &self,
+        invitation: InvitationInfo,
+        hosts: ContactPeers,
+    ) -> Result<IssuedInvitation> {
         let secret = self.cluster.local().keys().ring().present;
         let secret = secret.ok_or_else(|| Error::conflict("this cluster has no secret"))?;
         let number = |text: &str| {
@@ -79,13 +83,13 @@ impl Rest {
         };
         let id = number(&invitation.id)?;
         let opener = JoinCredential::Invitation { id, key: state::Invitation::key(id, &secret) };
-        let Hosts { cluster_name, peers, opens_page } = hosts;
+        let ContactPeers { cluster_name, peers, opens_page } = hosts;
         let token =
             InviteToken { opener, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
                 .to_token()?;
         let witness = if invitation.witness { " --witness" } else { "" };
         let command = format!("echo {token} | sudo pinfold join{witness}");
-        Ok(Invited { invitation, token, qr: picture(&command), command, opens_page })
+        Ok(IssuedInvitation { invitation, token, qr: picture(&command), command, opens_page })
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) use table::Uploads;
 
 use super::add::{add_options, reply, upload};
 use super::{no_content, Rest, RestCall};
-use crate::http::middleware::{self, Routed as _};
+use crate::http::middleware::{self, RoutedApi as _};
 use crate::http::{empty, Response};
 use bstr::BString;
 use data_encoding::BASE64;
@@ -32,7 +32,7 @@ use hyper::header::{
     RETRY_AFTER,
 };
 use hyper::StatusCode;
-use incoming::{Pieces, Taken, Upload};
+use incoming::{ChunkOutcome, Upload, UploadBody};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::{percent, raw, upload::file_name as cleaned};
 use pinfold_cluster::{AddPart, PartKind};
@@ -143,13 +143,15 @@ impl Rest {
         };
         let taken = upload.take(from, announced, call.body).await?;
         let mut response = match taken {
-            Taken::Whole => no_content(),
-            Taken::Elsewhere => self.conflict(format!(
+            ChunkOutcome::Whole => no_content(),
+            ChunkOutcome::Elsewhere => self.conflict(format!(
                 "the upload continues at byte {}, not at {from}: send the rest from there",
                 upload.offset()
             )),
-            Taken::GaveWay => self.conflict("another request is already sending this upload".to_owned()),
-            Taken::Broken(error) => self.failed(StatusCode::REQUEST_TIMEOUT, &error),
+            ChunkOutcome::GaveWay => {
+                self.conflict("another request is already sending this upload".to_owned())
+            }
+            ChunkOutcome::Broken(error) => self.failed(StatusCode::REQUEST_TIMEOUT, &error),
         };
         response.headers_mut().insert(UPLOAD_OFFSET, upload.offset().into());
         Ok(response)
@@ -237,7 +239,7 @@ fn file_name(headers: &HeaderMap) -> Result<BString> {
 }
 
 /// An upload of one file that comes by itself.
-fn one_file(path: BString, content: Pieces) -> BoxStream<'static, Result<AddPart>> {
+fn one_file(path: BString, content: UploadBody) -> BoxStream<'static, Result<AddPart>> {
     let begin = AddPart::Begin { path, kind: PartKind::File, attributes: Attributes::default() };
     stream::once(std::future::ready(Ok(begin))).chain(content.map_ok(AddPart::Data)).boxed()
 }

@@ -1,7 +1,7 @@
 //! `/users`, `/tokens` and `/audit`. Passwords travel in the body, because addresses are logged.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::http::access_control::Who;
+use crate::http::access_control::RouteAccess;
 use crate::http::Response;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::fold;
@@ -88,7 +88,7 @@ impl Rest {
         {
             self.middleware
                 .access_control()
-                .authorise(call.caller.as_deref(), Who::Admin, &call.headers, call.remote)
+                .authorise(call.caller.as_deref(), RouteAccess::Admin, &call.headers, call.remote)
                 .await?;
         }
         let UserChange { password, role, read_only } = change?;

@@ -2,9 +2,9 @@
 
 use super::shared::{dressed, over, page};
 use super::{answer, no_content, Rest, RestCall, MAX_FORM};
-use crate::http::auth::credentials::{cookies, Presented};
-use crate::http::auth::{same, Refusal};
-use crate::http::middleware::Routed as _;
+use crate::http::auth::credentials::{cookies, PresentedCredentials};
+use crate::http::auth::{same, AuthError};
+use crate::http::middleware::RoutedApi as _;
 use crate::http::Response;
 use crate::human;
 use crate::query::Query;
@@ -23,7 +23,7 @@ use ring::hmac;
 const COOKIE: &str = "pinfold-link";
 
 /// The cookie of someone who has given a link's password. The salted hash never leaves the boards.
-fn pass(hash: &str) -> String {
+fn cookie_value(hash: &str) -> String {
     HEXLOWER
         .encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes()), COOKIE.as_bytes()).as_ref())
 }
@@ -44,21 +44,21 @@ impl Rest {
     /// The answer instead of the link's content, if it has a password and the request lacks it.
     pub(super) async fn locked(&self, link: u64, call: &RestCall) -> Result<Option<Response>> {
         let Some(hash) = self.cluster.files().link_password(link)? else { return Ok(None) };
-        if cookies(&call.headers).any(|(name, value)| name == COOKIE && same(&pass(&hash), value)) {
+        if cookies(&call.headers).any(|(name, value)| name == COOKIE && same(&cookie_value(&hash), value)) {
             return Ok(None);
         }
-        let checked = match Presented::authorization(&call.headers) {
-            Some(Presented::Password { password, .. }) => {
+        let checked = match PresentedCredentials::authorization(&call.headers) {
+            Some(PresentedCredentials::Password { password, .. }) => {
                 self.middleware.access_control().check_link_password(&hash, &password, call.remote).await
             }
-            _ => Err(Refusal::link(
+            _ => Err(AuthError::link(
                 "this link needs a password: send it by basic authentication, with any name",
             )),
         };
         Ok(checked.err().map(|refusal| self.ask_for_password(call, refusal, "")))
     }
 
-    fn ask_for_password(&self, call: &RestCall, refusal: Refusal, problem: &str) -> Response {
+    fn ask_for_password(&self, call: &RestCall, refusal: AuthError, problem: &str) -> Response {
         let mut response = self.failed(refusal.status, &refusal.error);
         if !is_wanted(&call.headers) {
             refusal.dress(&mut response);
@@ -110,7 +110,7 @@ begin(title)
             let secure = if call.https { "; Secure" } else { "" };
             let cookie = format!(
                 "{COOKIE}={}; Path={}; HttpOnly; SameSite=Lax{secure}",
-                pass(&hash),
+                cookie_value(&hash),
                 address(&call, 2)?
             );
             response.headers_mut().insert(SET_COOKIE, header(cookie)?);

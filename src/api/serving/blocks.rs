@@ -22,21 +22,21 @@ pub(crate) const FIRST_BLOCKS: Duration = Duration::from_secs(10);
 const UNDER_WAY: Duration = Duration::from_secs(120);
 
 /// A reader for one answer.
-pub(crate) struct Blocks {
+pub(crate) struct BlockReader {
     from: Arc<dyn BlockGetter>,
     limit: Duration,
     is_under_way: AtomicBool,
 }
 
-impl Blocks {
+impl BlockReader {
     /// The first blocks must each come within `limit`.
-    pub(crate) fn of(from: Arc<dyn BlockGetter>, limit: Duration) -> Arc<Blocks> {
-        Arc::new(Blocks { from, limit, is_under_way: AtomicBool::new(false) })
+    pub(crate) fn of(from: Arc<dyn BlockGetter>, limit: Duration) -> Arc<BlockReader> {
+        Arc::new(BlockReader { from, limit, is_under_way: AtomicBool::new(false) })
     }
 
     /// The blocks of an entry, and of those below it.
-    pub(crate) fn of_entry(files: &Files, entry: &Node) -> Result<Arc<Blocks>> {
-        Ok(Blocks::of(files.reader(entry)?, FIRST_BLOCKS))
+    pub(crate) fn of_entry(files: &Files, entry: &Node) -> Result<Arc<BlockReader>> {
+        Ok(BlockReader::of(files.reader(entry)?, FIRST_BLOCKS))
     }
 
     /// Waits for the first piece of an answer: until it is there, a missing block is an error and not an answer that breaks
@@ -52,7 +52,7 @@ impl Blocks {
 }
 
 #[async_trait]
-impl BlockGetter for Blocks {
+impl BlockGetter for BlockReader {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Bytes::copy_from_slice(content));
@@ -104,7 +104,7 @@ mod tests {
         runtime::block_on(async {
             let from = Arc::new(Slow(Duration::from_millis(60)));
             let limit = Duration::from_millis(20);
-            let blocks = Blocks { from, limit, is_under_way: AtomicBool::new(false) };
+            let blocks = BlockReader { from, limit, is_under_way: AtomicBool::new(false) };
             let cid = cid_of(1, RAW, b"x");
             let started = Instant::now();
             assert_eq!(blocks.get(&cid).await.expect_err("too late").kind(), Kind::Timeout);

@@ -1,8 +1,8 @@
 //! Blocks as a CAR: those that prove the path, then as much of what it leads to as is wanted, depth first.
 
-use super::blocks::{Blocks, FIRST_BLOCKS};
-use super::form::{CarWish, Scope};
-use super::walk::{Visited, Walk};
+use super::blocks::{BlockReader, FIRST_BLOCKS};
+use super::form::{CarOptions, DagScope};
+use super::walk::{BlockWalk, VisitedSet};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -15,17 +15,17 @@ use std::sync::Arc;
 
 /// The archive of a block, piece by piece, with the blocks in front that prove the way to it.
 pub(crate) async fn archive(
-    blocks: Arc<Blocks>,
+    blocks: Arc<BlockReader>,
     cid: Cid,
     proof: &[Cid],
-    wish: &CarWish,
+    options: &CarOptions,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     // Asked for before anything is sent: what nobody has is an error, not half an archive.
     let last = blocks.get(&cid).await?;
-    let mut visited = Visited::default();
+    let mut visited = VisitedSet::default();
     let mut before = Vec::new();
     for cid in proof {
-        if visited.insert(cid)? || wish.repeats {
+        if visited.insert(cid)? || options.repeats {
             before.push(*cid);
         }
     }
@@ -34,37 +34,37 @@ pub(crate) async fn archive(
         let reader = reader.clone();
         async move { Ok((cid, reader.get(&cid).await?)) }
     });
-    let content = match wish.scope {
-        Scope::Block => stream::iter([Ok((cid, last))]).boxed(),
-        Scope::Entity => {
-            let span = span(&Node::read(&cid, last).ok(), wish.bytes);
+    let content = match options.scope {
+        DagScope::Block => stream::iter([Ok((cid, last))]).boxed(),
+        DagScope::Entity => {
+            let span = span(&Node::read(&cid, last).ok(), options.bytes);
             let waiting = vec![(cid, Position::Piece(0, span))];
-            entity(Entity { blocks: blocks.clone(), waiting, visited, repeats: wish.repeats })
+            entity(Entity { blocks: blocks.clone(), waiting, visited, repeats: options.repeats })
         }
-        Scope::All => all(Walk::after(blocks.clone(), cid, visited, wish.repeats)),
+        DagScope::All => all(BlockWalk::after(blocks.clone(), cid, visited, options.repeats)),
     };
     blocks.begin(encode(cid, before.chain(content).boxed())).await
 }
 
 /// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still leads to its files.
 pub(crate) async fn salvage(files: Files, pin: Cid) -> Result<BoxStream<'static, Result<Bytes>>> {
-    let blocks = Blocks::of(files.backup_reader(&pin).await?, FIRST_BLOCKS);
-    let salvage = Salvage { walk: Walk::new(blocks.clone(), pin), files, pin, roots: None };
+    let blocks = BlockReader::of(files.backup_reader(&pin).await?, FIRST_BLOCKS);
+    let salvage = SalvageWalk { walk: BlockWalk::new(blocks.clone(), pin), files, pin, roots: None };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
     });
     Ok(encode(pin, blocks.begin(found.boxed()).await?))
 }
 
-struct Salvage {
-    walk: Walk,
+struct SalvageWalk {
+    walk: BlockWalk,
     files: Files,
     pin: Cid,
     /// The files of the pin, once a block that may lead to some of them is missing.
     roots: Option<BoxStream<'static, Result<Cid>>>,
 }
 
-impl Salvage {
+impl SalvageWalk {
     async fn next(&mut self) -> Result<Option<(Cid, Bytes)>> {
         loop {
             match self.walk.next().await {
@@ -96,7 +96,7 @@ fn encode(root: Cid, blocks: BoxStream<'static, Result<(Cid, Bytes)>>) -> BoxStr
     stream::iter([Ok(Bytes::from(car::header(&[root])))]).chain(sections.try_flatten()).boxed()
 }
 
-fn all(walk: Walk) -> BoxStream<'static, Result<(Cid, Bytes)>> {
+fn all(walk: BlockWalk) -> BoxStream<'static, Result<(Cid, Bytes)>> {
     stream::try_unfold(walk, |mut walk| async move {
         let next = walk.next().await.map_err(|(cid, error)| error.context(format!("block {cid}")))?;
         Ok(next.map(|block| (block, walk)))
@@ -128,7 +128,7 @@ enum Position {
 struct Entity {
     blocks: Arc<dyn BlockGetter>,
     waiting: Vec<(Cid, Position)>,
-    visited: Visited,
+    visited: VisitedSet,
     repeats: bool,
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Why the content is not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Instead {
+pub(crate) enum ConditionOutcome {
     /// The client has it.
     Unchanged,
     /// The client wants another version of it.
@@ -20,23 +20,23 @@ pub(crate) enum Instead {
     Malformed,
 }
 
-impl Instead {
+impl ConditionOutcome {
     /// The answer without a text.
     pub(crate) fn response(self, tag: &str, kept: &str) -> Response {
         let mut response = Response::new(empty());
         *response.status_mut() = match self {
-            Instead::Unchanged => StatusCode::NOT_MODIFIED,
-            Instead::Changed => StatusCode::PRECONDITION_FAILED,
-            Instead::Beyond(_) => StatusCode::RANGE_NOT_SATISFIABLE,
-            Instead::Malformed => StatusCode::BAD_REQUEST,
+            ConditionOutcome::Unchanged => StatusCode::NOT_MODIFIED,
+            ConditionOutcome::Changed => StatusCode::PRECONDITION_FAILED,
+            ConditionOutcome::Beyond(_) => StatusCode::RANGE_NOT_SATISFIABLE,
+            ConditionOutcome::Malformed => StatusCode::BAD_REQUEST,
         };
         let mut say = |name: HeaderName, text: &str| {
             response.headers_mut().extend(HeaderValue::from_str(text).ok().map(|value| (name, value)));
         };
         say(names::ETAG, tag);
         match self {
-            Instead::Unchanged if !kept.is_empty() => say(names::CACHE_CONTROL, kept),
-            Instead::Beyond(size) => say(names::CONTENT_RANGE, &format!("bytes */{size}")),
+            ConditionOutcome::Unchanged if !kept.is_empty() => say(names::CACHE_CONTROL, kept),
+            ConditionOutcome::Beyond(size) => say(names::CONTENT_RANGE, &format!("bytes */{size}")),
             _ => {}
         }
         response
@@ -48,7 +48,7 @@ fn bare(tag: &str) -> &str {
 }
 
 /// Whether to send what is known by these tags.
-pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), Instead> {
+pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), ConditionOutcome> {
     // `None` when the header is not there.
     let names_it = |header: HeaderName, same: fn(&str, &str) -> bool| {
         headers.contains_key(&header).then(|| {
@@ -59,16 +59,20 @@ pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), Instead> {
     };
     // A weak tag does not promise the same bytes, which is what `If-Match` is about.
     if names_it(names::IF_MATCH, |known, tag| known == tag && tag.starts_with('"')) == Some(false) {
-        return Err(Instead::Changed);
+        return Err(ConditionOutcome::Changed);
     }
     match names_it(names::IF_NONE_MATCH, |known, tag| bare(known) == bare(tag)) {
-        Some(true) => Err(Instead::Unchanged),
+        Some(true) => Err(ConditionOutcome::Unchanged),
         _ => Ok(()),
     }
 }
 
 /// Which of its bytes to send of something with this tag and size; `None` is all.
-pub(crate) fn wanted(headers: &HeaderMap, tag: &str, size: u64) -> Result<Option<Range<u64>>, Instead> {
+pub(crate) fn wanted(
+    headers: &HeaderMap,
+    tag: &str,
+    size: u64,
+) -> Result<Option<Range<u64>>, ConditionOutcome> {
     judge(headers, &[tag])?;
     range(headers, size, headers.get(names::IF_RANGE).is_none_or(|known| known == tag))
 }
@@ -79,14 +83,14 @@ pub(crate) fn wanted_at(
     tag: &str,
     size: u64,
     modified: i64,
-) -> Result<Option<Range<u64>>, Instead> {
+) -> Result<Option<Range<u64>>, ConditionOutcome> {
     if !is_unmodified(headers, modified) {
-        return Err(Instead::Changed);
+        return Err(ConditionOutcome::Changed);
     }
     judge(headers, &[tag])?;
     let modified = Some(last_modified(modified));
     if !headers.contains_key(names::IF_NONE_MATCH) && modified <= date(headers, names::IF_MODIFIED_SINCE) {
-        return Err(Instead::Unchanged);
+        return Err(ConditionOutcome::Unchanged);
     }
     let is_same = |known| known == tag || modified == date(headers, names::IF_RANGE);
     range(headers, size, headers.get(names::IF_RANGE).is_none_or(is_same))
@@ -108,7 +112,11 @@ fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
 }
 
-fn range(headers: &HeaderMap, size: u64, is_same_version: bool) -> Result<Option<Range<u64>>, Instead> {
+fn range(
+    headers: &HeaderMap,
+    size: u64,
+    is_same_version: bool,
+) -> Result<Option<Range<u64>>, ConditionOutcome> {
     let Some(value) = headers.get(names::RANGE) else { return Ok(None) };
     // Some clients ask for a range of whatever they get: of nothing there is none.
     if size == 0 || !is_same_version {
@@ -116,10 +124,10 @@ fn range(headers: &HeaderMap, size: u64, is_same_version: bool) -> Result<Option
     }
     let text = value.to_str().ok().and_then(|text| text.trim().strip_prefix("bytes="));
     let first = text.and_then(|text| text.split(',').next()).and_then(|range| range.split_once('-'));
-    let (first, last) = first.ok_or(Instead::Malformed)?;
+    let (first, last) = first.ok_or(ConditionOutcome::Malformed)?;
     let number = |text: &str| {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse::<u64>().ok());
-        digits.flatten().ok_or(Instead::Malformed)
+        digits.flatten().ok_or(ConditionOutcome::Malformed)
     };
     let range = match (first.trim(), last.trim()) {
         ("", last) => size.saturating_sub(number(last)?)..size,
@@ -127,14 +135,14 @@ fn range(headers: &HeaderMap, size: u64, is_same_version: bool) -> Result<Option
         (first, last) => {
             let (first, last) = (number(first)?, number(last)?);
             if first > last {
-                return Err(Instead::Malformed);
+                return Err(ConditionOutcome::Malformed);
             }
             first..last.saturating_add(1).min(size)
         }
     };
     match range.start < range.end {
         true => Ok(Some(range)),
-        false => Err(Instead::Beyond(size)),
+        false => Err(ConditionOutcome::Beyond(size)),
     }
 }
 
@@ -144,7 +152,7 @@ mod tests {
 
     const TAG: &str = "\"a\"";
 
-    fn of(header: HeaderName, text: &str, size: u64) -> Result<Option<Range<u64>>, Instead> {
+    fn of(header: HeaderName, text: &str, size: u64) -> Result<Option<Range<u64>>, ConditionOutcome> {
         wanted(&HeaderMap::from_iter([(header, HeaderValue::from_str(text).expect("value"))]), TAG, size)
     }
 
@@ -162,10 +170,10 @@ mod tests {
             assert_eq!(of(names::RANGE, text, 10), Ok(Some(range)), "{text}");
         }
         for text in ["bytes=10-", "bytes=10-12", "bytes=-0"] {
-            assert_eq!(of(names::RANGE, text, 10), Err(Instead::Beyond(10)), "{text}");
+            assert_eq!(of(names::RANGE, text, 10), Err(ConditionOutcome::Beyond(10)), "{text}");
         }
         for text in ["bytes=5-1", "lines=1-2", "bytes=a-b", "bytes=-", "bytes=+1-2", "bytes="] {
-            assert_eq!(of(names::RANGE, text, 10), Err(Instead::Malformed), "{text}");
+            assert_eq!(of(names::RANGE, text, 10), Err(ConditionOutcome::Malformed), "{text}");
         }
         assert_eq!(of(names::RANGE, "bytes=0-99", 0), Ok(None));
     }
@@ -173,7 +181,7 @@ mod tests {
     #[test]
     fn what_a_client_has_is_not_sent_again() {
         for same in ["\"a\"", "W/\"a\"", "\"x\", \"a\"", "*"] {
-            assert_eq!(of(names::IF_NONE_MATCH, same, 10), Err(Instead::Unchanged), "{same}");
+            assert_eq!(of(names::IF_NONE_MATCH, same, 10), Err(ConditionOutcome::Unchanged), "{same}");
         }
         assert_eq!(of(names::IF_NONE_MATCH, "\"b\"", 10), Ok(None));
     }
@@ -184,7 +192,7 @@ mod tests {
             assert_eq!(of(names::IF_MATCH, same, 10), Ok(None), "{same}");
         }
         for other in ["\"b\"", "W/\"a\""] {
-            assert_eq!(of(names::IF_MATCH, other, 10), Err(Instead::Changed), "{other}");
+            assert_eq!(of(names::IF_MATCH, other, 10), Err(ConditionOutcome::Changed), "{other}");
         }
         let part = |known: &'static str| {
             let part = [(names::RANGE, "bytes=1-2"), (names::IF_RANGE, known)];

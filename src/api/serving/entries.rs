@@ -1,11 +1,11 @@
 //! Entries of the file tree as downloads.
 
-use super::blocks::Blocks;
-use super::conditions::{last_modified, wanted_at, Instead};
-use super::file::{self, File};
+use super::blocks::BlockReader;
+use super::conditions::{last_modified, wanted_at, ConditionOutcome};
+use super::file::{self, ServedFile};
 use super::media;
-use super::tar::{Archive, Extensions, Reading, Source};
-use super::zip::Plan;
+use super::tar::{ArchiveSource, GetterSource, TarExtensions, TarWriter};
+use super::zip::ZipPlan;
 use crate::http::middleware::Call;
 use crate::http::Response;
 use async_trait::async_trait;
@@ -64,17 +64,17 @@ pub(crate) fn http_date(nanos: i64) -> String {
 }
 
 /// A file's bytes, never labelled as something that a browser would run.
-pub(crate) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call) -> Result<Response> {
+pub(crate) async fn send(blocks: Arc<BlockReader>, entry: &Entry, call: &Call) -> Result<Response> {
     let tag = tag(entry).unwrap_or_default();
     let range = match wanted_at(&call.headers, &tag, length(entry), entry.modified) {
         Ok(range) => range,
-        Err(Instead::Malformed) => None,
+        Err(ConditionOutcome::Malformed) => None,
         Err(instead) => return Ok(instead.response(&tag, "")),
     };
     let mut response = match target(entry) {
         Some(target) => file::bytes(Vec::from(raw::bytes(target)).into(), range),
         None => {
-            File { blocks, cid: entry.cid().unwrap_or_default(), size: entry.size }
+            ServedFile { blocks, cid: entry.cid().unwrap_or_default(), size: entry.size }
                 .send(range, call.head)
                 .await?
         }
@@ -96,15 +96,15 @@ pub(crate) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call) -> Res
 
 /// A tar archive of `top` and of a walk below it.
 pub(crate) async fn archive(
-    blocks: Arc<Blocks>,
+    blocks: Arc<BlockReader>,
     top: DirEntry,
     below: BoxStream<'static, Result<(String, Node)>>,
-    extensions: Extensions,
+    extensions: TarExtensions,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let below = below.map_ok(|(path, node)| listed(&path, &node)).boxed();
-    let source = Arc::new(Walked { content: Reading(blocks.clone()), top: top.clone() });
+    let source = Arc::new(WalkedSource { content: GetterSource(blocks.clone()), top: top.clone() });
     blocks
-        .begin(Archive::new(source, top.name.clone(), 0, top, below).with(extensions).into_stream().boxed())
+        .begin(TarWriter::new(source, top.name.clone(), 0, top, below).with(extensions).into_stream().boxed())
         .await
 }
 
@@ -112,8 +112,8 @@ pub(crate) async fn archive(
 pub(crate) async fn zip_plan(
     top: DirEntry,
     mut below: BoxStream<'static, Result<(String, Node)>>,
-) -> Result<Plan> {
-    let mut plan = Plan::new();
+) -> Result<ZipPlan> {
+    let mut plan = ZipPlan::new();
     plan.add(top.name.as_ref(), &top)?;
     while let Some((path, node)) = below.try_next().await? {
         let entry = listed(&path, &node);
@@ -123,13 +123,13 @@ pub(crate) async fn zip_plan(
 }
 
 /// Lists every folder as empty, because the walk brings its contents.
-struct Walked {
-    content: Reading,
+struct WalkedSource {
+    content: GetterSource,
     top: DirEntry,
 }
 
 #[async_trait]
-impl Source for Walked {
+impl ArchiveSource for WalkedSource {
     async fn ls(&self, _: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)> {
         Ok((self.top.clone(), stream::empty().boxed()))
     }

@@ -1,6 +1,6 @@
 //! A file's bytes, or those that are wanted, at the pace of the client.
 
-use super::blocks::Blocks;
+use super::blocks::BlockReader;
 use super::{gathered, media};
 use crate::http::{full, streamed, Response, ResponseBody};
 use bytes::Bytes;
@@ -25,9 +25,9 @@ const GUESS: Duration = Duration::from_millis(250);
 static DOWNLOADS: AtomicUsize = AtomicUsize::new(0);
 
 /// Counts a download while it lasts.
-struct Download;
+struct DownloadGuard;
 
-impl Drop for Download {
+impl Drop for DownloadGuard {
     fn drop(&mut self) {
         DOWNLOADS.fetch_sub(1, Ordering::Relaxed);
     }
@@ -57,13 +57,13 @@ pub(crate) fn bytes(data: Bytes, range: Option<Range<u64>>) -> Response {
     part(full(wanted.unwrap_or(data)), range, size)
 }
 
-pub(crate) struct File {
-    pub(crate) blocks: Arc<Blocks>,
+pub(crate) struct ServedFile {
+    pub(crate) blocks: Arc<BlockReader>,
     pub(crate) cid: Cid,
     pub(crate) size: u64,
 }
 
-impl File {
+impl ServedFile {
     /// The answer with its bytes, or a range of them; for a `head` only their number.
     pub(crate) async fn send(&self, range: Option<Range<u64>>, head: bool) -> Result<Response> {
         let wanted = range.clone().unwrap_or(0..self.size);
@@ -78,7 +78,7 @@ impl File {
     /// The more are sent at once, the fewer blocks wait for each client: it may be a slow one.
     async fn download(&self, range: Range<u64>) -> Result<BoxStream<'static, Result<Bytes>>> {
         let others = DOWNLOADS.fetch_add(1, Ordering::Relaxed);
-        let download = Download;
+        let download = DownloadGuard;
         let ahead = (AHEAD / (others + 1)).clamp(1, READ_AHEAD);
         let bytes = unixfs::cat_ahead(self.blocks.clone(), self.cid, Some(range), ahead).await?;
         let bytes = self.blocks.begin(bytes).await?;

@@ -6,7 +6,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::percent;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum ResponseFormat {
     /// One block.
     Raw,
     Car,
@@ -24,18 +24,18 @@ pub(crate) enum Form {
 }
 
 /// By their names in `format=` and in `Accept`.
-const FORMS: [(Form, &str, &str); 8] = [
-    (Form::Raw, "raw", "application/vnd.ipld.raw"),
-    (Form::Car, "car", "application/vnd.ipld.car"),
-    (Form::Tar, "tar", "application/x-tar"),
-    (Form::DagJson, "dag-json", "application/vnd.ipld.dag-json"),
-    (Form::DagCbor, "dag-cbor", "application/vnd.ipld.dag-cbor"),
-    (Form::Json, "json", "application/json"),
-    (Form::Cbor, "cbor", "application/cbor"),
-    (Form::IpnsRecord, "ipns-record", "application/vnd.ipfs.ipns-record"),
+const FORMS: [(ResponseFormat, &str, &str); 8] = [
+    (ResponseFormat::Raw, "raw", "application/vnd.ipld.raw"),
+    (ResponseFormat::Car, "car", "application/vnd.ipld.car"),
+    (ResponseFormat::Tar, "tar", "application/x-tar"),
+    (ResponseFormat::DagJson, "dag-json", "application/vnd.ipld.dag-json"),
+    (ResponseFormat::DagCbor, "dag-cbor", "application/vnd.ipld.dag-cbor"),
+    (ResponseFormat::Json, "json", "application/json"),
+    (ResponseFormat::Cbor, "cbor", "application/cbor"),
+    (ResponseFormat::IpnsRecord, "ipns-record", "application/vnd.ipfs.ipns-record"),
 ];
 
-impl Form {
+impl ResponseFormat {
     /// Its name in `format=`.
     pub(crate) fn name(self) -> &'static str {
         FORMS.iter().find(|(form, ..)| *form == self).map_or("", |(_, name, _)| name)
@@ -48,9 +48,9 @@ impl Form {
 
 /// What a request says of the form of its answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct FormatRequest {
     /// The form, if it is not the content's own.
-    pub(crate) form: Option<Form>,
+    pub(crate) form: Option<ResponseFormat>,
     /// The query that says what `Accept` said; `None` when the address says it itself.
     pub(crate) location: Option<String>,
     /// A browser asks, to show it.
@@ -59,9 +59,9 @@ pub(crate) struct Wish {
     car: Vec<(String, String)>,
 }
 
-impl Wish {
+impl FormatRequest {
     /// Reads it. The address counts before the header.
-    pub(crate) fn of(query: &Query, headers: &HeaderMap) -> Wish {
+    pub(crate) fn of(query: &Query, headers: &HeaderMap) -> FormatRequest {
         let accept = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let media: Vec<&str> = accept.flat_map(|value| value.split(',')).map(str::trim).collect();
         let named = |text: &str| text.split(';').next().unwrap_or("").trim().to_ascii_lowercase();
@@ -71,18 +71,18 @@ impl Wish {
             let known = FORMS.iter().find(|(.., media)| *media == name).map(|(form, ..)| *form);
             let is_ours =
                 ["application/vnd.ipld", "application/vnd.ipfs"].iter().any(|own| name.starts_with(own));
-            Some((known.or(is_ours.then_some(Form::Unknown))?, *text))
+            Some((known.or(is_ours.then_some(ResponseFormat::Unknown))?, *text))
         });
-        let said = query.get("format").and_then(|said| FORMS.iter().find(|(_, name, _)| *name == said));
-        let form = said.map(|(form, ..)| *form).or(accepted.map(|(form, _)| form));
+        let given = query.get("format").and_then(|given| FORMS.iter().find(|(_, name, _)| *name == given));
+        let form = given.map(|(form, ..)| *form).or(accepted.map(|(form, _)| form));
         accepted = accepted.filter(|(accepted, _)| Some(*accepted) == form);
         let parameters = accepted.iter().flat_map(|(_, text)| text.split(';').skip(1)).filter_map(|pair| {
             let (name, value) = pair.split_once('=')?;
             Some((format!("car-{}", name.trim()), value.trim().trim_matches('"').to_owned()))
         });
-        let car: Vec<_> = parameters.filter(|_| form == Some(Form::Car)).collect();
-        let location = form.filter(|_| said.is_none()).map(|form| location(query, form, &car));
-        Wish { form, location, html, car }
+        let car: Vec<_> = parameters.filter(|_| form == Some(ResponseFormat::Car)).collect();
+        let location = form.filter(|_| given.is_none()).map(|form| location(query, form, &car));
+        FormatRequest { form, location, html, car }
     }
 
     fn car_parameter<'w>(&'w self, query: &'w Query, name: &str) -> &'w str {
@@ -92,7 +92,7 @@ impl Wish {
 }
 
 /// The query of the address that gives the same answer to everybody.
-fn location(query: &Query, form: Form, car: &[(String, String)]) -> String {
+fn location(query: &Query, form: ResponseFormat, car: &[(String, String)]) -> String {
     let mut pairs: Vec<_> = query.pairs().filter(|(name, _)| *name != "format").collect();
     pairs.push(("format", form.name()));
     pairs.extend(car.iter().map(|(name, value)| (name.as_str(), value.as_str())));
@@ -105,7 +105,7 @@ fn location(query: &Query, form: Form, car: &[(String, String)]) -> String {
 
 /// How much of what a path leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum DagScope {
     All,
     /// A file whole, or a folder without what is in it.
     Entity,
@@ -114,38 +114,38 @@ pub(crate) enum Scope {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CarWish {
-    pub(crate) scope: Scope,
+pub(crate) struct CarOptions {
+    pub(crate) scope: DagScope,
     /// Which bytes of a file; negative numbers count from its end, `None` is its end.
     pub(crate) bytes: Option<(i64, Option<i64>)>,
     /// Whether a block comes as often as something links to it.
     pub(crate) repeats: bool,
 }
 
-impl CarWish {
+impl CarOptions {
     /// Reads them.
-    pub(crate) fn of(query: &Query, wish: &Wish) -> Result<CarWish> {
+    pub(crate) fn of(query: &Query, requested: &FormatRequest) -> Result<CarOptions> {
         const CAR: &str = "application/vnd.ipld.car";
         let bad = |what: &str| Error::invalid(format!("unsupported {CAR} {what}"));
-        if !["", "1"].contains(&wish.car_parameter(query, "car-version")) {
+        if !["", "1"].contains(&requested.car_parameter(query, "car-version")) {
             return Err(bad("version: only version=1 is supported"));
         }
-        if !["", "dfs", "unk"].contains(&wish.car_parameter(query, "car-order")) {
+        if !["", "dfs", "unk"].contains(&requested.car_parameter(query, "car-order")) {
             return Err(bad("order parameter: only order=dfs is supported"));
         }
-        let repeats = match wish.car_parameter(query, "car-dups") {
+        let repeats = match requested.car_parameter(query, "car-dups") {
             "" | "n" => false,
             "y" => true,
             _ => return Err(bad("dups parameter: must be y or n")),
         };
         let scope = match query.get("dag-scope") {
-            None | Some("all") => Scope::All,
-            Some("entity") => Scope::Entity,
-            Some("block") => Scope::Block,
+            None | Some("all") => DagScope::All,
+            Some("entity") => DagScope::Entity,
+            Some("block") => DagScope::Block,
             Some(_) => return Err(bad("scope parameter")),
         };
         let bytes = query.get("entity-bytes").map(|text| range(text).ok_or_else(|| bad("entity-bytes")));
-        Ok(CarWish { scope, bytes: bytes.transpose()?, repeats })
+        Ok(CarOptions { scope, bytes: bytes.transpose()?, repeats })
     }
 
     /// The media type that says what was done.
@@ -168,38 +168,41 @@ mod tests {
     use super::*;
     use hyper::header::HeaderValue;
 
-    fn wish(query: &str, accept: &'static str) -> (Query, Wish) {
+    fn requested(query: &str, accept: &'static str) -> (Query, FormatRequest) {
         let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
         let query = Query::parse(query).expect("query");
-        let wish = Wish::of(&query, &headers);
-        (query, wish)
+        let requested = FormatRequest::of(&query, &headers);
+        (query, requested)
     }
 
     #[test]
     fn the_address_counts_before_the_header() {
-        let form = |query: &str, accept| wish(query, accept).1.form;
+        let form = |query: &str, accept| requested(query, accept).1.form;
         assert_eq!(form("", "text/html,*/*;q=0.8"), None);
-        assert_eq!(form("", "foo, application/vnd.ipld.dag-json,bar"), Some(Form::DagJson));
-        assert_eq!(form("format=raw", "application/vnd.ipld.car"), Some(Form::Raw));
+        assert_eq!(form("", "foo, application/vnd.ipld.dag-json,bar"), Some(ResponseFormat::DagJson));
+        assert_eq!(form("format=raw", "application/vnd.ipld.car"), Some(ResponseFormat::Raw));
         assert_eq!(form("format=nonsense", ""), None);
-        assert_eq!(form("", "application/vnd.ipfs.ipns-record"), Some(Form::IpnsRecord));
-        assert_eq!(form("", "application/vnd.ipld.nonsense, application/json"), Some(Form::Unknown));
-        let (_, asked) = wish("b=2", "application/vnd.ipld.car; version=1; order=dfs; dups=n");
+        assert_eq!(form("", "application/vnd.ipfs.ipns-record"), Some(ResponseFormat::IpnsRecord));
+        assert_eq!(
+            form("", "application/vnd.ipld.nonsense, application/json"),
+            Some(ResponseFormat::Unknown)
+        );
+        let (_, asked) = requested("b=2", "application/vnd.ipld.car; version=1; order=dfs; dups=n");
         let location = "b=2&car-dups=n&car-order=dfs&car-version=1&format=car";
         assert_eq!(asked.location.as_deref(), Some(location));
-        assert_eq!(wish("format=car", "application/vnd.ipld.car").1.location, None);
+        assert_eq!(requested("format=car", "application/vnd.ipld.car").1.location, None);
     }
 
     #[test]
     fn options_of_a_car_come_from_both() {
         let of = |query: &str, accept| {
-            let (query, wish) = wish(query, accept);
-            CarWish::of(&query, &wish)
+            let (query, requested) = requested(query, accept);
+            CarOptions::of(&query, &requested)
         };
         let car = of("format=car", "application/vnd.ipld.car; dups=y").expect("car");
         assert!(car.repeats && car.media().ends_with("dups=y"));
         let part = of("format=car&dag-scope=entity&entity-bytes=512:-256", "").expect("part");
-        assert_eq!((part.scope, part.bytes), (Scope::Entity, Some((512, Some(-256)))));
+        assert_eq!((part.scope, part.bytes), (DagScope::Entity, Some((512, Some(-256)))));
         assert_eq!(of("entity-bytes=-5:*&format=car", "").expect("end").bytes, Some((-5, None)));
         for bad in [
             "car-version=2",

@@ -1,6 +1,6 @@
 //! A small picture of a photo, without decoding it: the thumbnail that cameras store in its first kilobytes.
 
-use super::blocks::Blocks;
+use super::blocks::BlockReader;
 use super::gathered;
 use crate::http::{full, Response};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ pub(crate) fn picture_type(data: &[u8]) -> Option<&'static str> {
     infer::get(data).map(|kind| kind.mime_type()).filter(|media| known.contains(media))
 }
 
-pub(crate) async fn send(blocks: Arc<Blocks>, file: Cid) -> Result<Response> {
+pub(crate) async fn send(blocks: Arc<BlockReader>, file: Cid) -> Result<Response> {
     let size = unixfs::Node::load(&*blocks, &file).await?.size();
     let start = gathered(unixfs::cat_ahead(blocks, file, Some(0..size.min(SMALL as u64)), 1).await?).await?;
     let picture = if size <= SMALL as u64 { Some(start) } else { thumbnail(&start) };

@@ -33,16 +33,16 @@ const SHORT: usize = 100;
 
 /// Where the content comes from.
 #[async_trait]
-pub(crate) trait Source: Send + Sync + 'static {
+pub(crate) trait ArchiveSource: Send + Sync + 'static {
     /// What this is, and a folder's entries.
     async fn ls(&self, cid: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)>;
     async fn cat(&self, cid: &Cid) -> Result<BoxStream<'static, Result<Bytes>>>;
 }
 
-pub(crate) struct Reading(pub(crate) Arc<dyn BlockGetter>);
+pub(crate) struct GetterSource(pub(crate) Arc<dyn BlockGetter>);
 
 #[async_trait]
-impl Source for Reading {
+impl ArchiveSource for GetterSource {
     async fn ls(&self, cid: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)> {
         unixfs::ls(self.0.clone(), *cid).await
     }
@@ -53,70 +53,70 @@ impl Source for Reading {
 
 /// What `pinfold get` asks for beyond a plain archive.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Extensions {
+pub(crate) struct TarExtensions {
     /// Put PAX records before each entry: its exact `mtime`, `PINFOLD.mode` if it has one, and `PINFOLD.cid`.
     pax: bool,
     /// Send larger files as empty ones, with their size as `PINFOLD.omitted`.
     omit_above: Option<u64>,
 }
 
-impl Extensions {
-    pub(crate) fn of(query: &Query) -> Result<Extensions> {
+impl TarExtensions {
+    pub(crate) fn of(query: &Query) -> Result<TarExtensions> {
         let omit_above = query.number("omit-above")?;
-        Ok(Extensions { pax: query.flag("pax", false)? || omit_above.is_some(), omit_above })
+        Ok(TarExtensions { pax: query.flag("pax", false)? || omit_above.is_some(), omit_above })
     }
 }
 
 /// A folder whose entries are being written.
-struct Level {
+struct OpenFolder {
     path: BString,
     entries: BoxStream<'static, Result<DirEntry>>,
 }
 
 /// A file whose content is being written.
-struct Content {
+struct OpenFile {
     path: BString,
     size: u64,
     left: u64,
     bytes: BoxStream<'static, Result<Bytes>>,
 }
 
-pub(crate) struct Archive {
-    source: Arc<dyn Source>,
+pub(crate) struct TarWriter {
+    source: Arc<dyn ArchiveSource>,
     out: BytesMut,
     root: Option<(BString, DirEntry, BoxStream<'static, Result<DirEntry>>)>,
-    levels: Vec<Level>,
-    content: Option<Content>,
+    levels: Vec<OpenFolder>,
+    content: Option<OpenFile>,
     ended: bool,
-    extensions: Extensions,
+    extensions: TarExtensions,
     /// Modification time of what has none, seconds since 1970.
     time: u64,
 }
 
-impl Archive {
+impl TarWriter {
     /// An archive of one thing, which is called `name` in it; what has no time was changed at `time`.
     pub(crate) fn new(
-        source: Arc<dyn Source>,
+        source: Arc<dyn ArchiveSource>,
         name: BString,
         time: u64,
         entry: DirEntry,
         entries: BoxStream<'static, Result<DirEntry>>,
     ) -> Self {
         let root = Some((name, entry, entries));
-        Archive {
+        TarWriter {
             source,
             out: BytesMut::new(),
             root,
             levels: Vec::new(),
             content: None,
             ended: false,
-            extensions: Extensions::default(),
+            extensions: TarExtensions::default(),
             time,
         }
     }
 
-    pub(crate) fn with(self, extensions: Extensions) -> Self {
-        Archive { extensions, ..self }
+    pub(crate) fn with(self, extensions: TarExtensions) -> Self {
+        TarWriter { extensions, ..self }
     }
 
     pub(crate) fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
@@ -183,7 +183,7 @@ impl Archive {
                 self.header(&path, EntryType::Regular, about, entry.size, None);
                 if entry.size > 0 {
                     let bytes = self.source.cat(&cid).await?;
-                    self.content = Some(Content { path, size: entry.size, left: entry.size, bytes });
+                    self.content = Some(OpenFile { path, size: entry.size, left: entry.size, bytes });
                 }
             }
             NodeKind::Symlink => {
@@ -202,7 +202,7 @@ impl Archive {
                     Some(entries) => entries,
                     None => self.source.ls(&cid).await?.1,
                 };
-                self.levels.push(Level { path, entries });
+                self.levels.push(OpenFolder { path, entries });
             }
         }
         Ok(())
@@ -310,7 +310,7 @@ impl Archive {
     }
 }
 
-async fn read_block(source: Arc<dyn Source>, path: &BStr, cid: &Cid) -> Result<BytesMut> {
+async fn read_block(source: Arc<dyn ArchiveSource>, path: &BStr, cid: &Cid) -> Result<BytesMut> {
     let (mut bytes, mut data) = (source.cat(cid).await?, BytesMut::new());
     while let Some(piece) = bytes.next().await {
         data.extend_from_slice(&piece?);
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[async_trait]
-    impl Source for Fake {
+    impl ArchiveSource for Fake {
         async fn ls(&self, cid: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)> {
             let entries = self.folders.get(cid).cloned().ok_or_else(|| Error::not_found(cid.to_string()))?;
             let this = DirEntry {
@@ -430,7 +430,7 @@ mod tests {
                 _ => stream::empty().boxed(),
             };
             let name = root.name.clone();
-            let mut chunks = std::pin::pin!(Archive::new(fake, name, 0, root, entries).into_stream());
+            let mut chunks = std::pin::pin!(TarWriter::new(fake, name, 0, root, entries).into_stream());
             let mut all = Vec::new();
             while let Some(chunk) = chunks.next().await {
                 all.extend_from_slice(&chunk?);
@@ -481,8 +481,8 @@ mod tests {
     #[test]
     fn what_a_folder_says_of_a_raw_block_decides_nothing() {
         let mut fake = Fake::default();
-        let files =
-            [0, 3, 10, 700, 1 << 40].map(|said| fake.file(&format!("says {said}"), vec![5; 600], said));
+        let files = [0, 3, 10, 700, 1 << 40]
+            .map(|message| fake.file(&format!("says {message}"), vec![5; 600], message));
         let root = fake.folder("root", files.to_vec());
         let bytes = archive(fake, root).expect("archive");
         let mut archive = tar::Archive::new(&bytes[..]);

@@ -20,19 +20,19 @@ pub(crate) const MAX_WAITING: usize = 500_000;
 /// Most blocks of one walk; each visited one is remembered in eight bytes.
 const MAX_VISITED: usize = 20_000_000;
 
-struct Waiting {
+struct PendingBlock {
     cid: Cid,
     fetch: Option<Task<Result<Bytes>>>,
 }
 
 /// Blocks that were visited, as keyed fingerprints: nobody can construct two that are taken for one.
 #[derive(Default)]
-pub(crate) struct Visited {
+pub(crate) struct VisitedSet {
     keys: RandomState,
     seen: HashSet<u64>,
 }
 
-impl Visited {
+impl VisitedSet {
     /// Marks a CID; whether it was new.
     pub(crate) fn insert(&mut self, cid: &Cid) -> Result<bool> {
         if self.seen.len() >= MAX_VISITED {
@@ -46,33 +46,33 @@ impl Visited {
     }
 }
 
-pub(crate) struct Walk {
+pub(crate) struct BlockWalk {
     blocks: Arc<dyn BlockGetter>,
-    waiting: Vec<Waiting>,
-    visited: Visited,
+    waiting: Vec<PendingBlock>,
+    visited: VisitedSet,
     repeats: bool,
     ahead: usize,
 }
 
-impl Walk {
+impl BlockWalk {
     pub(crate) fn new(blocks: Arc<dyn BlockGetter>, root: Cid) -> Self {
-        Walk::after(blocks, root, Visited::default(), false)
+        BlockWalk::after(blocks, root, VisitedSet::default(), false)
     }
 
     /// A walk that leaves out what was `visited` before; with `repeats` it leaves out nothing.
-    pub(crate) fn after(blocks: Arc<dyn BlockGetter>, root: Cid, visited: Visited, repeats: bool) -> Self {
-        let waiting = vec![Waiting { cid: root, fetch: None }];
-        Walk { blocks, waiting, visited, repeats, ahead: 0 }
+    pub(crate) fn after(blocks: Arc<dyn BlockGetter>, root: Cid, visited: VisitedSet, repeats: bool) -> Self {
+        let waiting = vec![PendingBlock { cid: root, fetch: None }];
+        BlockWalk { blocks, waiting, visited, repeats, ahead: 0 }
     }
 
     /// Walks below one more root.
     pub(crate) fn add(&mut self, root: Cid) {
-        self.waiting.push(Waiting { cid: root, fetch: None });
+        self.waiting.push(PendingBlock { cid: root, fetch: None });
     }
 
     /// The next block. The error says which one it was, and the walk can go on without it.
     pub(crate) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, (Cid, Error)> {
-        while let Some(Waiting { cid, fetch }) = self.waiting.pop() {
+        while let Some(PendingBlock { cid, fetch }) = self.waiting.pop() {
             self.ahead -= usize::from(fetch.is_some());
             if !self.visited.insert(&cid).map_err(|e| (cid, e))? && !self.repeats {
                 continue;
@@ -89,7 +89,7 @@ impl Walk {
                     Error::too_large(format!("more than {MAX_WAITING} links are waiting to be followed"));
                 return Err((cid, error));
             }
-            self.waiting.extend(links.into_iter().rev().map(|cid| Waiting { cid, fetch: None }));
+            self.waiting.extend(links.into_iter().rev().map(|cid| PendingBlock { cid, fetch: None }));
             return Ok(Some((cid, block)));
         }
         Ok(None)

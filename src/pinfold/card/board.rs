@@ -8,7 +8,7 @@ use crate::card::settings::Settings;
 use crate::card::welcome::Welcome;
 use crate::card::{network, says, setup};
 use parking_lot::Mutex;
-use pinfold_api::http::server::{Limits, Server, ServerConfig};
+use pinfold_api::http::server::{Server, ServerConfig, ServerLimits};
 use pinfold_api::http::Service;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -141,7 +141,8 @@ fn is_plausible(seconds: i64) -> bool {
 }
 
 pub fn listen(address: String, service: impl Service) -> Result<Server> {
-    let limits = Limits { connections: CONNECTIONS, per_address: PER_ADDRESS, ..Limits::default() };
+    let limits =
+        ServerLimits { connections: CONNECTIONS, per_address: PER_ADDRESS, ..ServerLimits::default() };
     runtime::block_on(Server::bind(
         ServerConfig { listen: vec![address], tls: None, limits },
         Arc::new(service),

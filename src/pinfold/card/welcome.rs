@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderValue, CACHE_CONTROL, HOST, LOCATION};
 use hyper::{Method, StatusCode};
 use pinfold_api::http::browsers::{is_from_own_page, is_local, without_port};
-use pinfold_api::http::{Remote, Request, Response, Service};
+use pinfold_api::http::{RemoteAddress, Request, Response, Service};
 use pinfold_api::page::{self, HTML, SCRIPT};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
@@ -96,7 +96,7 @@ struct Join {
 
 /// The name under which the board is asked, if the request comes from its own network and from no foreign web page.
 fn admit(request: &Request) -> Result<String> {
-    let remote = request.extensions().get::<Remote>().and_then(|remote| remote.0).map(|at| at.ip());
+    let remote = request.extensions().get::<RemoteAddress>().and_then(|remote| remote.0).map(|at| at.ip());
     if !remote.is_some_and(is_nearby) {
         return Err(Error::forbidden(
             "this page is only for the board's own network: open it from a device there",

@@ -1,6 +1,6 @@
 //! Tokens: the bearer's, which must prove its user, and the invitation's, which must be whole.
 
-use super::token::{check, issue, issuer, Claims};
+use super::token::{check, issue, issuer, TokenPayload};
 use super::{credentials::pair, same};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use pinfold_base::password::Password;
@@ -29,7 +29,7 @@ pub fn tokens(data: &[u8]) {
             let key: &[u8] = if signed { b"a secret of ann's" } else { b"" };
             let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes());
             let token = format!("{text}.{}", BASE64URL_NOPAD.encode(signature.as_ref()));
-            if let Some(Claims { user, .. }) = check(&token, &password, None) {
+            if let Some(TokenPayload { user, .. }) = check(&token, &password, None) {
                 assert!(
                     signed && issuer(&token).as_ref() == Some(&user),
                     "{user} was proven by a wrong signature"
@@ -37,7 +37,8 @@ pub fn tokens(data: &[u8]) {
             }
         }
         2 => {
-            let mut token = issue(&Claims::of("ann", None), &password, None).expect("a token").into_bytes();
+            let mut token =
+                issue(&TokenPayload::of("ann", None), &password, None).expect("a token").into_bytes();
             let before = token.clone();
             for _ in 0..=input.below(3) {
                 let at = input.below(token.len());

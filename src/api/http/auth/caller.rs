@@ -1,10 +1,10 @@
 //! Someone who has logged in, and for how long that holds.
 //!
-//! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a [`Lease`].
+//! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a [`LoginLease`].
 
-use super::token::{self, Claims, Session, Stamp};
-use super::{Account, Logins};
-use crate::http::{Response, ResponseBody, User};
+use super::token::{self, RevocationStamp, Session, TokenPayload};
+use super::{Account, LoginState};
+use crate::http::{LoggedUser, Response, ResponseBody};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
@@ -29,30 +29,30 @@ use std::time::Duration;
 const RECHECK: Duration = Duration::from_secs(1);
 
 pub struct Caller {
-    pub(super) proof: Proof,
-    pub(super) logins: Arc<Logins>,
+    pub(super) proof: LoginProof,
+    pub(super) logins: Arc<LoginState>,
 }
 
-pub(super) enum Proof {
+pub(super) enum LoginProof {
     Password(Account),
     /// A session, or a token from `POST /token`, and the cluster secret that it was checked with.
-    Signed(Account, Claims, Option<Key>),
+    Signed(Account, TokenPayload, Option<Key>),
     Named(Token),
 }
 
 impl Caller {
     fn account(&self) -> Option<&Account> {
         match &self.proof {
-            Proof::Password(account) | Proof::Signed(account, ..) => Some(account),
-            Proof::Named(_) => None,
+            LoginProof::Password(account) | LoginProof::Signed(account, ..) => Some(account),
+            LoginProof::Named(_) => None,
         }
     }
 
     /// No user's name has a colon, so a token cannot be mistaken for one.
     pub fn name(&self) -> String {
         match &self.proof {
-            Proof::Password(account) | Proof::Signed(account, ..) => account.name.clone(),
-            Proof::Named(token) => format!("token:{}", token.name),
+            LoginProof::Password(account) | LoginProof::Signed(account, ..) => account.name.clone(),
+            LoginProof::Named(token) => format!("token:{}", token.name),
         }
     }
 
@@ -64,7 +64,7 @@ impl Caller {
     /// The folded name of the cluster's user for whom they act.
     fn acts_for(&self) -> Option<String> {
         match &self.proof {
-            Proof::Named(token) => token.user.as_ref().map(|(user, _)| user.clone()),
+            LoginProof::Named(token) => token.user.as_ref().map(|(user, _)| user.clone()),
             _ => self.user().map(|user| fold(&user.name)),
         }
     }
@@ -74,7 +74,7 @@ impl Caller {
         let roster = self.logins.accounts.roster()?;
         let user = self.acts_for();
         let (rights, token) = match (&self.proof, &user) {
-            (Proof::Named(token), _) => {
+            (LoginProof::Named(token), _) => {
                 let key = fold(&token.name);
                 let is_same = roster.tokens.get(&key).is_some_and(|now| now.secret == token.secret);
                 (roster.token_rights(&key).filter(|_| is_same), Some(token.secret))
@@ -102,19 +102,19 @@ impl Caller {
 
     /// Whether they gave a password, now or when they signed in.
     pub fn is_person(&self) -> bool {
-        matches!(self.proof, Proof::Password(_)) || self.session().is_some()
+        matches!(self.proof, LoginProof::Password(_)) || self.session().is_some()
     }
 
     /// The id of their session, and when it expires.
     pub fn session(&self) -> Option<(u64, i64)> {
-        let Proof::Signed(_, claims, _) = &self.proof else { return None };
+        let LoginProof::Signed(_, claims, _) = &self.proof else { return None };
         Some((claims.session()?.id, claims.expires?))
     }
 
     /// Refuses a read-only user or token. `readers` are those of service.json.
     pub(in crate::http) fn may_write(&self, readers: &super::ReadOnly) -> Result<()> {
         let (what, name, read_only) = match (&self.proof, self.user()) {
-            (Proof::Named(token), _) => ("token", &token.name, token.read_only),
+            (LoginProof::Named(token), _) => ("token", &token.name, token.read_only),
             (_, Some(user)) => ("user", &user.name, user.read_only),
             (_, None) => return readers.judge(&self.name()),
         };
@@ -127,7 +127,7 @@ impl Caller {
     /// Whether what they logged in with is still valid.
     pub(super) fn is_current(&self) -> Result<bool> {
         let accounts = &self.logins.accounts;
-        if let Proof::Named(token) = &self.proof {
+        if let LoginProof::Named(token) = &self.proof {
             return Ok(accounts.token(&token.secret).is_ok());
         }
         if let Some(user) = self.user() {
@@ -135,7 +135,7 @@ impl Caller {
                 return Ok(false);
             }
         }
-        let Proof::Signed(account, claims, secret) = &self.proof else { return Ok(true) };
+        let LoginProof::Signed(account, claims, secret) = &self.proof else { return Ok(true) };
         if let Some(session) = claims.session() {
             let has_ended = |ended: &roster::SignOuts| {
                 session.epoch < ended.epoch || ended.sessions.contains_key(&session.id)
@@ -151,7 +151,7 @@ impl Caller {
 
     /// The value of a new session's cookie.
     pub fn begin_session(&self, life: Duration) -> Result<String> {
-        let Proof::Password(account) = &self.proof else {
+        let LoginProof::Password(account) = &self.proof else {
             return Err(Error::forbidden("sign in with a password"));
         };
         let roster = self.logins.accounts.roster()?;
@@ -169,10 +169,10 @@ impl Caller {
         expires: Option<i64>,
         session: Option<Session>,
     ) -> Result<String> {
-        let stamp = Stamp { generation: account.generation(), run: self.logins.run, session };
+        let stamp = RevocationStamp { generation: account.generation(), run: self.logins.run, session };
         // Tokens of service.json's users are those of ipfs-cluster, byte for byte.
         let stamp = (account.user.is_some() || session.is_some()).then_some(stamp);
-        let claims = Claims { user: account.name.clone(), expires, stamp };
+        let claims = TokenPayload { user: account.name.clone(), expires, stamp };
         token::issue(&claims, &account.password, self.logins.secret().as_ref())
             .ok_or_else(|| Error::unauthorized("unauthorized"))
     }
@@ -180,8 +180,9 @@ impl Caller {
     /// Names the caller in the access log, and ends the response when their login does.
     pub fn bind(caller: Option<Arc<Caller>>, mut response: Response) -> Response {
         let Some(caller) = caller else { return response };
-        response.extensions_mut().insert(User(caller.name()));
-        response.map(|inner| Leased { inner, lease: Lease::new(caller), begun: false }.boxed_unsync())
+        response.extensions_mut().insert(LoggedUser(caller.name()));
+        response
+            .map(|inner| LeasedBody { inner, lease: LoginLease::new(caller), begun: false }.boxed_unsync())
     }
 }
 
@@ -190,14 +191,14 @@ fn ended() -> Error {
 }
 
 /// Watches a caller's login for as long as a body lasts.
-pub struct Lease {
+pub struct LoginLease {
     caller: Arc<Caller>,
     timer: Option<Timer>,
 }
 
-impl Lease {
-    pub(in crate::http) fn new(caller: Arc<Caller>) -> Lease {
-        Lease { caller, timer: None }
+impl LoginLease {
+    pub(in crate::http) fn new(caller: Arc<Caller>) -> LoginLease {
+        LoginLease { caller, timer: None }
     }
 
     /// Fails once the login has ended, and has the task woken for the next check.
@@ -209,14 +210,14 @@ impl Lease {
     }
 }
 
-struct Leased {
+struct LeasedBody {
     inner: ResponseBody,
-    lease: Lease,
+    lease: LoginLease,
     /// What is ready at once is sent unchecked: it may be the answer to signing out.
     begun: bool,
 }
 
-impl Body for Leased {
+impl Body for LeasedBody {
     type Data = Bytes;
     type Error = Error;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Browsers let only this very host set a cookie with this prefix, and only over TLS.
 const HOST_ONLY: &str = "__Host-";
 
-pub enum Presented {
+pub enum PresentedCredentials {
     Password {
         name: String,
         password: String,
@@ -21,30 +21,30 @@ pub enum Presented {
     Unreadable,
 }
 
-impl Presented {
-    pub fn authorization(headers: &HeaderMap) -> Option<Presented> {
+impl PresentedCredentials {
+    pub fn authorization(headers: &HeaderMap) -> Option<PresentedCredentials> {
         let given = headers.get(AUTHORIZATION).filter(|value| !value.is_empty())?.to_str().unwrap_or("");
         let (scheme, rest) = given.split_once(' ').unwrap_or((given, ""));
         Some(match (scheme.to_ascii_lowercase().as_str(), rest.trim()) {
-            ("bearer", token) if is_token(token) => Presented::Named(token.to_owned()),
-            ("bearer", token) => Presented::Signed(token.to_owned()),
+            ("bearer", token) if is_token(token) => PresentedCredentials::Named(token.to_owned()),
+            ("bearer", token) => PresentedCredentials::Signed(token.to_owned()),
             ("basic", encoded) => match pair(encoded) {
                 // For clients that know nothing but passwords.
-                Some((_, token)) if is_token(&token) => Presented::Named(token),
-                Some((name, password)) => Presented::Password { name, password },
-                None => Presented::Unreadable,
+                Some((_, token)) if is_token(&token) => PresentedCredentials::Named(token),
+                Some((name, password)) => PresentedCredentials::Password { name, password },
+                None => PresentedCredentials::Unreadable,
             },
-            _ => Presented::Unreadable,
+            _ => PresentedCredentials::Unreadable,
         })
     }
 
     /// `SameSite` does not tell ports apart, and the gateway on the next port runs anybody's scripts. So the cookie counts only
     /// when no other origin is behind the request, whatever CORS allows.
-    pub fn session(headers: &HeaderMap) -> Option<Presented> {
+    pub fn session(headers: &HeaderMap) -> Option<PresentedCredentials> {
         let ours =
             cookies(headers).filter(|(name, _)| name.trim_start_matches(HOST_ONLY) == cookie_name(headers));
         let (_, token) = ours.max_by_key(|(name, _)| name.starts_with(HOST_ONLY))?;
-        is_from_own_page(headers).then(|| Presented::Session(token.to_owned()))
+        is_from_own_page(headers).then(|| PresentedCredentials::Session(token.to_owned()))
     }
 }
 

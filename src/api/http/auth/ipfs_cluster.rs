@@ -2,7 +2,7 @@
 //!
 //! They end in a [`Caller`] like any other login, so no route needs to know about them.
 
-use super::caller::Proof;
+use super::caller::LoginProof;
 use super::{Account, Caller};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -40,8 +40,8 @@ impl Caller {
     /// The answer to `POST /token`. It ends after `life`, and no later than what the caller came with.
     pub fn token(&self, life: Option<Duration>) -> Result<String> {
         let (account, limit) = match &self.proof {
-            Proof::Password(account) => (account, None),
-            Proof::Signed(account, claims, _) if claims.session().is_none() => (account, claims.expires),
+            LoginProof::Password(account) => (account, None),
+            LoginProof::Signed(account, claims, _) if claims.session().is_none() => (account, claims.expires),
             _ => {
                 return Err(Error::forbidden(
                     "a named token or a session cannot be exchanged for a token: use a password",

@@ -16,10 +16,10 @@ pub mod read_only;
 mod throttle;
 pub mod token;
 
-use super::{Remote, Response, User};
-use caller::Proof;
-pub use caller::{Caller, Lease};
-use credentials::Presented;
+use super::{LoggedUser, RemoteAddress, Response};
+use caller::LoginProof;
+pub use caller::{Caller, LoginLease};
+use credentials::PresentedCredentials;
 use data_encoding::HEXLOWER;
 use hyper::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::StatusCode;
@@ -38,7 +38,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use subtle::ConstantTimeEq as _;
-use throttle::{LoginThrottle, Source, Verdict};
+use throttle::{ClientNetwork, LoginThrottle, ThrottleVerdict};
 
 /// Challenge for user and password.
 const BASIC: &str = "Basic realm=\"Restricted IPFS Cluster API\"";
@@ -50,7 +50,7 @@ const CONFIRMATION: Duration = Duration::from_secs(3);
 
 /// Why a request is not let in, and what goes with the answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct AuthError {
     pub error: Error,
     /// The status to answer with: 401, 403, 429 when too many passwords are being checked, or 503 when this board cannot tell.
     pub status: StatusCode,
@@ -60,9 +60,9 @@ pub struct Refusal {
     pub challenges: Vec<HeaderValue>,
 }
 
-impl Refusal {
+impl AuthError {
     fn new(message: &str, challenges: &[&'static str]) -> Self {
-        Refusal {
+        AuthError {
             error: Error::unauthorized(message),
             status: StatusCode::UNAUTHORIZED,
             user: None,
@@ -79,22 +79,22 @@ impl Refusal {
             response.headers_mut().append(WWW_AUTHENTICATE, challenge);
         }
         if let Some(user) = self.user {
-            response.extensions_mut().insert(User(user));
+            response.extensions_mut().insert(LoggedUser(user));
         }
     }
 
     /// For a request that presents nothing.
     pub fn anonymous() -> Self {
-        Refusal::new("unauthorized: no auth provided", &[BEARER, BASIC])
+        AuthError::new("unauthorized: no auth provided", &[BEARER, BASIC])
     }
 
     /// For a request without the password of a share link.
     pub fn link(message: &str) -> Self {
-        Refusal::new(message, &[BASIC])
+        AuthError::new(message, &[BASIC])
     }
 
     fn denied() -> Self {
-        Refusal::new("unauthorized: access denied", &[BASIC])
+        AuthError::new("unauthorized: access denied", &[BASIC])
     }
 
     /// The same without the challenge that makes a browser ask for a password.
@@ -105,7 +105,7 @@ impl Refusal {
     }
 
     fn busy() -> Self {
-        Refusal {
+        AuthError {
             error: Error::unavailable("too many login attempts at once; try again soon"),
             status: StatusCode::TOO_MANY_REQUESTS,
             user: None,
@@ -114,19 +114,19 @@ impl Refusal {
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for AuthError {
+    fn from(error: Error) -> AuthError {
         let status = match error.kind() {
-            Kind::Unauthorized => return Refusal::new(error.message(), &[BAD_TOKEN]),
+            Kind::Unauthorized => return AuthError::new(error.message(), &[BAD_TOKEN]),
             Kind::Forbidden => StatusCode::FORBIDDEN,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Refusal { error, status, user: None, challenges: Vec::new() }
+        AuthError { error, status, user: None, challenges: Vec::new() }
     }
 }
 
 /// What all APIs of a peer share, so that guessing at five ports is no faster than at one.
-pub struct Logins {
+pub struct LoginState {
     accounts: Arc<Accounts>,
     /// The cluster's: its secret has a part in the tokens of hashed passwords.
     keys: HostKeys,
@@ -135,9 +135,9 @@ pub struct Logins {
     run: u64,
 }
 
-impl Logins {
-    pub fn new(accounts: Arc<Accounts>, keys: HostKeys) -> Result<Arc<Logins>> {
-        Ok(Arc::new(Logins { accounts, keys, throttle: LoginThrottle::new()?, run: random::id()? }))
+impl LoginState {
+    pub fn new(accounts: Arc<Accounts>, keys: HostKeys) -> Result<Arc<LoginState>> {
+        Ok(Arc::new(LoginState { accounts, keys, throttle: LoginThrottle::new()?, run: random::id()? }))
     }
 
     fn secret(&self) -> Option<Key> {
@@ -180,44 +180,50 @@ impl Account {
 /// The logins of one API.
 pub struct Auth {
     configured: ConfiguredUsers,
-    logins: Arc<Logins>,
+    logins: Arc<LoginState>,
 }
 
 impl Auth {
     /// `users` have their passwords as the configuration has them.
-    pub fn new(users: BTreeMap<String, String>, logins: Arc<Logins>) -> Result<Self> {
+    pub fn new(users: BTreeMap<String, String>, logins: Arc<LoginState>) -> Result<Self> {
         Ok(Auth { configured: ConfiguredUsers::parse(users)?, logins })
     }
 
     /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a Kubo behind the
     /// proxy, must get through where no login is required. With `any_user`, unknown names count too.
-    pub fn recognises(&self, presented: &Presented, any_user: bool) -> bool {
+    pub fn recognises(&self, presented: &PresentedCredentials, any_user: bool) -> bool {
         let is_user = |name: &str| {
             any_user || self.logins.accounts.roster().is_ok_and(|all| all.users.contains_key(&fold(name)))
         };
         match presented {
-            Presented::Named(_) | Presented::Session(_) => true,
-            Presented::Password { name, .. } => is_user(name),
-            Presented::Signed(token) => token::issuer(token).is_some_and(|name| is_user(&name)),
-            Presented::Unreadable => false,
+            PresentedCredentials::Named(_) | PresentedCredentials::Session(_) => true,
+            PresentedCredentials::Password { name, .. } => is_user(name),
+            PresentedCredentials::Signed(token) => token::issuer(token).is_some_and(|name| is_user(&name)),
+            PresentedCredentials::Unreadable => false,
         }
     }
 
     /// Who has presented this. Failures are logged and counted.
-    pub async fn check(&self, presented: &Presented, remote: Remote) -> Result<Caller, Refusal> {
+    pub async fn check(
+        &self,
+        presented: &PresentedCredentials,
+        remote: RemoteAddress,
+    ) -> Result<Caller, AuthError> {
         let (checked, name) = match presented {
             // Some clients try this before they ask their user.
-            Presented::Password { name, password } if name.is_empty() || password.is_empty() => {
-                return Err(Refusal::denied())
+            PresentedCredentials::Password { name, password } if name.is_empty() || password.is_empty() => {
+                return Err(AuthError::denied())
             }
-            Presented::Unreadable => return Err(Refusal::denied()),
+            PresentedCredentials::Unreadable => return Err(AuthError::denied()),
             // A session that has ended is no attack.
-            Presented::Session(token) => return Ok(self.signed(token, true).await?),
-            Presented::Password { name, password } => {
+            PresentedCredentials::Session(token) => return Ok(self.signed(token, true).await?),
+            PresentedCredentials::Password { name, password } => {
                 (self.password(name, password, remote).await, Some(name.as_str()))
             }
-            Presented::Signed(token) => (self.signed(token, false).await.map_err(Refusal::from), None),
-            Presented::Named(token) => (self.named(token).map_err(Refusal::from), None),
+            PresentedCredentials::Signed(token) => {
+                (self.signed(token, false).await.map_err(AuthError::from), None)
+            }
+            PresentedCredentials::Named(token) => (self.named(token).map_err(AuthError::from), None),
         };
         let failures = &self.logins.accounts.failures;
         match (&checked, name) {
@@ -230,7 +236,7 @@ impl Auth {
         checked
     }
 
-    fn caller(&self, proof: Proof) -> Caller {
+    fn caller(&self, proof: LoginProof) -> Caller {
         Caller { proof, logins: self.logins.clone() }
     }
 
@@ -249,38 +255,44 @@ impl Auth {
         Ok(found)
     }
 
-    async fn password(&self, name: &str, given: &str, remote: Remote) -> Result<Caller, Refusal> {
-        let (throttle, source) = (&self.logins.throttle, Source::of(remote.0.map(|address| address.ip())));
+    async fn password(&self, name: &str, given: &str, remote: RemoteAddress) -> Result<Caller, AuthError> {
+        let (throttle, source) =
+            (&self.logins.throttle, ClientNetwork::of(remote.0.map(|address| address.ip())));
         let mut accounts = self.accounts(name)?;
         accounts.sort_by_key(|account| !throttle.remembers(&account.id(), given));
         if accounts.is_empty()
-            && throttle.ask(source, name, None, given, verifier(self.decoy()?)).await == Verdict::Busy
+            && throttle.ask(source, name, None, given, verifier(self.decoy()?)).await == ThrottleVerdict::Busy
         {
-            return Err(Refusal::busy());
+            return Err(AuthError::busy());
         }
         for account in accounts {
             let verdict = throttle
                 .ask(source, name, Some(&account.id()), given, verifier(account.password.clone()))
                 .await;
-            let caller = self.caller(Proof::Password(account));
+            let caller = self.caller(LoginProof::Password(account));
             match verdict {
                 // The user may have been removed while this stood in line.
-                Verdict::Right if caller.is_current()? => return Ok(caller),
-                Verdict::Right | Verdict::Wrong => {}
-                Verdict::Busy => return Err(Refusal::busy()),
+                ThrottleVerdict::Right if caller.is_current()? => return Ok(caller),
+                ThrottleVerdict::Right | ThrottleVerdict::Wrong => {}
+                ThrottleVerdict::Busy => return Err(AuthError::busy()),
             }
         }
-        Err(Refusal::denied())
+        Err(AuthError::denied())
     }
 
     /// Checks the password of a share link against its hash.
-    pub(super) async fn link_password(&self, hash: &str, given: &str, remote: Remote) -> Result<(), Refusal> {
+    pub(super) async fn link_password(
+        &self,
+        hash: &str,
+        given: &str,
+        remote: RemoteAddress,
+    ) -> Result<(), AuthError> {
         let link = Account { name: ":link".into(), password: Password::parse(hash)?, user: None };
-        let source = Source::of(remote.0.map(|address| address.ip()));
+        let source = ClientNetwork::of(remote.0.map(|address| address.ip()));
         match self.logins.throttle.ask(source, "", Some(&link.id()), given, verifier(link.password)).await {
-            Verdict::Right => Ok(()),
-            Verdict::Wrong => Err(Refusal::link("the password of this link is wrong: try again")),
-            Verdict::Busy => Err(Refusal::busy()),
+            ThrottleVerdict::Right => Ok(()),
+            ThrottleVerdict::Wrong => Err(AuthError::link("the password of this link is wrong: try again")),
+            ThrottleVerdict::Busy => Err(AuthError::busy()),
         }
     }
 
@@ -311,7 +323,7 @@ impl Auth {
                 self.logins.trust_keys().await?;
             }
             let is_in_place = claims.session().is_some() == is_session;
-            let caller = self.caller(Proof::Signed(account.clone(), claims, secret));
+            let caller = self.caller(LoginProof::Signed(account.clone(), claims, secret));
             return if is_in_place && caller.is_current()? { Ok(caller) } else { Err(invalid()) };
         }
         // Until 0.5 the hash alone signed.
@@ -324,7 +336,7 @@ impl Auth {
     fn named(&self, token: &str) -> Result<Caller> {
         let token = self.logins.accounts.token(&fingerprint(&tokens::hash(token)))?;
         self.logins.accounts.usage.note(&token);
-        Ok(self.caller(Proof::Named(token)))
+        Ok(self.caller(LoginProof::Named(token)))
     }
 }
 
@@ -354,12 +366,12 @@ mod tests {
     use hyper::header::{HeaderMap, AUTHORIZATION};
     use pinfold_base::runtime::block_on;
 
-    fn logins(secret: Option<Key>) -> Arc<Logins> {
-        Logins::new(Arc::new(Accounts::none()), secret.into()).expect("logins")
+    fn logins(secret: Option<Key>) -> Arc<LoginState> {
+        LoginState::new(Arc::new(Accounts::none()), secret.into()).expect("logins")
     }
 
     fn token_of(auth: &Auth, user: &str) -> Option<String> {
-        auth.caller(Proof::Password(auth.accounts(user).ok()?.pop()?)).token(None).ok()
+        auth.caller(LoginProof::Password(auth.accounts(user).ok()?.pop()?)).token(None).ok()
     }
 
     fn users(list: &[(&str, &str)]) -> Auth {
@@ -377,8 +389,8 @@ mod tests {
 
     fn check(auth: &Auth, value: &str) -> Result<String, String> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_str(value).expect("value"))]);
-        let presented = Presented::authorization(&headers).expect("presented");
-        block_on(auth.check(&presented, Remote(None)))
+        let presented = PresentedCredentials::authorization(&headers).expect("presented");
+        block_on(auth.check(&presented, RemoteAddress(None)))
             .map(|caller| caller.name())
             .map_err(|r| r.error.message().to_owned())
     }
@@ -399,7 +411,7 @@ mod tests {
         }
         assert_eq!(check(&auth(), "Basic !!!"), denied());
         assert_eq!(check(&auth(), "Digest x"), denied());
-        let refusal = Refusal::anonymous();
+        let refusal = AuthError::anonymous();
         assert_eq!(refusal.error.message(), "unauthorized: no auth provided");
         assert_eq!(refusal.challenges, [BEARER, BASIC]);
         assert_eq!(refusal.status, StatusCode::UNAUTHORIZED);

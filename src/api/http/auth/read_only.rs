@@ -1,5 +1,5 @@
 //! Users who may read and change nothing (`read_only_users`). What is open to them, each call says itself
-//! ([`Who`](crate::http::access_control::Who)).
+//! ([`RouteAccess`](crate::http::access_control::RouteAccess)).
 
 use pinfold_base::error::{Error, Result};
 use pinfold_config::RestApiConfig;

@@ -36,7 +36,7 @@ const REMEMBERED: usize = 1_024;
 
 /// What came of asking the throttle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ThrottleVerdict {
     Right,
     Wrong,
     /// The line is full; nothing was checked.
@@ -45,11 +45,11 @@ pub(super) enum Verdict {
 
 /// Who asks: an address, in IPv6 its network, all of which one machine may have; `None` on a Unix socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Source(Option<IpAddr>);
+pub(super) struct ClientNetwork(Option<IpAddr>);
 
-impl Source {
-    pub(super) fn of(address: Option<IpAddr>) -> Source {
-        Source(address.map(|ip| match ip.to_canonical() {
+impl ClientNetwork {
+    pub(super) fn of(address: Option<IpAddr>) -> ClientNetwork {
+        ClientNetwork(address.map(|ip| match ip.to_canonical() {
             IpAddr::V6(ip) => IpAddr::V6(Ipv6Addr::from(u128::from(ip) >> 64 << 64)),
             ip => ip,
         }))
@@ -57,27 +57,27 @@ impl Source {
 }
 
 /// A password to look at. Dropped without an answer, it was not.
-struct Check {
+struct PasswordCheck {
     is_right: Box<dyn FnOnce() -> bool + Send>,
     tell: oneshot::Sender<bool>,
 }
 
 #[derive(Default)]
-struct Line {
+struct CheckQueue {
     /// By address, the next one first.
-    waiting: VecDeque<(Source, VecDeque<Check>)>,
-    wrong: HashMap<Source, u32>,
+    waiting: VecDeque<(ClientNetwork, VecDeque<PasswordCheck>)>,
+    wrong: HashMap<ClientNetwork, u32>,
     /// Somebody works through it.
     served: bool,
 }
 
-impl Line {
-    fn wrong(&self, source: &Source) -> u32 {
+impl CheckQueue {
+    fn wrong(&self, source: &ClientNetwork) -> u32 {
         self.wrong.get(source).copied().unwrap_or(0)
     }
 
     /// Takes a check, or drops it where there is no room.
-    fn add(&mut self, source: Source, check: Check) {
+    fn add(&mut self, source: ClientNetwork, check: PasswordCheck) {
         if let Some((_, checks)) = self.waiting.iter_mut().find(|(known, _)| *known == source) {
             if checks.len() < PER_ADDRESS {
                 checks.push_back(check);
@@ -95,7 +95,7 @@ impl Line {
         self.waiting.push_back((source, VecDeque::from([check])));
     }
 
-    fn next(&mut self) -> Option<(Source, Check)> {
+    fn next(&mut self) -> Option<(ClientNetwork, PasswordCheck)> {
         let (source, mut checks) = self.waiting.pop_front()?;
         let check = checks.pop_front()?;
         if !checks.is_empty() {
@@ -104,7 +104,7 @@ impl Line {
         Some((source, check))
     }
 
-    fn judged(&mut self, source: Source, right: bool) {
+    fn judged(&mut self, source: ClientNetwork, right: bool) {
         if right {
             self.wrong.remove(&source);
             return;
@@ -127,7 +127,7 @@ pub(super) struct LoginThrottle {
     /// Of whom we know that he was right. One digest per user and password, [`REMEMBERED`] at most.
     known: Mutex<BTreeMap<String, [u8; 32]>>,
     key: hmac::Key,
-    line: Arc<Mutex<Line>>,
+    line: Arc<Mutex<CheckQueue>>,
 }
 
 impl LoginThrottle {
@@ -143,15 +143,15 @@ impl LoginThrottle {
     /// the `name` that was typed.
     pub(super) async fn ask(
         &self,
-        source: Source,
+        source: ClientNetwork,
         name: &str,
         user: Option<&str>,
         given: &str,
         is_right: impl FnOnce(&str) -> bool + Send + 'static,
-    ) -> Verdict {
+    ) -> ThrottleVerdict {
         let digest = self.digest(user.unwrap_or(""), given);
         if user.is_some_and(|user| self.knows(user, &digest)) {
-            return Verdict::Right;
+            return ThrottleVerdict::Right;
         }
         let password = given.to_owned();
         let key = self.digest(&format!("{source:?} {name:?} {user:?}"), given);
@@ -163,17 +163,17 @@ impl LoginThrottle {
                     known.clear();
                 }
                 known.insert(user.to_owned(), digest);
-                Verdict::Right
+                ThrottleVerdict::Right
             }
-            (Ok(_), _) => Verdict::Wrong,
-            (Err(_), _) => Verdict::Busy,
+            (Ok(_), _) => ThrottleVerdict::Wrong,
+            (Err(_), _) => ThrottleVerdict::Busy,
         }
     }
 
     fn join_or_queue(
         &self,
         key: [u8; 32],
-        source: Source,
+        source: ClientNetwork,
         is_right: Box<dyn FnOnce() -> bool + Send>,
     ) -> Shared<Outcome> {
         let mut pending = self.pending.lock();
@@ -185,7 +185,7 @@ impl LoginThrottle {
         let told = told.shared();
         pending.extend(told.downgrade().map(|check| (key, check)));
         let mut line = self.line.lock();
-        line.add(source, Check { is_right, tell });
+        line.add(source, PasswordCheck { is_right, tell });
         if !std::mem::replace(&mut line.served, true) {
             // Detached, so that each check runs to its end whether or not its client still waits.
             runtime::spawn(serve(self.line.clone())).detach();
@@ -215,7 +215,7 @@ impl LoginThrottle {
 }
 
 /// Works through the line to its end.
-async fn serve(line: Arc<Mutex<Line>>) {
+async fn serve(line: Arc<Mutex<CheckQueue>>) {
     loop {
         let next = {
             let mut line = line.lock();
@@ -223,7 +223,7 @@ async fn serve(line: Arc<Mutex<Line>>) {
             line.served = next.is_some();
             next
         };
-        let Some((source, Check { is_right, tell })) = next else { return };
+        let Some((source, PasswordCheck { is_right, tell })) = next else { return };
         let began = Instant::now();
         let right = runtime::unblock(is_right).await;
         let took = began.elapsed();
@@ -239,10 +239,10 @@ async fn serve(line: Arc<Mutex<Line>>) {
 mod tests {
     use super::*;
 
-    const HERE: Source = Source(None);
+    const HERE: ClientNetwork = ClientNetwork(None);
 
-    fn at(n: u8) -> Source {
-        Source::of(Some([10, 0, 0, n].into()))
+    fn at(n: u8) -> ClientNetwork {
+        ClientNetwork::of(Some([10, 0, 0, n].into()))
     }
 
     fn is_secret(given: &str) -> bool {
@@ -250,9 +250,9 @@ mod tests {
     }
 
     /// Puts checks into the line whose clients have hung up.
-    fn crowd(throttle: &LoginThrottle, source: Source, count: usize) {
+    fn crowd(throttle: &LoginThrottle, source: ClientNetwork, count: usize) {
         for _ in 0..count {
-            let check = Check { is_right: Box::new(|| false), tell: oneshot::channel().0 };
+            let check = PasswordCheck { is_right: Box::new(|| false), tell: oneshot::channel().0 };
             throttle.line.lock().add(source, check);
         }
     }
@@ -261,8 +261,11 @@ mod tests {
     fn who_was_right_once_passes_without_a_check() {
         runtime::block_on(async {
             let throttle = LoginThrottle::new().expect("door");
-            assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, Verdict::Wrong);
-            assert_eq!(throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await, Verdict::Right);
+            assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, ThrottleVerdict::Wrong);
+            assert_eq!(
+                throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await,
+                ThrottleVerdict::Right
+            );
             // Who served the line may still be on the way home.
             while throttle.line.lock().served {
                 runtime::sleep(std::time::Duration::from_millis(1)).await;
@@ -270,9 +273,12 @@ mod tests {
             // Nobody serves the line from here on, and ann does not stand in it.
             throttle.line.lock().served = true;
             crowd(&throttle, HERE, PER_ADDRESS);
-            assert_eq!(throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await, Verdict::Right);
-            assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, Verdict::Busy);
-            assert_eq!(throttle.ask(HERE, "", Some("bob"), "secret", is_secret).await, Verdict::Busy);
+            assert_eq!(
+                throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await,
+                ThrottleVerdict::Right
+            );
+            assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, ThrottleVerdict::Busy);
+            assert_eq!(throttle.ask(HERE, "", Some("bob"), "secret", is_secret).await, ThrottleVerdict::Busy);
         });
     }
 
@@ -280,7 +286,7 @@ mod tests {
     fn an_unknown_user_is_never_right_and_never_remembered() {
         runtime::block_on(async {
             let throttle = LoginThrottle::new().expect("door");
-            assert_eq!(throttle.ask(HERE, "", None, "secret", is_secret).await, Verdict::Wrong);
+            assert_eq!(throttle.ask(HERE, "", None, "secret", is_secret).await, ThrottleVerdict::Wrong);
             assert!(throttle.known.lock().is_empty());
         });
     }
@@ -292,7 +298,8 @@ mod tests {
         crowd(&throttle, at(2), 1);
         let mut line = throttle.line.lock();
         assert_eq!(line.waiting[0].1.len(), PER_ADDRESS, "those beyond are sent away");
-        let turns: Vec<Source> = (0..4).filter_map(|_| line.next()).map(|(source, _)| source).collect();
+        let turns: Vec<ClientNetwork> =
+            (0..4).filter_map(|_| line.next()).map(|(source, _)| source).collect();
         assert_eq!(turns, [at(1), at(2), at(1), at(1)]);
     }
 
@@ -305,7 +312,7 @@ mod tests {
             }
             assert_eq!(
                 throttle.ask(at(200), "", Some("ann"), "secret", is_secret).await,
-                Verdict::Busy,
+                ThrottleVerdict::Busy,
                 "all are alike"
             );
             let throttle = LoginThrottle::new().expect("door");
@@ -316,7 +323,7 @@ mod tests {
             throttle.line.lock().judged(at(7), false);
             throttle.line.lock().served = true;
             let (tell, _told) = oneshot::channel();
-            throttle.line.lock().add(at(200), Check { is_right: Box::new(|| true), tell });
+            throttle.line.lock().add(at(200), PasswordCheck { is_right: Box::new(|| true), tell });
             let line = throttle.line.lock();
             let waits = |source| line.waiting.iter().any(|(known, _)| *known == source);
             assert!(waits(at(200)) && !waits(at(7)) && waits(at(8)));
@@ -325,7 +332,7 @@ mod tests {
 
     #[test]
     fn one_machine_has_one_place_however_many_addresses_it_has() {
-        let of = |text: &str| Source::of(Some(text.parse().expect(text)));
+        let of = |text: &str| ClientNetwork::of(Some(text.parse().expect(text)));
         assert_eq!(of("2001:db8::1"), of("2001:db8::2:3"));
         assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
         assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));
@@ -350,6 +357,10 @@ mod tests {
         assert_eq!(throttle.line.lock().waiting[0].1.len(), logins.len());
         runtime::block_on(serve(throttle.line.clone()));
         let verdicts: Vec<_> = asked.into_iter().map(runtime::block_on).collect();
-        assert_eq!(verdicts, [Verdict::Right, Verdict::Wrong, Verdict::Wrong, Verdict::Wrong].repeat(24));
+        assert_eq!(
+            verdicts,
+            [ThrottleVerdict::Right, ThrottleVerdict::Wrong, ThrottleVerdict::Wrong, ThrottleVerdict::Wrong]
+                .repeat(24)
+        );
     }
 }

@@ -4,7 +4,7 @@
 //! configuration: a plain password is the key itself, as in ipfs-cluster; of a hashed one the key is derived from the
 //! hash and the cluster's secret, so that who has seen the hash can sign nothing. A changed password, the change from a
 //! plain to a hashed one, and with hashed ones a changed secret, revoke every token of that user. A token may carry its
-//! end (`exp`). Sessions of the page, and tokens of the cluster's users, also carry a [`Stamp`].
+//! end (`exp`). Sessions of the page, and tokens of the cluster's users, also carry a [`RevocationStamp`].
 //!
 //! It must never: take a token without signature, or one of a user without password.
 
@@ -22,19 +22,19 @@ const MAX_TOKEN: usize = 8192;
 const PURPOSE: &[u8] = b"pinfold: key of the bearer tokens of this password";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Claims {
+pub struct TokenPayload {
     #[serde(rename = "iss")]
     pub user: String,
     /// Seconds since 1970.
     #[serde(rename = "exp", skip_serializing_if = "Option::is_none")]
     pub expires: Option<i64>,
     #[serde(rename = "pinfold", skip_serializing_if = "Option::is_none")]
-    pub stamp: Option<Stamp>,
+    pub stamp: Option<RevocationStamp>,
 }
 
 /// What lets a token be revoked while its password stays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct RevocationStamp {
     /// That of the user.
     pub generation: u64,
     /// Identifies the process that issued it.
@@ -49,9 +49,9 @@ pub struct Session {
     pub epoch: u64,
 }
 
-impl Claims {
-    pub fn of(user: &str, expires: Option<Timestamp>) -> Claims {
-        Claims { user: user.to_owned(), expires: expires.map(|at| at.secs), stamp: None }
+impl TokenPayload {
+    pub fn of(user: &str, expires: Option<Timestamp>) -> TokenPayload {
+        TokenPayload { user: user.to_owned(), expires: expires.map(|at| at.secs), stamp: None }
     }
 
     pub fn session(&self) -> Option<Session> {
@@ -73,7 +73,7 @@ fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) ->
 }
 
 /// `None` when nothing can sign it.
-pub fn issue(claims: &Claims, password: &Password, secret: Option<&Key>) -> Option<String> {
+pub fn issue(claims: &TokenPayload, password: &Password, secret: Option<&Key>) -> Option<String> {
     let header = BASE64URL_NOPAD.encode(br#"{"alg":"HS256","typ":"JWT"}"#);
     let signed = format!("{header}.{}", BASE64URL_NOPAD.encode(&serde_json::to_vec(claims).ok()?));
     let signature = hmac::sign(&key(password, secret, hmac::HMAC_SHA256)?, signed.as_bytes());
@@ -95,7 +95,7 @@ pub(super) fn issuer(token: &str) -> Option<String> {
 }
 
 /// What a token proves, given the password of its [`issuer`].
-pub(super) fn check(token: &str, password: &Password, secret: Option<&Key>) -> Option<Claims> {
+pub(super) fn check(token: &str, password: &Password, secret: Option<&Key>) -> Option<TokenPayload> {
     let user = issuer(token)?;
     let (signed, signature) = token.rsplit_once('.')?;
     let (header, payload) = signed.split_once('.')?;
@@ -111,7 +111,7 @@ pub(super) fn check(token: &str, password: &Password, secret: Option<&Key>) -> O
     hmac::verify(&key, signed.as_bytes(), &decode(signature)?).ok()?;
     let expires = claims["exp"].as_f64().map(|secs| secs as i64);
     let stamp = Option::deserialize(&claims["pinfold"]).ok()?;
-    in_time(&claims, Timestamp::now().secs)?.then_some(Claims { user, expires, stamp })
+    in_time(&claims, Timestamp::now().secs)?.then_some(TokenPayload { user, expires, stamp })
 }
 
 /// Whether the time claims that are present hold. `None` when one is not a number.
@@ -145,7 +145,7 @@ mod tests {
     fn a_token_may_have_an_end() {
         let password = Password::Plain("secret".into());
         for (left, is_valid) in [(60, true), (0, false)] {
-            let claims = Claims::of("ann", Some(Timestamp::from_secs(Timestamp::now().secs + left)));
+            let claims = TokenPayload::of("ann", Some(Timestamp::from_secs(Timestamp::now().secs + left)));
             let token = issue(&claims, &password, None).expect("token");
             assert_eq!(check(&token, &password, None), is_valid.then_some(claims));
         }
@@ -156,6 +156,6 @@ mod tests {
         // HS256 over {"iss":"ann"} with the key "secret", made by Python's hmac.
         let token = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJhbm4ifQ.C6SFetxgiP1n7xP3Z4a-b3Vu4yiqA7LcPT9PClWTkGo";
         let password = Password::Plain("secret".into());
-        assert_eq!(check(token, &password, None), Some(Claims::of("ann", None)));
+        assert_eq!(check(token, &password, None), Some(TokenPayload::of("ann", None)));
     }
 }

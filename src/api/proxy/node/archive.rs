@@ -10,7 +10,7 @@ use super::path;
 use super::reply::Reply;
 use super::upload::Files;
 use super::Node;
-use crate::serving::walk::Walk;
+use crate::serving::walk::BlockWalk;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
@@ -38,7 +38,7 @@ pub(super) async fn export(node: &Node, call: &NodeCall) -> Result<Reply> {
     // Asked for before anything is sent: a root that nobody has is an error, not half an archive.
     blocks.get(&root).await?;
     let head = stream::iter([Ok(Bytes::from(car::header(&[root])))]);
-    let sections = stream::try_unfold(Walk::new(blocks, root), |mut walk| async move {
+    let sections = stream::try_unfold(BlockWalk::new(blocks, root), |mut walk| async move {
         match walk.next().await {
             Ok(None) => Ok(None),
             Ok(Some((cid, block))) => {
@@ -84,7 +84,7 @@ pub(in crate::proxy) enum Line {
 }
 
 /// An import under way: first all archives, then root by root, then the totals.
-struct Import {
+struct DagImport {
     files: Option<Files>,
     ipfs: Arc<dyn Ipfs>,
     blocks: Arc<dyn BlockGetter>,
@@ -97,7 +97,7 @@ struct Import {
     _lease: Option<Lease>,
 }
 
-impl Import {
+impl DagImport {
     async fn next(&mut self) -> Result<Option<Line>> {
         if let Some(mut files) = self.files.take() {
             while files.next().await? {
@@ -171,7 +171,7 @@ async fn store(ipfs: Arc<dyn Ipfs>, batch: Vec<Block>) -> Result<()> {
 
 /// Pins a root in the cluster, if all of it is here.
 async fn pin(blocks: Arc<dyn BlockGetter>, pins: PinView, root: Cid) -> Result<()> {
-    let mut walk = Walk::new(blocks, root);
+    let mut walk = BlockWalk::new(blocks, root);
     while walk.next().await.map_err(|(_, error)| error)?.is_some() {}
     pins.pin_what_came_here(root).await.map(drop)
 }
@@ -185,7 +185,7 @@ pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> 
         ));
     }
     let (embedded, pin) = (node.embedded()?, !local_only && call.flag("pin-roots", true));
-    let import = Import {
+    let import = DagImport {
         files: Some(Files::open(form)?),
         ipfs: node.ipfs.clone(),
         blocks: embedded.reader(true),

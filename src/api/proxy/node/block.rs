@@ -32,7 +32,7 @@ pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
 }
 
 #[derive(Serialize)]
-struct Stat {
+struct BlockStat {
     #[serde(rename = "Key")]
     key: String,
     #[serde(rename = "Size")]
@@ -48,26 +48,26 @@ pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
         Some(size) => size,
         None => blocks.get(&cid).await?.len() as u64,
     };
-    let stat = Stat { key: cids.write(&cid), size };
+    let stat = BlockStat { key: cids.write(&cid), size };
     Reply::either(call.text, &stat, || format!("Key: {}\nSize: {}\n", stat.key, stat.size))
 }
 
 /// How a CID is made of some bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Format {
+pub(super) struct CidFormat {
     version: u8,
     codec: u64,
     hash: u64,
 }
 
-impl Format {
+impl CidFormat {
     pub(super) fn new(codec: u64, hash: u64) -> Self {
-        Format { version: 1, codec, hash }
+        CidFormat { version: 1, codec, hash }
     }
 
     /// From the options of `block/put`.
     fn of(call: &NodeCall) -> Result<Self> {
-        let mut format = Format::new(codec(call.option("cid-codec").unwrap_or("raw"))?, SHA2_256);
+        let mut format = CidFormat::new(codec(call.option("cid-codec").unwrap_or("raw"))?, SHA2_256);
         let hash = call.option("mhtype").unwrap_or("sha2-256");
         format.hash = hash_code(hash, &format!("unrecognized multihash function: {hash}"))?;
         match call.option("format").unwrap_or("") {
@@ -171,7 +171,7 @@ pub(super) fn hash_code(name: &str, unknown: &str) -> Result<u64> {
 
 /// `block/put`: each file of the form a block.
 pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
-    let format = Format::of(call)?;
+    let format = CidFormat::of(call)?;
     let cids = call.cid_writer()?;
     let big = call.flag("allow-big-block", false);
     let ipfs = node.ipfs.clone();
@@ -189,11 +189,11 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
                 let data: Bytes = data?;
                 let (cid, size) = (format.cid(&data)?, data.len() as u64);
                 ipfs.put_blocks(vec![Block::new(cid, data)]).await?;
-                Ok(Stat { key: cids.write(&cid), size })
+                Ok(BlockStat { key: cids.write(&cid), size })
             }
         })
         .buffered(PUTTING);
-    Ok(Reply::lines(call.text, put, |stat: &Stat| format!("{}\n", stat.key)))
+    Ok(Reply::lines(call.text, put, |stat: &BlockStat| format!("{}\n", stat.key)))
 }
 
 /// Too big for IPFS, whoever allows it.
@@ -208,7 +208,7 @@ pub(super) fn too_big(allowed: bool) -> Error {
 }
 
 #[derive(Serialize)]
-struct Removed {
+struct RemovedBlock {
     #[serde(rename = "Hash")]
     hash: String,
     #[serde(rename = "Error", skip_serializing_if = "Option::is_none")]
@@ -224,13 +224,13 @@ pub(super) async fn rm(node: &Node, call: &NodeCall) -> Result<Reply> {
     for path in &call.args {
         wanted.push(path::block(&*blocks, path).await?);
     }
-    let lines = embedded.remove_blocks(wanted).await?.into_iter().map(move |(cid, fate)| Removed {
+    let lines = embedded.remove_blocks(wanted).await?.into_iter().map(move |(cid, fate)| RemovedBlock {
         hash: cids.write(&cid),
         error: complaint(&cid, fate, force, &cids),
     });
     // A quiet removal tells only what went wrong.
     let lines: Vec<_> = lines.filter(|line| !quiet || line.error.is_some()).map(Ok).collect();
-    Ok(Reply::lines(call.text, stream::iter(lines), |line: &Removed| match &line.error {
+    Ok(Reply::lines(call.text, stream::iter(lines), |line: &RemovedBlock| match &line.error {
         Some(error) => format!("cannot remove {}: {error}\n", line.hash),
         None => format!("removed {}\n", line.hash),
     }))
@@ -255,19 +255,19 @@ mod tests {
     #[test]
     fn cids_are_those_that_kubo_gives() {
         for (format, cid) in [
-            (Format::new(RAW, SHA2_256), "bafkreib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy"),
-            (Format::new(DAG_PB, SHA2_256), "bafybeib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy"),
-            (Format::new(DAG_JSON, SHA2_256), "baguqeerah7eqxvgykojdcgp6dztzc2sefp57a2fxhxvwz3wvfi2lqf2kvqpa"),
-            (Format { version: 0, ..Format::new(DAG_PB, SHA2_256) }, "QmSdeCbiA1B7eqUeRPZiXEzsZPK1JoGZkjeCbAoDzSdrLV"),
+            (CidFormat::new(RAW, SHA2_256), "bafkreib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy"),
+            (CidFormat::new(DAG_PB, SHA2_256), "bafybeib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy"),
+            (CidFormat::new(DAG_JSON, SHA2_256), "baguqeerah7eqxvgykojdcgp6dztzc2sefp57a2fxhxvwz3wvfi2lqf2kvqpa"),
+            (CidFormat { version: 0, ..CidFormat::new(DAG_PB, SHA2_256) }, "QmSdeCbiA1B7eqUeRPZiXEzsZPK1JoGZkjeCbAoDzSdrLV"),
             (
-                Format::new(RAW, SHA2_512),
+                CidFormat::new(RAW, SHA2_512),
                 "bafkrgqctdl4m6h5gzbjpnjn3banuxry7a2c3zqwm2ynpetuf56ie3toq3rmmrosk6d4t2z2cyoaqevrqilkaypqbs5nw4lrblntdufbsaskwi",
             ),
-            (Format::new(RAW, IDENTITY), "bafkqac3cnrxwg2zamjxwi6ik"),
+            (CidFormat::new(RAW, IDENTITY), "bafkqac3cnrxwg2zamjxwi6ik"),
         ] {
             assert_eq!(format.cid(b"block body\n").expect(cid).to_string(), cid);
         }
-        Format::new(RAW, IDENTITY).cid(&[0; 129]).expect_err("too long to be inline");
+        CidFormat::new(RAW, IDENTITY).cid(&[0; 129]).expect_err("too long to be inline");
     }
 
     #[test]

@@ -9,10 +9,10 @@
 #[path = "../../../../tests/fuzz/targets/node_calls.rs"]
 pub mod fuzz;
 
-use super::table::{find, Arg, Command, Kind, GLOBAL};
+use super::table::{find, Arg, Command, OptionType, GLOBAL};
 use super::upload::piped;
 use super::{reply, Deadline};
-use crate::http::{long, Body, Request, Response};
+use crate::http::{long_query, Body, Request, Response};
 use crate::multipart::{boundary, is_form};
 use crate::query::decode;
 use cid::multibase::Base;
@@ -64,7 +64,7 @@ impl NodeCall {
         let Some((command, used)) = find(&components) else { return Err(Box::new(reply::not_found())) };
         let content_type = parts.headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok()).map(str::to_owned);
         let rest: Vec<String> = components[used..].iter().filter_map(|c| decode(c, false)).collect();
-        let query = long::query(&parts);
+        let query = long_query::query(&parts);
         let mut form = Form { body, content_type };
         let refused = |error: Error| Box::new(reply::bad_request(error.message()));
         let piped = match command.can_be_piped() {
@@ -166,12 +166,12 @@ fn pairs(query: &str) -> impl Iterator<Item = (String, String)> + '_ {
     })
 }
 
-fn check_value(name: &str, kind: Kind, value: &str) -> Result<()> {
+fn check_value(name: &str, kind: OptionType, value: &str) -> Result<()> {
     let (fits, kind) = match kind {
-        Kind::Bool => (value.is_empty() || boolean(value).is_some(), "bool"),
-        Kind::Int => (value.parse::<i64>().is_ok(), "int"),
-        Kind::Int64 => (value.parse::<i64>().is_ok(), "int64"),
-        Kind::Text => (true, "string"),
+        OptionType::Bool => (value.is_empty() || boolean(value).is_some(), "bool"),
+        OptionType::Int => (value.parse::<i64>().is_ok(), "int"),
+        OptionType::Int64 => (value.parse::<i64>().is_ok(), "int64"),
+        OptionType::Text => (true, "string"),
     };
     if fits {
         return Ok(());

@@ -1,10 +1,10 @@
-//! `cat`, `get`, `ls`: files and folders, read by the same code that serves `GET /ipfs/…` ([`unixfs`], [`Archive`]).
+//! `cat`, `get`, `ls`: files and folders, read by the same code that serves `GET /ipfs/…` ([`unixfs`], [`TarWriter`]).
 
 use super::call::NodeCall;
 use super::path::{follow, resolve, Path};
 use super::reply::Reply;
 use super::{gzip, now, Node};
-use crate::serving::tar::{Archive, Reading};
+use crate::serving::tar::{GetterSource, TarWriter};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
@@ -27,7 +27,7 @@ const MAX_ENTRIES: usize = 200_000;
 const LIST_AHEAD: usize = 16;
 
 /// One file, or a part of it, of a `cat`.
-struct Part {
+struct FileRange {
     cid: Cid,
     range: Range<u64>,
     /// What a symbolic link says; its content.
@@ -74,7 +74,7 @@ pub(super) async fn cat(node: &Node, call: &NodeCall) -> Result<Reply> {
         left -= end - start;
         total = total.saturating_add(end - start);
         if end > start {
-            parts.push(Part { cid: found.cid, range: start..end, target });
+            parts.push(FileRange { cid: found.cid, range: start..end, target });
         }
     }
     let pieces = stream::iter(parts)
@@ -123,7 +123,7 @@ pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
         NodeKind::Directory => whole_size(&*blocks, &found.cid).await?,
     };
     let pieces = if level.is_none() || call.flag("archive", false) {
-        Archive::new(Arc::new(Reading(blocks)), name, now(), entry, entries).into_stream().boxed()
+        TarWriter::new(Arc::new(GetterSource(blocks)), name, now(), entry, entries).into_stream().boxed()
     } else {
         match (entry.kind, entry.target) {
             (NodeKind::Directory, _) => return Err(Error::invalid("file is not regular")),
@@ -145,7 +145,7 @@ async fn whole_size(blocks: &dyn BlockGetter, cid: &Cid) -> Result<u64> {
 
 /// A line of `ls`.
 #[derive(Serialize)]
-struct Line {
+struct LsLink {
     #[serde(rename = "Name")]
     name: String,
     #[serde(rename = "Hash")]
@@ -164,17 +164,17 @@ struct Line {
 }
 
 #[derive(Serialize)]
-struct Object {
+struct LsObject {
     #[serde(rename = "Hash")]
     hash: String,
     #[serde(rename = "Links")]
-    links: Vec<Line>,
+    links: Vec<LsLink>,
 }
 
 #[derive(Serialize)]
-struct Objects {
+struct LsOutput {
     #[serde(rename = "Objects")]
-    objects: Vec<Object>,
+    objects: Vec<LsObject>,
 }
 
 /// UnixFS's numbers.
@@ -213,14 +213,14 @@ pub(super) async fn ls(node: &Node, call: &NodeCall) -> Result<Reply> {
             .then(move |(path, cid)| {
                 let lines = lines(cid);
                 async move {
-                    let one = move |line| Objects {
-                        objects: vec![Object { hash: path.clone(), links: vec![line] }],
+                    let one = move |line| LsOutput {
+                        objects: vec![LsObject { hash: path.clone(), links: vec![line] }],
                     };
                     Ok::<_, Error>(lines.await?.map_ok(one))
                 }
             })
             .try_flatten();
-        return Ok(Reply::lines(call.text, objects, |objects: &Objects| {
+        return Ok(Reply::lines(call.text, objects, |objects: &LsOutput| {
             objects.objects.iter().flat_map(|o| &o.links).map(|line| row(line, 9)).collect()
         }));
     }
@@ -238,9 +238,9 @@ pub(super) async fn ls(node: &Node, call: &NodeCall) -> Result<Reply> {
             links.push(line?);
         }
         links.sort_by(|a, b| a.name.cmp(&b.name));
-        objects.push(Object { hash: path, links });
+        objects.push(LsObject { hash: path, links });
     }
-    let (headers, all) = (call.flag("headers", false), Objects { objects });
+    let (headers, all) = (call.flag("headers", false), LsOutput { objects });
     Reply::either(call.text, &all, || table(&all.objects, several, headers))
 }
 
@@ -256,8 +256,8 @@ async fn listed(blocks: Arc<dyn BlockGetter>, cid: Cid) -> Result<BoxStream<'sta
         .boxed())
 }
 
-async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, look: bool) -> Result<Line> {
-    let mut line = Line {
+async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, look: bool) -> Result<LsLink> {
+    let mut line = LsLink {
         name: link.name.to_string(),
         hash,
         size: 0,
@@ -294,7 +294,7 @@ async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, look: bool) 
     Ok(line)
 }
 
-fn size_text(line: &Line) -> String {
+fn size_text(line: &LsLink) -> String {
     if line.kind == DIRECTORY {
         "-".into()
     } else {
@@ -302,12 +302,12 @@ fn size_text(line: &Line) -> String {
     }
 }
 
-fn row(line: &Line, width: usize) -> String {
+fn row(line: &LsLink, width: usize) -> String {
     let slash = if line.kind == DIRECTORY { "/" } else { "" };
     format!("{} {:<width$} {}{slash}\n", line.hash, size_text(line), line.name)
 }
 
-fn table(objects: &[Object], several: bool, headers: bool) -> String {
+fn table(objects: &[LsObject], several: bool, headers: bool) -> String {
     let mut out = String::new();
     for (n, object) in objects.iter().enumerate() {
         if several {

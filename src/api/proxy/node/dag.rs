@@ -1,13 +1,13 @@
 //! `dag/get`, `dag/put`, `dag/resolve`, `dag/stat`: values and whole DAGs.
 
-use super::block::{codec, hash_code, too_big, Format};
+use super::block::{codec, hash_code, too_big, CidFormat};
 use super::call::{Form, NodeCall};
 use super::path;
 use super::reply::Reply;
 use super::upload::Files;
 use super::Node;
 use crate::human;
-use crate::serving::walk::{Visited, Walk};
+use crate::serving::walk::{BlockWalk, VisitedSet};
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
@@ -59,7 +59,7 @@ pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
 }
 
 #[derive(Serialize)]
-struct Put {
+struct PutOutput {
     #[serde(rename = "Cid")]
     cid: Slash,
 }
@@ -70,7 +70,7 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     let store = codec_option(call, "store-codec", "dag-cbor")?;
     let hash = call.option("hash").unwrap_or("sha2-256");
     let hash = hash_code(hash, &format!("unknown multicodec: {hash:?}"))?;
-    let (format, big) = (Format::new(store, hash), call.flag("allow-big-block", false));
+    let (format, big) = (CidFormat::new(store, hash), call.flag("allow-big-block", false));
     let ipfs = node.ipfs.clone();
     let put = stream::try_unfold(Files::open(form)?, move |mut files| {
         let ipfs = ipfs.clone();
@@ -86,17 +86,17 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
             }
             let cid = format.cid(&data)?;
             ipfs.put_blocks(vec![Block::new(cid, data)]).await?;
-            Ok::<_, Error>(Some((Put { cid: Slash::of(&cid) }, files)))
+            Ok::<_, Error>(Some((PutOutput { cid: Slash::of(&cid) }, files)))
         }
     });
     let cids = call.cid_writer()?;
-    Ok(Reply::lines(call.text, put, move |put: &Put| {
+    Ok(Reply::lines(call.text, put, move |put: &PutOutput| {
         format!("{}\n", put.cid.cid.parse().map_or_else(|_| put.cid.cid.clone(), |cid| cids.write(&cid)))
     }))
 }
 
 #[derive(Serialize)]
-struct Resolved {
+struct ResolveOutput {
     #[serde(rename = "Cid")]
     cid: Slash,
     #[serde(rename = "RemPath")]
@@ -108,7 +108,7 @@ pub(super) async fn resolve(node: &Node, call: &NodeCall) -> Result<Reply> {
     let blocks = node.embedded()?.reader(call.offline);
     let found = path::resolve(&*blocks, &call.args[0]).await?;
     let rest: String = found.rest.iter().map(|segment| format!("/{segment}")).collect();
-    let resolved = Resolved { cid: Slash::of(&found.cid), rest: rest.clone() };
+    let resolved = ResolveOutput { cid: Slash::of(&found.cid), rest: rest.clone() };
     Reply::either(call.text, &resolved, || format!("{}{rest}", cids.write(&found.cid)))
 }
 
@@ -128,7 +128,7 @@ fn is_zero(n: &u64) -> bool {
 
 /// What is known so far; the last one has everything.
 #[derive(Serialize)]
-struct Summary {
+struct StatSummary {
     #[serde(rename = "UniqueBlocks", skip_serializing_if = "is_zero")]
     unique: u64,
     #[serde(rename = "TotalSize")]
@@ -141,26 +141,26 @@ struct Summary {
     dags: Vec<DagStat>,
 }
 
-struct Count {
+struct StatWalk {
     blocks: Arc<dyn BlockGetter>,
     roots: std::vec::IntoIter<Cid>,
-    walk: Option<Walk>,
+    walk: Option<BlockWalk>,
     dags: Vec<DagStat>,
-    all: Visited,
+    all: VisitedSet,
     unique: u64,
     total: u64,
     progress: bool,
     ended: bool,
 }
 
-impl Count {
-    async fn next(&mut self) -> Result<Option<Summary>> {
+impl StatWalk {
+    async fn next(&mut self) -> Result<Option<StatSummary>> {
         loop {
             let Some(walk) = &mut self.walk else {
                 let Some(root) = self.roots.next() else {
                     return Ok((!std::mem::replace(&mut self.ended, true)).then(|| self.summary()));
                 };
-                self.walk = Some(Walk::new(self.blocks.clone(), root));
+                self.walk = Some(BlockWalk::new(self.blocks.clone(), root));
                 self.dags.push(DagStat { cid: root.to_string(), size: 0, blocks: 0 });
                 continue;
             };
@@ -179,7 +179,7 @@ impl Count {
                 self.total += size;
             }
             if self.progress {
-                return Ok(Some(Summary {
+                return Ok(Some(StatSummary {
                     unique: 0,
                     total: self.total,
                     shared: 0,
@@ -190,11 +190,11 @@ impl Count {
         }
     }
 
-    fn summary(&self) -> Summary {
+    fn summary(&self) -> StatSummary {
         let sum: u64 = self.dags.iter().map(|dag| dag.size).sum();
         // Kubo's ratio has the precision of 32 bits, and is written with no more.
         let ratio = if self.total > 0 { (sum as f32 / self.total as f32).to_string() } else { "1".into() };
-        Summary {
+        StatSummary {
             unique: self.unique,
             total: self.total,
             shared: sum - self.total,
@@ -225,12 +225,12 @@ pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
         }
         roots.push(found.cid);
     }
-    let count = Count {
+    let count = StatWalk {
         blocks,
         roots: roots.into_iter(),
         walk: None,
         dags: Vec::new(),
-        all: Visited::default(),
+        all: VisitedSet::default(),
         unique: 0,
         total: 0,
         // Text is for the end.
@@ -243,7 +243,7 @@ pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
     Ok(Reply::lines(call.text, lines, words))
 }
 
-fn words(summary: &Summary) -> String {
+fn words(summary: &StatSummary) -> String {
     let width = summary.dags.iter().map(|dag| dag.cid.len()).max().unwrap_or(0);
     let mut out = format!("\n{:<width$}\t{:<15}\t{}\n", "CID", "Blocks", "Size");
     for dag in &summary.dags {

@@ -3,7 +3,7 @@
 use super::call::NodeCall;
 use super::reply::Reply;
 use super::{mfs, Node};
-use crate::serving::walk::{Visited, MAX_WAITING};
+use crate::serving::walk::{VisitedSet, MAX_WAITING};
 use bstr::BString;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_cluster::files::Files;
@@ -19,7 +19,7 @@ const LINK: u32 = 1 << 27;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Stat {
+struct StatOutput {
     hash: String,
     size: u64,
     cumulative_size: u64,
@@ -49,7 +49,7 @@ struct Locality {
 impl Locality {
     /// Looks for the DAGs behind these links. What is missing of `whole` bytes counts with the size that its link tells.
     async fn find(here: &dyn BlockGetter, links: Vec<PbLink>, whole: u64) -> Result<Locality> {
-        let (mut waiting, mut visited, mut missing) = (links, Visited::default(), 0_u64);
+        let (mut waiting, mut visited, mut missing) = (links, VisitedSet::default(), 0_u64);
         let mut local = true;
         while let Some(link) = waiting.pop() {
             if !visited.insert(&link.cid)? {
@@ -97,7 +97,7 @@ pub(super) async fn stat(node: &Node, files: &Files, call: &NodeCall) -> Result<
         NodeKind::Directory => ("directory", 0, mode.map(|mode| mode | FOLDER)),
         NodeKind::Symlink => ("file", target, Some(mode.unwrap_or(0o777) | LINK)),
     };
-    Reply::json(&Stat {
+    Reply::json(&StatOutput {
         hash: cids.write(&cid),
         size,
         cumulative_size: whole,

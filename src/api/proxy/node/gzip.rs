@@ -1,6 +1,6 @@
 //! What `get --compress` sends, compressed while it is read.
 
-use super::reply::Pieces;
+use super::reply::ByteStream;
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use flate2::Compression;
@@ -13,7 +13,7 @@ use std::io::Write;
 pub(super) const USUAL: i64 = 6;
 
 /// The same bytes as a gzip file. Off the executor: a small board needs milliseconds for each piece.
-pub(super) fn compressed(pieces: Pieces, level: u32) -> Pieces {
+pub(super) fn compressed(pieces: ByteStream, level: u32) -> ByteStream {
     let encoder = GzEncoder::new(Vec::new(), Compression::new(level));
     let compressed = stream::try_unfold(Some((pieces, encoder)), |state| async move {
         let Some((mut pieces, mut encoder)) = state else { return Ok(None) };

@@ -52,7 +52,7 @@ fn go_arch() -> &'static str {
 }
 
 #[derive(Serialize)]
-struct Id {
+struct IdOutput {
     #[serde(rename = "ID")]
     id: String,
     #[serde(rename = "PublicKey")]
@@ -103,7 +103,7 @@ pub(super) async fn id(node: &Node, call: &NodeCall) -> Result<Reply> {
         addresses.into_iter().map(|address| format!("{address}/p2p/{peer}")).collect::<Vec<_>>()
     };
     let id = if peer == me {
-        Id {
+        IdOutput {
             id: peer_text(&peer, base)?,
             public_key: BASE64.encode(&embedded.public_key().encode_protobuf()),
             addresses: with_id(host.addresses()),
@@ -121,7 +121,7 @@ pub(super) async fn id(node: &Node, call: &NodeCall) -> Result<Reply> {
         if addresses.is_empty() {
             addresses.push(format!("/p2p/{peer}"));
         }
-        Id {
+        IdOutput {
             id: peer_text(&peer, base)?,
             public_key: key_of(&peer),
             addresses,
@@ -152,12 +152,12 @@ fn indented<T: Serialize>(value: &T, indent: &str) -> String {
 
 /// One command of the tree that `commands` answers.
 #[derive(Default)]
-struct Branch {
+struct CommandNode {
     options: &'static [Opt],
-    below: BTreeMap<&'static str, Branch>,
+    below: BTreeMap<&'static str, CommandNode>,
 }
 
-impl Branch {
+impl CommandNode {
     fn json(&self, name: &str) -> Value {
         let options: Vec<Value> = self.options.iter().map(|(names, _)| json!({ "Names": names })).collect();
         let below: Vec<Value> = self.below.iter().map(|(name, branch)| branch.json(name)).collect();
@@ -186,7 +186,7 @@ impl Branch {
 }
 
 pub(super) fn commands(call: &NodeCall) -> Result<Reply> {
-    let mut root = Branch { options: GLOBAL, ..Branch::default() };
+    let mut root = CommandNode { options: GLOBAL, ..CommandNode::default() };
     for command in COMMANDS {
         let branch =
             command.path.split('/').fold(&mut root, |branch, name| branch.below.entry(name).or_default());
@@ -300,7 +300,7 @@ pub(super) fn repo_version(call: &NodeCall) -> Result<Reply> {
 }
 
 #[derive(Serialize)]
-struct Verified {
+struct VerifyProgress {
     #[serde(rename = "Msg")]
     message: String,
     #[serde(rename = "Progress")]
@@ -319,16 +319,16 @@ pub(super) async fn repo_verify(node: &Node) -> Result<Reply> {
                 let message =
                     damage.map(|e| format!("block {cid} was corrupt ({})", e.message())).unwrap_or_default();
                 let progress = if message.is_empty() { seen } else { 0 };
-                Ok(Some((Verified { message, progress }, Some((blocks, seen, bad)))))
+                Ok(Some((VerifyProgress { message, progress }, Some((blocks, seen, bad)))))
             }
             None if bad > 0 => Err(Error::corrupt("verify complete, some blocks were corrupt")),
             None => {
                 let message = "verify complete, all blocks validated.".into();
-                Ok(Some((Verified { message, progress: 0 }, None)))
+                Ok(Some((VerifyProgress { message, progress: 0 }, None)))
             }
         }
     });
-    Ok(Reply::lines(false, lines, |line: &Verified| line.message.clone()))
+    Ok(Reply::lines(false, lines, |line: &VerifyProgress| line.message.clone()))
 }
 
 #[cfg(test)]
@@ -353,7 +353,7 @@ mod tests {
 
     #[test]
     fn every_command_is_in_the_tree_once() {
-        let mut root = Branch::default();
+        let mut root = CommandNode::default();
         for command in COMMANDS {
             let branch = command.path.split('/').fold(&mut root, |b, name| b.below.entry(name).or_default());
             branch.options = command.options;

@@ -21,7 +21,7 @@ use serde_json::json;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verb {
+pub(super) enum MfsCommand {
     Chmod,
     Cp,
     Flush,
@@ -69,29 +69,29 @@ pub(super) async fn content(blocks: &dyn BlockGetter, text: &str) -> Result<Opti
 }
 
 pub(super) async fn answer(
-    verb: Verb,
+    verb: MfsCommand,
     node: &Node,
     files: &Files,
     call: &NodeCall,
     form: Form,
 ) -> Result<Reply> {
-    let (mfs, first) = (Mfs { node, files, call }, call.args.first().map_or("/", String::as_str));
-    if !matches!(verb, Verb::Flush | Verb::Ls | Verb::Read) {
+    let (mfs, first) = (MfsCall { node, files, call }, call.args.first().map_or("/", String::as_str));
+    if !matches!(verb, MfsCommand::Flush | MfsCommand::Ls | MfsCommand::Read) {
         files.prepare().await?;
     }
     match verb {
-        Verb::Ls => return mfs.ls(first).await,
-        Verb::Read => return mfs.read(first).await,
-        Verb::Flush => {
+        MfsCommand::Ls => return mfs.ls(first).await,
+        MfsCommand::Read => return mfs.read(first).await,
+        MfsCommand::Flush => {
             let cid = files.content(&find(files, first)?.node).await?.cid;
             return Reply::json(&json!({ "Cid": call.cid_writer()?.write(&cid) }));
         }
-        Verb::Mkdir => mfs.mkdir(&parse(first)?).await?,
-        Verb::Cp => Box::pin(mfs.cp(first, &call.args[1])).await?,
-        Verb::Mv => mfs.mv(first, &call.args[1]).await?,
-        Verb::Rm => mfs.rm().await?,
-        Verb::Write => Box::pin(mfs.write(&parse(first)?, form)).await?,
-        Verb::Chmod => {
+        MfsCommand::Mkdir => mfs.mkdir(&parse(first)?).await?,
+        MfsCommand::Cp => Box::pin(mfs.cp(first, &call.args[1])).await?,
+        MfsCommand::Mv => mfs.mv(first, &call.args[1]).await?,
+        MfsCommand::Rm => mfs.rm().await?,
+        MfsCommand::Write => Box::pin(mfs.write(&parse(first)?, form)).await?,
+        MfsCommand::Chmod => {
             let mode = u32::from_str_radix(first, 8).ok().filter(|mode| *mode <= 0o7777);
             let mode = mode.ok_or_else(|| {
                 Error::invalid(format!("{first:?} is not a mode: use octal digits, such as 0644"))
@@ -99,7 +99,7 @@ pub(super) async fn answer(
             Box::pin(files.stamp(&find(files, &call.args[1])?, Attributes { mode: Some(mode), mtime: None }))
                 .await?;
         }
-        Verb::Touch => {
+        MfsCommand::Touch => {
             let nanos = mfs.count("mtime-nsecs")?.unwrap_or(0).min(999_999_999) as u32;
             let time = call
                 .number("mtime")
@@ -115,13 +115,13 @@ pub(super) async fn answer(
     Ok(Reply::nothing())
 }
 
-struct Mfs<'a> {
+struct MfsCall<'a> {
     node: &'a Node,
     files: &'a Files,
     call: &'a NodeCall,
 }
 
-impl Mfs<'_> {
+impl MfsCall<'_> {
     fn count(&self, option: &str) -> Result<Option<u64>> {
         let count = self.call.number(option).map(u64::try_from).transpose();
         count.map_err(|_| Error::invalid(format!("cannot specify negative {option}")))
@@ -211,7 +211,7 @@ impl Mfs<'_> {
     }
 
     async fn cp(&self, from: &str, to: &str) -> Result<()> {
-        let path = Mfs::destination(from, to)?;
+        let path = MfsCall::destination(from, to)?;
         let unread = |error: Error| error.context(format!("cp: cannot get node from path {from}"));
         let unput = |error: Error| error.context(format!("cp: cannot put node in path /{path}"));
         let cid = content(&*self.node.embedded()?.reader(self.call.offline), from).await.map_err(unread)?;
@@ -230,7 +230,7 @@ impl Mfs<'_> {
 
     async fn mv(&self, from: &str, to: &str) -> Result<()> {
         let (source, mut path, mut taken) =
-            (find(self.files, from)?, Mfs::destination(from, to)?, OnConflict::Replace);
+            (find(self.files, from)?, MfsCall::destination(from, to)?, OnConflict::Replace);
         if self.files.find(&path)?.is_some_and(|there| there.node.is_folder()) {
             (path, taken) = (path.join(Name::new(&source.node.name)?), OnConflict::Refuse);
         }
@@ -303,13 +303,13 @@ impl Mfs<'_> {
         let (is_short, content) = is_one_chunk(new.chain(rest.try_flatten()).boxed()).await?;
         // Kubo appends to a trickle DAG, but lets a single raw leaf stand alone.
         let layout = if raw_leaves && is_short { Layout::Balanced } else { Layout::Trickle };
-        let wish = ImportSettings {
+        let settings = ImportSettings {
             cid_version: Some(u64::from(cid_v1)),
             raw_leaves: Some(raw_leaves),
             layout: Some(layout),
             ..ImportSettings::default()
         };
-        self.files.write(&target, wish, Attributes::default(), None, content).await.map(drop)
+        self.files.write(&target, settings, Attributes::default(), None, content).await.map(drop)
     }
 }
 

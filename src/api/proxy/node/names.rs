@@ -26,7 +26,7 @@ const RESOLVING: Duration = Duration::from_secs(60);
 const VALUE_EVENT: u8 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Naming {
+pub(super) enum NameCommand {
     List,
     Generate,
     Import,
@@ -39,45 +39,45 @@ pub(super) enum Naming {
 }
 
 /// As JSON, and as text.
-type Answer = Result<(Value, String)>;
+type NameOutput = Result<(Value, String)>;
 
-struct Names<'a> {
+struct NameCall<'a> {
     node: &'a Node,
     call: &'a NodeCall,
     /// `None` is plain base58.
     base: Option<Base>,
 }
 
-pub(super) async fn answer(verb: Naming, node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
+pub(super) async fn answer(verb: NameCommand, node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     let base = match call.option("ipns-base").filter(|base| !base.is_empty()) {
         Some("b58mh") => None,
         given => Some(given.map_or(Ok(Base::Base36Lower), base_of)?),
     };
-    let names = Names { node, call, base };
+    let names = NameCall { node, call, base };
     let (value, text) = match verb {
-        Naming::List => names.list(),
-        Naming::Generate if call.option("type").is_some_and(|kind| kind != "ed25519") => {
+        NameCommand::List => names.list(),
+        NameCommand::Generate if call.option("type").is_some_and(|kind| kind != "ed25519") => {
             Err(Error::invalid("only ed25519 keys can be generated here: omit --type, or import the key"))
         }
-        Naming::Generate => names.add(None).await,
-        Naming::Import => names.add(Some(file(form).await?)).await,
-        Naming::Rename => names.rename().await,
-        Naming::Remove => names.remove().await,
-        Naming::Publish => names.publish().await,
-        Naming::Resolve => names.resolve().await,
-        Naming::GetRecord => names.get_record().await,
-        Naming::PutRecord => names.put_record(file(form).await?).await,
+        NameCommand::Generate => names.add(None).await,
+        NameCommand::Import => names.add(Some(file(form).await?)).await,
+        NameCommand::Rename => names.rename().await,
+        NameCommand::Remove => names.remove().await,
+        NameCommand::Publish => names.publish().await,
+        NameCommand::Resolve => names.resolve().await,
+        NameCommand::GetRecord => names.get_record().await,
+        NameCommand::PutRecord => names.put_record(file(form).await?).await,
     }?;
     let action = match verb {
-        Naming::Generate | Naming::Import => Some("added the IPNS key"),
-        Naming::Rename => Some("renamed the IPNS key"),
-        Naming::Remove => Some("removed the IPNS key"),
-        Naming::Publish | Naming::PutRecord => Some("published the IPNS name"),
-        Naming::List | Naming::Resolve | Naming::GetRecord => None,
+        NameCommand::Generate | NameCommand::Import => Some("added the IPNS key"),
+        NameCommand::Rename => Some("renamed the IPNS key"),
+        NameCommand::Remove => Some("removed the IPNS key"),
+        NameCommand::Publish | NameCommand::PutRecord => Some("published the IPNS name"),
+        NameCommand::List | NameCommand::Resolve | NameCommand::GetRecord => None,
     };
     if let Some(action) = action {
         // What is published may be a private CID.
-        let name = if verb == Naming::Publish {
+        let name = if verb == NameCommand::Publish {
             call.option("key").unwrap_or(OWN_KEY).to_owned()
         } else {
             call.args.join(" ")
@@ -107,7 +107,7 @@ pub(super) async fn resolved(cluster: &Cluster, text: &str, fresh: bool) -> Resu
         .fold(format!("/ipfs/{}", target.root), |path, name| format!("{path}/{}", raw::text(name))))
 }
 
-impl Names<'_> {
+impl NameCall<'_> {
     fn id(&self, id: &str) -> String {
         let written = |id: PeerId| self.base.map_or_else(|| id.to_string(), |base| ipns::text_in(&id, base));
         ipns::parse(id).map(written).unwrap_or_default()
@@ -117,7 +117,7 @@ impl Names<'_> {
         self.call.offline || self.call.flag("allow-offline", false)
     }
 
-    fn listing(&self, keys: &[(String, String)]) -> Answer {
+    fn listing(&self, keys: &[(String, String)]) -> NameOutput {
         let line = |(name, id): &(String, String)| {
             if self.call.flag("l", false) {
                 format!("{} {name} ", self.id(id))
@@ -131,7 +131,7 @@ impl Names<'_> {
     }
 
     /// Until the cluster has a key `self`, that is the node's own, as in Kubo.
-    fn list(&self) -> Answer {
+    fn list(&self) -> NameOutput {
         let mut keys = self.node.cluster.local().publicity()?.keys;
         let own = match keys.remove(OWN_KEY) {
             Some(key) => key.id,
@@ -142,14 +142,14 @@ impl Names<'_> {
         ))
     }
 
-    async fn add(&self, given: Option<Vec<u8>>) -> Answer {
+    async fn add(&self, given: Option<Vec<u8>>) -> NameOutput {
         let (cluster, name) = (&self.node.cluster, &self.call.args[0]);
         cluster.publishing().need_own_key().await?;
         let id = self.id(&cluster.publishing().add_key(name, given).await?.to_string());
         Ok((json!({ "Name": name, "Id": id }), id))
     }
 
-    async fn rename(&self) -> Answer {
+    async fn rename(&self) -> NameOutput {
         let (cluster, from, to) = (&self.node.cluster, &self.call.args[0], &self.call.args[1]);
         cluster.local().catch_up().await?;
         let row = cluster.local().publicity()?;
@@ -168,7 +168,7 @@ impl Names<'_> {
         ))
     }
 
-    async fn remove(&self) -> Answer {
+    async fn remove(&self) -> NameOutput {
         let cluster = &self.node.cluster;
         cluster.local().catch_up().await?;
         let row = cluster.local().publicity()?;
@@ -184,7 +184,7 @@ impl Names<'_> {
         self.listing(&keys)
     }
 
-    async fn publish(&self) -> Answer {
+    async fn publish(&self) -> NameOutput {
         let (cluster, call, path) = (&self.node.cluster, self.call, path(&self.call.args[0])?);
         let span = |name: &str, default| {
             call.option(name).map_or(Ok(default), duration).context(format!("error parsing {name} option"))
@@ -207,7 +207,7 @@ impl Names<'_> {
         Ok((json!({ "Name": id, "Value": value }), format!("Published to {id}: {value}")))
     }
 
-    async fn resolve(&self) -> Answer {
+    async fn resolve(&self) -> NameOutput {
         let (cluster, fresh) = (&self.node.cluster, self.call.flag("nocache", false));
         let asked = match self.call.args.first() {
             Some(word) => word.trim_start_matches("/ipns/").to_owned(),
@@ -226,14 +226,14 @@ impl Names<'_> {
         name.ok_or_else(|| Error::invalid("only IPNS records are supported: the key must be /ipns/k51…"))
     }
 
-    async fn get_record(&self) -> Answer {
+    async fn get_record(&self) -> NameOutput {
         let (pointer, _) =
             self.node.cluster.network().look_up(&ipns::text(&self.record_name()?), true).await?;
         let record = BASE64.encode(&pointer.record);
         Ok((json!({ "Extra": record, "ID": "", "Responses": null, "Type": VALUE_EVENT }), record))
     }
 
-    async fn put_record(&self, record: Vec<u8>) -> Answer {
+    async fn put_record(&self, record: Vec<u8>) -> NameOutput {
         let name = self.record_name()?;
         self.node.cluster.network().import_record(&name, record, self.is_offline()).await?;
         Ok((

@@ -33,7 +33,7 @@ pub(super) struct Path {
 
 /// Where a path leads.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Reached {
+pub(super) struct PathTarget {
     pub(super) namespace: &'static str,
     /// The last block.
     pub(super) cid: Cid,
@@ -92,11 +92,11 @@ impl Path {
     }
 }
 
-pub(super) async fn resolve(blocks: &dyn BlockGetter, path: &str) -> Result<Reached> {
+pub(super) async fn resolve(blocks: &dyn BlockGetter, path: &str) -> Result<PathTarget> {
     follow(blocks, Path::parse(path)?).await
 }
 
-pub(super) async fn follow(blocks: &dyn BlockGetter, path: Path) -> Result<Reached> {
+pub(super) async fn follow(blocks: &dyn BlockGetter, path: Path) -> Result<PathTarget> {
     let Path { namespace, root: mut cid, segments } = path;
     let mut at = 0;
     while at < segments.len() {
@@ -108,14 +108,14 @@ pub(super) async fn follow(blocks: &dyn BlockGetter, path: Path) -> Result<Reach
             continue;
         }
         match inside(&cid, block, rest)? {
-            Step::Link(target, steps) => {
+            PathStep::Link(target, steps) => {
                 cid = target;
                 at += steps;
             }
-            Step::Ends => return Ok(Reached { namespace, cid, rest: rest.to_vec() }),
+            PathStep::Ends => return Ok(PathTarget { namespace, cid, rest: rest.to_vec() }),
         }
     }
-    Ok(Reached { namespace, cid, rest: Vec::new() })
+    Ok(PathTarget { namespace, cid, rest: Vec::new() })
 }
 
 fn no_link(segment: &str, under: &Cid) -> Error {
@@ -150,7 +150,7 @@ async fn entry(blocks: &dyn BlockGetter, cid: &Cid, block: Bytes, rest: &[String
     }
 }
 
-enum Step {
+enum PathStep {
     /// A link after so many segments.
     Link(Cid, usize),
     /// The path ends inside.
@@ -158,7 +158,7 @@ enum Step {
 }
 
 /// Steps through the value of one block, up to a link.
-fn inside(cid: &Cid, block: Bytes, rest: &[String]) -> Result<Step> {
+fn inside(cid: &Cid, block: Bytes, rest: &[String]) -> Result<PathStep> {
     let root = ipld::decode(cid.codec(), &block).map_err(|e| e.context(format!("block {cid}")))?;
     let mut value = &root;
     for (n, segment) in rest.iter().enumerate() {
@@ -168,13 +168,13 @@ fn inside(cid: &Cid, block: Bytes, rest: &[String]) -> Result<Step> {
             Err(error) => return Err(error),
         };
         if let Value::Link(target) = value {
-            return Ok(Step::Link(*target, n + 1));
+            return Ok(PathStep::Link(*target, n + 1));
         }
     }
-    Ok(Step::Ends)
+    Ok(PathStep::Ends)
 }
 
-pub(super) async fn value(blocks: &dyn BlockGetter, found: &Reached) -> Result<Value> {
+pub(super) async fn value(blocks: &dyn BlockGetter, found: &PathTarget) -> Result<Value> {
     let block = blocks.get(&found.cid).await?;
     let mut value =
         ipld::decode(found.cid.codec(), &block).map_err(|e| e.context(format!("block {}", found.cid)))?;
@@ -190,7 +190,7 @@ pub(super) async fn block(blocks: &dyn BlockGetter, path: &str) -> Result<Cid> {
 }
 
 #[derive(Serialize)]
-struct Resolved {
+struct ResolveOutput {
     #[serde(rename = "Path")]
     path: String,
 }
@@ -213,7 +213,7 @@ pub(super) async fn command(node: &Here, call: &NodeCall) -> Result<Reply> {
         path.push('/');
         path.push_str(segment);
     }
-    Reply::either(call.text, &Resolved { path: path.clone() }, || format!("{path}\n"))
+    Reply::either(call.text, &ResolveOutput { path: path.clone() }, || format!("{path}\n"))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 use super::Deadline;
 use crate::http::stream::header_text;
 use crate::http::{full, Response};
-use crate::proxy::words;
+use crate::proxy::responses;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
@@ -39,15 +39,15 @@ const AGENT: &str = concat!("pinfold/", env!("CARGO_PKG_VERSION"));
 /// What Kubo says when the client's `timeout` is over.
 const DEADLINE: &str = "context deadline exceeded";
 
-pub(super) type Pieces = BoxStream<'static, Result<Bytes>>;
+pub(super) type ByteStream = BoxStream<'static, Result<Bytes>>;
 
 pub(super) enum Reply {
     /// One object.
     Whole(Bytes),
     /// Objects, one per line, or lines of text.
-    Lines(Pieces),
+    Lines(ByteStream),
     /// Bytes of this type, and how many if that is known.
-    Stream(Pieces, &'static str, Option<u64>),
+    Stream(ByteStream, &'static str, Option<u64>),
 }
 
 impl Reply {
@@ -105,8 +105,9 @@ impl Reply {
             Some(Ok(first)) => first,
             None => Bytes::new(),
         };
-        let mut response =
-            Response::new(Answer { pieces: Some(pieces), ready: first.into(), error: None }.boxed_unsync());
+        let mut response = Response::new(
+            TrailerBody { pieces: Some(pieces), ready: first.into(), error: None }.boxed_unsync(),
+        );
         let headers = response.headers_mut();
         dress(headers, HeaderValue::from_static(media));
         if let Some(mark) = mark {
@@ -128,7 +129,7 @@ fn dress(headers: &mut HeaderMap, media: HeaderValue) {
 
 /// A call that failed before its first byte.
 pub(super) fn failure(error: &Error) -> Response {
-    let mut response = words::refuse_with(StatusCode::INTERNAL_SERVER_ERROR, error.message());
+    let mut response = responses::refuse_with(StatusCode::INTERNAL_SERVER_ERROR, error.message());
     dress(response.headers_mut(), HeaderValue::from_static("application/json"));
     // Kubo ends the object with a newline, ipfs-cluster's own words do not.
     response.map(|body| {
@@ -171,7 +172,7 @@ pub(super) async fn within<T>(deadline: Deadline, work: impl Future<Output = Res
 }
 
 /// A stream that fails at the client's deadline.
-fn until(deadline: Deadline, pieces: Pieces) -> Pieces {
+fn until(deadline: Deadline, pieces: ByteStream) -> ByteStream {
     if deadline.is_none() {
         return pieces;
     }
@@ -187,14 +188,14 @@ fn until(deadline: Deadline, pieces: Pieces) -> Pieces {
 }
 
 /// A body that ends in a trailer when it fails.
-struct Answer {
+struct TrailerBody {
     /// `None` once it has ended.
-    pieces: Option<Pieces>,
+    pieces: Option<ByteStream>,
     ready: Vec<u8>,
     error: Option<Error>,
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for TrailerBody {
     type Data = Bytes;
     type Error = Error;
 
@@ -243,7 +244,7 @@ mod tests {
         })
     }
 
-    fn pieces(list: Vec<Result<&'static str>>) -> Pieces {
+    fn pieces(list: Vec<Result<&'static str>>) -> ByteStream {
         stream::iter(list.into_iter().map(|piece| piece.map(Bytes::from))).boxed()
     }
 

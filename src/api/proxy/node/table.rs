@@ -6,7 +6,7 @@
 
 /// What a call comes down to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Does {
+pub(super) enum CommandAction {
     /// An error with this sentence.
     Refuse(&'static str),
     /// Nothing: the name of a group of calls.
@@ -25,7 +25,7 @@ pub(super) enum Does {
     DagExport,
     DagImport,
     FilesStat,
-    Files(Verb),
+    Files(MfsCommand),
     Refs,
     RefsLocal,
     Resolve,
@@ -34,7 +34,7 @@ pub(super) enum Does {
     Commands,
     ConfigShow,
     Config,
-    Names(Naming),
+    Names(NameCommand),
     RepoStat,
     RepoVersion,
     RepoVerify,
@@ -50,14 +50,14 @@ pub(super) enum Does {
     NoPeers,
 }
 
-impl Does {
+impl CommandAction {
     /// How many of its first arguments are paths to content, and so may begin with a name.
     pub(super) fn content_paths(self) -> usize {
-        use Does::*;
+        use CommandAction::*;
         match self {
             Cat | Get | Ls | BlockGet | BlockStat | DagGet | DagResolve | DagStat | DagExport | Refs
             | Resolve => usize::MAX,
-            FilesStat | Files(Verb::Cp) => 1,
+            FilesStat | Files(MfsCommand::Cp) => 1,
             _ => 0,
         }
     }
@@ -65,7 +65,7 @@ impl Does {
 
 /// What kind of value an option takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum OptionType {
     Bool,
     Int,
     Int64,
@@ -84,7 +84,7 @@ pub(super) enum Arg {
 }
 
 /// An option: its names, the long one first, and its kind.
-pub(super) type Opt = (&'static [&'static str], Kind);
+pub(super) type Opt = (&'static [&'static str], OptionType);
 
 #[derive(Debug)]
 pub(super) struct Command {
@@ -92,7 +92,7 @@ pub(super) struct Command {
     pub(super) path: &'static str,
     pub(super) args: &'static [Arg],
     pub(super) options: &'static [Opt],
-    pub(super) does: Does,
+    pub(super) does: CommandAction,
 }
 
 impl Command {
@@ -103,12 +103,17 @@ impl Command {
     }
 }
 
-use super::mfs::Verb;
-use super::names::Naming;
+use super::mfs::MfsCommand;
+use super::names::NameCommand;
 use Arg::{Many, Maybe, One};
-use Kind::{Bool, Int, Int64, Text};
+use OptionType::{Bool, Int, Int64, Text};
 
-const fn call(path: &'static str, args: &'static [Arg], options: &'static [Opt], does: Does) -> Command {
+const fn call(
+    path: &'static str,
+    args: &'static [Arg],
+    options: &'static [Opt],
+    does: CommandAction,
+) -> Command {
     Command { path, args, options, does }
 }
 
@@ -122,45 +127,48 @@ pub(super) const GLOBAL: &[Opt] = &[
     (&["timeout"], Text),
 ];
 
-const CHCID: Does = Does::Refuse(
+const CHCID: CommandAction = CommandAction::Refuse(
     "files chcid is not supported yet: create a folder with --cid-version, and move the files into it",
 );
 const PARENTS: Opt = (&["parents", "p"], Bool);
 const CID_VERSION: Opt = (&["cid-version", "cid-ver"], Int);
 /// What the `ipfs` command does by itself, and what only a node in a public network has.
-const ELSEWHERE: Does = Does::Refuse(
+const ELSEWHERE: CommandAction = CommandAction::Refuse(
     "this call is not offered by the embedded IPFS node: use a Kubo daemon (ipfs_connector.ipfshttp)",
 );
 const BASE: Opt = (&["ipns-base"], Text);
 const ALLOW_OFFLINE: Opt = (&["allow-offline"], Bool);
-const EXPORT: Does = Does::Refuse("keys do not leave the boards through this API: use pinfold key export");
-const ROUTING: Does = Does::Refuse(
+const EXPORT: CommandAction =
+    CommandAction::Refuse("keys do not leave the boards through this API: use pinfold key export");
+const ROUTING: CommandAction = CommandAction::Refuse(
     "the embedded IPFS node does not offer raw DHT queries: a public board finds and announces public content by itself \
      (pinfold public)",
 );
-const PUBSUB: Does =
-    Does::Refuse("the embedded IPFS node does not offer pubsub: use a Kubo daemon (ipfs_connector.ipfshttp)");
-const BOOTSTRAP: Does = Does::Refuse(
+const PUBSUB: CommandAction = CommandAction::Refuse(
+    "the embedded IPFS node does not offer pubsub: use a Kubo daemon (ipfs_connector.ipfshttp)",
+);
+const BOOTSTRAP: CommandAction = CommandAction::Refuse(
     "the bootstrap list is set in service.json (ipfs_connector.embedded.bootstrap), not through this API",
 );
-const SHUTDOWN: Does = Does::Refuse(
+const SHUTDOWN: CommandAction = CommandAction::Refuse(
     "this IPFS node is part of the pinfold daemon and cannot be shut down separately: stop the daemon (systemctl \
      stop pinfold)",
 );
-const PING: Does =
-    Does::Refuse("the embedded IPFS node does not offer ping: ipfs swarm peers shows who is connected");
-const OBJECT: Does = Does::Refuse("removed, use 'ipfs dag' or 'ipfs files' instead");
-const SETTINGS: Does = Does::Refuse(
+const PING: CommandAction = CommandAction::Refuse(
+    "the embedded IPFS node does not offer ping: ipfs swarm peers shows who is connected",
+);
+const OBJECT: CommandAction = CommandAction::Refuse("removed, use 'ipfs dag' or 'ipfs files' instead");
+const SETTINGS: CommandAction = CommandAction::Refuse(
     "the embedded IPFS node is configured in service.json (ipfs_connector.embedded), not through this API",
 );
-const FILESTORE: Does = Does::Refuse("filestore is not enabled, see https://git.io/vNItf");
-const VERIFY_PINS: Does = Does::Refuse(
+const FILESTORE: CommandAction = CommandAction::Refuse("filestore is not enabled, see https://git.io/vNItf");
+const VERIFY_PINS: CommandAction = CommandAction::Refuse(
     "this node does not offer pin verify: pinfold status compares every pin with what the node holds, and ipfs repo \
      verify reads every block",
 );
-const MOUNT: Does =
-    Does::Refuse("the embedded IPFS node does not offer mounting: use ipfs get, or a Kubo daemon");
-const CLUSTERS: Does = Does::Refuse("the cluster itself answers this call");
+const MOUNT: CommandAction =
+    CommandAction::Refuse("the embedded IPFS node does not offer mounting: use ipfs get, or a Kubo daemon");
+const CLUSTERS: CommandAction = CommandAction::Refuse("the cluster itself answers this call");
 
 const CID_OPTIONS: &[Opt] = &[(&["progress", "p"], Bool)];
 
@@ -185,11 +193,11 @@ pub(super) const COMMANDS: &[Command] = &[
         ],
         CLUSTERS,
     ),
-    call("bitswap", &[], &[], Does::List),
-    call("bitswap/stat", &[], &[(&["verbose", "v"], Bool), (&["human"], Bool)], Does::BitswapStat),
-    call("bitswap/wantlist", &[], &[(&["peer", "p"], Text)], Does::BitswapWantlist),
-    call("block", &[], &[], Does::List),
-    call("block/get", &[One("cid")], &[], Does::BlockGet),
+    call("bitswap", &[], &[], CommandAction::List),
+    call("bitswap/stat", &[], &[(&["verbose", "v"], Bool), (&["human"], Bool)], CommandAction::BitswapStat),
+    call("bitswap/wantlist", &[], &[(&["peer", "p"], Text)], CommandAction::BitswapWantlist),
+    call("block", &[], &[], CommandAction::List),
+    call("block/get", &[One("cid")], &[], CommandAction::BlockGet),
     call(
         "block/put",
         &[Arg::File("data")],
@@ -201,33 +209,38 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["allow-big-block"], Bool),
             (&["format", "f"], Text),
         ],
-        Does::BlockPut,
+        CommandAction::BlockPut,
     ),
-    call("block/rm", &[Many("cid")], &[(&["force", "f"], Bool), (&["quiet", "q"], Bool)], Does::BlockRm),
-    call("block/stat", &[One("cid")], &[], Does::BlockStat),
-    call("bootstrap", &[], &[], Does::NoPeers),
+    call(
+        "block/rm",
+        &[Many("cid")],
+        &[(&["force", "f"], Bool), (&["quiet", "q"], Bool)],
+        CommandAction::BlockRm,
+    ),
+    call("block/stat", &[One("cid")], &[], CommandAction::BlockStat),
+    call("bootstrap", &[], &[], CommandAction::NoPeers),
     call("bootstrap/add", &[Maybe], &[], BOOTSTRAP),
-    call("bootstrap/list", &[], &[], Does::NoPeers),
+    call("bootstrap/list", &[], &[], CommandAction::NoPeers),
     call("bootstrap/rm", &[Maybe], &[], BOOTSTRAP),
     call(
         "cat",
         &[Many("ipfs-path")],
         &[(&["offset", "o"], Int64), (&["length", "l"], Int64), (&["progress", "p"], Bool)],
-        Does::Cat,
+        CommandAction::Cat,
     ),
     call("cid/base32", &[], &[], ELSEWHERE),
     call("cid/bases", &[], &[], ELSEWHERE),
     call("cid/codecs", &[], &[], ELSEWHERE),
     call("cid/format", &[], &[], ELSEWHERE),
     call("cid/hashes", &[], &[], ELSEWHERE),
-    call("commands", &[], &[(&["flags", "f"], Bool)], Does::Commands),
-    call("config", &[One("key"), Maybe], &[(&["bool"], Bool), (&["json"], Bool)], Does::Config),
+    call("commands", &[], &[(&["flags", "f"], Bool)], CommandAction::Commands),
+    call("config", &[One("key"), Maybe], &[(&["bool"], Bool), (&["json"], Bool)], CommandAction::Config),
     call("config/profile/apply", &[Maybe], &[], SETTINGS),
     call("config/replace", &[Arg::File("file")], &[], SETTINGS),
-    call("config/show", &[], &[], Does::ConfigShow),
-    call("dag", &[], &[], Does::List),
-    call("dag/export", &[One("root")], CID_OPTIONS, Does::DagExport),
-    call("dag/get", &[One("ref")], &[(&["output-codec"], Text)], Does::DagGet),
+    call("config/show", &[], &[], CommandAction::ConfigShow),
+    call("dag", &[], &[], CommandAction::List),
+    call("dag/export", &[One("root")], CID_OPTIONS, CommandAction::DagExport),
+    call("dag/get", &[One("ref")], &[(&["output-codec"], Text)], CommandAction::DagGet),
     call(
         "dag/import",
         &[Arg::File("path")],
@@ -238,7 +251,7 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["stats"], Bool),
             (&["allow-big-block"], Bool),
         ],
-        Does::DagImport,
+        CommandAction::DagImport,
     ),
     call(
         "dag/put",
@@ -250,36 +263,51 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["hash"], Text),
             (&["allow-big-block"], Bool),
         ],
-        Does::DagPut,
+        CommandAction::DagPut,
     ),
-    call("dag/resolve", &[One("ref")], &[], Does::DagResolve),
-    call("dag/stat", &[Many("root")], CID_OPTIONS, Does::DagStat),
-    call("files", &[], &[], Does::List),
+    call("dag/resolve", &[One("ref")], &[], CommandAction::DagResolve),
+    call("dag/stat", &[Many("root")], CID_OPTIONS, CommandAction::DagStat),
+    call("files", &[], &[], CommandAction::List),
     call("files/chcid", &[], &[], CHCID),
-    call("files/chmod", &[One("mode"), One("path")], &[], Does::Files(Verb::Chmod)),
-    call("files/cp", &[One("source"), One("dest")], &[PARENTS, (&["force"], Bool)], Does::Files(Verb::Cp)),
-    call("files/flush", &[Maybe], &[], Does::Files(Verb::Flush)),
-    call("files/ls", &[Maybe], &[(&["long", "l"], Bool), (&["U"], Bool)], Does::Files(Verb::Ls)),
-    call("files/mkdir", &[One("path")], &[PARENTS, CID_VERSION, (&["hash"], Text)], Does::Files(Verb::Mkdir)),
-    call("files/mv", &[One("source"), One("dest")], &[], Does::Files(Verb::Mv)),
+    call("files/chmod", &[One("mode"), One("path")], &[], CommandAction::Files(MfsCommand::Chmod)),
+    call(
+        "files/cp",
+        &[One("source"), One("dest")],
+        &[PARENTS, (&["force"], Bool)],
+        CommandAction::Files(MfsCommand::Cp),
+    ),
+    call("files/flush", &[Maybe], &[], CommandAction::Files(MfsCommand::Flush)),
+    call(
+        "files/ls",
+        &[Maybe],
+        &[(&["long", "l"], Bool), (&["U"], Bool)],
+        CommandAction::Files(MfsCommand::Ls),
+    ),
+    call(
+        "files/mkdir",
+        &[One("path")],
+        &[PARENTS, CID_VERSION, (&["hash"], Text)],
+        CommandAction::Files(MfsCommand::Mkdir),
+    ),
+    call("files/mv", &[One("source"), One("dest")], &[], CommandAction::Files(MfsCommand::Mv)),
     call(
         "files/read",
         &[One("path")],
         &[(&["offset", "o"], Int64), (&["count", "n"], Int64)],
-        Does::Files(Verb::Read),
+        CommandAction::Files(MfsCommand::Read),
     ),
     call(
         "files/rm",
         &[Many("path")],
         &[(&["recursive", "r"], Bool), (&["force"], Bool)],
-        Does::Files(Verb::Rm),
+        CommandAction::Files(MfsCommand::Rm),
     ),
-    call("files/stat", &[One("path")], &[(&["with-local"], Bool)], Does::FilesStat),
+    call("files/stat", &[One("path")], &[(&["with-local"], Bool)], CommandAction::FilesStat),
     call(
         "files/touch",
         &[One("path")],
         &[(&["mtime"], Int64), (&["mtime-nsecs"], Int)],
-        Does::Files(Verb::Touch),
+        CommandAction::Files(MfsCommand::Touch),
     ),
     call(
         "files/write",
@@ -294,7 +322,7 @@ pub(super) const COMMANDS: &[Command] = &[
             CID_VERSION,
             (&["hash"], Text),
         ],
-        Does::Files(Verb::Write),
+        CommandAction::Files(MfsCommand::Write),
     ),
     call("filestore/dups", &[], &[], FILESTORE),
     call("filestore/ls", &[], &[], FILESTORE),
@@ -309,27 +337,27 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["compression-level", "l"], Int),
             (&["progress", "p"], Bool),
         ],
-        Does::Get,
+        CommandAction::Get,
     ),
-    call("id", &[Maybe], &[(&["format", "f"], Text), (&["peerid-base"], Text)], Does::Id),
-    call("key", &[], &[], Does::List),
+    call("id", &[Maybe], &[(&["format", "f"], Text), (&["peerid-base"], Text)], CommandAction::Id),
+    call("key", &[], &[], CommandAction::List),
     call("key/export", &[], &[], EXPORT),
     call(
         "key/gen",
         &[One("name")],
         &[(&["type", "t"], Text), (&["size", "s"], Int), BASE],
-        Does::Names(Naming::Generate),
+        CommandAction::Names(NameCommand::Generate),
     ),
-    call("key/import", &[One("name"), Arg::File("key")], &[BASE], Does::Names(Naming::Import)),
-    call("key/list", &[], &[(&["l"], Bool), BASE], Does::Names(Naming::List)),
-    call("key/ls", &[], &[(&["l"], Bool), BASE], Does::Names(Naming::List)),
+    call("key/import", &[One("name"), Arg::File("key")], &[BASE], CommandAction::Names(NameCommand::Import)),
+    call("key/list", &[], &[(&["l"], Bool), BASE], CommandAction::Names(NameCommand::List)),
+    call("key/ls", &[], &[(&["l"], Bool), BASE], CommandAction::Names(NameCommand::List)),
     call(
         "key/rename",
         &[One("name"), One("newName")],
         &[(&["force", "f"], Bool), BASE],
-        Does::Names(Naming::Rename),
+        CommandAction::Names(NameCommand::Rename),
     ),
-    call("key/rm", &[Many("name")], &[(&["l"], Bool), BASE], Does::Names(Naming::Remove)),
+    call("key/rm", &[Many("name")], &[(&["l"], Bool), BASE], CommandAction::Names(NameCommand::Remove)),
     call(
         "ls",
         &[Many("ipfs-path")],
@@ -340,14 +368,14 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["stream", "s"], Bool),
             (&["long", "l"], Bool),
         ],
-        Does::Ls,
+        CommandAction::Ls,
     ),
     call("mount", &[], &[], MOUNT),
     call("multibase/decode", &[], &[], ELSEWHERE),
     call("multibase/encode", &[], &[], ELSEWHERE),
     call("multibase/list", &[], &[], ELSEWHERE),
     call("multibase/transcode", &[], &[], ELSEWHERE),
-    call("name", &[], &[], Does::List),
+    call("name", &[], &[], CommandAction::List),
     call(
         "name/publish",
         &[One("ipfs-path")],
@@ -360,13 +388,13 @@ pub(super) const COMMANDS: &[Command] = &[
             ALLOW_OFFLINE,
             BASE,
         ],
-        Does::Names(Naming::Publish),
+        CommandAction::Names(NameCommand::Publish),
     ),
     call(
         "name/resolve",
         &[Maybe],
         &[(&["recursive", "r"], Bool), (&["nocache", "n"], Bool)],
-        Does::Names(Naming::Resolve),
+        CommandAction::Names(NameCommand::Resolve),
     ),
     call("object/data", &[], &[], OBJECT),
     call("object/get", &[], &[], OBJECT),
@@ -374,7 +402,7 @@ pub(super) const COMMANDS: &[Command] = &[
     call("object/new", &[], &[], OBJECT),
     call("object/put", &[], &[], OBJECT),
     call("object/stat", &[], &[], OBJECT),
-    call("pin", &[], &[], Does::List),
+    call("pin", &[], &[], CommandAction::List),
     call(
         "pin/add",
         &[Many("ipfs-path")],
@@ -413,20 +441,20 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["recursive", "r"], Bool),
             (&["max-depth"], Int),
         ],
-        Does::Refs,
+        CommandAction::Refs,
     ),
-    call("refs/local", &[], &[], Does::RefsLocal),
-    call("repo", &[], &[], Does::List),
+    call("refs/local", &[], &[], CommandAction::RefsLocal),
+    call("repo", &[], &[], CommandAction::List),
     call(
         "repo/gc",
         &[],
         &[(&["stream-errors"], Bool), (&["quiet", "q"], Bool), (&["silent"], Bool)],
         CLUSTERS,
     ),
-    call("repo/ls", &[], &[], Does::RefsLocal),
-    call("repo/stat", &[], &[(&["size-only", "s"], Bool), (&["human", "H"], Bool)], Does::RepoStat),
-    call("repo/verify", &[], &[], Does::RepoVerify),
-    call("repo/version", &[], &[(&["quiet", "q"], Bool)], Does::RepoVersion),
+    call("repo/ls", &[], &[], CommandAction::RefsLocal),
+    call("repo/stat", &[], &[(&["size-only", "s"], Bool), (&["human", "H"], Bool)], CommandAction::RepoStat),
+    call("repo/verify", &[], &[], CommandAction::RepoVerify),
+    call("repo/version", &[], &[(&["quiet", "q"], Bool)], CommandAction::RepoVersion),
     call(
         "resolve",
         &[One("name")],
@@ -435,7 +463,7 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["dht-record-count", "dhtrc"], Int),
             (&["dht-timeout", "dhtt"], Text),
         ],
-        Does::Resolve,
+        CommandAction::Resolve,
     ),
     call("routing/findpeer", &[Many("peerID")], &[], ROUTING),
     call(
@@ -444,35 +472,35 @@ pub(super) const COMMANDS: &[Command] = &[
         &[(&["verbose", "v"], Bool), (&["num-providers", "n"], Int)],
         ROUTING,
     ),
-    call("routing/get", &[One("key")], &[], Does::Names(Naming::GetRecord)),
+    call("routing/get", &[One("key")], &[], CommandAction::Names(NameCommand::GetRecord)),
     call("routing/provide", &[Many("key")], &[(&["recursive", "r"], Bool)], ROUTING),
     call(
         "routing/put",
         &[One("key"), Arg::File("value-file")],
         &[ALLOW_OFFLINE],
-        Does::Names(Naming::PutRecord),
+        CommandAction::Names(NameCommand::PutRecord),
     ),
     call("dht/findpeer", &[Many("peerID")], &[], ROUTING),
     call("dht/findprovs", &[Many("key")], &[], ROUTING),
     call("dht/provide", &[Many("key")], &[], ROUTING),
     call("dht/query", &[Many("peerID")], &[], ROUTING),
     call("shutdown", &[], &[], SHUTDOWN),
-    call("stats", &[], &[], Does::List),
-    call("stats/bitswap", &[], &[(&["verbose", "v"], Bool), (&["human"], Bool)], Does::BitswapStat),
+    call("stats", &[], &[], CommandAction::List),
+    call("stats/bitswap", &[], &[(&["verbose", "v"], Bool), (&["human"], Bool)], CommandAction::BitswapStat),
     call(
         "stats/bw",
         &[],
         &[(&["peer", "p"], Text), (&["proto", "t"], Text), (&["poll"], Bool), (&["interval", "i"], Text)],
-        Does::StatsBw,
+        CommandAction::StatsBw,
     ),
-    call("stats/repo", &[], &[(&["size-only", "s"], Bool), (&["human", "H"], Bool)], Does::RepoStat),
-    call("swarm", &[], &[], Does::List),
-    call("swarm/addrs", &[], &[], Does::SwarmAddrs),
-    call("swarm/addrs/listen", &[], &[], Does::SwarmAddrsLocal),
-    call("swarm/addrs/local", &[], &[(&["id"], Bool)], Does::SwarmAddrsLocal),
-    call("swarm/connect", &[Many("address")], &[], Does::SwarmConnect),
-    call("swarm/disconnect", &[Many("address")], &[], Does::SwarmDisconnect),
-    call("swarm/peering/ls", &[], &[], Does::NoPeers),
+    call("stats/repo", &[], &[(&["size-only", "s"], Bool), (&["human", "H"], Bool)], CommandAction::RepoStat),
+    call("swarm", &[], &[], CommandAction::List),
+    call("swarm/addrs", &[], &[], CommandAction::SwarmAddrs),
+    call("swarm/addrs/listen", &[], &[], CommandAction::SwarmAddrsLocal),
+    call("swarm/addrs/local", &[], &[(&["id"], Bool)], CommandAction::SwarmAddrsLocal),
+    call("swarm/connect", &[Many("address")], &[], CommandAction::SwarmConnect),
+    call("swarm/disconnect", &[Many("address")], &[], CommandAction::SwarmDisconnect),
+    call("swarm/peering/ls", &[], &[], CommandAction::NoPeers),
     call(
         "swarm/peers",
         &[],
@@ -483,13 +511,13 @@ pub(super) const COMMANDS: &[Command] = &[
             (&["direction", "d"], Bool),
             (&["identify"], Bool),
         ],
-        Does::SwarmPeers,
+        CommandAction::SwarmPeers,
     ),
     call(
         "version",
         &[],
         &[(&["number", "n"], Bool), (&["commit"], Bool), (&["repo"], Bool), (&["all"], Bool)],
-        Does::Version,
+        CommandAction::Version,
     ),
 ];
 
@@ -501,7 +529,7 @@ pub(super) fn find(components: &[&str]) -> Option<(&'static Command, usize)> {
         let path = components[..n].join("/");
         let found = COMMANDS.iter().find(|command| command.path == path)?;
         // A group takes no arguments: what follows its name would be a call of it, which there is not.
-        (found.does != Does::List || n == components.len()).then_some((found, n))
+        (found.does != CommandAction::List || n == components.len()).then_some((found, n))
     })
 }
 
@@ -526,8 +554,9 @@ mod tests {
     fn the_docs_list_what_is_not_offered() {
         let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kubo-api.md");
         let page = std::fs::read_to_string(page).expect("the page");
-        let refused =
-            COMMANDS.iter().filter(|call| matches!(call.does, Does::Refuse(_)) && call.does != CLUSTERS);
+        let refused = COMMANDS
+            .iter()
+            .filter(|call| matches!(call.does, CommandAction::Refuse(_)) && call.does != CLUSTERS);
         for call in refused {
             assert!(page.contains(&format!("`{}`", call.path)), "{}", call.path);
         }

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 const MAX_ANSWER: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct Answer {
+pub(super) struct BufferedResponse {
     /// As JSON, which takes a fraction of the room.
     lines: VecDeque<Box<[u8]>>,
     bytes: usize,
@@ -18,10 +18,10 @@ pub(super) struct Answer {
     error: Option<Error>,
 }
 
-impl Answer {
+impl BufferedResponse {
     /// All that an import says, once it is over.
-    pub(super) async fn of(mut added: BoxStream<'static, Result<AddedOutput>>) -> Answer {
-        let mut answer = Answer::default();
+    pub(super) async fn of(mut added: BoxStream<'static, Result<AddedOutput>>) -> BufferedResponse {
+        let mut answer = BufferedResponse::default();
         while let Some(line) = added.next().await {
             match line.and_then(|line| json::to_vec(&line)) {
                 Ok(line) => answer.keep(line.into()),
@@ -31,8 +31,8 @@ impl Answer {
         answer
     }
 
-    pub(super) fn failed(error: Error) -> Answer {
-        Answer { error: Some(error), ..Answer::default() }
+    pub(super) fn failed(error: Error) -> BufferedResponse {
+        BufferedResponse { error: Some(error), ..BufferedResponse::default() }
     }
 
     fn keep(&mut self, line: Box<[u8]>) {
@@ -77,14 +77,14 @@ mod tests {
     #[test]
     fn an_answer_is_the_same_each_time_and_keeps_its_end() {
         pinfold_base::runtime::block_on(async {
-            let said = vec![Ok(line("a<b")), Ok(line("")), Err(Error::full("no room"))];
-            let answer = Answer::of(stream::iter(said.clone()).boxed()).await;
+            let outputs = vec![Ok(line("a<b")), Ok(line("")), Err(Error::full("no room"))];
+            let answer = BufferedResponse::of(stream::iter(outputs.clone()).boxed()).await;
             for _ in 0..2 {
-                assert_eq!(answer.lines().collect::<Vec<_>>().await, said);
+                assert_eq!(answer.lines().collect::<Vec<_>>().await, outputs);
             }
             assert_eq!(answer.omitted(), 0);
             let many = (0..2_000).map(|n| Ok(line(&format!("{n}{}", "x".repeat(1_000)))));
-            let answer = Answer::of(stream::iter(many.chain([Ok(line("root"))])).boxed()).await;
+            let answer = BufferedResponse::of(stream::iter(many.chain([Ok(line("root"))])).boxed()).await;
             let kept: Vec<_> = answer.lines().collect().await;
             assert!(answer.bytes <= MAX_ANSWER && answer.bytes > MAX_ANSWER / 2, "{}", answer.bytes);
             assert_eq!(kept.len() as u64 + answer.omitted(), 2_001);

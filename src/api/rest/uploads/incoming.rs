@@ -3,7 +3,7 @@
 //! One request at a time feeds the import. A newer one takes its place at once: the older may hang on a connection that is
 //! dead, which this side is the last to learn.
 
-use super::answer::Answer;
+use super::answer::BufferedResponse;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ const READS_AHEAD: usize = 4;
 const AT_WORK: Duration = Duration::from_secs(10);
 
 /// How a piece ended.
-pub(super) enum Taken {
+pub(super) enum ChunkOutcome {
     Whole,
     /// It does not begin where the upload goes on.
     Elsewhere,
@@ -43,7 +43,7 @@ pub(super) struct Upload {
     /// Dropped, it ends the piece that is being taken.
     turn: Mutex<Option<async_channel::Sender<Infallible>>>,
     pub(super) heard: Mutex<Instant>,
-    answer: OnceCell<Answer>,
+    answer: OnceCell<BufferedResponse>,
 }
 
 impl Upload {
@@ -93,32 +93,36 @@ impl Upload {
         from: u64,
         announced: u64,
         mut piece: impl Stream<Item = Result<Bytes>> + Unpin,
-    ) -> Result<Taken> {
+    ) -> Result<ChunkOutcome> {
         let (turn, over) = async_channel::bounded(1);
         drop(self.turn.lock().replace(turn));
         let mut import = self.import.lock().await;
         if from != self.offset() {
-            return Ok(Taken::Elsewhere);
+            return Ok(ChunkOutcome::Elsewhere);
         }
         self.fits(announced)?;
         loop {
-            let Some(data) = unless(&over, piece.next()).await else { return Ok(Taken::GaveWay) };
+            let Some(data) = unless(&over, piece.next()).await else { return Ok(ChunkOutcome::GaveWay) };
             let data = match data {
-                None => return Ok(Taken::Whole),
-                Some(Err(error)) => return Ok(Taken::Broken(error)),
+                None => return Ok(ChunkOutcome::Whole),
+                Some(Err(error)) => return Ok(ChunkOutcome::Broken(error)),
                 Some(Ok(data)) => data,
             };
             let count = data.len() as u64;
             self.fits(count)?;
             if let Some(way) = &*import {
-                let Some(sent) = unless(&over, way.send(data)).await else { return Ok(Taken::GaveWay) };
+                let Some(sent) = unless(&over, way.send(data)).await else {
+                    return Ok(ChunkOutcome::GaveWay);
+                };
                 if sent.is_err() {
                     *import = None;
                 }
             }
             if import.is_none() {
                 // It is over: it has failed, or what still comes lies behind the end of the form.
-                let Some(answer) = unless(&over, self.answered()).await else { return Ok(Taken::GaveWay) };
+                let Some(answer) = unless(&over, self.answered()).await else {
+                    return Ok(ChunkOutcome::GaveWay);
+                };
                 if let Some(error) = answer.error() {
                     return Err(error.clone());
                 }
@@ -144,7 +148,7 @@ impl Upload {
     }
 
     /// What the import has answered. When all content has come it is waited for, but not longer than `limit`.
-    pub(super) async fn answer(&self, limit: Duration) -> Option<&Answer> {
+    pub(super) async fn answer(&self, limit: Duration) -> Option<&BufferedResponse> {
         if self.offset() < self.length {
             return self.answer.get();
         }
@@ -156,11 +160,11 @@ impl Upload {
     }
 
     /// The same however long it takes.
-    pub(super) async fn answered(&self) -> &Answer {
+    pub(super) async fn answered(&self) -> &BufferedResponse {
         self.answer.wait().await
     }
 
-    pub(super) fn close(&self, answer: Answer) {
+    pub(super) fn close(&self, answer: BufferedResponse) {
         // Who ends an upload may come before its import does.
         let _ = self.answer.set_blocking(answer);
         self.heard();
@@ -198,18 +202,18 @@ async fn unless<T>(over: &async_channel::Receiver<Infallible>, work: impl Future
 }
 
 /// The way into an import of so many bytes, and what it reads.
-pub(super) fn way(length: u64) -> (async_channel::Sender<Bytes>, Pieces) {
+pub(super) fn way(length: u64) -> (async_channel::Sender<Bytes>, UploadBody) {
     let (import, pieces) = async_channel::bounded(READS_AHEAD);
-    (import, Pieces { pieces: Box::pin(pieces), left: length })
+    (import, UploadBody { pieces: Box::pin(pieces), left: length })
 }
 
 /// All pieces of an upload as one body.
-pub(super) struct Pieces {
+pub(super) struct UploadBody {
     pieces: Pin<Box<async_channel::Receiver<Bytes>>>,
     left: u64,
 }
 
-impl Stream for Pieces {
+impl Stream for UploadBody {
     type Item = Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes>>> {

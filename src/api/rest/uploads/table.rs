@@ -1,7 +1,7 @@
 //! Which uploads there are, under which names, and for how long. One that nobody asks about ends, and then is what one of
 //! `POST /add` is whose client has gone: garbage.
 
-use super::answer::Answer;
+use super::answer::BufferedResponse;
 use super::incoming::Upload;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
@@ -22,15 +22,15 @@ const MAX_ANSWERS: usize = 16;
 
 /// The uploads of one peer, whichever way they come.
 #[derive(Clone)]
-pub(crate) struct Uploads(Arc<Table>);
+pub(crate) struct Uploads(Arc<UploadTable>);
 
-struct Table {
-    places: Mutex<HashMap<String, Place>>,
+struct UploadTable {
+    places: Mutex<HashMap<String, UploadSlot>>,
     open: Arc<Semaphore>,
     patience: Duration,
 }
 
-struct Place {
+struct UploadSlot {
     upload: Arc<Upload>,
     /// Until the import is over.
     open: Option<SemaphoreGuardArc>,
@@ -41,7 +41,7 @@ struct Place {
 impl Uploads {
     /// `patience`: how long an upload waits for its next piece, and an answer for being asked for.
     pub(crate) fn new(patience: Duration) -> Uploads {
-        Uploads(Arc::new(Table {
+        Uploads(Arc::new(UploadTable {
             places: Mutex::default(),
             open: Arc::new(Semaphore::new(MAX_OPEN)),
             patience,
@@ -78,7 +78,7 @@ impl Uploads {
             added,
             self.0.patience,
         ));
-        places.insert(id.clone(), Place { upload, open: Some(open), task });
+        places.insert(id.clone(), UploadSlot { upload, open: Some(open), task });
         Ok(id)
     }
 
@@ -94,7 +94,7 @@ impl Uploads {
     pub(super) fn end(&self, id: &str) -> Result<()> {
         let place = self.0.places.lock().remove(id).ok_or_else(unknown)?;
         place.upload.interrupt();
-        place.upload.close(Answer::failed(unknown()));
+        place.upload.close(BufferedResponse::failed(unknown()));
         Ok(())
     }
 }
@@ -103,11 +103,11 @@ fn unknown() -> Error {
     Error::not_found("no such upload; it expired, or this peer was restarted: start the upload again")
 }
 
-impl Table {
+impl UploadTable {
     /// Takes out the upload among `which` that has been silent longest.
-    fn forget_oldest(&self, which: impl Fn(&Place) -> bool) -> Option<Place> {
+    fn forget_oldest(&self, which: impl Fn(&UploadSlot) -> bool) -> Option<UploadSlot> {
         let mut places = self.places.lock();
-        let heard = |(id, place): (&String, &Place)| (*place.upload.heard.lock(), id.clone());
+        let heard = |(id, place): (&String, &UploadSlot)| (*place.upload.heard.lock(), id.clone());
         let (_, id) = places.iter().filter(|(_, place)| which(place)).map(heard).min()?;
         places.remove(&id)
     }
@@ -128,13 +128,13 @@ impl Table {
 
 /// Takes an import's answer, and forgets the upload when nobody has asked about it for long.
 async fn attend(
-    table: Weak<Table>,
+    table: Weak<UploadTable>,
     id: String,
     upload: Arc<Upload>,
     added: BoxStream<'static, Result<AddedOutput>>,
     patience: Duration,
 ) {
-    let over = async { Some(Answer::of(added).await) };
+    let over = async { Some(BufferedResponse::of(added).await) };
     let silent = async {
         upload.until_silent(patience).await;
         None

@@ -10,16 +10,16 @@
 mod plan;
 mod records;
 
-pub(crate) use plan::Plan;
+pub(crate) use plan::ZipPlan;
 
-use super::blocks::Blocks;
-use super::tar::{Reading, Source};
+use super::blocks::BlockReader;
+use super::tar::{ArchiveSource, GetterSource};
 use crate::http::{streamed, Response};
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_ipfs::NodeKind;
-use plan::{Cursor, Member};
+use plan::{Cursor, ZipMember};
 use std::sync::Arc;
 
 pub(crate) const MEDIA: &str = "application/zip";
@@ -28,22 +28,22 @@ const GATHER: usize = 32 << 10;
 
 /// A member whose content is being written.
 struct OpenMember {
-    member: Member,
+    member: ZipMember,
     content: BoxStream<'static, Result<Bytes>>,
     written: u64,
     checksum: crc32fast::Hasher,
 }
 
-enum Stage {
+enum ZipStage {
     Members,
     Directory,
     Done,
 }
 
-struct Writer {
-    source: Arc<dyn Source>,
-    plan: Plan,
-    stage: Stage,
+struct ZipWriter {
+    source: Arc<dyn ArchiveSource>,
+    plan: ZipPlan,
+    stage: ZipStage,
     cursor: Cursor,
     open: Option<OpenMember>,
     /// Of the members that were written. The central directory repeats them.
@@ -52,21 +52,21 @@ struct Writer {
 }
 
 /// The response with an archive; for a `head`, only its length.
-pub(crate) async fn send(blocks: Arc<Blocks>, plan: Plan, head: bool) -> Result<Response> {
+pub(crate) async fn send(blocks: Arc<BlockReader>, plan: ZipPlan, head: bool) -> Result<Response> {
     let length = Some(plan.length());
     let body = match head {
         true => stream::pending().boxed(),
-        false => blocks.begin(archive(Arc::new(Reading(blocks.clone())), plan)).await?,
+        false => blocks.begin(archive(Arc::new(GetterSource(blocks.clone())), plan)).await?,
     };
     Ok(Response::new(streamed(body, length)))
 }
 
-fn archive(source: Arc<dyn Source>, plan: Plan) -> BoxStream<'static, Result<Bytes>> {
-    let writer = Writer {
+fn archive(source: Arc<dyn ArchiveSource>, plan: ZipPlan) -> BoxStream<'static, Result<Bytes>> {
+    let writer = ZipWriter {
         source,
         checksums: Vec::with_capacity(plan.count()),
         plan,
-        stage: Stage::Members,
+        stage: ZipStage::Members,
         cursor: Cursor::default(),
         open: None,
         out: BytesMut::new(),
@@ -79,31 +79,31 @@ fn archive(source: Arc<dyn Source>, plan: Plan) -> BoxStream<'static, Result<Byt
     .boxed()
 }
 
-impl Writer {
+impl ZipWriter {
     async fn fill(&mut self) -> Result<()> {
         while self.out.len() < GATHER {
             match self.stage {
-                Stage::Members if self.open.is_some() => self.copy().await?,
-                Stage::Members => match self.plan.next(&mut self.cursor)? {
+                ZipStage::Members if self.open.is_some() => self.copy().await?,
+                ZipStage::Members => match self.plan.next(&mut self.cursor)? {
                     Some(member) => self.begin(member).await?,
-                    None => (self.stage, self.cursor) = (Stage::Directory, Cursor::default()),
+                    None => (self.stage, self.cursor) = (ZipStage::Directory, Cursor::default()),
                 },
-                Stage::Directory => match self.plan.next(&mut self.cursor)? {
+                ZipStage::Directory => match self.plan.next(&mut self.cursor)? {
                     Some(member) => {
                         records::central_header(&mut self.out, &member, self.checksums[member.index])
                     }
                     None => {
                         self.plan.write_end(&mut self.out);
-                        self.stage = Stage::Done;
+                        self.stage = ZipStage::Done;
                     }
                 },
-                Stage::Done => break,
+                ZipStage::Done => break,
             }
         }
         Ok(())
     }
 
-    async fn begin(&mut self, member: Member) -> Result<()> {
+    async fn begin(&mut self, member: ZipMember) -> Result<()> {
         records::local_header(&mut self.out, &member);
         let content = match member.kind {
             _ if member.size == 0 => stream::empty().boxed(),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[async_trait]
-    impl Source for Endless {
+    impl ArchiveSource for Endless {
         async fn ls(&self, _: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)> {
             let folder = entry(NodeKind::Directory, 0);
             Ok((folder.clone(), stream::iter([Ok(folder)]).boxed()))
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn a_file_of_another_size_than_declared_ends_the_archive() {
         let sent = |size| {
-            let mut plan = Plan::new();
+            let mut plan = ZipPlan::new();
             plan.add("a".into(), &entry(NodeKind::File, size))?;
             let announced = plan.length();
             let bytes = block_on(archive(Arc::new(Endless), plan).map_ok(Vec::from).try_concat())?;
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn endless_nesting_is_refused() {
-        let plan = block_on(Plan::of_dag(&Endless, "top".into(), entry(NodeKind::Directory, 0)));
+        let plan = block_on(ZipPlan::of_dag(&Endless, "top".into(), entry(NodeKind::Directory, 0)));
         assert_eq!(plan.err().map(|error| error.kind()), Some(Kind::Invalid));
     }
 }

@@ -1,7 +1,7 @@
 //! The members of an archive. They are listed once, so that a folder may change while its archive is being sent.
 
 use super::records;
-use crate::serving::tar::{check_nesting, placed, Source};
+use crate::serving::tar::{check_nesting, placed, ArchiveSource};
 use bstr::{BStr, BString, ByteSlice as _};
 use bytes::BytesMut;
 use cid::Cid;
@@ -18,7 +18,7 @@ const CHUNK: usize = 32 << 10;
 
 static IN_USE: AtomicUsize = AtomicUsize::new(0);
 
-pub(super) struct Member {
+pub(super) struct ZipMember {
     pub(super) index: usize,
     /// Where its local header begins.
     pub(super) offset: u64,
@@ -33,7 +33,7 @@ pub(super) struct Member {
     pub(super) time: Option<i64>,
 }
 
-impl Member {
+impl ZipMember {
     pub(super) fn cid(&self) -> Result<Cid> {
         Cid::try_from(&self.content[..]).map_err(internal)
     }
@@ -50,7 +50,7 @@ impl Member {
 
 /// A member as a plan stores it.
 #[derive(Serialize, Deserialize)]
-struct Packed<'a> {
+struct PackedMember<'a> {
     /// How many bytes its path shares with the previous one.
     shared: usize,
     rest: &'a [u8],
@@ -71,7 +71,7 @@ pub(super) struct Cursor {
     previous: BString,
 }
 
-pub(crate) struct Plan {
+pub(crate) struct ZipPlan {
     chunks: Vec<Vec<u8>>,
     count: usize,
     previous: BString,
@@ -84,7 +84,7 @@ pub(crate) struct Plan {
     budget: usize,
 }
 
-impl Drop for Plan {
+impl Drop for ZipPlan {
     fn drop(&mut self) {
         self.in_use.fetch_sub(self.reserved, Ordering::Relaxed);
     }
@@ -101,13 +101,13 @@ fn written(write: impl FnOnce(&mut BytesMut)) -> u64 {
     out.len() as u64
 }
 
-impl Plan {
-    pub(crate) fn new() -> Plan {
-        Plan::within(&IN_USE, BUDGET)
+impl ZipPlan {
+    pub(crate) fn new() -> ZipPlan {
+        ZipPlan::within(&IN_USE, BUDGET)
     }
 
-    fn within(in_use: &'static AtomicUsize, budget: usize) -> Plan {
-        Plan {
+    fn within(in_use: &'static AtomicUsize, budget: usize) -> ZipPlan {
+        ZipPlan {
             chunks: Vec::new(),
             count: 0,
             previous: BString::default(),
@@ -120,8 +120,8 @@ impl Plan {
     }
 
     /// The plan for UnixFS content, which is called `name` in the archive.
-    pub(crate) async fn of_dag(source: &dyn Source, name: BString, top: DirEntry) -> Result<Plan> {
-        let (mut plan, mut levels) = (Plan::new(), Vec::new());
+    pub(crate) async fn of_dag(source: &dyn ArchiveSource, name: BString, top: DirEntry) -> Result<ZipPlan> {
+        let (mut plan, mut levels) = (ZipPlan::new(), Vec::new());
         let mut next = Some((name, top));
         loop {
             if let Some((path, entry)) = next.take() {
@@ -155,10 +155,18 @@ impl Plan {
         let (mode, time) = (entry.attributes.mode, entry.attributes.mtime.map(|(seconds, _)| seconds));
         let shared = path.iter().zip(self.previous.iter()).take_while(|(own, other)| own == other).count();
         let is_link = entry.kind == NodeKind::Symlink;
-        self.store(&Packed { shared, rest: &path[shared..], is_link, size, content: &content, mode, time })?;
+        self.store(&PackedMember {
+            shared,
+            rest: &path[shared..],
+            is_link,
+            size,
+            content: &content,
+            mode,
+            time,
+        })?;
 
         let (index, offset) = (self.count, self.members_length);
-        let member = Member { index, offset, path, kind: entry.kind, size, content, mode, time };
+        let member = ZipMember { index, offset, path, kind: entry.kind, size, content, mode, time };
         self.members_length = member
             .end()
             .ok_or_else(|| Error::corrupt(format!("\"{}\" declares an impossible size", member.path)))?;
@@ -167,7 +175,7 @@ impl Plan {
         Ok(())
     }
 
-    fn store(&mut self, member: &Packed<'_>) -> Result<()> {
+    fn store(&mut self, member: &PackedMember<'_>) -> Result<()> {
         let packed = postcard::to_stdvec(member).map_err(internal)?;
         match self.chunks.last_mut().filter(|chunk| chunk.len() + packed.len() <= CHUNK) {
             Some(chunk) => chunk.extend(packed),
@@ -199,10 +207,10 @@ impl Plan {
     }
 
     /// The member at the cursor, which moves past it.
-    pub(super) fn next(&self, cursor: &mut Cursor) -> Result<Option<Member>> {
+    pub(super) fn next(&self, cursor: &mut Cursor) -> Result<Option<ZipMember>> {
         let Some(chunk) = self.chunks.get(cursor.chunk) else { return Ok(None) };
         let (packed, after) = postcard::take_from_bytes(&chunk[cursor.within..]).map_err(internal)?;
-        let Packed { shared, rest, is_link, size, content, mode, time } = packed;
+        let PackedMember { shared, rest, is_link, size, content, mode, time } = packed;
         cursor.previous.truncate(shared);
         cursor.previous.extend_from_slice(rest);
         let kind = match is_link {
@@ -211,7 +219,7 @@ impl Plan {
             false => NodeKind::File,
         };
         let (index, offset, path) = (cursor.index, cursor.offset, cursor.previous.clone());
-        let member = Member { index, offset, path, kind, size, content: content.to_vec(), mode, time };
+        let member = ZipMember { index, offset, path, kind, size, content: content.to_vec(), mode, time };
         (cursor.index, cursor.offset) = (index + 1, member.end().unwrap_or(u64::MAX));
         (cursor.chunk, cursor.within) =
             if after.is_empty() { (cursor.chunk + 1, 0) } else { (cursor.chunk, chunk.len() - after.len()) };
@@ -247,7 +255,7 @@ mod tests {
     fn members_come_back_from_all_chunks() {
         let paths: Vec<String> =
             (0..3_000).map(|n| format!("top/{}/{n}\\{}", n / 7, "x".repeat(n % 50))).collect();
-        let mut plan = Plan::new();
+        let mut plan = ZipPlan::new();
         paths.iter().for_each(|path| plan.add(path.as_str().into(), &file(3)).expect("added"));
         assert!(plan.chunks.len() > 2);
         let mut cursor = Cursor::default();
@@ -259,8 +267,8 @@ mod tests {
     #[test]
     fn all_plans_share_one_budget() {
         static SHARED: AtomicUsize = AtomicUsize::new(0);
-        let plan = || Plan::within(&SHARED, 2 * CHUNK);
-        let refusal = |mut plan: Plan| {
+        let plan = || ZipPlan::within(&SHARED, 2 * CHUNK);
+        let refusal = |mut plan: ZipPlan| {
             (0..)
                 .find_map(|n| plan.add(format!("{n}").as_str().into(), &file(1)).err())
                 .map(|error| error.kind())
@@ -275,9 +283,9 @@ mod tests {
 
     #[test]
     fn sizes_cannot_overflow_the_length() {
-        let mut plan = Plan::new();
+        let mut plan = ZipPlan::new();
         plan.add("a".into(), &file(1 << 62)).expect("added");
         assert!(plan.add("b".into(), &file(1 << 62)).is_err());
-        assert!(Plan::new().add("c".into(), &file(u64::MAX)).is_err());
+        assert!(ZipPlan::new().add("c".into(), &file(u64::MAX)).is_err());
     }
 }

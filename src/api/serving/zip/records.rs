@@ -1,6 +1,6 @@
 //! The records of a ZIP archive, as in PKWARE's APPNOTE 6.3. ZIP64 is used only where a number needs it.
 
-use super::plan::Member;
+use super::plan::ZipMember;
 use bstr::ByteSlice as _;
 use bytes::{BufMut as _, BytesMut};
 use pinfold_ipfs::NodeKind;
@@ -18,7 +18,7 @@ const DOS_DIRECTORY: u32 = 0x10;
 /// The first and the last second that a DOS time can express: the years 1980 to 2107.
 const DOS_TIMES: (i64, i64) = (315_532_800, 4_354_819_198);
 
-fn is_large(member: &Member) -> bool {
+fn is_large(member: &ZipMember) -> bool {
     member.size >= IN_ZIP64
 }
 
@@ -39,7 +39,7 @@ fn dos_time(seconds: Option<i64>) -> u32 {
 }
 
 /// The ZIP64 field with these numbers, and the exact time.
-fn extra_fields(member: &Member, zip64: &[u64]) -> Vec<u8> {
+fn extra_fields(member: &ZipMember, zip64: &[u64]) -> Vec<u8> {
     let mut extra = Vec::new();
     if !zip64.is_empty() {
         extra.put_u16_le(0x0001);
@@ -56,7 +56,7 @@ fn extra_fields(member: &Member, zip64: &[u64]) -> Vec<u8> {
 }
 
 /// What both headers have in common.
-fn shared_fields(out: &mut BytesMut, member: &Member, checksum: u32, size: u64, extra: &[u8]) {
+fn shared_fields(out: &mut BytesMut, member: &ZipMember, checksum: u32, size: u64, extra: &[u8]) {
     out.put_u16_le(if is_large(member) || member.offset >= IN_ZIP64 { VERSION_ZIP64 } else { VERSION });
     let encoding = if member.path.is_utf8() { IS_UTF8 } else { 0 };
     out.put_u16_le(encoding | if member.size > 0 { HAS_DESCRIPTOR } else { 0 });
@@ -70,7 +70,7 @@ fn shared_fields(out: &mut BytesMut, member: &Member, checksum: u32, size: u64, 
 }
 
 /// The checksum is not known yet, so it follows the content in a [`descriptor`], with the size.
-pub(super) fn local_header(out: &mut BytesMut, member: &Member) {
+pub(super) fn local_header(out: &mut BytesMut, member: &ZipMember) {
     let (size, zip64): (_, &[u64]) = if is_large(member) { (IN_ZIP64, &[0, 0]) } else { (0, &[]) };
     let extra = extra_fields(member, zip64);
     out.put_slice(b"PK\x03\x04");
@@ -79,7 +79,7 @@ pub(super) fn local_header(out: &mut BytesMut, member: &Member) {
     out.put_slice(&extra);
 }
 
-pub(super) fn descriptor(out: &mut BytesMut, member: &Member, checksum: u32) {
+pub(super) fn descriptor(out: &mut BytesMut, member: &ZipMember, checksum: u32) {
     if member.size == 0 {
         return;
     }
@@ -90,7 +90,7 @@ pub(super) fn descriptor(out: &mut BytesMut, member: &Member, checksum: u32) {
     out.put_uint_le(member.size, width);
 }
 
-pub(super) fn central_header(out: &mut BytesMut, member: &Member, checksum: u32) {
+pub(super) fn central_header(out: &mut BytesMut, member: &ZipMember, checksum: u32) {
     let mut zip64 = vec![member.size, member.size, member.offset];
     zip64.retain(|number| *number >= IN_ZIP64);
     let extra = extra_fields(member, &zip64);

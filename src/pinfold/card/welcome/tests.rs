@@ -93,7 +93,12 @@ fn a_foreign_web_page_cannot_set_it_up() {
 fn only_its_own_network_may_ask() {
     let from = |address: &str| {
         let request = hyper::Request::builder().header(HOST, "pinfold.local");
-        admit(&request.extension(Remote(address.parse().ok())).body(Default::default()).expect("a request"))
+        admit(
+            &request
+                .extension(RemoteAddress(address.parse().ok()))
+                .body(Default::default())
+                .expect("a request"),
+        )
     };
     assert_eq!(from("192.168.7.7:1"), Ok("pinfold.local".into()));
     from("203.0.113.7:1").expect_err("from the Internet");

@@ -7,7 +7,7 @@
 //!
 //! Users who may only read get the calls that do. What is not in these lists is open to neither.
 
-use crate::http::Remote;
+use crate::http::RemoteAddress;
 use hyper::Method;
 
 /// Commands of Kubo that only read.
@@ -60,7 +60,7 @@ const COMMANDS: [&str; 24] = [
 ];
 
 /// Whether a request that is passed on may come from there.
-pub(super) fn may_ask(remote: Option<Remote>, path: &str) -> bool {
+pub(super) fn may_ask(remote: Option<RemoteAddress>, path: &str) -> bool {
     let here = remote.and_then(|remote| remote.0).is_none_or(|at| at.ip().to_canonical().is_loopback());
     here || is_for_others(path)
 }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn the_keys_of_the_daemon_are_for_this_machine() {
-        let from = |ip: [u8; 4]| Some(Remote(Some((ip, 4711).into())));
+        let from = |ip: [u8; 4]| Some(RemoteAddress(Some((ip, 4711).into())));
         for path in ["add", "pin/ls", "pin/remote/ls", "block/get", "swarm/connect", "id", "refs/local"] {
             assert!(may_ask(from([10, 0, 0, 7]), &format!("/api/v0/{path}")), "{path}");
         }

@@ -4,10 +4,10 @@
 //! boards. An IPFS daemon is asked instead. It must never: read a leaf, wait for content that nobody has, or search for longer
 //! than a client is willing to wait.
 
-use super::forward::Forward;
-use super::put::Lines;
-use super::{Origin, Proxy};
-use crate::serving::walk::Visited;
+use super::forward::Upstream;
+use super::put::JsonLines;
+use super::{Proxy, ProxyBackend};
+use crate::serving::walk::VisitedSet;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt as _};
@@ -40,13 +40,13 @@ impl Proxy {
         let pins = files.pins()?;
         let search = async {
             match &self.origin {
-                Origin::Kubo(kubo, _) => {
+                ProxyBackend::Kubo(kubo, _) => {
                     let root = told_by(kubo, cid).await?;
                     Ok(root.filter(|root| {
                         pins.find(root).is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
                     }))
                 }
-                Origin::Embedded(_) => match files.ipfs_for(&[cid.to_string()]).await?.embedded() {
+                ProxyBackend::Embedded(_) => match files.ipfs_for(&[cid.to_string()]).await?.embedded() {
                     Some(embedded) => {
                         let (here, anywhere) = (embedded.reader(true), embedded.reader(false));
                         let pins = pins.all().try_filter(move |pin| std::future::ready(files.is_pinned(pin)));
@@ -61,12 +61,12 @@ impl Proxy {
 }
 
 /// What an IPFS daemon says of its own pins.
-async fn told_by(kubo: &Forward, cid: &Cid) -> Result<Option<Cid>> {
+async fn told_by(kubo: &Upstream, cid: &Cid) -> Result<Option<Cid>> {
     let response = kubo.post(format!("/api/v0/pin/ls?arg={cid}&type=indirect&stream=true")).await?;
     if response.status() != StatusCode::OK {
         return Ok(None);
     }
-    let line = Lines::of(response.into_body()).next().await?.unwrap_or_default();
+    let line = JsonLines::of(response.into_body()).next().await?.unwrap_or_default();
     let root = line["Type"].as_str().and_then(|text| text.strip_prefix("indirect through "));
     Ok(root.and_then(|root| root.parse().ok()))
 }
@@ -77,7 +77,7 @@ async fn find(
     anywhere: Arc<dyn BlockGetter>,
     wanted: &Cid,
 ) -> Result<Option<Cid>> {
-    let (mut seen, mut away) = (Visited::default(), Vec::new());
+    let (mut seen, mut away) = (VisitedSet::default(), Vec::new());
     while let Some(pin) = pins.next().await.transpose()? {
         if pin.mode == PinMode::Direct {
             continue;
@@ -92,7 +92,7 @@ async fn find(
     let search = |(root, part): (Cid, Cid)| {
         let blocks = anywhere.clone();
         async move {
-            let found = contains(&*blocks, part, wanted, &mut Visited::default(), &mut Vec::new()).await;
+            let found = contains(&*blocks, part, wanted, &mut VisitedSet::default(), &mut Vec::new()).await;
             found.map(|found| found.then_some(root))
         }
     };
@@ -111,7 +111,7 @@ async fn contains(
     blocks: &dyn BlockGetter,
     root: Cid,
     wanted: &Cid,
-    seen: &mut Visited,
+    seen: &mut VisitedSet,
     missing: &mut Vec<Cid>,
 ) -> Result<bool> {
     let mut waiting = vec![root];

@@ -12,7 +12,7 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Kubo's error object.
 #[derive(Serialize)]
-struct Words<'a> {
+struct KuboError<'a> {
     #[serde(rename = "Message")]
     message: &'a str,
     #[serde(rename = "Code")]
@@ -42,7 +42,7 @@ pub(super) fn refuse(error: &Error) -> Response {
 }
 
 pub(super) fn refuse_with(status: StatusCode, message: &str) -> Response {
-    let words = Words { message, code: 0, kind: "error" };
+    let words = KuboError { message, code: 0, kind: "error" };
     // A sentence is always JSON; were it not, the status would still say that something is wrong.
     let mut response = answer(&words).unwrap_or_else(|_| Response::new(full("")));
     *response.status_mut() = status;

@@ -2,7 +2,7 @@
 //!
 //! hyper takes addresses of 65,534 bytes. So the [I/O layer](super::deadline_io) gives it the beginning of a longer query and takes the
 //! rest out of the request line, which comes with the request as a [`LongQuery`]. All connections of a server together get a
-//! limited [`Room`] for that, because nobody has said yet who is asking.
+//! limited [`LineBudget`] for that, because nobody has said yet who is asking.
 
 use hyper::http::request::Parts;
 use pinfold_base::error::{Error, Result};
@@ -19,11 +19,11 @@ const ROOM: usize = 8 * LONGEST;
 
 /// What is left for long request lines.
 #[derive(Debug)]
-pub(super) struct Room(AtomicUsize);
+pub(super) struct LineBudget(AtomicUsize);
 
-impl Room {
-    pub(super) fn new() -> Arc<Room> {
-        Arc::new(Room(AtomicUsize::new(ROOM)))
+impl LineBudget {
+    pub(super) fn new() -> Arc<LineBudget> {
+        Arc::new(LineBudget(AtomicUsize::new(ROOM)))
     }
 
     fn take(&self, bytes: usize) -> bool {
@@ -33,15 +33,15 @@ impl Room {
 
 /// The rest of a request line.
 #[derive(Debug)]
-pub(super) struct Rest {
+pub(super) struct LineTail {
     text: Vec<u8>,
     taken: usize,
-    room: Arc<Room>,
+    room: Arc<LineBudget>,
 }
 
-impl Rest {
-    pub(super) fn new(room: Arc<Room>) -> Rest {
-        Rest { text: Vec::new(), taken: 0, room }
+impl LineTail {
+    pub(super) fn new(room: Arc<LineBudget>) -> LineTail {
+        LineTail { text: Vec::new(), taken: 0, room }
     }
 
     /// Adds some of it; false when that is too much.
@@ -65,7 +65,7 @@ impl Rest {
     }
 }
 
-impl Drop for Rest {
+impl Drop for LineTail {
     fn drop(&mut self) {
         self.room.0.fetch_add(self.taken, Ordering::Relaxed);
     }
@@ -73,7 +73,7 @@ impl Drop for Rest {
 
 /// What the address of a request lacks of its query.
 #[derive(Clone, Debug)]
-pub(super) struct LongQuery(Arc<Rest>);
+pub(super) struct LongQuery(Arc<LineTail>);
 
 /// The query of a request, however long it is.
 pub fn query(parts: &Parts) -> Cow<'_, str> {

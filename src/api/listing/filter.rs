@@ -9,7 +9,7 @@ use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Comparison {
+pub(crate) struct NameMatching {
     /// Whether it need only be in the name somewhere.
     pub(crate) partial: bool,
     /// Whether capital letters are like small ones.
@@ -17,11 +17,11 @@ pub(crate) struct Comparison {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct RequestFilter {
     /// In small letters where capital ones are like them.
-    pub(crate) name: Option<(String, Comparison)>,
+    pub(crate) name: Option<(String, NameMatching)>,
     pub(crate) meta: BTreeMap<String, String>,
-    pub(crate) standings: Vec<RequestStatus>,
+    pub(crate) statuses: Vec<RequestStatus>,
     pub(crate) after: Option<Timestamp>,
     /// Also lists the added entries that this viewer may see, so that no other viewer gets the same listing.
     pub(crate) files_of: Option<Viewer>,
@@ -29,7 +29,7 @@ pub(crate) struct Wanted {
     pub(crate) beside_files: bool,
 }
 
-impl Wanted {
+impl RequestFilter {
     /// Whether a request is wanted, as far as it says itself.
     pub(crate) fn takes(&self, name: &str, metadata: &BTreeMap<String, String>, created: Timestamp) -> bool {
         let is_named = self.name.as_ref().is_none_or(|(wanted, how)| {
@@ -47,8 +47,8 @@ impl Wanted {
     }
 
     /// Whether requests of pins that stand so are wanted.
-    pub(super) fn takes_standing(&self, standing: RequestStatus) -> bool {
-        self.standings.contains(&standing)
+    pub(super) fn accepts_status(&self, request_status: RequestStatus) -> bool {
+        self.statuses.contains(&request_status)
     }
 
     /// When the wanted requests for a pin were made. Older versions of a name are on no list.
