@@ -1,12 +1,12 @@
 //! The running service: what it knows of the board, and the one job that it does at a time.
 
-use crate::card::control::Control;
-use crate::card::nearby::Nearby;
-use crate::card::places::{self, Places};
+use crate::card::control::ControlApi;
+use crate::card::nearby::NearbyBoards;
+use crate::card::paths::{self, CardPaths};
 use crate::card::programs::systemctl;
-use crate::card::settings::Settings;
-use crate::card::welcome::Welcome;
-use crate::card::{network, says, setup};
+use crate::card::settings::CardSettings;
+use crate::card::welcome::SetupApi;
+use crate::card::{network, setup, status_file};
 use parking_lot::Mutex;
 use pinfold_api::http::server::{Server, ServerConfig, ServerLimits};
 use pinfold_api::http::Service;
@@ -27,9 +27,9 @@ const CLOCK_TOLERANCE: u64 = 60;
 const FAREWELL: Duration = Duration::from_secs(1);
 
 pub struct Board {
-    pub places: Places,
+    pub places: CardPaths,
     pub name: String,
-    pub settings: Settings,
+    pub settings: CardSettings,
     job: Mutex<Option<Job>>,
 }
 
@@ -49,8 +49,8 @@ pub enum JobState {
 }
 
 impl Board {
-    pub fn new(places: Places) -> Arc<Board> {
-        let settings = Settings::read(&places.boot());
+    pub fn new(places: CardPaths) -> Arc<Board> {
+        let settings = CardSettings::read(&places.boot());
         Arc::new(Board { places, name: lan::host_label(), settings, job: Mutex::default() })
     }
 
@@ -105,7 +105,7 @@ impl Board {
 
     /// What the owner should put right. It may block.
     pub fn problems(&self) -> Vec<String> {
-        let at_boot = places::note(&self.places.run("problems")).unwrap_or_default();
+        let at_boot = paths::note(&self.places.run("problems")).unwrap_or_default();
         let storage = self.places.storage_failure().into_iter().chain(at_boot.lines().map(String::from));
         storage.chain(self.settings.problems.clone()).chain(network::wifi_problem(&self.settings)).collect()
     }
@@ -149,20 +149,20 @@ pub fn listen(address: String, service: impl Service) -> Result<Server> {
     ))
 }
 
-pub fn serve(places: Places) -> Result<()> {
+pub fn serve(places: CardPaths) -> Result<()> {
     let board = Board::new(places);
     // Before anyone can ask for another job.
     setup::resume(&board)?;
     let socket = board.places.socket();
-    let control = Control { board: board.clone(), nearby: Nearby::start(&board.name) };
+    let control = ControlApi { board: board.clone(), nearby: NearbyBoards::start(&board.name) };
     let _control = listen(format!("/unix{}", socket.display()), control)?;
     let peer = std::fs::metadata(board.places.peer().path());
     let given = peer.and_then(|peer| std::os::unix::fs::chown(&socket, Some(peer.uid()), Some(peer.gid())));
     given.context("giving the socket to the peer")?;
     // Not on IPv6, where a home network's addresses are reachable from the Internet.
     let _welcome =
-        listen(format!("/ip4/0.0.0.0/tcp/{}", crate::card::welcome::PORT), Welcome::new(board.clone()))?;
-    says::keep_current(&board)
+        listen(format!("/ip4/0.0.0.0/tcp/{}", crate::card::welcome::PORT), SetupApi::new(board.clone()))?;
+    status_file::keep_current(&board)
 }
 
 #[cfg(test)]
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn one_job_runs_at_a_time_and_its_failure_is_kept() {
-        let (_dir, places) = Places::temporary();
+        let (_dir, places) = CardPaths::temporary();
         let (board, (go, wait)) = (Board::new(places), channel::<Error>());
         board.begin("Waiting", move |_| Err(wait.recv().expect("an error"))).expect("begun");
         assert!(board.begin("Another", |_| Ok(None)).expect_err("busy").message().contains("(Waiting)"));

@@ -1,10 +1,10 @@
 //! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins through.
 
 use crate::card::board::{Board, Job};
-use crate::card::disks::{self, Disk, Place};
-use crate::card::nearby::{self, Nearby, NewBoard};
-use crate::card::updates::{self, Source};
-use crate::card::{places, settings, setup, web};
+use crate::card::disks::{self, ContentLocation, Disk};
+use crate::card::nearby::{self, NearbyBoards, NewBoard};
+use crate::card::updates::{self, UpdateSource};
+use crate::card::{paths, settings, setup, web};
 use async_trait::async_trait;
 use hyper::StatusCode;
 use pinfold_api::http::{Request, Response, Service};
@@ -16,19 +16,19 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-pub struct Control {
+pub struct ControlApi {
     pub board: Arc<Board>,
-    pub nearby: Nearby,
+    pub nearby: NearbyBoards,
 }
 
 #[derive(Serialize)]
-struct Machine {
+struct MachineStatus {
     name: String,
     version: &'static str,
     problems: Vec<String>,
     job: Option<Job>,
     new_boards: Vec<NewBoard>,
-    content: Place,
+    content: ContentLocation,
     disks: Vec<Disk>,
     repository: Option<String>,
     restart_needed: bool,
@@ -51,7 +51,7 @@ enum Action {
         id: u64,
     },
     Update {
-        from: Source,
+        from: UpdateSource,
     },
     /// The key file in base64.
     Repository {
@@ -67,15 +67,15 @@ enum Action {
     },
 }
 
-impl Control {
-    async fn describe(&self) -> Result<Machine> {
+impl ControlApi {
+    async fn describe(&self) -> Result<MachineStatus> {
         let (board, new_boards) = (self.board.clone(), self.nearby.new_boards().await);
         runtime::unblock(move || {
             let places = &board.places;
             // Before the rest, which is then at least as new as a job that has ended.
             let job = board.job();
             let (content, disks) = disks::look(places)?;
-            Ok(Machine {
+            Ok(MachineStatus {
                 name: board.name.clone(),
                 version: pinfold_base::VERSION,
                 problems: board.problems(),
@@ -85,7 +85,7 @@ impl Control {
                 disks,
                 repository: updates::repository(places),
                 restart_needed: updates::is_pending(places),
-                checked: places::note(&places.state("checked")),
+                checked: paths::note(&places.state("checked")),
                 now: Timestamp::now(),
                 time_server: board.has_time_server(),
             })
@@ -143,7 +143,7 @@ fn act(board: &Arc<Board>, action: Action) -> Result<()> {
 }
 
 #[async_trait]
-impl Service for Control {
+impl Service for ControlApi {
     fn name(&self) -> &'static str {
         "card's socket"
     }

@@ -1,7 +1,7 @@
 //! Other disks than the card, and moving the content to one.
 
 use crate::card::board::Board;
-use crate::card::places::{self, Places};
+use crate::card::paths::{self, CardPaths};
 use crate::card::{peer, programs};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
@@ -18,7 +18,7 @@ const MIN_SIZE: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Place {
+pub enum ContentLocation {
     Card,
     Disk,
     MissingDisk,
@@ -67,17 +67,17 @@ impl Device {
 }
 
 /// Where the content is, and the disks that it can go to.
-pub fn look(places: &Places) -> Result<(Place, Vec<Disk>)> {
+pub fn look(places: &CardPaths) -> Result<(ContentLocation, Vec<Disk>)> {
     let columns = "NAME,PATH,TYPE,SIZE,RO,MODEL,TRAN,LABEL,FSTYPE,MOUNTPOINTS,DISK-SEQ";
     let listing = programs::run(Command::new("lsblk").args(["--json", "--bytes", "--output", columns]))?;
     offers(&listing, is_on_disk(places))
 }
 
-fn is_on_disk(places: &Places) -> bool {
+fn is_on_disk(places: &CardPaths) -> bool {
     peer::setting(places, KEY).is_some_and(|folder| folder == CONTENT)
 }
 
-fn offers(listing: &str, is_on_disk: bool) -> Result<(Place, Vec<Disk>)> {
+fn offers(listing: &str, is_on_disk: bool) -> Result<(ContentLocation, Vec<Disk>)> {
     #[derive(Deserialize)]
     struct Listing {
         blockdevices: Vec<Device>,
@@ -87,7 +87,7 @@ fn offers(listing: &str, is_on_disk: bool) -> Result<(Place, Vec<Disk>)> {
         .map_err(|error| Error::corrupt(format!("cannot read the list of disks: {error}")))?
         .blockdevices;
     if is_on_disk && devices.iter().flat_map(Device::mounts).any(|at| at == MOUNT) {
-        return Ok((Place::Disk, Vec::new()));
+        return Ok((ContentLocation::Disk, Vec::new()));
     }
     let is_free = |device: &&Device| {
         device.kind == "disk"
@@ -109,7 +109,7 @@ fn offers(listing: &str, is_on_disk: bool) -> Result<(Place, Vec<Disk>)> {
                 .collect(),
         })
     });
-    Ok((if is_on_disk { Place::MissingDisk } else { Place::Card }, disks.collect()))
+    Ok((if is_on_disk { ContentLocation::MissingDisk } else { ContentLocation::Card }, disks.collect()))
 }
 
 /// Erases a disk, and makes it the place for content. Until the peer's key changes, the card has everything.
@@ -123,15 +123,15 @@ pub fn adopt(board: &Board, id: u64) -> Result<Option<String>> {
     board.say_farewell("Moving the files to the disk; this page is unavailable until that is done");
     peer::stop(places)?;
     let moved = match place {
-        Place::Card => copy(places),
+        ContentLocation::Card => copy(places),
         // Without its record of the lost store, the peer makes a new one and fetches its share again.
-        _ => places::remove(&places.peer().path().join("ipfs-store.json")),
+        _ => paths::remove(&places.peer().path().join("ipfs-store.json")),
     };
     moved.and(peer::start(places))?;
     Ok(Some("Files are now kept on the disk.".into()))
 }
 
-fn copy(places: &Places) -> Result<()> {
+fn copy(places: &CardPaths) -> Result<()> {
     let mut copy = Command::new("cp");
     copy.args(["--archive", "--no-target-directory"])
         .arg(places.peer().path().join("ipfs"))
@@ -146,11 +146,11 @@ fn copy(places: &Places) -> Result<()> {
     finish_move(places)
 }
 
-pub fn finish_move(places: &Places) -> Result<()> {
+pub fn finish_move(places: &CardPaths) -> Result<()> {
     if places.state(COPIED).exists() && is_on_disk(places) {
-        places::remove(&places.peer().path().join("ipfs"))?;
+        paths::remove(&places.peer().path().join("ipfs"))?;
     }
-    places::remove(&places.state(COPIED))
+    paths::remove(&places.state(COPIED))
 }
 
 #[cfg(test)]
@@ -163,7 +163,7 @@ mod tests {
         json!({ "path": "/dev/x", "type": "disk", "size": size, "ro": false, "tran": "usb", "mountpoints": [null], "disk-seq": id, "children": [part] })
     }
 
-    fn offered(devices: &[Value], is_on_disk: bool) -> (Place, Vec<u64>) {
+    fn offered(devices: &[Value], is_on_disk: bool) -> (ContentLocation, Vec<u64>) {
         let (place, disks) =
             offers(&json!({ "blockdevices": devices }).to_string(), is_on_disk).expect("a list");
         assert!(disks.iter().all(|disk| disk.usb && disk.holds == ["PHOTOS"]), "{disks:?}");
@@ -178,16 +178,16 @@ mod tests {
             device(3, 0, None),
             device(4, 1 << 40, Some(MOUNT)),
         ];
-        assert_eq!(offered(&all, false), (Place::Card, vec![2, 4]));
-        assert_eq!(offered(&all, true), (Place::Disk, vec![]));
-        assert_eq!(offered(&all[..3], true), (Place::MissingDisk, vec![2]));
+        assert_eq!(offered(&all, false), (ContentLocation::Card, vec![2, 4]));
+        assert_eq!(offered(&all, true), (ContentLocation::Disk, vec![]));
+        assert_eq!(offered(&all[..3], true), (ContentLocation::MissingDisk, vec![2]));
     }
 
     #[test]
     fn the_content_on_the_card_goes_only_after_the_copy_and_the_switch() {
         for (copied, folder, stays) in [(true, "ipfs", true), (false, CONTENT, true), (true, CONTENT, false)]
         {
-            let (_dir, places) = Places::temporary();
+            let (_dir, places) = CardPaths::temporary();
             let old = places.peer().path().join("ipfs");
             std::fs::create_dir(&old).expect("a folder");
             let config = json!({ "ipfs_connector": { "embedded": { "data_folder": folder } } });

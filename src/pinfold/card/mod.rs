@@ -9,8 +9,8 @@
 //! | `setup`, `disks`, `updates` | the jobs |
 //! | `welcome`, `qr` | the set-up page on port 80 |
 //! | `control` | the socket behind the peer's `/machine` |
-//! | `nearby`, `says` | multicast DNS; pinfold-says.txt |
-//! | `places`, `programs`, `peer`, `web` | paths; other programs; the peer; JSON over HTTP |
+//! | `nearby`, `status_file` | multicast DNS; pinfold-says.txt |
+//! | `paths`, `programs`, `peer`, `web` | paths; other programs; the peer; JSON over HTTP |
 //!
 //! Partitions, file systems and apt are left to the scripts in `packaging/image/system`.
 //!
@@ -22,23 +22,23 @@ mod control;
 mod disks;
 mod nearby;
 mod network;
+mod paths;
 mod peer;
-mod places;
 mod prepare;
 mod programs;
 mod qr;
-mod says;
 mod settings;
 mod setup;
 mod stage;
+mod status_file;
 mod updates;
 mod web;
 mod welcome;
 
 use argh::FromArgs;
 use hyper::Method;
+use paths::CardPaths;
 use pinfold_base::error::{Error, Result};
-use places::Places;
 use serde_json::{json, Value};
 use std::io::Write as _;
 use std::path::Path;
@@ -124,7 +124,7 @@ pub fn main() -> u8 {
 }
 
 fn run(command: Command) -> Result<()> {
-    let places = Places::of_card();
+    let places = CardPaths::of_card();
     let ask =
         |method, path, body| web::ask_blocking::<Value>(&web::unix(places.socket()), method, path, &body);
     match command {

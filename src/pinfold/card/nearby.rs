@@ -4,7 +4,7 @@
 //! where to ask, and only addresses on the board's own link are asked.
 
 use crate::card::web;
-use crate::card::welcome::{State, PORT};
+use crate::card::welcome::{SetupState, PORT};
 use hyper::Method;
 use mdns_sd::ServiceEvent;
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ const MAX_ADDRESSES: usize = 4;
 const ANSWER: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Default)]
-pub struct Nearby {
+pub struct NearbyBoards {
     heard: Arc<Mutex<BTreeMap<String, Vec<Ipv4Addr>>>>,
 }
 
@@ -38,10 +38,10 @@ pub struct NewBoard {
     address: Ipv4Addr,
 }
 
-impl Nearby {
+impl NearbyBoards {
     /// A network without multicast is only a line in the log.
-    pub fn start(name: &str) -> Nearby {
-        let nearby = Nearby::default();
+    pub fn start(name: &str) -> NearbyBoards {
+        let nearby = NearbyBoards::default();
         if let Err(error) = nearby.announce_and_listen(name) {
             log::warn!(target: "service", "multicast DNS does not work here, so use the board's address: {error}");
         }
@@ -88,7 +88,7 @@ impl Nearby {
     pub async fn new_boards(&self) -> Vec<NewBoard> {
         let addresses: Vec<Ipv4Addr> = self.heard.lock().values().flatten().copied().collect();
         let asked = addresses.into_iter().map(|address| async move {
-            let state: State =
+            let state: SetupState =
                 web::ask(&set_up_page(address).ok()?, Method::GET, "/state", &Value::Null, ANSWER)
                     .await
                     .ok()?;
@@ -141,7 +141,7 @@ pub async fn adopt(address: Ipv4Addr, token: &str) -> Result<String> {
         .await?;
     for _ in 0..LOOKS {
         runtime::sleep(Duration::from_secs(1)).await;
-        match web::ask::<State>(&page, Method::GET, "/state", &Value::Null, ANSWER).await {
+        match web::ask::<SetupState>(&page, Method::GET, "/state", &Value::Null, ANSWER).await {
             Ok(state) if state.set_up => return Ok(lan::label(&state.name)),
             Ok(state) if state.is_waiting() => {
                 return Err(Error::conflict(state.job.map_or("it gave up".into(), |job| job.text)))

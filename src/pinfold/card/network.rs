@@ -1,7 +1,7 @@
 //! The settings as systemd-networkd and `wpa_supplicant` read them, and why the network does not work.
 
 use crate::card::programs;
-use crate::card::settings::Settings;
+use crate::card::settings::CardSettings;
 use data_encoding::HEXLOWER;
 
 use ring::pbkdf2;
@@ -14,7 +14,7 @@ const WPA_ROUNDS: NonZeroU32 = NonZeroU32::new(4_096).expect("not zero");
 
 /// The .network files by name. A fixed address goes to Wi-Fi if there is one, so that a cable still works after a mistake.
 /// `id` is the board's own number, which keeps its link-local address the same from boot to boot.
-pub fn networkd(settings: &Settings, id: u16) -> [(&'static str, String); 2] {
+pub fn networkd(settings: &CardSettings, id: u16) -> [(&'static str, String); 2] {
     let [high, low] = id.to_be_bytes();
     let file = |kind: &str, metric: u16, link_local: Ipv4Addr, is_main: bool| {
         let fixed = settings.address.filter(|_| is_main);
@@ -39,7 +39,7 @@ pub fn networkd(settings: &Settings, id: u16) -> [(&'static str, String); 2] {
 }
 
 /// The configuration of `wpa_supplicant`. Name and password are in hexadecimal, so no character in them has a meaning.
-pub fn supplicant(settings: &Settings) -> Option<String> {
+pub fn supplicant(settings: &CardSettings) -> Option<String> {
     let name = settings.wifi.as_ref()?.as_bytes();
     let security = match settings.wifi_password.as_ref() {
         None => "key_mgmt=NONE".into(),
@@ -68,9 +68,9 @@ pub fn addresses() -> Vec<Ipv4Addr> {
 }
 
 /// Why the Wi-Fi network in the settings is not connected.
-pub fn wifi_problem(settings: &Settings) -> Option<String> {
+pub fn wifi_problem(settings: &CardSettings) -> Option<String> {
     settings.wifi.as_ref()?;
-    let adapters = crate::card::places::files("/sys/class/net".as_ref());
+    let adapters = crate::card::paths::files("/sys/class/net".as_ref());
     let adapters: Vec<_> = adapters.iter().filter(|path| path.join("phy80211").exists()).collect();
     if adapters.is_empty() {
         return Some(
@@ -79,7 +79,7 @@ pub fn wifi_problem(settings: &Settings) -> Option<String> {
     }
     if adapters
         .iter()
-        .any(|path| crate::card::places::note(&path.join("operstate")).is_some_and(|state| state == "up"))
+        .any(|path| crate::card::paths::note(&path.join("operstate")).is_some_and(|state| state == "up"))
     {
         return None;
     }

@@ -1,7 +1,7 @@
 //! The board's peer, through its unit, its commands and its API. It may be a newer release than this program, so its files
 //! are only ever changed by its own commands.
 
-use crate::card::places::{self, Places};
+use crate::card::paths::{self, CardPaths};
 use crate::card::programs::{self, systemctl};
 use crate::card::web;
 use hyper::Method;
@@ -18,12 +18,12 @@ const ALLOWED: &str = "peer-may-run";
 const START: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(500);
 
-pub fn allow(places: &Places) -> Result<()> {
+pub fn allow(places: &CardPaths) -> Result<()> {
     std::fs::write(places.run(ALLOWED), "").context("letting the peer start")
 }
 
 /// Waits for its API, not for the unit: that is ready only with a majority.
-pub fn start(places: &Places) -> Result<()> {
+pub fn start(places: &CardPaths) -> Result<()> {
     allow(places)?;
     systemctl(&["start", "--no-block", UNIT])?;
     let until = Instant::now() + START;
@@ -36,12 +36,12 @@ pub fn start(places: &Places) -> Result<()> {
     Ok(())
 }
 
-pub fn stop(places: &Places) -> Result<()> {
-    places::remove(&places.run(ALLOWED))?;
+pub fn stop(places: &CardPaths) -> Result<()> {
+    paths::remove(&places.run(ALLOWED))?;
     systemctl(&["stop", UNIT])
 }
 
-pub fn answers(places: &Places) -> bool {
+pub fn answers(places: &CardPaths) -> bool {
     get::<Value>(places, "/health").is_ok()
 }
 
@@ -51,28 +51,28 @@ pub fn last_words() -> String {
     programs::run(Command::new("journalctl").args(words)).unwrap_or_default().trim().to_owned()
 }
 
-pub fn command(places: &Places) -> Command {
+pub fn command(places: &CardPaths) -> Command {
     let mut command = Command::new("pinfold");
     command.arg("-c").arg(places.peer().path());
     command
 }
 
-pub fn set(places: &Places, key: &str, value: &str) -> Result<()> {
+pub fn set(places: &CardPaths, key: &str, value: &str) -> Result<()> {
     programs::run(command(places).args(["config", "set", &format!("{key}={value}")])).map(drop)
 }
 
 /// The text at a key of its service.json.
-pub fn setting(places: &Places, key: &str) -> Option<String> {
+pub fn setting(places: &CardPaths, key: &str) -> Option<String> {
     let text = std::fs::read_to_string(places.peer().service_json()).ok()?;
     let config: Value = serde_json::from_str(&text).ok()?;
     Some(key.split('.').fold(&config, |section, name| &section[name]).as_str()?.to_owned())
 }
 
-pub fn get<T: DeserializeOwned>(places: &Places, path: &str) -> Result<T> {
+pub fn get<T: DeserializeOwned>(places: &CardPaths, path: &str) -> Result<T> {
     ask(places, Method::GET, path, &Value::Null)
 }
 
-pub fn ask<T: DeserializeOwned>(places: &Places, method: Method, path: &str, body: &Value) -> Result<T> {
+pub fn ask<T: DeserializeOwned>(places: &CardPaths, method: Method, path: &str, body: &Value) -> Result<T> {
     let socket =
         places.peer().api_socket().ok_or_else(|| Error::internal("the peer's folder has no socket"))?;
     web::ask_blocking(&web::unix(socket), method, path, body)

@@ -1,8 +1,8 @@
 //! Early in each boot, before the network and the peer start: turns the boot partition's files into files under /run.
 
-use crate::card::places::{self, Places};
-use crate::card::settings::Settings;
-use crate::card::stage::Stage;
+use crate::card::paths::{self, CardPaths};
+use crate::card::settings::CardSettings;
+use crate::card::stage::SetupStage;
 use crate::card::{network, peer, programs};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
@@ -10,23 +10,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// No step's failure stops the others: without a network, the owner could not even be told.
-pub fn run(places: &Places) -> Result<()> {
-    let (settings, id) = (Settings::read(&places.boot()), id(places));
+pub fn run(places: &CardPaths) -> Result<()> {
+    let (settings, id) = (CardSettings::read(&places.boot()), id(places));
     let name = settings.name.clone().unwrap_or_else(|| format!("pinfold-{id:04x}"));
     let named = rustix::system::sethostname(name.as_bytes())
         .map_err(std::io::Error::from)
         .context("setting the name");
     let steps = [named, write_settings(places, &settings, id), reset(places)];
-    if Stage::load(places) == Stage::Ready {
+    if SetupStage::load(places) == SetupStage::Ready {
         peer::allow(places)?;
     }
     steps.into_iter().collect()
 }
 
 /// A number that tells this board from others with the same image.
-fn id(places: &Places) -> u16 {
+fn id(places: &CardPaths) -> u16 {
     let file = places.state("id");
-    places::note(&file).and_then(|text| text.parse().ok()).unwrap_or_else(|| {
+    paths::note(&file).and_then(|text| text.parse().ok()).unwrap_or_else(|| {
         let id = pinfold_base::random::bytes().map_or(0, u16::from_be_bytes);
         if let Err(error) = write_private(&file, id.to_string().as_bytes()) {
             log::warn!(target: "service", "this board will have another name after its next start: {error}");
@@ -35,7 +35,7 @@ fn id(places: &Places) -> u16 {
     })
 }
 
-fn write_settings(places: &Places, settings: &Settings, id: u16) -> Result<()> {
+fn write_settings(places: &CardPaths, settings: &CardSettings, id: u16) -> Result<()> {
     let folder = places.at("/run/systemd/network");
     for (name, text) in network::networkd(settings, id) {
         let written = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join(name), text));
@@ -58,13 +58,13 @@ fn requests(boot: &Path, name: &str) -> Vec<PathBuf> {
 }
 
 /// The files are removed last, so that a power cut repeats the reset rather than loses it.
-fn reset(places: &Places) -> Result<()> {
+fn reset(places: &CardPaths) -> Result<()> {
     let erase = requests(&places.boot(), "erase-everything");
     let all = [requests(&places.boot(), "reset"), erase.clone()].concat();
     if all.is_empty() {
         return Ok(());
     }
-    let before = Stage::load(places);
+    let before = SetupStage::load(places);
     before.clone().after_reset(!erase.is_empty()).save(places)?;
     let removed = programs::run(Command::new(places.script("with-boot")).args(["rm", "-rf", "--"]).args(all));
     // A file that stays would erase the board at every start.
@@ -79,29 +79,29 @@ mod tests {
 
     #[test]
     fn ssh_and_wifi_are_off_unless_they_are_asked_for() {
-        let (_dir, places) = Places::temporary();
+        let (_dir, places) = CardPaths::temporary();
         write_settings(&places, &of("ssh-key = none"), id(&places)).expect("written");
-        assert_eq!(places::files(&places.run("")), Vec::<PathBuf>::new());
-        assert_eq!(places::files(&places.at("/run/systemd/network")).len(), 2);
+        assert_eq!(paths::files(&places.run("")), Vec::<PathBuf>::new());
+        assert_eq!(paths::files(&places.at("/run/systemd/network")).len(), 2);
         assert_eq!(id(&places), id(&places));
     }
 
     #[test]
     fn a_reset_file_acts_once_and_only_if_it_can_be_removed() {
         for (file, helper, wanted) in [
-            ("reset.txt.txt", "/usr/bin/env", Stage::New { kept: true }),
-            ("erase-everything.txt", "/usr/bin/env", Stage::Leaving),
-            ("erase-everything", "/bin/false", Stage::Ready),
-            ("reset-later.txt", "/usr/bin/env", Stage::Ready),
+            ("reset.txt.txt", "/usr/bin/env", SetupStage::New { kept: true }),
+            ("erase-everything.txt", "/usr/bin/env", SetupStage::Leaving),
+            ("erase-everything", "/bin/false", SetupStage::Ready),
+            ("reset-later.txt", "/usr/bin/env", SetupStage::Ready),
         ] {
-            let (_dir, places) = Places::temporary();
+            let (_dir, places) = CardPaths::temporary();
             std::fs::create_dir_all(places.script("")).expect("a folder");
             symlink(helper, places.script("with-boot")).expect("a link");
-            Stage::Ready.save(&places).expect("saved");
+            SetupStage::Ready.save(&places).expect("saved");
             std::fs::write(places.boot().join(file), "").expect("a file");
             assert_eq!(reset(&places).is_err(), helper == "/bin/false");
-            assert_eq!(Stage::load(&places), wanted, "{file}");
-            assert_eq!(places.boot().join(file).exists(), wanted == Stage::Ready, "{file}");
+            assert_eq!(SetupStage::load(&places), wanted, "{file}");
+            assert_eq!(places.boot().join(file).exists(), wanted == SetupStage::Ready, "{file}");
         }
     }
 }

@@ -24,7 +24,7 @@ const KEYS: [&str; 9] =
 const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’'), ('„', '“')];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings {
+pub struct CardSettings {
     pub name: Option<String>,
     pub wifi: Option<String>,
     pub wifi_password: Option<String>,
@@ -38,9 +38,9 @@ pub struct Settings {
     pub problems: Vec<String>,
 }
 
-impl Settings {
-    pub fn read(boot: &Path) -> Settings {
-        let mut settings = Settings::default();
+impl CardSettings {
+    pub fn read(boot: &Path) -> CardSettings {
+        let mut settings = CardSettings::default();
         if boot.join(MISNAMED).exists() {
             settings
                 .problems

@@ -1,8 +1,8 @@
 //! From the first start to a running peer, and back.
 
 use crate::card::board::Board;
-use crate::card::places::{self, Places};
-use crate::card::stage::Stage;
+use crate::card::paths::{self, CardPaths};
+use crate::card::stage::SetupStage;
 use crate::card::{disks, peer, programs, updates};
 use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
@@ -24,14 +24,14 @@ pub fn resume(board: &Arc<Board>) -> Result<()> {
     if board.places.storage_failure().is_some() {
         return Ok(());
     }
-    match (Stage::load(&board.places), board.settings.token.clone()) {
-        (Stage::Ready, _) => board.begin("Starting", tidy),
-        (Stage::Leaving | Stage::Erasing, _) => board.begin(ERASING, erase),
-        (Stage::Joining { token, .. }, _) | (Stage::New { kept: false }, Some(token)) => {
+    match (SetupStage::load(&board.places), board.settings.token.clone()) {
+        (SetupStage::Ready, _) => board.begin("Starting", tidy),
+        (SetupStage::Leaving | SetupStage::Erasing, _) => board.begin(ERASING, erase),
+        (SetupStage::Joining { token, .. }, _) | (SetupStage::New { kept: false }, Some(token)) => {
             board.begin(JOINING, move |board| join(board, token, UNATTENDED_ATTEMPTS))
         }
         // After a reset, a token in pinfold.txt is a leftover that would undo it.
-        (Stage::New { .. }, _) => Ok(()),
+        (SetupStage::New { .. }, _) => Ok(()),
     }
 }
 
@@ -61,15 +61,15 @@ fn begin_once(
     })
 }
 
-pub fn must_be_new(places: &Places) -> Result<()> {
-    match Stage::load(places) {
-        Stage::New { .. } | Stage::Joining { .. } => {
+pub fn must_be_new(places: &CardPaths) -> Result<()> {
+    match SetupStage::load(places) {
+        SetupStage::New { .. } | SetupStage::Joining { .. } => {
             places.storage_failure().map(Error::full).map_or(Ok(()), Err)
         }
-        Stage::Leaving | Stage::Erasing => {
+        SetupStage::Leaving | SetupStage::Erasing => {
             Err(Error::conflict("this board is being erased: wait until that is done"))
         }
-        Stage::Ready => {
+        SetupStage::Ready => {
             Err(Error::forbidden("this board is already set up: sign in on its page, or reset it"))
         }
     }
@@ -95,27 +95,27 @@ pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
 
 /// Starts the peer, and opens its page once `admit` has named a user. If that fails, the peer is stopped again, unless a
 /// cluster may be counting on its vote.
-fn open(board: &Board, admit: impl FnOnce(&Places) -> Result<String>) -> Result<Option<String>> {
+fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Result<Option<String>> {
     let places = &board.places;
     let opened = peer::start(places).and_then(|()| admit(places)).and_then(|user| {
         board.tell("Opening the page");
         programs::run(peer::command(places).arg("open").arg(format!("--user={user}")))?;
-        Stage::Ready.save(places)
+        SetupStage::Ready.save(places)
     });
-    if opened.is_err() && matches!(Stage::load(places), Stage::New { .. }) {
+    if opened.is_err() && matches!(SetupStage::load(places), SetupStage::New { .. }) {
         peer::stop(places)?;
     }
     opened.map(|()| None)
 }
 
-fn is_alone(places: &Places) -> Result<bool> {
+fn is_alone(places: &CardPaths) -> Result<bool> {
     Ok(peer::get::<ConsensusHealth>(places, "/health/consensus")?.members.len() < 2)
 }
 
 /// After a reset the user may exist, with a forgotten password.
-fn set_user(places: &Places, name: &str, password: &str) -> Result<()> {
+fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
     // Anyone may open this page, and only a reset lets them into a cluster that exists.
-    if !Stage::load(places).has_kept_files() && !is_alone(places)? {
+    if !SetupStage::load(places).has_kept_files() && !is_alone(places)? {
         return Err(Error::conflict("this board has already joined a cluster: restart it to finish that"));
     }
     let users: Vec<UserInfo> = peer::get(places, "/users")?;
@@ -130,9 +130,9 @@ fn set_user(places: &Places, name: &str, password: &str) -> Result<()> {
 }
 
 fn join(board: &Board, token: String, attempts: usize) -> Result<Option<String>> {
-    let before = Stage::load(&board.places);
+    let before = SetupStage::load(&board.places);
     let kept = before.has_kept_files();
-    Stage::Joining { token: token.clone(), kept }.save(&board.places)?;
+    SetupStage::Joining { token: token.clone(), kept }.save(&board.places)?;
     let is_passing = |error: &Error| matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
     open(board, |places| {
         let attempt = || programs::feed(peer::command(places).args(["join", "-"]), token.as_bytes());
@@ -143,7 +143,7 @@ fn join(board: &Board, token: String, attempts: usize) -> Result<Option<String>>
             joined = attempt();
         }
         let Err(error) = joined else { return any_user(board) };
-        if is_passing(&error) { before } else { Stage::New { kept } }.save(places)?;
+        if is_passing(&error) { before } else { SetupStage::New { kept } }.save(places)?;
         Err(match error.kind() == Kind::Conflict && kept {
             true => Error::conflict(
                 "this board still has the files of another cluster: erase them first, or go on using them",
@@ -167,7 +167,7 @@ fn any_user(board: &Board) -> Result<String> {
 }
 
 pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
-    Stage::load(&board.places).after_reset(erase_files).save(&board.places)?;
+    SetupStage::load(&board.places).after_reset(erase_files).save(&board.places)?;
     board.say_farewell(if erase_files { ERASING } else { "Resetting" });
     match erase_files {
         true => erase(board),
@@ -177,26 +177,23 @@ pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
 
 fn erase(board: &Board) -> Result<Option<String>> {
     let places = &board.places;
-    let mut said = None;
-    if Stage::load(places) == Stage::Leaving {
-        said = leave(places).err().map(|error| {
+    let mut message = None;
+    if SetupStage::load(places) == SetupStage::Leaving {
+        message = leave(places).err().map(|error| {
             format!("Everything is erased, but this board could not leave its cluster ({error}): remove it on another board's page.")
         });
-        Stage::Erasing.save(places)?;
+        SetupStage::Erasing.save(places)?;
     }
     peer::stop(places)?;
     let others = [places.at(disks::CONTENT)].into_iter().chain(updates::owners_files(places));
-    places::files(places.peer().path())
-        .into_iter()
-        .chain(others)
-        .try_for_each(|path| places::remove(&path))?;
+    paths::files(places.peer().path()).into_iter().chain(others).try_for_each(|path| paths::remove(&path))?;
     rustix::fs::sync();
-    Stage::New { kept: false }.save(places)?;
-    Ok(said)
+    SetupStage::New { kept: false }.save(places)?;
+    Ok(message)
 }
 
 /// A voter that just vanished could cost the others their majority.
-fn leave(places: &Places) -> Result<()> {
+fn leave(places: &CardPaths) -> Result<()> {
     if !places.peer().service_json().exists() {
         return Ok(());
     }

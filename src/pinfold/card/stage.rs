@@ -1,6 +1,6 @@
 //! How far the board is set up. It is written before a step that must be finished after a power cut.
 
-use crate::card::places::Places;
+use crate::card::paths::CardPaths;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ const FILE: &str = "stage.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "stage", rename_all = "snake_case")]
-pub enum Stage {
+pub enum SetupStage {
     /// The set-up page is shown. `kept`: the peer's folder has files from before a reset.
     New {
         kept: bool,
@@ -26,30 +26,32 @@ pub enum Stage {
     Erasing,
 }
 
-impl Stage {
+impl SetupStage {
     /// A file that cannot be read counts as `Ready`: damage must not hand the board to whoever comes by.
-    pub fn load(places: &Places) -> Stage {
+    pub fn load(places: &CardPaths) -> SetupStage {
         match std::fs::read(places.state(FILE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Stage::New { kept: false },
-            read => read.ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(Stage::Ready),
+            Err(error) if error.kind() == ErrorKind::NotFound => SetupStage::New { kept: false },
+            read => {
+                read.ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(SetupStage::Ready)
+            }
         }
     }
 
-    pub fn save(&self, places: &Places) -> Result<()> {
+    pub fn save(&self, places: &CardPaths) -> Result<()> {
         let text = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
         write_private(&places.state(FILE), &text)
     }
 
     pub fn has_kept_files(&self) -> bool {
-        matches!(self, Stage::New { kept: true } | Stage::Joining { kept: true, .. })
+        matches!(self, SetupStage::New { kept: true } | SetupStage::Joining { kept: true, .. })
     }
 
-    pub fn after_reset(self, erase: bool) -> Stage {
+    pub fn after_reset(self, erase: bool) -> SetupStage {
         match self {
-            Stage::Leaving | Stage::Erasing => self,
-            _ if erase => Stage::Leaving,
-            Stage::Ready => Stage::New { kept: true },
-            _ => Stage::New { kept: self.has_kept_files() },
+            SetupStage::Leaving | SetupStage::Erasing => self,
+            _ if erase => SetupStage::Leaving,
+            SetupStage::Ready => SetupStage::New { kept: true },
+            _ => SetupStage::New { kept: self.has_kept_files() },
         }
     }
 }
@@ -60,20 +62,20 @@ mod tests {
 
     #[test]
     fn a_damaged_file_does_not_open_the_set_up_page() {
-        let (_dir, places) = Places::temporary();
-        assert_eq!(Stage::load(&places), Stage::New { kept: false });
-        let joining = Stage::Joining { token: "pinfold1:x".into(), kept: true };
+        let (_dir, places) = CardPaths::temporary();
+        assert_eq!(SetupStage::load(&places), SetupStage::New { kept: false });
+        let joining = SetupStage::Joining { token: "pinfold1:x".into(), kept: true };
         joining.save(&places).expect("saved");
-        assert_eq!(Stage::load(&places), joining);
+        assert_eq!(SetupStage::load(&places), joining);
         std::fs::write(places.state(FILE), "{").expect("damaged");
-        assert_eq!(Stage::load(&places), Stage::Ready);
+        assert_eq!(SetupStage::load(&places), SetupStage::Ready);
     }
 
     #[test]
     fn a_reset_keeps_the_files_unless_it_is_told_to_erase_them() {
-        assert_eq!(Stage::Ready.after_reset(false), Stage::New { kept: true });
-        assert_eq!(Stage::New { kept: true }.after_reset(false), Stage::New { kept: true });
-        assert_eq!(Stage::Ready.after_reset(true), Stage::Leaving);
-        assert_eq!(Stage::Erasing.after_reset(false), Stage::Erasing, "half a folder is of no use");
+        assert_eq!(SetupStage::Ready.after_reset(false), SetupStage::New { kept: true });
+        assert_eq!(SetupStage::New { kept: true }.after_reset(false), SetupStage::New { kept: true });
+        assert_eq!(SetupStage::Ready.after_reset(true), SetupStage::Leaving);
+        assert_eq!(SetupStage::Erasing.after_reset(false), SetupStage::Erasing, "half a folder is of no use");
     }
 }

@@ -1,7 +1,7 @@
 //! Updates. The script `update` installs them into the system that is not running; the board then restarts in its turn.
 
 use crate::card::board::Board;
-use crate::card::places::{self, Places};
+use crate::card::paths::{self, CardPaths};
 use crate::card::{peer, programs};
 use crate::daemon::reason_to_stay;
 use pinfold_base::durable::write_private;
@@ -22,39 +22,41 @@ const LOOK: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Source {
+pub enum UpdateSource {
     Debian,
     Repository,
     Uploads,
 }
 
 /// What the owner has given the board for updates.
-pub fn owners_files(places: &Places) -> [PathBuf; 2] {
+pub fn owners_files(places: &CardPaths) -> [PathBuf; 2] {
     [places.at(UPLOADS), places.at(REPOSITORY)]
 }
 
 /// Whether an update is installed and waits for a restart.
-pub fn is_pending(places: &Places) -> bool {
+pub fn is_pending(places: &CardPaths) -> bool {
     places.run("restart-needed").exists()
 }
 
-pub fn install(board: &Board, source: Source) -> Result<Option<String>> {
+pub fn install(board: &Board, source: UpdateSource) -> Result<Option<String>> {
     let places = &board.places;
-    if source == Source::Debian && is_pending(places) {
+    if source == UpdateSource::Debian && is_pending(places) {
         return restart(board);
     }
     let word = format!("{source:?}").to_lowercase();
     let installed =
         programs::follow(Command::new(places.script("update")).arg(word), b"", |line| board.tell(line));
-    if source == Source::Uploads {
-        places::remove(&places.at(UPLOADS))?;
+    if source == UpdateSource::Uploads {
+        paths::remove(&places.at(UPLOADS))?;
     }
     match installed {
         // A board without the Internet has nothing to complain about.
-        Err(error) if source == Source::Debian && error.kind() == pinfold_base::Kind::Unavailable => Ok(None),
+        Err(error) if source == UpdateSource::Debian && error.kind() == pinfold_base::Kind::Unavailable => {
+            Ok(None)
+        }
         Err(error) => Err(error),
         Ok(()) if is_pending(places) => restart(board),
-        Ok(()) => Ok((source != Source::Debian).then(|| "This board already has that version.".into())),
+        Ok(()) => Ok((source != UpdateSource::Debian).then(|| "This board already has that version.".into())),
     }
 }
 
@@ -80,7 +82,7 @@ pub fn restart(board: &Board) -> Result<Option<String>> {
 }
 
 /// Keeps an uploaded package for the next update. The script checks its version and architecture.
-pub fn accept(places: &Places, package: &[u8]) -> Result<()> {
+pub fn accept(places: &CardPaths, package: &[u8]) -> Result<()> {
     let named = programs::feed(Command::new("dpkg-deb").args(["--field", "/dev/stdin", "Package"]), package);
     let name = named.ok().and_then(|name| PACKAGES.into_iter().find(|known| *known == name.trim()));
     let name = name.ok_or_else(|| {
@@ -99,17 +101,17 @@ fn write_for_apt(path: &std::path::Path, bytes: &[u8]) -> Result<()> {
 }
 
 /// The address of the owner's repository.
-pub fn repository(places: &Places) -> Option<String> {
-    places::note(&places.at(REPOSITORY))?
+pub fn repository(places: &CardPaths) -> Option<String> {
+    paths::note(&places.at(REPOSITORY))?
         .lines()
         .find_map(|line| line.strip_prefix("URIs: "))
         .map(String::from)
 }
 
 /// Names a repository as `packaging/apt/make-repo` makes them, with its public key; an empty address removes it.
-pub fn set_repository(places: &Places, url: &str, key: &[u8]) -> Result<()> {
+pub fn set_repository(places: &CardPaths, url: &str, key: &[u8]) -> Result<()> {
     match url.trim() {
-        "" => places::remove(&places.at(REPOSITORY)),
+        "" => paths::remove(&places.at(REPOSITORY)),
         url => write_for_apt(&places.at(REPOSITORY), sources(url, key)?.as_bytes()),
     }
 }
@@ -177,7 +179,7 @@ mod tests {
 
     #[test]
     fn what_is_not_a_package_is_not_kept() {
-        let (_dir, places) = Places::temporary();
+        let (_dir, places) = CardPaths::temporary();
         assert!(accept(&places, b"!<arch>\nnoise").expect_err("refused").message().contains("not a package"));
         assert!(!places.at(UPLOADS).exists());
     }

@@ -32,8 +32,8 @@ pub async fn ask<T: DeserializeOwned>(
     let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
     let (status, body) = runtime::timeout(limit, &at.label(), at.ask(method, path, body)).await?;
     if !status.is_success() {
-        let said = serde_json::from_slice(&body).map(|said: ErrorBody| said.message);
-        return Err(Error::conflict(said.unwrap_or_else(|_| format!("{} answered {status}", at.label()))));
+        let text = serde_json::from_slice(&body).map(|text: ErrorBody| text.message);
+        return Err(Error::conflict(text.unwrap_or_else(|_| format!("{} answered {status}", at.label()))));
     }
     serde_json::from_slice(if body.is_empty() { b"null" } else { &body })
         .map_err(|error| Error::corrupt(format!("{} sent an invalid response: {error}", at.label())))

@@ -1,7 +1,7 @@
 //! Port 80. A new board shows its set-up page here, to anyone on its network; after that, it leads to the peer's page.
 
 use crate::card::board::{Board, Job, JobState};
-use crate::card::stage::Stage;
+use crate::card::stage::SetupStage;
 use crate::card::{nearby, peer, qr, settings, setup, web};
 use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderValue, CACHE_CONTROL, HOST, LOCATION};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 pub const PORT: u16 = 80;
 
-pub struct Welcome {
+pub struct SetupApi {
     board: Arc<Board>,
     /// One picture at a time is held and read.
     reading: smol::lock::Mutex<()>,
@@ -29,7 +29,7 @@ pub struct Welcome {
 /// What anyone may know. Boards of other releases read it too.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct State {
+pub struct SetupState {
     pub name: String,
     pub set_up: bool,
     /// Files from before a reset are on the board.
@@ -43,24 +43,24 @@ pub struct State {
     fingerprint: Option<String>,
 }
 
-impl State {
+impl SetupState {
     pub fn is_waiting(&self) -> bool {
         !self.set_up && !self.unusable && self.job.as_ref().is_none_or(|job| job.state != JobState::Running)
     }
 
     /// `host` is the name or address under which it was asked for. It blocks.
-    fn of(board: &Board, host: &str) -> State {
+    fn of(board: &Board, host: &str) -> SetupState {
         let (places, name) = (&board.places, board.name.clone());
-        let stage = Stage::load(places);
-        if stage != Stage::Ready {
+        let stage = SetupStage::load(places);
+        if stage != SetupStage::Ready {
             let (kept, unusable) = (stage.has_kept_files(), places.storage_failure().is_some());
-            return State {
+            return SetupState {
                 name,
                 kept,
                 unusable,
                 job: board.job(),
                 problems: board.problems(),
-                ..State::default()
+                ..SetupState::default()
             };
         }
         let label = nearby::own_label(&name);
@@ -77,19 +77,19 @@ impl State {
         let host = if is_shared { format!("{label}.local") } else { host.into() };
         let page = answers
             .then(|| format!("{}/", cluster_url.unwrap_or_else(|| format!("https://{host}:{PAGE_PORT}"))));
-        State { name, set_up: true, page, fingerprint, ..State::default() }
+        SetupState { name, set_up: true, page, fingerprint, ..SetupState::default() }
     }
 }
 
 #[derive(Deserialize)]
-struct Start {
+struct StartForm {
     name: String,
     password: String,
     now: Option<i64>,
 }
 
 #[derive(Deserialize)]
-struct Join {
+struct JoinForm {
     token: String,
     now: Option<i64>,
 }
@@ -120,14 +120,14 @@ fn is_reading(request: &Request) -> bool {
     [Method::GET, Method::HEAD].contains(request.method())
 }
 
-impl Welcome {
-    pub fn new(board: Arc<Board>) -> Welcome {
-        Welcome { board, reading: smol::lock::Mutex::new(()) }
+impl SetupApi {
+    pub fn new(board: Arc<Board>) -> SetupApi {
+        SetupApi { board, reading: smol::lock::Mutex::new(()) }
     }
 
     async fn read(&self, path: &str, headers: &HeaderMap, host: String) -> Result<Response> {
         let board = self.board.clone();
-        let state = runtime::unblock(move || State::of(&board, &host));
+        let state = runtime::unblock(move || SetupState::of(&board, &host));
         match path {
             "/" => match state.await.page.and_then(|page| HeaderValue::try_from(page).ok()) {
                 Some(page) => {
@@ -162,11 +162,11 @@ impl Welcome {
         }
         match (request.method().as_str(), request.uri().path()) {
             ("POST", "/start") => {
-                let Start { name, password, now } = web::form(request).await?;
+                let StartForm { name, password, now } = web::form(request).await?;
                 setup::begin_cluster(board, &name, &password, now)?;
             }
             ("POST", "/join") => {
-                let Join { token, now } = web::form(request).await?;
+                let JoinForm { token, now } = web::form(request).await?;
                 setup::begin_join(board, settings::token(&token)?, now)?;
             }
             ("POST", "/erase") => setup::begin_erasing(board)?,
@@ -184,7 +184,7 @@ impl Welcome {
 }
 
 #[async_trait]
-impl Service for Welcome {
+impl Service for SetupApi {
     fn name(&self) -> &'static str {
         "set-up page"
     }

@@ -15,7 +15,7 @@ const PART: &str = "log";
 const MAX_TERMS: usize = 100_000;
 
 #[derive(Default)]
-pub(super) struct Look {
+pub(super) struct LogSummary {
     pub(super) incarnation: Option<Incarnation>,
     pub(super) hard_state: Option<HardState>,
     /// Up to where it was truncated.
@@ -28,8 +28,8 @@ pub(super) struct Look {
     first: Option<u64>,
 }
 
-pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
-    let mut look = Look::default();
+pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> LogSummary {
+    let mut look = LogSummary::default();
     let mut format = None;
     let found = pages.walk(&["meta", "entries"], &mut |table, key, value| match log_row(table, key, value) {
         Ok(LogRow::Entry(entry)) => take(&mut look, entry, findings),
@@ -54,7 +54,7 @@ pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
     look
 }
 
-fn take(look: &mut Look, entry: raft::eraftpb::Entry, findings: &mut Findings) {
+fn take(look: &mut LogSummary, entry: raft::eraftpb::Entry, findings: &mut Findings) {
     look.entries += 1;
     let at = Applied { index: entry.index, term: entry.term };
     if look.first.is_none() {
@@ -89,7 +89,7 @@ fn take(look: &mut Look, entry: raft::eraftpb::Entry, findings: &mut Findings) {
 }
 
 /// What the marks say of the entries.
-fn bounds(look: &mut Look, findings: &mut Findings) {
+fn bounds(look: &mut LogSummary, findings: &mut Findings) {
     if let Some(first) = look.first {
         if first > look.mark.index + 1 {
             let what = format!("it was truncated up to entry {}, but starts at {first}", look.mark.index);

@@ -41,7 +41,7 @@ const MEND_BLOCKS: &str =
     index, and fetches the rest from the other peers";
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wish {
+pub struct CheckOptions {
     /// Read every block and check its hash.
     pub blocks: bool,
 }
@@ -59,7 +59,7 @@ pub struct Finding {
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Report {
+pub struct CheckReport {
     pub folder: String,
     /// Whether a daemon runs on it: then this is what it had on disk at one moment.
     pub beside_daemon: bool,
@@ -82,7 +82,7 @@ pub struct Report {
     pub findings: Vec<Finding>,
 }
 
-impl Report {
+impl CheckReport {
     pub fn is_damaged(&self) -> bool {
         self.findings.iter().any(|finding| !finding.note)
     }
@@ -186,7 +186,11 @@ impl Findings {
 ///
 /// # Errors
 /// There is no data, or the configuration cannot be read. Damage is no error: it is in the report.
-pub fn examine(folder: &PeerFolder, wish: Wish, progress: &mut dyn FnMut(u64, u64)) -> Result<Report> {
+pub fn examine(
+    folder: &PeerFolder,
+    options: CheckOptions,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<CheckReport> {
     let (config, _) = Config::load(folder, &Env::process())?;
     let lock: Option<FolderLock> = match folder.lock("state check") {
         Ok(lock) => Some(lock),
@@ -207,7 +211,7 @@ pub fn examine(folder: &PeerFolder, wish: Wish, progress: &mut dyn FnMut(u64, u6
         if let Err(cause) = removable::look(&place) {
             findings.add("blocks", "disk", false, cause.message(), "check again once the disk is connected");
         }
-        report.blocks = blocks::look(&blocks, lock.is_none(), wish.blocks, progress, &mut findings);
+        report.blocks = blocks::look(&blocks, lock.is_none(), options.blocks, progress, &mut findings);
         report.findings.extend(findings.done());
     }
     for finding in &mut report.findings {
@@ -217,15 +221,15 @@ pub fn examine(folder: &PeerFolder, wish: Wish, progress: &mut dyn FnMut(u64, u6
 }
 
 /// Looks at the folder of an embedded node that is stopped, reading every block.
-pub fn examine_blocks(folder: &Path) -> Report {
-    let (mut report, mut findings) = (Report::default(), Findings::default());
+pub fn examine_blocks(folder: &Path) -> CheckReport {
+    let (mut report, mut findings) = (CheckReport::default(), Findings::default());
     report.blocks = blocks::look(folder, false, true, &mut |_, _| (), &mut findings);
     report.findings = findings.done();
     report
 }
 
 /// Looks at the two environments of a data folder; `beside` a daemon that has them open.
-pub fn examine_data(data: &Path, beside: bool) -> Report {
+pub fn examine_data(data: &Path, beside: bool) -> CheckReport {
     let mut looks = 0;
     loop {
         looks += 1;
@@ -238,9 +242,9 @@ pub fn examine_data(data: &Path, beside: bool) -> Report {
 }
 
 /// One look; whether log and state contradict each other.
-fn look(data: &Path, beside: bool) -> (Report, bool) {
+fn look(data: &Path, beside: bool) -> (CheckReport, bool) {
     let mut findings = Findings::default();
-    let mut report = Report { beside_daemon: beside, ..Report::default() };
+    let mut report = CheckReport { beside_daemon: beside, ..CheckReport::default() };
     let state_held = match inspect::state_dir(data) {
         Ok(Some(dir)) => inspect::hold(&dir, beside),
         Ok(None) => Err(Error::corrupt("there is none")),
@@ -278,7 +282,7 @@ fn look(data: &Path, beside: bool) -> (Report, bool) {
 }
 
 /// What log and state say of each other; whether they contradict.
-fn cross(log: &log::Look, state: &state::Look, findings: &mut Findings) -> bool {
+fn cross(log: &log::LogSummary, state: &state::StateSummary, findings: &mut Findings) -> bool {
     let before = findings.all.len();
     let part = "log and state";
     if state.applied.index < log.mark.index {

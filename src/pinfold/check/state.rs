@@ -18,14 +18,14 @@ const PART: &str = "state";
 const MAX_SMALL: usize = 100_000;
 
 #[derive(Default)]
-pub(super) struct Look {
+pub(super) struct StateSummary {
     pub(super) applied: Applied,
     pub(super) digest: u128,
     pub(super) members: Vec<Member>,
     pub(super) rows: BTreeMap<String, u64>,
 }
 
-struct Gathered {
+struct ScannedRows {
     sum: digest::DigestBuilder,
     /// Members and small records, for a machine over them.
     small: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
@@ -38,8 +38,8 @@ struct Gathered {
     format: bool,
 }
 
-pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
-    let mut g = Gathered {
+pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> StateSummary {
+    let mut g = ScannedRows {
         sum: digest::DigestBuilder::default(),
         small: Vec::new(),
         keys: RandomState::new(),
@@ -64,7 +64,7 @@ pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
         let what = format!("{} local records belong to removed pins: the tracker unpins them", g.strays);
         findings.note(PART, "strays", what);
     }
-    let mut look = Look {
+    let mut look = StateSummary {
         applied: g.applied.unwrap_or_default(),
         digest: g.sum.digest,
         members: Vec::new(),
@@ -74,7 +74,7 @@ pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
     look
 }
 
-fn take(g: &mut Gathered, table: &str, key: &[u8], value: &[u8], findings: &mut Findings) {
+fn take(g: &mut ScannedRows, table: &str, key: &[u8], value: &[u8], findings: &mut Findings) {
     let replicated = match table {
         "pins" => Some(Table::Pins),
         "members" => Some(Table::Members),
@@ -127,13 +127,13 @@ fn take(g: &mut Gathered, table: &str, key: &[u8], value: &[u8], findings: &mut 
     }
 }
 
-fn small(g: &mut Gathered, table: Table, key: &[u8], value: &[u8]) {
+fn small(g: &mut ScannedRows, table: Table, key: &[u8], value: &[u8]) {
     if g.small.len() < MAX_SMALL {
         g.small.push((table, key.to_vec(), Some(value.to_vec())));
     }
 }
 
-fn pin(g: &mut Gathered, key: &[u8], value: &[u8], findings: &mut Findings) {
+fn pin(g: &mut ScannedRows, key: &[u8], value: &[u8], findings: &mut Findings) {
     match Pin::decode(value) {
         Ok(pin) if pin.cid.to_bytes() != key => {
             findings.damage(
@@ -159,7 +159,7 @@ fn pin(g: &mut Gathered, key: &[u8], value: &[u8], findings: &mut Findings) {
 }
 
 /// What only the small records together say: members, Raft's configuration, the digest.
-fn machine(g: Gathered, look: &mut Look, findings: &mut Findings) {
+fn machine(g: ScannedRows, look: &mut StateSummary, findings: &mut Findings) {
     let stored = g.sum.stored;
     let store = MemoryState::new();
     let applied = Some(Applied { index: look.applied.index.max(1), ..look.applied });

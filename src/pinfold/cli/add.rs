@@ -7,12 +7,12 @@ use super::client::Query;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
 use super::files::{shown, tell_renamed, tree_path};
-use super::look::Look;
 use super::output::Encoding;
 use super::pinning::PinWords;
+use super::preflight::Preflight;
 use super::progress::{Progress, Unit};
-use super::upload::{self, Notes, Rules, Source};
-use super::wait::{self, Waiting};
+use super::upload::{self, UploadRules, UploadSource, UploadWarnings};
+use super::wait::{self, WaitOptions};
 use super::{commands, merge, text};
 use hyper::Method;
 use pinfold_base::advice::{here, quoted};
@@ -35,15 +35,15 @@ const SHARD_SIZE: u64 = 100 << 20;
 pub(super) const SKIP_HINT: &str = " (--skip-unreadable adds the rest)";
 
 /// An upload as the command line describes it.
-pub(super) struct Request<'a> {
+pub(super) struct AddRequest<'a> {
     pub(super) args: &'a commands::Add,
-    pub(super) sources: Vec<Source>,
-    pub(super) rules: Rules,
+    pub(super) sources: Vec<UploadSource>,
+    pub(super) rules: UploadRules,
     pub(super) query: Query,
-    pub(super) notes: Notes,
+    pub(super) notes: UploadWarnings,
 }
 
-impl Request<'_> {
+impl AddRequest<'_> {
     pub(super) fn address(&self, is_streamed: bool) -> String {
         let mut query = self.query.clone();
         query.add("stream-channels", &is_streamed.to_string());
@@ -56,7 +56,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     if args.quick && !args.merge {
         return Err(Failure::Usage("--quick needs --merge".into()));
     }
-    let rules = Rules {
+    let rules = UploadRules {
         folders: args.recursive || ctl.own,
         hidden: args.hidden,
         nocopy: args.nocopy,
@@ -67,17 +67,17 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         dereference: args.dereference_symlinks,
     };
     let wait = ctl.waiting(true, args.wait, args.wait_limit, args.wait_timeout.as_deref());
-    let waiting = Waiting { wait: wait.wait && !args.no_pin, ..wait };
+    let waiting = WaitOptions { wait: wait.wait && !args.no_pin, ..wait };
     let limit = wait::timeout(&waiting)?;
     let allocations = ctl.boards(args.allocations.as_deref())?;
     let query = query(args, ctl.own, allocations.as_deref())?;
-    let sources = args.paths.iter().map(|word| Source::of(word, rules)).collect::<Outcome<Vec<_>>>()?;
+    let sources = args.paths.iter().map(|word| UploadSource::of(word, rules)).collect::<Outcome<Vec<_>>>()?;
 
-    let request = Request { args, sources, rules, query, notes: Notes::default() };
+    let request = AddRequest { args, sources, rules, query, notes: UploadWarnings::default() };
     let (root, uploaded, hidden) = match if args.merge { merge::run(ctl.client, &request)? } else { None } {
         Some(merged) => (show_all(ctl, args, merged.lines)?, merged.uploaded, merged.hidden),
         None => {
-            let look = Look::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
+            let look = Preflight::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
             let hidden = report_look(&look);
             let root = send_all(ctl, &request, look)?;
             (root.clone(), root.cid, hidden)
@@ -126,7 +126,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
 }
 
 /// Names what is skipped. Returns what to say about hidden files at the end.
-pub(super) fn report_look(look: &Look) -> Option<String> {
+pub(super) fn report_look(look: &Preflight) -> Option<String> {
     if !look.skipped.is_empty() {
         tell(&format!("skipped:{}", look.named()));
     }
@@ -134,7 +134,7 @@ pub(super) fn report_look(look: &Look) -> Option<String> {
 }
 
 /// Uploads everything and prints the results. Returns the last one.
-fn send_all(ctl: &mut Ctl<'_>, request: &Request<'_>, look: Look) -> Outcome<AddedOutput> {
+fn send_all(ctl: &mut Ctl<'_>, request: &AddRequest<'_>, look: Preflight) -> Outcome<AddedOutput> {
     let args = request.args;
     let progress = Progress::start("adding", Unit::Bytes, look.bytes);
     let upload = upload::start(

@@ -21,14 +21,14 @@ pub(super) mod inventory;
 mod stream;
 
 pub(super) use folder::into_folder;
-pub(super) use stream::{into_stream, Tar};
+pub(super) use stream::{into_stream, TarTarget};
 
-use super::backup::checked::Checked;
-use super::backup::damage::{AffectedFile, Findings};
-use super::backup::list::{pins, Listed};
-use super::backup::pack::{self, Pack, Packed};
-use super::backup::source::Source;
-use super::client::stream::Answer;
+use super::backup::checked::VerifiedSource;
+use super::backup::damage::{AffectedFile, DamageReport};
+use super::backup::list::{pins, ListedContent};
+use super::backup::pack::{self, Pack, PackedPin};
+use super::backup::source::BackupBlocks;
+use super::client::stream::StreamedResponse;
 use super::client::Client;
 use super::failure::{Failure, Outcome};
 use super::humanize;
@@ -55,36 +55,36 @@ const MAX_DIRECT: usize = 4 << 20;
 
 /// The name of a file with blocks of one pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Archive {
+pub(super) enum ArchiveName {
     Whole(Cid),
     Partial(Cid),
     /// A tar tells the length of a file before its bytes, so in a stream a large archive comes in numbered pieces.
     Piece(Cid, u32),
 }
 
-impl Archive {
-    pub(super) fn of(name: &str) -> Option<Archive> {
+impl ArchiveName {
+    pub(super) fn of(name: &str) -> Option<ArchiveName> {
         let (cid, ending) = name.split_once('.')?;
         let cid = cid.parse().ok()?;
         match ending {
-            "car" => Some(Archive::Whole(cid)),
-            "partial.car" => Some(Archive::Partial(cid)),
-            _ => Some(Archive::Piece(cid, ending.strip_prefix("car.")?.parse().ok()?)),
+            "car" => Some(ArchiveName::Whole(cid)),
+            "partial.car" => Some(ArchiveName::Partial(cid)),
+            _ => Some(ArchiveName::Piece(cid, ending.strip_prefix("car.")?.parse().ok()?)),
         }
     }
 
     pub(super) fn cid(self) -> Cid {
-        let (Archive::Whole(cid) | Archive::Partial(cid) | Archive::Piece(cid, _)) = self;
+        let (ArchiveName::Whole(cid) | ArchiveName::Partial(cid) | ArchiveName::Piece(cid, _)) = self;
         cid
     }
 }
 
-impl fmt::Display for Archive {
+impl fmt::Display for ArchiveName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Archive::Whole(cid) => write!(f, "{cid}.car"),
-            Archive::Partial(cid) => write!(f, "{cid}.partial.car"),
-            Archive::Piece(cid, number) => write!(f, "{cid}.car.{number:06}"),
+            ArchiveName::Whole(cid) => write!(f, "{cid}.car"),
+            ArchiveName::Partial(cid) => write!(f, "{cid}.partial.car"),
+            ArchiveName::Piece(cid, number) => write!(f, "{cid}.car.{number:06}"),
         }
     }
 }
@@ -101,7 +101,7 @@ pub(super) fn names_in(folder: &Path) -> Result<Vec<String>> {
 }
 
 #[derive(Default, Serialize)]
-pub(super) struct Copied {
+pub(super) struct CopySummary {
     /// Pins whose content the backup holds.
     pins: u64,
     new: u64,
@@ -112,7 +112,7 @@ pub(super) struct Copied {
     affected_files: Vec<AffectedFile>,
 }
 
-impl Copied {
+impl CopySummary {
     /// What to say of the content that is in `place`.
     pub(super) fn text(&self, place: &str) -> String {
         let size = humanize::bytes(self.bytes);
@@ -129,9 +129,9 @@ impl Copied {
 /// The archive of a pin, which the peer is asked for when it is first read. A failure looks like its end.
 struct Download<'a> {
     client: &'a Client,
-    pin: &'a Listed,
+    pin: &'a ListedContent,
     counter: Counter,
-    answer: Option<Answer>,
+    answer: Option<StreamedResponse>,
     piece: Bytes,
     bytes: u64,
     failure: Option<Failure>,
@@ -177,11 +177,11 @@ impl Read for Download<'_> {
     }
 }
 
-impl Source for Download<'_> {}
+impl BackupBlocks for Download<'_> {}
 
 /// Where archives go.
-trait Target {
-    fn has(&self, _pin: &Listed) -> bool {
+trait ArchiveTarget {
+    fn has(&self, _pin: &ListedContent) -> bool {
         false
     }
 
@@ -189,19 +189,19 @@ trait Target {
     fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome;
 
     /// Writes an archive that begins with `start`, and may turn out to lack blocks.
-    fn write_archive(&mut self, cid: Cid, start: Vec<u8>, rest: &mut Checked<'_>) -> Outcome;
+    fn write_archive(&mut self, cid: Cid, start: Vec<u8>, rest: &mut VerifiedSource<'_>) -> Outcome;
 
     /// If it has a part of a pin, adds the blocks of `source` to that; what it has then.
-    fn complete(&mut self, _cid: Cid, _source: &mut dyn Source) -> Outcome<Option<CompletenessCheck>> {
+    fn complete(&mut self, _cid: Cid, _source: &mut dyn BackupBlocks) -> Outcome<Option<CompletenessCheck>> {
         Ok(None)
     }
 }
 
 /// Copies the content of a list's pins that the target lacks.
-fn copy(client: &Client, list: &File, target: &mut dyn Target) -> Outcome<Copied> {
+fn copy(client: &Client, list: &File, target: &mut dyn ArchiveTarget) -> Outcome<CopySummary> {
     let progress = Progress::start("copying", Unit::Bytes, 0);
-    let mut copied = Copied::default();
-    let mut findings = Findings::default();
+    let mut copied = CopySummary::default();
+    let mut findings = DamageReport::default();
     let mut pack = Pack::default();
     for pin in pins(list) {
         let pin = pin?;
@@ -247,9 +247,9 @@ fn copy(client: &Client, list: &File, target: &mut dyn Target) -> Outcome<Copied
 
 /// Writes an archive, or adds it to `pack` if it is small and whole; what the target has of the pin then.
 fn copy_one(
-    pin: &Listed,
+    pin: &ListedContent,
     download: &mut Download<'_>,
-    target: &mut dyn Target,
+    target: &mut dyn ArchiveTarget,
     pack: &mut Pack,
 ) -> Outcome<CompletenessCheck> {
     let is_direct = pin.mode == PinMode::Direct;
@@ -257,25 +257,25 @@ fn copy_one(
         return Ok(dag);
     }
     let limit = if is_direct { MAX_DIRECT } else { pack::SMALL };
-    let mut archive = Checked::of(pin.cid, download);
+    let mut archive = VerifiedSource::of(pin.cid, download);
     let mut start = Vec::new();
     archive.by_ref().take(limit as u64 + 1).read_to_end(&mut start).context("reading an archive")?;
     if start.len() <= limit && archive.dag.covers(&pin.cid, pin.mode) {
         let blocks = Bytes::from(start).slice(car::header(&[pin.cid]).len()..);
-        pack.pins.push(Packed { cid: pin.cid, mode: pin.mode, blocks });
+        pack.pins.push(PackedPin { cid: pin.cid, mode: pin.mode, blocks });
     } else if archive.dag.blocks() > 0 {
         target.write_archive(pin.cid, start, &mut archive)?;
     }
     Ok(archive.dag)
 }
 
-fn write_small(mut pack: Pack, target: &mut dyn Target) -> Outcome {
+fn write_small(mut pack: Pack, target: &mut dyn ArchiveTarget) -> Outcome {
     if pack.pins.len() < MIN_PACKED {
         // Only an index can say that an archive has just the first block: the pin may become recursive later.
         let (single, direct): (Vec<_>, _) =
             pack.pins.into_iter().partition(|pin| pin.mode == PinMode::Recursive);
         for pin in single {
-            target.write(&Archive::Whole(pin.cid).to_string(), &pin.archive())?;
+            target.write(&ArchiveName::Whole(pin.cid).to_string(), &pin.archive())?;
         }
         pack.pins = direct;
     }
@@ -294,15 +294,15 @@ mod tests {
     fn names_say_what_a_file_is() {
         let cid: Cid = "bafkqaaa".parse().expect("a CID");
         for archive in [
-            Archive::Whole(cid),
-            Archive::Partial(cid),
-            Archive::Piece(cid, 1),
-            Archive::Piece(cid, 1_234_567),
+            ArchiveName::Whole(cid),
+            ArchiveName::Partial(cid),
+            ArchiveName::Piece(cid, 1),
+            ArchiveName::Piece(cid, 1_234_567),
         ] {
-            assert_eq!(Archive::of(&archive.to_string()), Some(archive));
+            assert_eq!(ArchiveName::of(&archive.to_string()), Some(archive));
         }
         for other in ["bafkqaaa", "x.car", "bafkqaaa.car.part", "bafkqaaa.carx", "pinset-000001.ndjson"] {
-            assert_eq!(Archive::of(other), None, "{other}");
+            assert_eq!(ArchiveName::of(other), None, "{other}");
         }
     }
 }

@@ -26,7 +26,7 @@ mod snapshot;
 pub(super) mod source;
 mod verify;
 
-use super::archives::{self, Copied, Tar};
+use super::archives::{self, CopySummary, TarTarget};
 use super::client::Client;
 use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
@@ -34,7 +34,7 @@ use super::output::{pretty, Encoding, Output};
 use super::service;
 use super::text::plain;
 use hyper::Method;
-use manifest::{read_json, sha256, to_json, Content, Manifest, Part};
+use manifest::{read_json, sha256, to_json, BackupPart, ContentCoverage, Manifest};
 use pinfold_base::advice::here;
 use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Result};
@@ -42,7 +42,7 @@ use pinfold_cluster::backup::{LeftOut, SavedSecrets};
 use pinfold_config::{PeerFolder, ProgramName};
 use pinfold_state::transfer::BackupRotation;
 use serde_json::json;
-use snapshot::{Fetched, WithSecrets};
+use snapshot::{FetchedSnapshot, WithSecrets};
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
@@ -115,13 +115,13 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         }
         arriving => arriving?,
     };
-    let shelf = BackupRotation::of(&dir)?;
+    let rotation = BackupRotation::of(&dir)?;
     let fetched = arriving.fetch(&dir)?;
-    into_folder(client, &dir, store(shelf, &dir, fetched, args)?, args.content, encoding)
+    into_folder(client, &dir, store(rotation, &dir, fetched, args)?, args.content, encoding)
 }
 
 /// The newest backup of a folder.
-struct Stored {
+struct LatestBackup {
     number: u64,
     /// `None` if an earlier release wrote it.
     manifest: Option<Manifest>,
@@ -131,26 +131,36 @@ struct Stored {
     not_saved: Option<&'static str>,
 }
 
-fn store(shelf: BackupRotation, dir: &Path, fetched: Fetched, args: &commands::Backup) -> Result<Stored> {
+fn store(
+    rotation: BackupRotation,
+    dir: &Path,
+    fetched: FetchedSnapshot,
+    args: &commands::Backup,
+) -> Result<LatestBackup> {
     let pins = fetched.manifest.pins;
-    let newest = shelf.newest().and_then(|list| BackupRotation::number_of(list.file_name()?.to_str()?));
+    let newest = rotation.newest().and_then(|list| BackupRotation::number_of(list.file_name()?.to_str()?));
     if let Some(number) = newest {
-        let open = |part: Part| File::open(dir.join(part.name(number))).ok();
-        let manifest = open(Part::Manifest).and_then(|file| Manifest::read(&file).ok());
+        let open = |part: BackupPart| File::open(dir.join(part.name(number))).ok();
+        let manifest = open(BackupPart::Manifest).and_then(|file| Manifest::read(&file).ok());
         let has_pins =
-            open(Part::List).and_then(|list| list.metadata().ok()).is_none_or(|list| list.len() > 0);
+            open(BackupPart::List).and_then(|list| list.metadata().ok()).is_none_or(|list| list.len() > 0);
         if pins == 0 && has_pins {
             let why = "the peer has no pins, and an empty backup does not replace existing ones";
-            return Ok(Stored { number, manifest, pins, not_saved: Some(why) });
+            return Ok(LatestBackup { number, manifest, pins, not_saved: Some(why) });
         }
         if manifest.as_ref().is_some_and(|old| is_unchanged(&fetched, old, open)) {
-            return Ok(Stored { number, manifest, pins, not_saved: Some("nothing has changed since then") });
+            return Ok(LatestBackup {
+                number,
+                manifest,
+                pins,
+                not_saved: Some("nothing has changed since then"),
+            });
         }
     }
     let number = newest.map_or(1, |newest| newest.saturating_add(1));
-    let Fetched { mut manifest, mut files, .. } = fetched;
-    manifest.content = if args.content { Content::Unfinished } else { Content::None };
-    let mut room = Room::on(dir);
+    let FetchedSnapshot { mut manifest, mut files, .. } = fetched;
+    manifest.content = if args.content { ContentCoverage::Unfinished } else { ContentCoverage::None };
+    let mut room = DiskReserve::on(dir);
     let mut copy = |mut file: File, out: &mut dyn Write| {
         let writing = || format!("writing a backup to {}", dir.display());
         room.take(usize::try_from(file.metadata().context(writing())?.len()).unwrap_or(usize::MAX))?;
@@ -158,29 +168,31 @@ fn store(shelf: BackupRotation, dir: &Path, fetched: Fetched, args: &commands::B
     };
     // What an interrupted backup left under this number must not become part of this one.
     remove_strays(dir)?;
-    let added = shelf.add(args.keep.unwrap_or(KEEP), |out| {
-        files.remove(&Part::List).map_or(Ok(()), |list| copy(list, out))?;
+    let added = rotation.add(args.keep.unwrap_or(KEEP), |out| {
+        files.remove(&BackupPart::List).map_or(Ok(()), |list| copy(list, out))?;
         for (part, file) in files {
             write_private_with(&dir.join(part.name(number)), |out| copy(file, out))?;
         }
-        write_private(&dir.join(Part::Manifest.name(number)), &to_json(&manifest)?)
+        write_private(&dir.join(BackupPart::Manifest.name(number)), &to_json(&manifest)?)
     });
     added.and(remove_strays(dir))?;
-    Ok(Stored { number, manifest: Some(manifest), pins, not_saved: None })
+    Ok(LatestBackup { number, manifest: Some(manifest), pins, not_saved: None })
 }
 
 /// Whether an older backup is intact, and holds just what was fetched.
-fn is_unchanged(new: &Fetched, old: &Manifest, open: impl Fn(Part) -> Option<File>) -> bool {
-    let is_intact = |(part, sum): (&Part, &String)| {
+fn is_unchanged(new: &FetchedSnapshot, old: &Manifest, open: impl Fn(BackupPart) -> Option<File>) -> bool {
+    let is_intact = |(part, sum): (&BackupPart, &String)| {
         open(*part).is_some_and(|file| sha256(&file).is_ok_and(|is| is == *sum))
     };
-    let has_same_secrets = match (&new.secrets, open(Part::Secrets)) {
+    let has_same_secrets = match (&new.secrets, open(BackupPart::Secrets)) {
         (Some(new), Some(file)) => read_json::<SavedSecrets>(&file).is_ok_and(|old| old.is_like(new)),
         (new, file) => new.is_none() && file.is_none(),
     };
     let new = &new.manifest;
     has_same_secrets
-        && [Part::List, Part::Entries].iter().all(|part| new.sha256.get(part) == old.sha256.get(part))
+        && [BackupPart::List, BackupPart::Entries]
+            .iter()
+            .all(|part| new.sha256.get(part) == old.sha256.get(part))
         && new.snapshot.sharing == old.snapshot.sharing
         && new.snapshot.left_out == old.snapshot.left_out
         && old.sha256.iter().all(is_intact)
@@ -189,9 +201,9 @@ fn is_unchanged(new: &Fetched, old: &Manifest, open: impl Fn(Part) -> Option<Fil
 /// Removes the files of backups whose list is gone.
 fn remove_strays(dir: &Path) -> Result<()> {
     for name in archives::names_in(dir)? {
-        if Part::of(&name)
-            .is_some_and(|(part, number)| part != Part::List && !dir.join(Part::List.name(number)).exists())
-        {
+        if BackupPart::of(&name).is_some_and(|(part, number)| {
+            part != BackupPart::List && !dir.join(BackupPart::List.name(number)).exists()
+        }) {
             let path = dir.join(name);
             fs::remove_file(&path).context(format!("removing {}", path.display()))?;
         }
@@ -203,13 +215,13 @@ fn remove_strays(dir: &Path) -> Result<()> {
 fn into_folder(
     client: &Client,
     dir: &Path,
-    stored: Stored,
+    stored: LatestBackup,
     with_content: bool,
     encoding: Encoding,
 ) -> Outcome {
-    let Stored { number, mut manifest, pins, not_saved } = stored;
+    let LatestBackup { number, mut manifest, pins, not_saved } = stored;
     let mut out = Output::stdout(encoding);
-    let list = dir.join(Part::List.name(number));
+    let list = dir.join(BackupPart::List.name(number));
     if encoding == Encoding::Text {
         out.text(&match not_saved {
             None => format!("saved {pins} pins to {}\n", list.display()),
@@ -219,14 +231,15 @@ fn into_folder(
     }
     let copied = with_content.then(|| archives::into_folder(client, dir, &list)).transpose()?;
     if let Some((manifest, copied)) = manifest.as_mut().zip(copied.as_ref()) {
-        if (manifest.content, manifest.unavailable) != (Content::Saved, copied.unavailable) {
-            manifest.content = Content::Saved;
+        if (manifest.content, manifest.unavailable) != (ContentCoverage::Saved, copied.unavailable) {
+            manifest.content = ContentCoverage::Saved;
             manifest.unavailable = copied.unavailable;
-            write_private(&dir.join(Part::Manifest.name(number)), &to_json(manifest)?)?;
+            write_private(&dir.join(BackupPart::Manifest.name(number)), &to_json(manifest)?)?;
         }
     }
-    let has_secrets = manifest.as_ref().is_some_and(|manifest| manifest.sha256.contains_key(&Part::Secrets));
-    let secrets = has_secrets.then(|| dir.join(Part::Secrets.name(number)).display().to_string());
+    let has_secrets =
+        manifest.as_ref().is_some_and(|manifest| manifest.sha256.contains_key(&BackupPart::Secrets));
+    let secrets = has_secrets.then(|| dir.join(BackupPart::Secrets.name(number)).display().to_string());
     let left_out = manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
     match (encoding, &copied) {
         (Encoding::Json, _) => out.json(&json!({
@@ -259,28 +272,29 @@ fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, encodi
             - | ssh nas 'cat >pins.tar'`";
         return Err(Failure::argument("writing the backup", here(why)));
     }
-    let Fetched { mut manifest, files, .. } = snapshot::ask(client, secrets)?.fetch(&std::env::temp_dir())?;
+    let FetchedSnapshot { mut manifest, files, .. } =
+        snapshot::ask(client, secrets)?.fetch(&std::env::temp_dir())?;
     manifest.streamed = true;
-    manifest.content = if with_content { Content::Unfinished } else { Content::None };
-    let mut tar = Tar::on_stdout();
-    tar.append_bytes(&Part::Manifest.name(ONLY), &to_json(&manifest)?)?;
+    manifest.content = if with_content { ContentCoverage::Unfinished } else { ContentCoverage::None };
+    let mut tar = TarTarget::on_stdout();
+    tar.append_bytes(&BackupPart::Manifest.name(ONLY), &to_json(&manifest)?)?;
     for (part, mut file) in &files {
         let length = file.metadata()?.len();
         tar.append(&part.name(ONLY), &mut file, length)?;
     }
-    let list = files.get(&Part::List).filter(|_| with_content);
+    let list = files.get(&BackupPart::List).filter(|_| with_content);
     let copied = list.map(|list| archives::into_stream(client, list, &mut tar)).transpose()?;
     if let Some(copied) = &copied {
-        manifest.content = Content::Saved;
+        manifest.content = ContentCoverage::Saved;
         manifest.unavailable = copied.unavailable;
-        tar.append_bytes(&Part::Manifest.name(ONLY), &to_json(&manifest)?)?;
+        tar.append_bytes(&BackupPart::Manifest.name(ONLY), &to_json(&manifest)?)?;
     }
     tar.finish()?;
-    let secrets = files.contains_key(&Part::Secrets).then(|| Part::Secrets.name(ONLY));
+    let secrets = files.contains_key(&BackupPart::Secrets).then(|| BackupPart::Secrets.name(ONLY));
     let left_out = manifest.left_out();
     if encoding == Encoding::Json {
         let report = json!({
-            "list": Part::List.name(ONLY),
+            "list": BackupPart::List.name(ONLY),
             "saved": true,
             "reason": null,
             "pins": manifest.pins,
@@ -297,7 +311,7 @@ fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, encodi
     outcome(copied.as_ref())
 }
 
-fn outcome(copied: Option<&Copied>) -> Outcome {
+fn outcome(copied: Option<&CopySummary>) -> Outcome {
     copied.is_none_or(|copied| copied.unavailable == 0).then_some(()).ok_or(Failure::Found)
 }
 
@@ -310,14 +324,14 @@ pub(super) fn tell_left_out(left_out: &[LeftOut]) -> io::Result<()> {
 }
 
 /// The room on the disk that a backup leaves to others.
-pub(super) struct Room<'a> {
+pub(super) struct DiskReserve<'a> {
     dir: &'a Path,
     unmeasured: u64,
 }
 
-impl Room<'_> {
-    pub(super) fn on(dir: &Path) -> Room<'_> {
-        Room { dir, unmeasured: MEASURE }
+impl DiskReserve<'_> {
+    pub(super) fn on(dir: &Path) -> DiskReserve<'_> {
+        DiskReserve { dir, unmeasured: MEASURE }
     }
 
     /// Refuses to go on with so many bytes more when the disk would be full soon.

@@ -3,7 +3,7 @@
 use super::commands::StateCheck;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Encoding};
-use crate::check::{self, Report, Wish};
+use crate::check::{self, CheckOptions, CheckReport};
 use pinfold_base::error::Error;
 use pinfold_config::PeerFolder;
 use std::io::{IsTerminal as _, Write as _};
@@ -14,14 +14,14 @@ use std::path::Path;
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] when something is damaged; the report has been printed then.
 pub(super) fn run(folder: &PeerFolder, args: &StateCheck, encoding: Encoding) -> Outcome {
-    let wish = Wish { blocks: args.blocks };
+    let options = CheckOptions { blocks: args.blocks };
     let folders: Vec<PeerFolder> = match args.folders.as_slice() {
         [] => vec![folder.clone()],
         named => named.iter().map(|path| PeerFolder::new(Path::new(path))).collect(),
     };
-    let mut reports: Vec<Report> = Vec::new();
+    let mut reports: Vec<CheckReport> = Vec::new();
     for folder in &folders {
-        reports.push(check::examine(folder, wish, &mut progress())?);
+        reports.push(check::examine(folder, options, &mut progress())?);
     }
     let mut out = std::io::stdout();
     if args.json || encoding == Encoding::Json {

@@ -11,11 +11,11 @@
 //! Parsing, help, completions and manual pages go by these declarations (docs/design/decisions/0026-commands.md).
 //! Where a command stands among the others is said in [`super::table`].
 
+use super::args::ParsedArgs;
 use super::failure::Failure;
-use super::given::Given;
 use super::manual::values::Values;
 use super::manual::{PAGES, SHELLS};
-use super::table::{command, Command, Flag, Programs, Side, ANY};
+use super::table::{command, Command, CommandSide, Flag, Programs, ANY};
 
 macro_rules! commands {
     ($(
@@ -35,7 +35,7 @@ macro_rules! commands {
                 /// As it is shown and read.
                 pub const COMMAND: Command = $command.flags(&[$( $flag, )*]).read_by($name::read);
 
-                fn read(given: &Given) -> Result<Parsed, Failure> {
+                fn read(given: &ParsedArgs) -> Result<Parsed, Failure> {
                     let _ = given;
                     Ok(Parsed::$name($name {
                         $( $field: given.own.read(&$flag)?, )*
@@ -127,7 +127,7 @@ const PASSWORD_STDIN: Flag =
     Flag::switch("password-stdin", &[], "read the password from standard input instead of asking");
 
 commands! {
-    Init = command("init", Programs::PS, Side::Local, "Creates a configuration and an identity")
+    Init = command("init", Programs::PS, CommandSide::Local, "Creates a configuration and an identity")
         .args("[http-source-url]", 0, 1)
         .details(
             "Writes service.json and identity.json to the folder. An existing identity is never overwritten. Reading \
@@ -148,7 +148,7 @@ commands! {
         [source: Option<String>]
     }
 
-    Daemon = command("daemon", Programs::PS, Side::Local, "Runs the peer")
+    Daemon = command("daemon", Programs::PS, CommandSide::Local, "Runs the peer")
         .text_only()
         .details("Runs until SIGINT, SIGTERM or SIGHUP. Run `init` (or `up`, or `join`) first.") => {
         bootstrap: Option<String> = Flag::value("bootstrap", &["j"], "ADDRESSES", "join the cluster of these peers \
@@ -161,7 +161,7 @@ commands! {
         insecure_no_secret: bool = INSECURE,
     }
 
-    Up = command("up", Programs::P, Side::Local, "Runs a peer, creating its configuration if there is none")
+    Up = command("up", Programs::P, CommandSide::Local, "Runs a peer, creating its configuration if there is none")
         .text_only()
         .details(
             "In a fresh folder: creates identity, secret and configuration, picks free ports if the usual ones are \
@@ -178,7 +178,7 @@ commands! {
         insecure_no_secret: bool = INSECURE,
     }
 
-    Join = command("join", Programs::P, Side::Local, "Creates a peer that joins a cluster, and runs it")
+    Join = command("join", Programs::P, CommandSide::Local, "Creates a peer that joins a cluster, and runs it")
         .text_only()
         .args("[TOKEN]", 0, 1)
         .details(
@@ -199,7 +199,7 @@ commands! {
         [token: Option<String>]
     }
 
-    Invite = command("invite", Programs::P, Side::Local, "Prints a token that lets another board join")
+    Invite = command("invite", Programs::P, CommandSide::Local, "Prints a token that lets another board join")
         .args("[ls | rm ID]", 0, 2)
         .completed_by(Values::Words(&["ls", "rm"]))
         .details(
@@ -215,7 +215,7 @@ commands! {
         [what: Vec<String>]
     }
 
-    Open = command("open", Programs::P, Side::Local, "Lets other boards in, and people with their phones and laptops")
+    Open = command("open", Programs::P, CommandSide::Local, "Lets other boards in, and people with their phones and laptops")
         .details(
             "Opens the ports between boards, which the cluster's secret protects. That takes effect at the next start; \
              `sudo pinfold open` restarts this machine's service. With --user, or after a yes at the question, it also \
@@ -230,13 +230,13 @@ commands! {
         new_authority: bool = Flag::switch("new-authority", &[], "replace the cluster's certificate authority; devices have to install the new one"),
     }
 
-    Close = command("close", Programs::P, Side::Local, "Closes the web page and the APIs to other machines")
+    Close = command("close", Programs::P, CommandSide::Local, "Closes the web page and the APIs to other machines")
         .details(
             "Takes effect at once, on this board. Users and tokens are kept. The ports between boards and the metrics \
              stay as they are.",
         ) => {}
 
-    Public = command("public", Programs::P, Side::Local, "Puts this board on the public IPFS network, or marks content as public")
+    Public = command("public", Programs::P, CommandSide::Local, "Puts this board on the public IPFS network, or marks content as public")
         .args("[path or CID]", 0, 1)
         .completed_by(Values::Path)
         .details(
@@ -249,13 +249,13 @@ commands! {
         [what: Option<String>]
     }
 
-    Private = command("private", Programs::P, Side::Local, "Takes this board off the public network, or marks content as private")
+    Private = command("private", Programs::P, CommandSide::Local, "Takes this board off the public network, or marks content as private")
         .args("[path or CID]", 0, 1)
         .completed_by(Values::Path) => {
         [what: Option<String>]
     }
 
-    KeyExport = command("export", Programs::P, Side::Client, "Saves the private key of an IPNS name in Kubo's format")
+    KeyExport = command("export", Programs::P, CommandSide::Client, "Saves the private key of an IPNS name in Kubo's format")
         .args("<name>", 1, 1)
         .details(
             "For admins. Whoever has the file can change what the name points to. `ipfs key import` reads it, and \
@@ -265,7 +265,7 @@ commands! {
         [name: String]
     }
 
-    Login = command("login", Programs::P, Side::Client, "Connects this computer's commands to a cluster")
+    Login = command("login", Programs::P, CommandSide::Client, "Connects this computer's commands to a cluster")
         .args("<URL>", 1, 1)
         .details(
             "Shows the certificate's fingerprint, asks for the name and password of an admin or member, and stores a token in \
@@ -278,9 +278,9 @@ commands! {
         [url: String]
     }
 
-    Logout = command("logout", Programs::P, Side::Client, "Deletes the token that `login` has stored") => {}
+    Logout = command("logout", Programs::P, CommandSide::Client, "Deletes the token that `login` has stored") => {}
 
-    UserAdd = command("add", Programs::P, Side::Client, "Adds a user, for every board and every API")
+    UserAdd = command("add", Programs::P, CommandSide::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)
         .details(
             "An admin manages boards, users and publishing. A member keeps files, and a guest only reads them. A read-only \
@@ -293,22 +293,22 @@ commands! {
         [name: String]
     }
 
-    UserLs = command("ls", Programs::P, Side::Client, "Lists the users") => {}
+    UserLs = command("ls", Programs::P, CommandSide::Client, "Lists the users") => {}
 
-    UserPassword = command("password", Programs::P, Side::Client, "Sets a new password, and ends the user's sessions and tokens")
+    UserPassword = command("password", Programs::P, CommandSide::Client, "Sets a new password, and ends the user's sessions and tokens")
         .args("<name>", 1, 1)
         .details("On a board itself this needs no password, so it also helps when one is forgotten.") => {
         password_stdin: bool = PASSWORD_STDIN,
         [name: String]
     }
 
-    UserRole = command("role", Programs::P, Side::Client, "Changes what a user may do, and ends their sessions and tokens")
+    UserRole = command("role", Programs::P, CommandSide::Client, "Changes what a user may do, and ends their sessions and tokens")
         .args("<name> admin|member|guest|read-only", 2, 2)
         .details("`read-write` is another word for admin. The last admin can be demoted only on a board itself.") => {
         [words: Vec<String>]
     }
 
-    UserRm = command("rm", Programs::P, Side::Client, "Removes a user, with their sessions, tokens, links and invitations")
+    UserRm = command("rm", Programs::P, CommandSide::Client, "Removes a user, with their sessions, tokens, links and invitations")
         .args("<name>", 1, 1)
         .details(
             "Without a flag, a terminal is asked about the user's private folder. Otherwise it is kept as \"NAME (removed)\", \
@@ -319,7 +319,7 @@ commands! {
         [name: String]
     }
 
-    TokenAdd = command("add", Programs::P, Side::Client, "Creates a token for a program, and prints it once")
+    TokenAdd = command("add", Programs::P, CommandSide::Client, "Creates a token for a program, and prints it once")
         .args("<name>", 1, 1)
         .details("Send it as `Authorization: Bearer TOKEN`, or as the password with any user name.") => {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long it is valid: 12h, 90d").or("until it is removed"),
@@ -331,19 +331,19 @@ commands! {
         [name: String]
     }
 
-    TokenLs = command("ls", Programs::P, Side::Client, "Lists the tokens, and when each was last used") => {}
+    TokenLs = command("ls", Programs::P, CommandSide::Client, "Lists the tokens, and when each was last used") => {}
 
-    TokenRm = command("rm", Programs::P, Side::Client, "Revokes a token on all boards")
+    TokenRm = command("rm", Programs::P, CommandSide::Client, "Revokes a token on all boards")
         .args("<name>", 1, 1) => {
         [name: String]
     }
 
-    Audit = command("audit", Programs::P, Side::Client, "Shows who changed users, tokens, boards, settings and sharing, or deleted for good")
+    Audit = command("audit", Programs::P, CommandSide::Client, "Shows who changed users, tokens, boards, settings and sharing, or deleted for good")
         .details("Newest first, with times in UTC. The cluster keeps the last 10,000 records.") => {
         limit: Option<usize> = Flag::value("limit", &[], "N", "how many records to show; 0 for all").or("50"),
     }
 
-    SwarmKey = command("swarm-key", Programs::P, Side::Local, "Creates the key of a private IPFS network")
+    SwarmKey = command("swarm-key", Programs::P, CommandSide::Local, "Creates the key of a private IPFS network")
         .args("[FILE]", 0, 1)
         .completed_by(Values::File)
         .details(
@@ -359,7 +359,7 @@ commands! {
         [file: Option<String>]
     }
 
-    Doctor = command("doctor", Programs::P, Side::Both, "Checks everything a peer needs, and says what is wrong and how \
+    Doctor = command("doctor", Programs::P, CommandSide::Both, "Checks everything a peer needs, and says what is wrong and how \
         to fix it")
         .details(
             "Works whether or not the daemon is running, and changes nothing. Each line is OK, WARN or FAIL, with a \
@@ -368,17 +368,17 @@ commands! {
         all: bool = Flag::switch("all", &["a"], "on a terminal, list the checks that passed too"),
     }
 
-    HashPassword = command("hash-password", Programs::P, Side::Local, "Reads a password and prints its hash for basic_auth_credentials")
+    HashPassword = command("hash-password", Programs::P, CommandSide::Local, "Reads a password and prints its hash for basic_auth_credentials")
         .details(
             "Asks for the password, or reads one line from standard input. Put the result into service.json instead \
              of the password: {\"user\": \"$pbkdf2-sha256$...\"}.",
         ) => {}
 
-    StateExport = command("export", Programs::PS, Side::Local, "Writes the pinset as JSON, one pin per line") => {
+    StateExport = command("export", Programs::PS, CommandSide::Local, "Writes the pinset as JSON, one pin per line") => {
         file: Option<String> = Flag::value("file", &["f"], "FILE", "where to write; standard output by default"),
     }
 
-    StateImport = command("import", Programs::PS, Side::Local, "Replaces the pinset with an exported one")
+    StateImport = command("import", Programs::PS, CommandSide::Local, "Replaces the pinset with an exported one")
         .args("[FILE]", 0, 1)
         .completed_by(Values::File)
         .details(
@@ -397,11 +397,11 @@ commands! {
         [file: Option<String>]
     }
 
-    StateCleanup = command("cleanup", Programs::PS, Side::Local, "Moves the peer's state out of the way") => {
+    StateCleanup = command("cleanup", Programs::PS, CommandSide::Local, "Moves the peer's state out of the way") => {
         force: bool = FORCE,
     }
 
-    StateUpgrade = command("upgrade", Programs::PS, Side::Local, "Upgrades data of an older version to the present format")
+    StateUpgrade = command("upgrade", Programs::PS, CommandSide::Local, "Upgrades data of an older version to the present format")
         .details(
                 "Works on a verified copy that replaces the data in one step; the old data is kept alongside. It is \
                  safe to run again, even after a power cut. With --turn it changes nothing and is meant for a peer \
@@ -414,7 +414,7 @@ commands! {
             this one, at most this long: 15m"),
     }
 
-    StateCheck = command("check", Programs::P, Side::Local, "Verifies everything this peer has on disk, without \
+    StateCheck = command("check", Programs::P, CommandSide::Local, "Verifies everything this peer has on disk, without \
         changing anything")
         .args("[FOLDER...]", 0, ANY)
         .completed_by(Values::Folder)
@@ -428,7 +428,7 @@ commands! {
         [folders: Vec<String>]
     }
 
-    StateRecover = command("recover", Programs::P, Side::Local, "Turns a survivor into a new cluster of one when the \
+    StateRecover = command("recover", Programs::P, CommandSide::Local, "Turns a survivor into a new cluster of one when the \
         majority is lost for good")
         .args("[FOLDER...]", 0, ANY)
         .completed_by(Values::Folder)
@@ -444,7 +444,7 @@ commands! {
         [folders: Vec<String>]
     }
 
-    ConfigUpgrade = command("upgrade", Programs::P, Side::Local, "Converts a service.json of any age to the present \
+    ConfigUpgrade = command("upgrade", Programs::P, CommandSide::Local, "Converts a service.json of any age to the present \
         format")
         .details(
                 "The new file means the same as the old one, which stays alongside as service.json.bak.N; an \
@@ -454,10 +454,10 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "show what would change, without changing anything"),
     }
 
-    ConfigCheck = command("check", Programs::P, Side::Local, "Checks the configuration for mistakes")
+    ConfigCheck = command("check", Programs::P, CommandSide::Local, "Checks the configuration for mistakes")
         .details("Exits with 0 if a peer would start with it, despite any warnings; otherwise with 2 and the mistake.") => {}
 
-    ConfigSet = command("set", Programs::P, Side::Local, "Changes keys of service.json, all or none")
+    ConfigSet = command("set", Programs::P, CommandSide::Local, "Changes keys of service.json, all or none")
         .args("[KEY=VALUE...]", 0, ANY)
         .details(
                 "VALUE is written as for the key's environment variable (see config keys). Sections of api, informer \
@@ -473,23 +473,23 @@ commands! {
         [words: Vec<String>]
     }
 
-    ConfigKeys = command("keys", Programs::P, Side::Local, "Explains the keys of service.json and their variables")
+    ConfigKeys = command("keys", Programs::P, CommandSide::Local, "Explains the keys of service.json and their variables")
         .args("[PREFIX]", 0, 1)
         .details("With PREFIX, only the keys that start with it, such as consensus.raft.") => {
         markdown: bool = Flag::switch("markdown", &[], "print it as the page docs/reference/configuration.md"),
         [prefix: Option<String>]
     }
 
-    Id = command("id", Programs::PC, Side::Client, "Shows the contacted peer and its IPFS node") => {}
+    Id = command("id", Programs::PC, CommandSide::Client, "Shows the contacted peer and its IPFS node") => {}
 
-    PeersLs = command("ls", Programs::PC, Side::Client, "Lists the peers with their IPFS nodes") => {}
+    PeersLs = command("ls", Programs::PC, CommandSide::Client, "Lists the peers with their IPFS nodes") => {}
 
-    PeersAdd = command("add", Programs::P, Side::Client, "Explains how to add a peer: it adds itself")
+    PeersAdd = command("add", Programs::P, CommandSide::Client, "Explains how to add a peer: it adds itself")
         .args("<address>", 1, 1) => {
         [what: Option<String>]
     }
 
-    PeersRm = command("rm", Programs::P, Side::Client, "Removes a peer from the cluster; its copies move to others")
+    PeersRm = command("rm", Programs::P, CommandSide::Client, "Removes a peer from the cluster; its copies move to others")
         .args("<peer ID>", 0, 1)
         .completed_by(Values::Peer)
         .details(
@@ -502,13 +502,13 @@ commands! {
         [what: Option<String>]
     }
 
-    ChangeSecret = command("change-secret", Programs::P, Side::Client, "Changes the cluster's secret while it runs")
+    ChangeSecret = command("change-secret", Programs::P, CommandSide::Client, "Changes the cluster's secret while it runs")
         .details(
             "All members pass it on and write it to their service.json; a board that is off learns it when it comes \
              back. Anyone else who knew the old secret is locked out, and open invitations end.",
         ) => {}
 
-    Drain = command("drain", Programs::P, Side::Client, "Moves all pins off a peer and gives it no new ones until --undo")
+    Drain = command("drain", Programs::P, CommandSide::Client, "Moves all pins off a peer and gives it no new ones until --undo")
         .args("<name or peer ID>", 1, 1)
         .completed_by(Values::Peer)
         .details(
@@ -520,7 +520,7 @@ commands! {
         [peer: String]
     }
 
-    Rebalance = command("rebalance", Programs::P, Side::Client, "Balances copies between the peers, for example after \
+    Rebalance = command("rebalance", Programs::P, CommandSide::Client, "Balances copies between the peers, for example after \
         adding one")
         .details(
             "Moves as few copies as possible so that all peers are filled in proportion to their capacity, spreading \
@@ -531,7 +531,7 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "only show what would move"),
     }
 
-    Scrub = command("scrub", Programs::P, Side::Client, "Verifies all stored blocks now, and repairs damaged ones")
+    Scrub = command("scrub", Programs::P, CommandSide::Client, "Verifies all stored blocks now, and repairs damaged ones")
         .details(
             "Every board reads its blocks, checks their hashes, and fetches damaged or missing ones from the others. \
              Boards also do this by themselves, slowly, once a month. Exits with 1 if a board cannot be scrubbed, or \
@@ -540,7 +540,7 @@ commands! {
         wait: bool = Flag::switch("wait", &["w"], "wait until all boards have finished, and show the progress"),
     }
 
-    Add = command("add", Programs::P, Side::Client, "Adds files or folders, copies them to the peers and pins them")
+    Add = command("add", Programs::P, CommandSide::Client, "Adds files or folders, copies them to the peers and pins them")
         .args("<path or URL> ...", 1, ANY)
         .completed_by(Values::File)
         .details(
@@ -595,7 +595,7 @@ commands! {
         [paths: Vec<String>]
     }
 
-    Get = command("get", Programs::P, Side::Client, "Downloads a file or folder")
+    Get = command("get", Programs::P, CommandSide::Client, "Downloads a file or folder")
         .args("<name or CID[/path]>", 1, 1)
         .completed_by(Values::Path) => {
         output: Option<String> = Flag::value("output", &["o"], "PATH", "where to write; by default, the last part of \
@@ -605,17 +605,17 @@ commands! {
         [what: String]
     }
 
-    Cat = command("cat", Programs::P, Side::Client, "Writes the content of files to standard output")
+    Cat = command("cat", Programs::P, CommandSide::Client, "Writes the content of files to standard output")
         .args("<name or CID[/path]> ...", 1, ANY)
         .completed_by(Values::Path) => {
         [what: Vec<String>]
     }
 
-    Overview = command("overview", Programs::P, Side::Client, "Shows the boards, the content, and anything that needs \
+    Overview = command("overview", Programs::P, CommandSide::Client, "Shows the boards, the content, and anything that needs \
         attention")
         .details("The same as `pinfold` alone on a terminal, if a peer is running.") => {}
 
-    Ls = command("ls", Programs::P, Side::Client, "Lists the content, newest first, or a folder in it")
+    Ls = command("ls", Programs::P, CommandSide::Client, "Lists the content, newest first, or a folder in it")
         .args("[name or CID[/path]]", 0, 1)
         .completed_by(Values::Path)
         .details(
@@ -631,33 +631,33 @@ commands! {
         complete: bool = Flag::switch("complete", &[], "for shells: the paths that begin like this").hidden(),
         [what: Vec<String>]
     }
-    Mkdir = command("mkdir", Programs::P, Side::Client, "Creates folders in the file tree")
+    Mkdir = command("mkdir", Programs::P, CommandSide::Client, "Creates folders in the file tree")
         .args("<path> ...", 1, ANY)
         .completed_by(Values::Path) => {
         parents: bool = Flag::switch("parents", &["p"], "create the folders above too, and accept one that exists"),
         [paths: Vec<String>]
     }
-    Mv = command("mv", Programs::P, Side::Client, "Renames a file or folder, or moves some into a folder")
+    Mv = command("mv", Programs::P, CommandSide::Client, "Renames a file or folder, or moves some into a folder")
         .args("<path> ... <destination>", 2, ANY)
         .completed_by(Values::Path) => {
         replace: bool = REPLACE,
         [paths: Vec<String>]
     }
-    Cp = command("cp", Programs::P, Side::Client, "Copies files or folders within the tree, without using more space")
+    Cp = command("cp", Programs::P, CommandSide::Client, "Copies files or folders within the tree, without using more space")
         .args("<path> ... <destination>", 2, ANY)
         .completed_by(Values::Path) => {
         replace: bool = REPLACE,
         recursive: bool = RECURSIVE,
         [paths: Vec<String>]
     }
-    Rm = command("rm", Programs::P, Side::Client, "Moves files or folders to Removed")
+    Rm = command("rm", Programs::P, CommandSide::Client, "Moves files or folders to Removed")
         .args("<path> ...", 1, ANY)
         .completed_by(Values::Path)
         .details("They can be restored for 30 days (cluster.versions_kept_for). `pin rm` is final.") => {
         recursive: bool = RECURSIVE,
         [paths: Vec<String>]
     }
-    Removed = command("removed", Programs::P, Side::Client, "Lists, restores or deletes what was removed or replaced") => {
+    Removed = command("removed", Programs::P, CommandSide::Client, "Lists, restores or deletes what was removed or replaced") => {
         search: Option<String> = Flag::value("search", &["s"], "WORD", "only paths that contain this, also inside removed folders"),
         inside: Option<String> = Flag::value("in", &[], "WHAT", "list this removed folder, by its id or the path that it had"),
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows up to 10,000").or("50"),
@@ -665,7 +665,7 @@ commands! {
         forget: Option<String> = Flag::value("forget", &[], "WHAT", "delete this for good"),
         empty: bool = Flag::switch("empty", &[], "delete all of it for good"),
     }
-    Rewind = command("rewind", Programs::P, Side::Client, "Takes a folder back to an earlier time")
+    Rewind = command("rewind", Programs::P, CommandSide::Client, "Takes a folder back to an earlier time")
         .args("<folder> <time>", 2, 2)
         .completed_by(Values::Path)
         .details(
@@ -676,20 +676,20 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         [words: Vec<String>]
     }
-    Copies = command("copies", Programs::P, Side::Client, "Shows or sets on how many boards a folder is kept")
+    Copies = command("copies", Programs::P, CommandSide::Client, "Shows or sets on how many boards a folder is kept")
         .args("<path> [N | all | inherit]", 1, 2)
         .completed_by(Values::Path)
         .details("Everything in the folder inherits the number, unless it has its own. Identical files get the highest.") => {
         min: Option<String> = Flag::value("min", &[], "M", "uploads wait until M boards have them, or fail; `inherit` ends that"),
         [words: Vec<String>]
     }
-    Quota = command("quota", Programs::P, Side::Client, "Shows or limits the size of a top-level folder")
+    Quota = command("quota", Programs::P, CommandSide::Client, "Shows or limits the size of a top-level folder")
         .args("<folder> [SIZE | none]", 1, 2)
         .completed_by(Values::Path)
         .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed counts only if an append-only token put it there; what a link keeps counts too.") => {
         [words: Vec<String>]
     }
-    Keep = command("keep", Programs::P, Side::Client, "Shows or sets for how long what is removed from a folder can be restored")
+    Keep = command("keep", Programs::P, CommandSide::Client, "Shows or sets for how long what is removed from a folder can be restored")
         .args("<folder> [TIME | inherit]", 1, 2)
         .completed_by(Values::Path)
         .details(
@@ -698,7 +698,7 @@ commands! {
         ) => {
         [words: Vec<String>]
     }
-    Access = command("access", Programs::P, Side::Client, "Shows or sets who may use a top-level folder")
+    Access = command("access", Programs::P, CommandSide::Client, "Shows or sets who may use a top-level folder")
         .args("<folder>", 1, 1)
         .completed_by(Values::Path)
         .details("A folder is for all users until somebody is named; from then on, others do not see it.") => {
@@ -711,7 +711,7 @@ commands! {
         [folder: String]
     }
 
-    Versions = command("versions", Programs::P, Side::Client, "Shows what has a name now and what had it before")
+    Versions = command("versions", Programs::P, CommandSide::Client, "Shows what has a name now and what had it before")
         .args("<name>", 1, 1)
         .completed_by(Values::Path)
         .details(
@@ -723,7 +723,7 @@ commands! {
         [name: String]
     }
 
-    Share = command("share", Programs::P, Side::Client, "Creates a link that shows a file or folder to anyone who has it")
+    Share = command("share", Programs::P, CommandSide::Client, "Creates a link that shows a file or folder to anyone who has it")
         .args("<name or CID[/path]> | ls | rm ID", 1, 2)
         .completed_by(Values::Path)
         .details(
@@ -740,7 +740,7 @@ commands! {
         [what: Vec<String>]
     }
 
-    PinAdd = command("add", Programs::P, Side::Client, "Pins a CID or an IPFS path")
+    PinAdd = command("add", Programs::P, CommandSide::Client, "Pins a CID or an IPFS path")
         .args("<CID or path>", 0, 1)
         .details(
                 "On a pin that exists, an option that is not given stays as it is; one that is given empty, or as 0, is the \
@@ -765,7 +765,7 @@ commands! {
         [what: Option<String>]
     }
 
-    PinRm = command("rm", Programs::PC, Side::Client, "Unpins a CID or an IPFS path")
+    PinRm = command("rm", Programs::PC, CommandSide::Client, "Unpins a CID or an IPFS path")
         .args("<CID or path>", 0, 1)
         .details(
             "Ends the pin of the CID and its pinning-service requests. If it has no pin, it takes what `pinfold add` \
@@ -778,7 +778,7 @@ commands! {
         [what: Option<String>]
     }
 
-    PinUpdate = command("update", Programs::PC, Side::Client, "Pins new content like an existing pin, fetching only what differs")
+    PinUpdate = command("update", Programs::PC, CommandSide::Client, "Pins new content like an existing pin, fetching only what differs")
         .args("<existing CID> <new CID or path>", 0, 2) => {
         name: Option<String> = NAME,
         expire_in: Option<String> = EXPIRE_IN,
@@ -789,7 +789,7 @@ commands! {
         [what: Vec<String>]
     }
 
-    PinImport = command("import", Programs::P, Side::Client, "Pins everything in a list, in one request")
+    PinImport = command("import", Programs::P, CommandSide::Client, "Pins everything in a list, in one request")
         .args("[FILE]", 0, 1)
         .completed_by(Values::File)
         .details(
@@ -817,13 +817,13 @@ commands! {
         [file: Option<String>]
     }
 
-    PinLs = command("ls", Programs::PC, Side::Client, "Lists the pinset, or shows one pin")
+    PinLs = command("ls", Programs::PC, CommandSide::Client, "Lists the pinset, or shows one pin")
         .args("[CID]", 0, 1) => {
         filter: Option<String> = Flag::value("filter", &[], "TYPES", "types of pins: pin, meta-pin, clusterdag-pin, shard-pin, all").or("all"),
         [what: Option<String>]
     }
 
-    Status = command("status", Programs::PC, Side::Client, "Shows which peer holds what, and its state")
+    Status = command("status", Programs::PC, CommandSide::Client, "Shows which peer holds what, and its state")
         .args("[CID ...]", 0, ANY) => {
         local: bool = LOCAL,
         filter: Option<String> = Flag::value("filter", &[], "STATES", "only these (comma-separated): pinned, \
@@ -831,44 +831,44 @@ commands! {
         [cids: Vec<String>]
     }
 
-    Sync = command("sync", Programs::P, Side::Client, "Compares the known state with what IPFS has now; shows \
+    Sync = command("sync", Programs::P, CommandSide::Client, "Compares the known state with what IPFS has now; shows \
         differences and errors")
         .args("[CID]", 0, 1) => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
 
-    Recover = command("recover", Programs::PC, Side::Client, "Retries pins that failed")
+    Recover = command("recover", Programs::PC, CommandSide::Client, "Retries pins that failed")
         .args("[CID]", 0, 1) => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
 
-    PeerVersion = command("version", Programs::C, Side::Client, "Shows the version of the contacted peer") => {}
+    PeerVersion = command("version", Programs::C, CommandSide::Client, "Shows the version of the contacted peer") => {}
 
-    HealthGraph = command("graph", Programs::PC, Side::Client, "Writes the connections between peers as a DOT graph") => {
+    HealthGraph = command("graph", Programs::PC, CommandSide::Client, "Writes the connections between peers as a DOT graph") => {
         file: Option<String> = Flag::value("file", &["f"], "FILE", "where to write; standard output by default"),
         all_ipfs_peers: bool = Flag::switch("all-ipfs-peers", &[], "include IPFS nodes that do not belong to the \
             cluster"),
     }
 
-    HealthMetrics = command("metrics", Programs::PC, Side::Client, "Lists metrics, or the latest values of one")
+    HealthMetrics = command("metrics", Programs::PC, CommandSide::Client, "Lists metrics, or the latest values of one")
         .args("[metric name]", 0, 1) => {
         [what: Option<String>]
     }
 
-    HealthAlerts = command("alerts", Programs::PC, Side::Client, "Lists metrics that expired") => {}
+    HealthAlerts = command("alerts", Programs::PC, CommandSide::Client, "Lists metrics that expired") => {}
 
-    HealthBandwidth = command("bandwidth", Programs::PC, Side::Client, "Shows traffic per protocol") => {}
+    HealthBandwidth = command("bandwidth", Programs::PC, CommandSide::Client, "Shows traffic per protocol") => {}
 
-    HealthWorkers = command("workers", Programs::P, Side::Client, "Lists this peer's background jobs") => {}
+    HealthWorkers = command("workers", Programs::P, CommandSide::Client, "Lists this peer's background jobs") => {}
 
-    IpfsGc = command("gc", Programs::PC, Side::Client, "Removes unpinned blocks") => {
+    IpfsGc = command("gc", Programs::PC, CommandSide::Client, "Removes unpinned blocks") => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
 
-    Backup = command("backup", Programs::P, Side::Client, "Saves a snapshot of the running cluster and removes the oldest; \
+    Backup = command("backup", Programs::P, CommandSide::Client, "Saves a snapshot of the running cluster and removes the oldest; \
         with --content, the files too")
         .args("[FOLDER]", 0, 1)
         .completed_by(Values::Folder)
@@ -887,7 +887,7 @@ commands! {
         [folder: Option<String>]
     }
 
-    Restore = command("restore", Programs::P, Side::Client, "Restores what `backup` saved")
+    Restore = command("restore", Programs::P, CommandSide::Client, "Restores what `backup` saved")
         .args("<FOLDER>", 1, 1)
         .completed_by(Values::Folder)
         .details(
@@ -905,14 +905,14 @@ commands! {
         [from: String]
     }
 
-    Notify = command("notify", Programs::P, Side::Local, "Sends a test message as configured in `notifications` of \
+    Notify = command("notify", Programs::P, CommandSide::Local, "Sends a test message as configured in `notifications` of \
         service.json")
         .args("[MESSAGE]", 0, 1) => {
         deliver: bool = Flag::switch("deliver", &[], "for pinfold's own units: send what a peer hands over on standard input").hidden(),
         [message: Option<String>]
     }
 
-    Completion = command("completion", Programs::P, Side::Local, "Prints a completion script for your shell")
+    Completion = command("completion", Programs::P, CommandSide::Local, "Prints a completion script for your shell")
         .text_only()
         .args("SHELL", 1, 1)
         .completed_by(Values::Words(&SHELLS))
@@ -926,7 +926,7 @@ commands! {
         [shell: String]
     }
 
-    Man = command("man", Programs::P, Side::Local, "Prints a manual page")
+    Man = command("man", Programs::P, CommandSide::Local, "Prints a manual page")
         .text_only()
         .args("[PAGE]", 0, 1)
         .completed_by(Values::Words(&PAGES))
@@ -938,8 +938,8 @@ commands! {
         [what: Option<String>]
     }
 
-    Version = command("version", Programs::PS, Side::Local, "Prints the version") => {}
+    Version = command("version", Programs::PS, CommandSide::Local, "Prints the version") => {}
 
-    Commands = command("commands", Programs::PC, Side::Client, "Lists all commands")
+    Commands = command("commands", Programs::PC, CommandSide::Client, "Lists all commands")
         .hidden() => {}
 }

@@ -62,8 +62,8 @@ pub fn set(folder: &PeerFolder, args: &ConfigSet, encoding: Encoding) -> Outcome
     let path = folder.service_json();
     let mut out = encoding.text_out();
     for change in &plan.changes {
-        let said = |value: &Option<String>| value.clone().unwrap_or_else(|| "(nothing)".into());
-        writeln!(out, "{}: {} -> {}", change.key, said(&change.before), said(&change.after))?;
+        let display = |value: &Option<String>| value.clone().unwrap_or_else(|| "(nothing)".into());
+        writeln!(out, "{}: {} -> {}", change.key, display(&change.before), display(&change.after))?;
     }
     let count = plan.changes.len();
     let changes = plan.changes.iter();

@@ -8,7 +8,7 @@ use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
 use super::output::{Encoding, Output};
 use super::pinning::{parse_cid, pin_path, PinWords};
-use super::wait::{self, Waiting};
+use super::wait::{self, WaitOptions};
 use super::{add, at_risk, dot, get, import, moves, overview, restore, scrub, share, text, versions};
 use hyper::Method;
 use pinfold_base::advice::{elsewhere, here};
@@ -212,8 +212,8 @@ impl Ctl<'_> {
         wait: bool,
         limit: Option<usize>,
         timeout: Option<&str>,
-    ) -> Waiting {
-        Waiting {
+    ) -> WaitOptions {
+        WaitOptions {
             no_status,
             // ipfs-cluster-ctl ignores these two without --wait.
             wait: wait || self.own && (limit.is_some() || timeout.is_some()),
@@ -282,7 +282,13 @@ impl Ctl<'_> {
     }
 
     /// Pins or unpins, then shows what became of it.
-    fn change(&mut self, method: &Method, path: &str, waiting: &Waiting, target: TrackerStatus) -> Outcome {
+    fn change(
+        &mut self,
+        method: &Method,
+        path: &str,
+        waiting: &WaitOptions,
+        target: TrackerStatus,
+    ) -> Outcome {
         let limit = wait::timeout(waiting)?;
         let (pin, value) = self.client.ask::<PinJson>(method, path)?;
         let unpinned = UnpinOutcome::deserialize(&value["unpinned"]).unwrap_or_default();

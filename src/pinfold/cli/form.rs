@@ -1,6 +1,6 @@
 //! The body of an upload: a form whose parts are files, written in pieces of bounded size as the connection takes them.
 
-use super::client::stream::{Upload, UPLOAD_PIECES};
+use super::client::stream::{UploadBody, UPLOAD_PIECES};
 use super::failure::{Failure, Outcome};
 use super::progress::Counter;
 use bytes::{Bytes, BytesMut};
@@ -10,7 +10,7 @@ use std::io::{self, Read};
 /// Bytes in one piece of the body.
 const PIECE: usize = 128 << 10;
 
-pub struct Form {
+pub struct MultipartWriter {
     sender: async_channel::Sender<io::Result<Bytes>>,
     boundary: String,
     counter: Counter,
@@ -20,16 +20,16 @@ pub struct Form {
     pub attributes: String,
 }
 
-impl Form {
+impl MultipartWriter {
     /// A form, and the upload that takes its pieces.
-    pub fn start(counter: Counter) -> Outcome<(Form, Upload)> {
+    pub fn start(counter: Counter) -> Outcome<(MultipartWriter, UploadBody)> {
         let mut random = [0u8; 16];
         getrandom::fill(&mut random)
             .map_err(|e| Failure::argument("adding", format!("no randomness: {e}")))?;
         let boundary = format!("pinfold-{}", data_encoding::HEXLOWER.encode(&random));
         let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
         let content_type = format!("multipart/form-data; boundary={boundary}");
-        let form = Form {
+        let form = MultipartWriter {
             sender,
             boundary,
             counter,
@@ -37,7 +37,7 @@ impl Form {
             first: true,
             attributes: String::new(),
         };
-        Ok((form, Upload { content_type, pieces }))
+        Ok((form, UploadBody { content_type, pieces }))
     }
 
     /// Begins a part.

@@ -1,6 +1,6 @@
 //! `ipfs gc`. The answer may name millions of blocks, so it is printed while it is parsed.
 
-use super::client::{stream::Reader, Query};
+use super::client::{stream::BodyReader, Query};
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
 use super::output::{Encoding, Output};
@@ -23,17 +23,17 @@ impl Ctl<'_> {
             return self.out.json(&self.client.call(&Method::POST, &path)?.unwrap_or_default());
         }
         let mut answer = self.client.open(&Method::POST, &path)?;
-        let mut reader = Reader::new(&mut answer, Box::new(|_| ()));
+        let mut reader = BodyReader::new(&mut answer, Box::new(|_| ()));
         let mut printer = Printer { out: self.out, peer: PeerReport::default(), printed: Ok(()) };
         let mut json = serde_json::Deserializer::from_reader(BufReader::new(&mut reader));
-        let parsed = Part(Level::Answer, &mut printer).deserialize(&mut json);
+        let parsed = LevelVisitor(JsonLevel::Answer, &mut printer).deserialize(&mut json);
         let unexpected = |error| Failure::Transport(format!("unexpected answer to POST /ipfs/gc: {error}"));
         parsed.map_err(|error| reader.failure.unwrap_or_else(|| unexpected(error))).and(printer.printed)
     }
 }
 
 #[derive(Deserialize)]
-struct Key {
+struct CollectedKey {
     key: Option<String>,
     #[serde(default)]
     error: String,
@@ -73,27 +73,27 @@ impl Printer<'_> {
 }
 
 #[derive(Clone, Copy)]
-enum Level {
+enum JsonLevel {
     Answer,
     Peers,
     Peer,
     Keys,
 }
 
-struct Part<'a, 'out>(Level, &'a mut Printer<'out>);
+struct LevelVisitor<'a, 'out>(JsonLevel, &'a mut Printer<'out>);
 
-impl<'de> DeserializeSeed<'de> for Part<'_, '_> {
+impl<'de> DeserializeSeed<'de> for LevelVisitor<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
         match self.0 {
-            Level::Keys => json.deserialize_any(self),
+            JsonLevel::Keys => json.deserialize_any(self),
             _ => json.deserialize_map(self),
         }
     }
 }
 
-impl<'de> Visitor<'de> for Part<'_, '_> {
+impl<'de> Visitor<'de> for LevelVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -106,22 +106,22 @@ impl<'de> Visitor<'de> for Part<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let Part(level, printer) = self;
-        let mut lacks_peers = matches!(level, Level::Answer);
+        let LevelVisitor(level, printer) = self;
+        let mut lacks_peers = matches!(level, JsonLevel::Answer);
         while let Some(field) = map.next_key::<String>()? {
             match (level, field.as_str()) {
-                (Level::Answer, "peer_map") => {
+                (JsonLevel::Answer, "peer_map") => {
                     lacks_peers = false;
-                    map.next_value_seed(Part(Level::Peers, printer))?;
+                    map.next_value_seed(LevelVisitor(JsonLevel::Peers, printer))?;
                 }
-                (Level::Peers, _) => {
+                (JsonLevel::Peers, _) => {
                     printer.peer = PeerReport { id: field, ..PeerReport::default() };
-                    map.next_value_seed(Part(Level::Peer, printer))?;
+                    map.next_value_seed(LevelVisitor(JsonLevel::Peer, printer))?;
                     printer.print();
                 }
-                (Level::Peer, "peername") => printer.peer.name = map.next_value()?,
-                (Level::Peer, "error") => printer.peer.error = map.next_value()?,
-                (Level::Peer, "keys") => map.next_value_seed(Part(Level::Keys, printer))?,
+                (JsonLevel::Peer, "peername") => printer.peer.name = map.next_value()?,
+                (JsonLevel::Peer, "error") => printer.peer.error = map.next_value()?,
+                (JsonLevel::Peer, "keys") => map.next_value_seed(LevelVisitor(JsonLevel::Keys, printer))?,
                 _ => _ = map.next_value::<IgnoredAny>()?,
             }
         }
@@ -133,7 +133,7 @@ impl<'de> Visitor<'de> for Part<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut keys: A) -> Result<(), A::Error> {
         let printer = self.1;
-        while let Some(Key { key, error }) = keys.next_element()? {
+        while let Some(CollectedKey { key, error }) = keys.next_element()? {
             let line = if error.is_empty() { key.unwrap_or_default() } else { format!("ERROR: {error}") };
             printer.peer.lines += &format!("    - {}\n", plain(&line));
             if printer.peer.lines.len() > MAX_HELD {

@@ -12,11 +12,11 @@ mod resume;
 mod staging;
 mod unpack;
 
-use super::client::stream::{Answer, Reader};
+use super::client::stream::{BodyReader, StreamedResponse};
 use super::client::{Client, Query};
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::look::shown;
+use super::preflight::shown;
 use super::progress::{Progress, Unit};
 use super::{commands, files, humanize};
 use bstr::BString;
@@ -29,7 +29,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use unpack::{under, unpack, Unpacked};
+use unpack::{under, unpack, UnpackSummary};
 
 /// Of a download that breaks off sooner, nothing is kept; bytes.
 const WORTH_RESUMING: u64 = 1 << 20;
@@ -138,10 +138,10 @@ impl Download<'_> {
     /// Returns what the archive had, and how many of its files were there already.
     fn run(
         &mut self,
-        archive: Answer,
+        archive: StreamedResponse,
         staging: &StagingFolder,
         resumes: bool,
-    ) -> io::Result<(Unpacked, u64)> {
+    ) -> io::Result<(UnpackSummary, u64)> {
         let place = if resumes { staging.resumed() } else { staging.partial() };
         remove(&place)?;
         let mut what = self.read(Ok(archive), |body| unpack(body, &place))?;
@@ -158,8 +158,8 @@ impl Download<'_> {
 
     fn read<T>(
         &mut self,
-        answer: Outcome<Answer>,
-        take: impl FnOnce(&mut Reader<'_>) -> io::Result<T>,
+        answer: Outcome<StreamedResponse>,
+        take: impl FnOnce(&mut BodyReader<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut answer = answer.map_err(|failure| {
             self.failure = Some(failure);
@@ -170,7 +170,7 @@ impl Download<'_> {
             self.received += bytes;
             counter.add(bytes);
         };
-        let mut body = Reader::new(&mut answer, Box::new(count));
+        let mut body = BodyReader::new(&mut answer, Box::new(count));
         // The end of the body is where the server says whether it was all.
         let taken = take(&mut body).and_then(|taken| io::copy(&mut body, &mut io::sink()).map(|_| taken));
         self.failure = body.failure.take();

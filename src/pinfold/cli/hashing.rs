@@ -12,10 +12,10 @@ use std::io::{self, BufRead as _, BufReader};
 
 const BUFFER: usize = 256 << 10;
 
-pub(super) struct Discard;
+pub(super) struct NullSink;
 
 #[async_trait]
-impl BlockSink for Discard {
+impl BlockSink for NullSink {
     async fn put(&mut self, _: Block) -> Result<()> {
         Ok(())
     }
@@ -27,10 +27,10 @@ pub(super) fn cid_of(file: &File, options: &ImportOptions, counter: &Counter) ->
     runtime::block_on(async {
         while let piece @ [_, ..] = reader.fill_buf()? {
             let length = piece.len();
-            importer.push(piece, &mut Discard).await.map_err(io::Error::other)?;
+            importer.push(piece, &mut NullSink).await.map_err(io::Error::other)?;
             reader.consume(length);
             counter.add(length as u64);
         }
-        importer.finish(&mut Discard).await.map(|done| done.cid).map_err(io::Error::other)
+        importer.finish(&mut NullSink).await.map(|done| done.cid).map_err(io::Error::other)
     })
 }

@@ -6,7 +6,7 @@
 mod topics;
 
 use super::program_name::ProgramName;
-use super::table::{self, Command, Flag, Side};
+use super::table::{self, Command, CommandSide, Flag};
 use std::fmt::Write;
 
 /// The longest line of any help text.
@@ -72,7 +72,7 @@ fn program(program_name: ProgramName) -> String {
     } else {
         commands(&mut out, "COMMANDS", program_name, table::COMMANDS);
     }
-    let mut flags: Vec<Row> = table::globals(program_name, Side::Both).map(row).collect();
+    let mut flags: Vec<Row> = table::globals(program_name, CommandSide::Both).map(row).collect();
     flags.push(help_row());
     flags.push(("--version, -v".into(), "print the version".into()));
     rows(&mut out, "GLOBAL OPTIONS", &flags);
@@ -242,7 +242,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::normalise::{normalise, Asked};
+    use crate::cli::normalise::{normalise, CliRequest};
 
     const PROGRAM_NAMES: [ProgramName; 3] = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl];
 
@@ -265,7 +265,7 @@ mod tests {
                 let words: Vec<String> =
                     line.split(' ').skip(1).chain(["--help"]).map(str::to_string).collect();
                 match normalise(program_name, &words, &|_| None) {
-                    Ok(Asked::Help(path)) => {
+                    Ok(CliRequest::Help(path)) => {
                         let text = help(program_name, &path);
                         assert!(text.contains(&format!("{line} - ")), "{line}: {text}");
                     }

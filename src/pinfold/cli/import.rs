@@ -4,7 +4,7 @@
 //! does not grow with the list. What the lines say is the peer's to judge; refused lines are printed with their numbers,
 //! and make the exit code 1 although the others are done.
 
-use super::client::stream::{Upload, UPLOAD_PIECES};
+use super::client::stream::{UploadBody, UPLOAD_PIECES};
 use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
@@ -56,7 +56,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
             (Box::new(file), about.len())
         }
     };
-    send(ctl, &query, List { source, name, total }, args.dry_run)
+    send(ctl, &query, ListUpload { source, name, total }, args.dry_run)
 }
 
 /// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which become files unless
@@ -67,7 +67,7 @@ fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_o
     let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
     file.rewind().map_err(failed)?;
     let source = Box::new(file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX)));
-    let pinned = send(ctl, query, List { source, name, total }, false);
+    let pinned = send(ctl, query, ListUpload { source, name, total }, false);
     if !matches!(pinned, Ok(()) | Err(Failure::Found)) {
         return pinned;
     }
@@ -111,7 +111,7 @@ fn has_versions(file: &mut File) -> io::Result<bool> {
 }
 
 /// A list of pins on its way.
-pub(super) struct List<'a> {
+pub(super) struct ListUpload<'a> {
     pub source: Box<dyn Read + Send>,
     /// What messages call it.
     pub name: &'a str,
@@ -120,7 +120,7 @@ pub(super) struct List<'a> {
 }
 
 /// Sends a list and prints what came of it, or would come of it.
-pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outcome {
+pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_run: bool) -> Outcome {
     let (path, doing) = if dry_run { ("/pins/dry-run", "reading") } else { ("/pins", "importing") };
     let progress = Progress::start(doing, Unit::Bytes, list.total);
     let mut answer = ctl.client.upload(&query.on(path), read(list.source, list.name, progress.counter())?)?;
@@ -149,7 +149,7 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bo
 }
 
 /// Starts reading; the body comes out of what is returned.
-pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
+pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<UploadBody> {
     let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
     let name = name.to_owned();
     let work = move || loop {
@@ -174,7 +174,7 @@ pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counte
         .name("import".into())
         .spawn(work)
         .map_err(|e| Failure::argument("importing", format!("no thread: {e}")))?;
-    Ok(Upload { content_type: "application/x-ndjson".to_owned(), pieces })
+    Ok(UploadBody { content_type: "application/x-ndjson".to_owned(), pieces })
 }
 
 pub(super) fn text(done: &ImportSummary) -> String {

@@ -5,7 +5,7 @@ use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::text::plain;
 use super::users::author;
-use crate::daemon::{self, Wanted};
+use crate::daemon::{self, InviteOptions};
 use pinfold_base::types::InvitationInfo;
 use pinfold_config::PeerFolder;
 use serde_json::json;
@@ -16,7 +16,7 @@ pub(super) fn run(folder: &PeerFolder, args: &commands::Invite, encoding: Encodi
     let mut out = encoding.text_out();
     match args.what.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => {
-            let wanted = Wanted {
+            let wanted = InviteOptions {
                 boards: args.boards,
                 life: args.life.clone(),
                 witness: args.witness,

@@ -14,7 +14,7 @@ use serde_json::json;
 use std::path::Path;
 
 #[derive(Deserialize)]
-struct Exported {
+struct ExportedKey {
     id: String,
     key: String,
 }
@@ -23,7 +23,7 @@ impl Ctl<'_> {
     pub(super) fn key_export(&mut self, args: &KeyExport) -> Outcome {
         let file = args.output.clone().unwrap_or_else(|| format!("{}.key", args.name.replace('/', "_")));
         let route = format!("/keys/{}/export", percent::encode(args.name.as_bytes()));
-        let (Exported { id, key }, _) = self.client.ask(&Method::POST, &route)?;
+        let (ExportedKey { id, key }, _) = self.client.ask(&Method::POST, &route)?;
         let key = BASE64
             .decode(key.as_bytes())
             .map_err(|error| Failure::Transport(format!("unexpected answer to POST {route}: {error}")))?;

@@ -13,7 +13,7 @@ use super::program_name::ProgramName;
 use super::public;
 use super::questions::{ask, must_agree, token, yes};
 use super::{doctor, manual, migrate, open, secrets, service, state};
-use crate::daemon::{self, DaemonOptions, FreshOptions, Join, RunMode};
+use crate::daemon::{self, DaemonOptions, FreshOptions, JoinOptions, RunMode};
 use hyper::Method;
 use libp2p::Multiaddr;
 use pinfold_api::own::OwnApi;
@@ -85,7 +85,8 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
         Parsed::Join(args) => {
             let token = token(args.token.as_deref())?;
             let fresh = fresh(args.ipfs.as_deref(), args.swarm_key.as_deref(), args.witness)?;
-            let mode = RunMode::Join(Join { token, once: args.once, force: args.force, closed: args.closed });
+            let mode =
+                RunMode::Join(JoinOptions { token, once: args.once, force: args.force, closed: args.closed });
             let options = DaemonOptions { leave: args.leave, fresh, ..DaemonOptions::new(folder, mode) };
             daemon(args.stats, options)
         }

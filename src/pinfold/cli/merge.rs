@@ -3,13 +3,13 @@
 mod results;
 mod scan;
 
-use super::add::{self, Request};
+use super::add::{self, AddRequest};
 use super::client::Client;
 use super::failure::{Failure, Outcome};
-use super::form::Form;
-use super::look::Look;
+use super::form::MultipartWriter;
+use super::preflight::Preflight;
 use super::progress::{Progress, Unit};
-use super::upload::{self, Rules, Source};
+use super::upload::{self, UploadRules, UploadSource};
 use bstr::ByteSlice as _;
 use hyper::Method;
 use pinfold_api::query::Query;
@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 /// Entries of one `PATCH /manifest`, which fit its limit even with the longest paths.
 const TOUCH_BATCH: usize = 500;
 
-pub(super) struct Merged {
+pub(super) struct MergeOutcome {
     pub(super) lines: Vec<AddedOutput>,
     /// The CID of what was really sent for the last root.
     pub(super) uploaded: Option<String>,
@@ -45,13 +45,13 @@ type Destinations = BTreeMap<String, Destination>;
 
 /// The board's lines: those of files by their places in the upload, and those of roots in its order.
 #[derive(Default)]
-struct Uploaded {
+struct UploadedLines {
     files: HashMap<usize, AddedOutput>,
     roots: Vec<AddedOutput>,
 }
 
 /// `None` if everything has to be sent: no such folder exists, or the board is too old.
-pub(super) fn run(client: &Client, request: &Request<'_>) -> Outcome<Option<Merged>> {
+pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<MergeOutcome>> {
     let mut stored = HashMap::new();
     let destinations = read_manifests(client, request, &mut stored)?;
     let Some(first) = destinations.values().next() else { return Ok(None) };
@@ -74,7 +74,7 @@ pub(super) fn run(client: &Client, request: &Request<'_>) -> Outcome<Option<Merg
         renamed,
     };
     let mut roots = Vec::new();
-    let look = Look::with(&request.sources, request.rules, add::SKIP_HINT, |look, path, name| {
+    let look = Preflight::with(&request.sources, request.rules, add::SKIP_HINT, |look, path, name| {
         let content = scan.entry(look, path, &raw::text(name), 1)?;
         roots.extend(content.map(|content| LocalEntry { name: name.into(), content }));
         Ok(())
@@ -132,7 +132,7 @@ pub(super) fn run(client: &Client, request: &Request<'_>) -> Outcome<Option<Merg
     for line in lines.iter_mut().filter(|line| line.allocations.is_empty()) {
         line.allocations.clone_from(&first.head.allocations);
     }
-    Ok(Some(Merged { lines, uploaded: last, hidden }))
+    Ok(Some(MergeOutcome { lines, uploaded: last, hidden }))
 }
 
 /// A path of the upload, from one of its roots.
@@ -148,28 +148,29 @@ fn manifest_of(folder: &TreePath) -> String {
 }
 
 /// The roots of an upload that are folders, if it can be sent in part.
-fn folder_roots(request: &Request<'_>) -> Vec<String> {
-    let Request { args, sources, .. } = request;
+fn folder_roots(request: &AddRequest<'_>) -> Vec<String> {
+    let AddRequest { args, sources, .. } = request;
     let names: HashSet<_> =
         sources.iter().map(|source| composed(&raw::text(source.name())).into_owned()).collect();
     let is_plain =
         !args.public && !args.no_pin && args.expire_in.is_none() && args.format.as_deref() != Some("car");
     if !is_plain
         || names.len() < sources.len()
-        || sources.iter().any(|source| matches!(source, Source::Url(..)))
+        || sources.iter().any(|source| matches!(source, UploadSource::Url(..)))
     {
         return Vec::new();
     }
     if add::wraps(args) {
         return vec![String::new()];
     }
-    let folders = sources.iter().filter(|source| matches!(source, Source::Path(path, _) if path.is_dir()));
+    let folders =
+        sources.iter().filter(|source| matches!(source, UploadSource::Path(path, _) if path.is_dir()));
     folders.map(|source| raw::text(source.name())).collect()
 }
 
 fn read_manifests(
     client: &Client,
-    request: &Request<'_>,
+    request: &AddRequest<'_>,
     stored: &mut HashMap<String, ManifestEntry>,
 ) -> Outcome<Destinations> {
     let args = request.args;
@@ -200,8 +201,13 @@ fn read_manifests(
     Ok(destinations)
 }
 
-fn send(client: &Client, request: &Request<'_>, sources: Vec<Source>, look: Look) -> Outcome<Uploaded> {
-    let mut uploaded = Uploaded::default();
+fn send(
+    client: &Client,
+    request: &AddRequest<'_>,
+    sources: Vec<UploadSource>,
+    look: Preflight,
+) -> Outcome<UploadedLines> {
+    let mut uploaded = UploadedLines::default();
     if sources.is_empty() {
         return Ok(uploaded);
     }
@@ -211,7 +217,7 @@ fn send(client: &Client, request: &Request<'_>, sources: Vec<Source>, look: Look
         positions.entry(source.name().as_bstr().to_string()).or_default().push(position);
     }
     let progress = Progress::start("adding", Unit::Bytes, look.bytes);
-    let rules = Rules { descend: false, ..request.rules };
+    let rules = UploadRules { descend: false, ..request.rules };
     let body = upload::start(sources, rules, look, request.notes.clone(), progress.counter())?;
     let mut answer = client.upload(&request.address(true), body)?;
     while let Some(line) = answer.next_line()? {
@@ -238,7 +244,7 @@ fn store_folder_blocks(client: &Client, root: &AddedOutput, blocks: Vec<u8>) -> 
 
 /// Uploads a single part.
 fn post(client: &Client, address: &str, name: &[u8], media: &'static str, content: Vec<u8>) -> Outcome {
-    let (mut form, body) = Form::start(Progress::none().counter())?;
+    let (mut form, body) = MultipartWriter::start(Progress::none().counter())?;
     // This makes at most two pieces, so it does not wait for the connection.
     let written = form.part(name, media, None).and_then(|()| form.write(&content));
     form.end(written);

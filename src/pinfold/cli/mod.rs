@@ -7,20 +7,20 @@
 //! ```
 //!
 //! Each command is declared once ([`commands`]), and stands among the others in [`table`]; [`normalise`] understands what was
-//! typed; [`given`] reads it into the command's own struct; [`ctl`] and [`local`] do it; [`failure`] says how it ended. The
+//! typed; [`args`] reads it into the command's own struct; [`ctl`] and [`local`] do it; [`failure`] says how it ended. The
 //! executable behaves as the program it is called by ([`program_name`]).
 //!
 //! What this module must never do: talk to a peer other than through its HTTP API; keep a listing in
 //! memory; print anything but results on standard output (API errors are results in JSON, and for
 //! ipfs-cluster-ctl); change text or exit codes that scripts rely on.
 
+pub mod args;
 pub mod client;
 pub mod commands;
 pub mod ctl;
 pub mod exits;
 pub mod failure;
 mod gc;
-pub mod given;
 pub mod globals;
 pub mod help;
 pub mod humanize;
@@ -55,16 +55,17 @@ mod keys;
 mod local;
 mod local_time;
 mod login;
-mod look;
 mod ls;
 mod merge;
 mod migrate;
 mod moves;
 mod named;
+mod older_boards;
 mod open;
 mod pinning;
 mod pinning_service;
 pub(crate) mod port80;
+mod preflight;
 mod public;
 mod questions;
 mod recover;
@@ -75,17 +76,16 @@ mod secrets;
 mod service;
 mod service_import;
 mod share;
-mod since;
 mod state;
 mod upload;
 mod users;
 mod versions;
 
+use args::ParsedArgs;
 use commands::Parsed;
 use failure::{Failure, Outcome};
-use given::Given;
 use globals::Globals;
-use normalise::{Asked, UsageError};
+use normalise::{CliRequest, UsageError};
 use output::{Encoding, Output};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::raw;
@@ -95,7 +95,7 @@ use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use table::Side;
+use table::CommandSide;
 
 /// Exit code for a command that does not exist (as urfave/cli, which ipfs-cluster is built on, has it).
 pub(crate) const EXIT_NO_TOPIC: u8 = 3;
@@ -105,7 +105,7 @@ pub struct Invocation {
     pub program_name: ProgramName,
     pub globals: Globals,
     pub command: Parsed,
-    pub side: Side,
+    pub side: CommandSide,
 }
 
 /// Reads a command line. What needs no running (help, version, mistakes) is answered right here, and
@@ -123,25 +123,25 @@ pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation
     let env = |name: &str| std::env::var(name).ok();
     let all = words.clone();
     let asked = match normalise::normalise(program_name, &words, &env) {
-        Ok(Asked::Nothing) if program_name == ProgramName::Service => started_plainly(&words, &env),
-        Ok(Asked::Nothing) if program_name == ProgramName::Pinfold => beside_a_peer(&words, &env),
+        Ok(CliRequest::Nothing) if program_name == ProgramName::Service => started_plainly(&words, &env),
+        Ok(CliRequest::Nothing) if program_name == ProgramName::Pinfold => beside_a_peer(&words, &env),
         Err(what) => return Err(misunderstood(program_name, what, pinfolds(program_name, &words, &env))),
         Ok(asked) => asked,
     };
     match asked {
-        Asked::Help(path) => Err(print(program_name, &help::help(program_name, &path), 0)),
-        Asked::Version => Err(print(
+        CliRequest::Help(path) => Err(print(program_name, &help::help(program_name, &path), 0)),
+        CliRequest::Version => Err(print(
             program_name,
             &format!("{} version {}\n", program_name.name(), pinfold_base::VERSION),
             0,
         )),
         // Scripts notice a forgotten sub-command of the service by its exit code.
-        Asked::Nothing => Err(print(
+        CliRequest::Nothing => Err(print(
             program_name,
             &help::help(program_name, &[]),
             u8::from(program_name == ProgramName::Service),
         )),
-        Asked::Run(given) => {
+        CliRequest::Run(given) => {
             let (globals, parsed) = given.read().map_err(|f| end(program_name, &f))?;
             if let Parsed::Commands(_) = parsed {
                 return Err(print(program_name, &(help::command_lines(program_name).join("\n") + "\n"), 0));
@@ -190,7 +190,7 @@ impl Invocation {
                 return end(program_name, &failure);
             }
         };
-        let done = if self.side == Side::Client {
+        let done = if self.side == CommandSide::Client {
             self.ask(encoding)
         } else {
             local::run(program_name, &self.globals, self.command, encoding)
@@ -224,7 +224,7 @@ impl Invocation {
             ctl::Ctl { client: &client, out: &mut out, own }.run(command)
         };
         match own {
-            true => since::run(&client, self.command, run),
+            true => older_boards::run(&client, self.command, run),
             false => run(self.command),
         }
     }
@@ -232,26 +232,30 @@ impl Invocation {
 
 /// `ipfs-cluster-service` without a command: up to 0.3 that ran the peer, later it showed the help. It runs a peer that is
 /// there, and shows the help where there is none.
-fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Asked {
+fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
     let words: Vec<String> = std::iter::once("daemon".to_owned()).chain(words.iter().cloned()).collect();
     match normalise::normalise(ProgramName::Service, &words, env) {
-        Ok(Asked::Run(run)) if folder_of(&run).is_some_and(|f| f.service_json().exists()) => Asked::Run(run),
-        _ => Asked::Nothing,
+        Ok(CliRequest::Run(run)) if folder_of(&run).is_some_and(|f| f.service_json().exists()) => {
+            CliRequest::Run(run)
+        }
+        _ => CliRequest::Nothing,
     }
 }
 
 /// `pinfold` without a command: on a terminal, the overview of the peer that runs here; else the help.
-fn beside_a_peer(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Asked {
+fn beside_a_peer(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
     let words: Vec<String> = words.iter().cloned().chain(["overview".to_owned()]).collect();
-    let runs = |given: &Given| {
+    let runs = |given: &ParsedArgs| {
         let folder =
             PeerFolder::find(given.folder().map(Path::new), configuration::ProgramName::Pinfold).ok();
         let socket = folder.and_then(|folder| folder.api_socket());
         socket.is_some_and(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok())
     };
     match normalise::normalise(ProgramName::Pinfold, &words, env) {
-        Ok(Asked::Run(given)) if std::io::stdout().is_terminal() && runs(&given) => Asked::Run(given),
-        _ => Asked::Nothing,
+        Ok(CliRequest::Run(given)) if std::io::stdout().is_terminal() && runs(&given) => {
+            CliRequest::Run(given)
+        }
+        _ => CliRequest::Nothing,
     }
 }
 
@@ -261,10 +265,12 @@ fn pinfolds(
     words: &[String],
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Option<String> {
-    let Ok(Asked::Run(run)) = normalise::normalise(ProgramName::Pinfold, words, env) else { return None };
+    let Ok(CliRequest::Run(run)) = normalise::normalise(ProgramName::Pinfold, words, env) else {
+        return None;
+    };
     let reader = match program_name {
         ProgramName::Service => program_name.reader(folder_of(&run)?.path()),
-        ProgramName::Ctl if run.command().side == Side::Client => {
+        ProgramName::Ctl if run.command().side == CommandSide::Client => {
             program_name.client_reader(&Globals::read(&run.globals).ok()?)
         }
         _ => return None,
@@ -274,7 +280,7 @@ fn pinfolds(
 }
 
 /// The folder that a command line for `ipfs-cluster-service` is about.
-fn folder_of(words: &Given) -> Option<PeerFolder> {
+fn folder_of(words: &ParsedArgs) -> Option<PeerFolder> {
     PeerFolder::find(words.folder().map(Path::new), configuration::ProgramName::IpfsCluster).ok()
 }
 

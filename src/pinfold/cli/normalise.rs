@@ -5,12 +5,12 @@
 //! separately, the global flags, the command's own flags and the plain arguments, every flag under its long name, the
 //! last of several values only (unless the flag repeats).
 //!
-//! It decides names, never meanings: whether `5x` is a number is for who reads it ([`super::given`]).
+//! It decides names, never meanings: whether `5x` is a number is for who reads it ([`super::args`]).
 //! It must never guess: an unknown flag ends in an error that names the nearest known one.
 
-use super::given::{Flags, Given};
+use super::args::{Flags, ParsedArgs};
 use super::program_name::ProgramName;
-use super::table::{self, Command, Does, Flag, Side};
+use super::table::{self, Command, CommandAction, CommandSide, Flag};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::nearest::nearest;
 
@@ -31,8 +31,8 @@ const SYNONYMS: [(&str, &[&str]); 12] = [
 ];
 
 #[derive(Clone)]
-pub enum Asked {
-    Run(Given),
+pub enum CliRequest {
+    Run(ParsedArgs),
     /// Show the help of the program (empty) or of a command.
     Help(Vec<&'static Command>),
     Version,
@@ -56,11 +56,18 @@ pub fn normalise(
     program_name: ProgramName,
     words: &[String],
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Asked, UsageError> {
+) -> Result<CliRequest, UsageError> {
     let completed = old_form(program_name, words);
     let words = completed.as_deref().unwrap_or(words);
-    Pass { program_name, path: Vec::new(), flags: Vec::new(), plain: Vec::new(), help: false, version: false }
-        .run(words, env)
+    ArgParser {
+        program_name,
+        path: Vec::new(),
+        flags: Vec::new(),
+        plain: Vec::new(),
+        help: false,
+        version: false,
+    }
+    .run(words, env)
 }
 
 /// What people of ipfs-cluster 0.3 type, with the command that it leaves out: the flags of `daemon` alone start the
@@ -77,7 +84,7 @@ fn old_form(program_name: ProgramName, words: &[String]) -> Option<Vec<String>> 
     while let Some((n, word)) = rest.next() {
         if word.len() > 1 && word.starts_with('-') {
             let (name, value) = split(word);
-            let global = table::globals(program_name, Side::Both).find(|f| f.is(name));
+            let global = table::globals(program_name, CommandSide::Both).find(|f| f.is(name));
             let flag = own.iter().find(|f| f.is(name)).filter(|_| group.is_none() || at.is_some());
             is_old |= group.is_none() && flag.is_some() && global.is_none();
             if flag.or(global)?.value.is_some() && value.is_none() {
@@ -109,7 +116,7 @@ struct GivenFlag {
     value: Option<String>,
 }
 
-struct Pass {
+struct ArgParser {
     program_name: ProgramName,
     path: Vec<&'static Command>,
     flags: Vec<GivenFlag>,
@@ -118,8 +125,12 @@ struct Pass {
     version: bool,
 }
 
-impl Pass {
-    fn run(mut self, words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Result<Asked, UsageError> {
+impl ArgParser {
+    fn run(
+        mut self,
+        words: &[String],
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<CliRequest, UsageError> {
         // Which side's global flags apply is known only once the command is: find it first, with flags
         // skipped by their arity (which is the same on both sides; a test holds the table to that).
         let command_side = self.find_side(words);
@@ -131,7 +142,7 @@ impl Pass {
                 self.flag(word, command_side, &mut words)?;
             } else if self.plain.is_empty() && self.takes_command() {
                 self.command(word)?;
-                if self.path.last().is_some_and(|c| matches!(c.does, Does::Help)) {
+                if self.path.last().is_some_and(|c| matches!(c.does, CommandAction::Help)) {
                     return self.help_for(words.as_slice());
                 }
             } else {
@@ -139,20 +150,20 @@ impl Pass {
             }
         }
         if self.help {
-            return Ok(Asked::Help(self.path));
+            return Ok(CliRequest::Help(self.path));
         }
         if self.version {
-            return Ok(Asked::Version);
+            return Ok(CliRequest::Version);
         }
         match self.path.last() {
-            None => Ok(Asked::Nothing),
-            Some(c) if matches!(c.does, Does::Group) => Ok(Asked::Help(self.path)),
+            None => Ok(CliRequest::Nothing),
+            Some(c) if matches!(c.does, CommandAction::Group) => Ok(CliRequest::Help(self.path)),
             Some(_) => self.finish(env),
         }
     }
 
-    /// The side of the command these words name; [`Side::Both`] when they name none.
-    fn find_side(&self, words: &[String]) -> Side {
+    /// The side of the command these words name; [`CommandSide::Both`] when they name none.
+    fn find_side(&self, words: &[String]) -> CommandSide {
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == "--" {
@@ -160,8 +171,8 @@ impl Pass {
             }
             if word.len() > 1 && word.starts_with('-') {
                 let (name, value) = split(word);
-                let takes_value =
-                    table::globals(self.program_name, Side::Both).any(|f| f.is(name) && f.value.is_some());
+                let takes_value = table::globals(self.program_name, CommandSide::Both)
+                    .any(|f| f.is(name) && f.value.is_some());
                 if takes_value && value.is_none() {
                     words.next();
                 }
@@ -170,14 +181,14 @@ impl Pass {
             return table::COMMANDS
                 .iter()
                 .find(|c| c.is(word, self.program_name))
-                .map_or(Side::Both, |c| c.side);
+                .map_or(CommandSide::Both, |c| c.side);
         }
-        Side::Both
+        CommandSide::Both
     }
 
     /// Whether the next plain word names a command.
     fn takes_command(&self) -> bool {
-        self.path.last().is_none_or(|c| matches!(c.does, Does::Group))
+        self.path.last().is_none_or(|c| matches!(c.does, CommandAction::Group))
     }
 
     /// `-1` is a flag nowhere; where an argument may stand it is one.
@@ -190,7 +201,7 @@ impl Pass {
         let commands = self.path.last().map_or(table::COMMANDS, |c| c.children);
         // `pin help add` and `help pin add` are the same.
         let help = (!self.path.is_empty() && matches!(word, "help" | "h"))
-            .then(|| table::COMMANDS.iter().find(|c| matches!(c.does, Does::Help)))
+            .then(|| table::COMMANDS.iter().find(|c| matches!(c.does, CommandAction::Help)))
             .flatten();
         match commands.iter().find(|c| c.is(word, program_name)).or(help) {
             Some(command) => {
@@ -217,7 +228,7 @@ impl Pass {
     }
 
     /// `help`, then the words of a command.
-    fn help_for(mut self, words: &[String]) -> Result<Asked, UsageError> {
+    fn help_for(mut self, words: &[String]) -> Result<CliRequest, UsageError> {
         let help = self.path.pop();
         let mut named = words.iter().filter(|w| !w.starts_with('-')).peekable();
         if named.peek().is_none() && words.iter().any(|w| matches!(w.as_str(), "--help" | "-h" | "-help")) {
@@ -229,13 +240,13 @@ impl Pass {
             }
             self.command(word)?;
         }
-        Ok(Asked::Help(self.path))
+        Ok(CliRequest::Help(self.path))
     }
 
     fn flag<'w>(
         &mut self,
         word: &str,
-        side: Side,
+        side: CommandSide,
         words: &mut impl Iterator<Item = &'w String>,
     ) -> Result<(), UsageError> {
         let (name, value) = split(word);
@@ -276,7 +287,7 @@ impl Pass {
         Ok(())
     }
 
-    fn unknown_flag(&self, word: &str, name: &str, side: Side) -> String {
+    fn unknown_flag(&self, word: &str, name: &str, side: CommandSide) -> String {
         let own = self.path.last().map_or(&[][..], |c| c.flags).iter();
         let shown = own.chain(table::globals(self.program_name, side)).filter(|f| !f.hidden);
         let names = shown.flat_map(|f| std::iter::once(f.long).chain(f.aliases.iter().copied()));
@@ -327,7 +338,7 @@ impl Pass {
         Ok(())
     }
 
-    fn finish(mut self, env: &dyn Fn(&str) -> Option<String>) -> Result<Asked, UsageError> {
+    fn finish(mut self, env: &dyn Fn(&str) -> Option<String>) -> Result<CliRequest, UsageError> {
         let command = self.path.last().copied().expect("finish is called with a command");
         if self.plain.len() < command.min_args {
             return Err(UsageError::Usage(format!("`{}` needs {}", command.name, command.args)));
@@ -344,7 +355,7 @@ impl Pass {
         let (globals, own): (Vec<GivenFlag>, Vec<GivenFlag>) =
             self.flags.into_iter().partition(|found| found.global);
         let named = |all: Vec<GivenFlag>| Flags(all.into_iter().map(|f| (f.flag.long, f.value)).collect());
-        Ok(Asked::Run(Given {
+        Ok(CliRequest::Run(ParsedArgs {
             path: self.path,
             globals: named(globals),
             own: named(own),
@@ -375,13 +386,13 @@ fn parse_bool(text: &str) -> Option<bool> {
 mod tests {
     use super::*;
     use crate::cli::globals::GLOBALS;
-    use crate::cli::table::Global;
+    use crate::cli::table::GlobalFlag;
 
     fn words(line: &str) -> Vec<String> {
         line.split_whitespace().map(str::to_string).collect()
     }
 
-    fn asked(program_name: ProgramName, line: &str) -> Result<Asked, UsageError> {
+    fn asked(program_name: ProgramName, line: &str) -> Result<CliRequest, UsageError> {
         normalise(program_name, &words(line), &|_| None)
     }
 
@@ -394,7 +405,7 @@ mod tests {
     /// `path | globals | own`
     fn run(program_name: ProgramName, line: &str) -> String {
         match asked(program_name, line) {
-            Ok(Asked::Run(given)) => {
+            Ok(CliRequest::Run(given)) => {
                 let path: Vec<_> = given.path.iter().map(|c| c.name).collect();
                 let own: Vec<_> = [spelt(&given.own), vec!["--".to_owned()], given.arguments].concat();
                 format!("{} | {} | {}", path.join(" "), spelt(&given.globals).join(" "), own.join(" "))
@@ -457,9 +468,9 @@ mod tests {
         ] {
             assert_eq!(run(program_name, &line.replace("CID", CID)), expected.replace("CID", CID), "{line}");
         }
-        assert!(matches!(asked(ProgramName::Service, "-c a"), Ok(Asked::Nothing)));
-        assert!(matches!(asked(ProgramName::Service, "--help"), Ok(Asked::Help(_))));
-        assert!(matches!(asked(ProgramName::Ctl, "pin"), Ok(Asked::Help(_))));
+        assert!(matches!(asked(ProgramName::Service, "-c a"), Ok(CliRequest::Nothing)));
+        assert!(matches!(asked(ProgramName::Service, "--help"), Ok(CliRequest::Help(_))));
+        assert!(matches!(asked(ProgramName::Ctl, "pin"), Ok(CliRequest::Help(_))));
         assert!(
             asked(ProgramName::Ctl, "pin nosuch").is_err()
                 && asked(ProgramName::Service, "--nosuch").is_err()
@@ -479,7 +490,7 @@ mod tests {
     fn environment_variables_stand_in_for_flags() {
         let env = |name: &str| (name == "IPFS_CLUSTER_PATH").then(|| "/x".to_string());
         let of = |program_name, line: &str| match normalise(program_name, &words(line), &env) {
-            Ok(Asked::Run(given)) => spelt(&given.globals).join(" "),
+            Ok(CliRequest::Run(given)) => spelt(&given.globals).join(" "),
             _ => "no command".to_owned(),
         };
         assert_eq!(of(ProgramName::Service, "daemon"), "--config /x");
@@ -505,16 +516,16 @@ mod tests {
             ("-h status", "status"),
         ] {
             match asked(ProgramName::Pinfold, line) {
-                Ok(Asked::Help(path)) => {
+                Ok(CliRequest::Help(path)) => {
                     let path: Vec<_> = path.iter().map(|c| c.name).collect();
                     assert_eq!(path.join(" "), expected, "{line}");
                 }
                 _ => panic!("{line}"),
             }
         }
-        assert!(matches!(asked(ProgramName::Service, "--version"), Ok(Asked::Version)));
-        assert!(matches!(asked(ProgramName::Service, "-v"), Ok(Asked::Version)));
-        assert!(matches!(asked(ProgramName::Service, "-c x"), Ok(Asked::Nothing)));
+        assert!(matches!(asked(ProgramName::Service, "--version"), Ok(CliRequest::Version)));
+        assert!(matches!(asked(ProgramName::Service, "-v"), Ok(CliRequest::Version)));
+        assert!(matches!(asked(ProgramName::Service, "-c x"), Ok(CliRequest::Nothing)));
     }
 
     #[test]
@@ -547,7 +558,7 @@ mod tests {
     fn a_global_name_takes_a_value_on_both_sides_or_on_none() {
         for a in GLOBALS.iter().copied().flatten() {
             for b in GLOBALS.iter().copied().flatten() {
-                let same = |a: &Global, b: &Global| {
+                let same = |a: &GlobalFlag, b: &GlobalFlag| {
                     std::iter::once(a.flag.long).chain(a.flag.aliases.iter().copied()).any(|n| b.flag.is(n))
                 };
                 if same(a, b) {
@@ -562,7 +573,7 @@ mod tests {
         for program_name in [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl] {
             table::walk(program_name, &mut |path| {
                 let command = path[path.len() - 1];
-                if !matches!(command.does, Does::Run(_)) {
+                if !matches!(command.does, CommandAction::Run(_)) {
                     return;
                 }
                 let mut flags: Vec<&Flag> = command.flags.iter().collect();
@@ -577,7 +588,7 @@ mod tests {
                         }
                         line.extend((0..command.min_args.max(1).min(command.max_args)).map(|_| "x".into()));
                         match normalise(program_name, &line, &|_| None) {
-                            Ok(Asked::Run(given)) => {
+                            Ok(CliRequest::Run(given)) => {
                                 given.read().unwrap_or_else(|e| panic!("{line:?}: {e:?}"));
                             }
                             _ => panic!("{line:?}"),

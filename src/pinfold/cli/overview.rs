@@ -142,21 +142,24 @@ mod tests {
             stores: vec![store("cellar", 9_500_000_000), store("shed", 0)],
             ..ContentHealth::default()
         };
-        let said = text(&Overview::of(health.clone(), content));
+        let message = text(&Overview::of(health.clone(), content));
         let wanted = "\
             cellar  up, leads                         500 MB of 10 GB free  0.7.0\n\
             attic   silent since 2023-11-14 22:13:20  ?                     0.7.0\n\
             shed    up, takes no new files            10 GB of 10 GB free   0.7.0\n\
             \n7 things, 1 of them still missing copies: pinfold ls\n\
             \nWhat wants attention:\n";
-        assert!(said.starts_with(wanted), "{said}");
+        assert!(message.starts_with(wanted), "{message}");
         for command in ["peers rm attic", "ls --at-risk", "pinfold ls"] {
-            assert!(said.contains(command), "{said}");
+            assert!(message.contains(command), "{message}");
         }
         let mut duplicate_ids = health.clone();
         duplicate_ids.members[2].peername = "attic".into();
-        let said = text(&Overview::of(duplicate_ids, ContentHealth::default()));
-        assert!(said.contains("attic (id-attic) is silent") && said.contains("peers rm id-attic"), "{said}");
+        let message = text(&Overview::of(duplicate_ids, ContentHealth::default()));
+        assert!(
+            message.contains("attic (id-attic) is silent") && message.contains("peers rm id-attic"),
+            "{message}"
+        );
         let alone = ConsensusHealth { members: vec![member("cellar", true)], ..health };
         assert_eq!(Overview::of(alone, ContentHealth::default()).attention[0].command, "pinfold invite");
     }

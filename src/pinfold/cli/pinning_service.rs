@@ -39,25 +39,25 @@ pub(super) struct Pin {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Page {
+pub(super) struct ResultPage {
     count: usize,
     results: Option<Vec<Request>>,
 }
 
 /// Nanoseconds since 1970; `None` is open. Services differ in whether the ends belong to it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Span {
+pub(super) struct TimeRange {
     after: Option<i64>,
     before: Option<i64>,
 }
 
-impl Span {
+impl TimeRange {
     fn contains(self, time: i64) -> bool {
         self.after.is_none_or(|after| after < time) && self.before.is_none_or(|before| time < before)
     }
 
     /// Smaller spans that cover what a page of pins with these times has left out.
-    fn split(self, mut times: Vec<i64>) -> Vec<Span> {
+    fn split(self, mut times: Vec<i64>) -> Vec<TimeRange> {
         let is_sorted = times.is_sorted_by(|one, next| one >= next);
         times.sort_unstable();
         let Some(&pivot) = times.get(if is_sorted { 0 } else { times.len() / 2 }) else { return Vec::new() };
@@ -67,19 +67,20 @@ impl Span {
         let cuts = [next_second, pivot.saturating_add(MILLISECOND), pivot, pivot.saturating_sub(MILLISECOND)];
         let Some(cut) = cuts.into_iter().find(|cut| self.contains(*cut)) else { return Vec::new() };
         let overlap = cut.saturating_sub(MILLISECOND);
-        let newer = (!is_sorted && self.contains(overlap)).then_some(Span { after: Some(overlap), ..self });
-        newer.into_iter().chain([Span { before: Some(cut), ..self }]).collect()
+        let newer =
+            (!is_sorted && self.contains(overlap)).then_some(TimeRange { after: Some(overlap), ..self });
+        newer.into_iter().chain([TimeRange { before: Some(cut), ..self }]).collect()
     }
 }
 
 /// Calls `visit` once for each pin. Returns how many the service has counted but never listed.
 pub(super) fn list(
-    mut fetch: impl FnMut(Span) -> Result<Page>,
+    mut fetch: impl FnMut(TimeRange) -> Result<ResultPage>,
     mut visit: impl FnMut(Request) -> Result<()>,
 ) -> Result<usize> {
-    let (mut spans, mut seen, mut total) = (vec![Span::default()], HashSet::new(), None);
+    let (mut spans, mut seen, mut total) = (vec![TimeRange::default()], HashSet::new(), None);
     while let Some(span) = spans.pop() {
-        let Page { count, results } = fetch(span)?;
+        let ResultPage { count, results } = fetch(span)?;
         let results = results.unwrap_or_default();
         total.get_or_insert(count);
         if results.len() < count || results.len() >= PAGE {
@@ -90,20 +91,24 @@ pub(super) fn list(
     Ok(total.unwrap_or(0).saturating_sub(seen.len()))
 }
 
-pub(super) struct Service<'a> {
+pub(super) struct RemoteService<'a> {
     endpoint: &'a str,
     token: &'a str,
     agent: ureq::Agent,
 }
 
-impl<'a> Service<'a> {
+impl<'a> RemoteService<'a> {
     pub fn new(url: &'a str, token: &'a str) -> Self {
         let endpoint = url.trim_end_matches('/');
-        Service { endpoint: endpoint.strip_suffix("/pins").unwrap_or(endpoint), token, agent: web::agent() }
+        RemoteService {
+            endpoint: endpoint.strip_suffix("/pins").unwrap_or(endpoint),
+            token,
+            agent: web::agent(),
+        }
     }
 
     /// Waits and asks again while the service is busy.
-    pub fn page(&self, span: Span) -> Result<Page> {
+    pub fn page(&self, span: TimeRange) -> Result<ResultPage> {
         let mut url = format!("{}/pins?status=queued,pinning,pinned&limit={PAGE}", self.endpoint);
         for (name, time) in [("after", span.after), ("before", span.before)] {
             let time = time.map(|time| Timestamp::from_unix_nanos(time).to_string());
@@ -165,7 +170,7 @@ mod tests {
     /// How many pins were visited and missed, and the number of requests, at a service with pages of 100.
     fn listed(times: &[i64], is_inclusive: bool) -> (usize, usize, usize) {
         let (mut visited, mut requests) = (0, 0);
-        let fetch = |span: Span| {
+        let fetch = |span: TimeRange| {
             requests += 1;
             let is_end = |time: i64| is_inclusive && [span.after, span.before].contains(&Some(time));
             let matching =
@@ -176,7 +181,7 @@ mod tests {
                 pin: Pin::default(),
                 delegates: None,
             };
-            Ok(Page {
+            Ok(ResultPage {
                 count: matching.clone().count(),
                 results: Some(matching.take(100).map(request).collect()),
             })

@@ -6,7 +6,7 @@
 
 use super::client::hosts::DEFAULT_HOST;
 use super::globals::Globals;
-use super::table::{self, Command, Side};
+use super::table::{self, Command, CommandSide};
 use pinfold_base::advice::{quoted, AdviceAudience, CommandContext};
 use pinfold_config::SERVICE_FOLDER;
 use std::path::{Path, PathBuf};
@@ -98,7 +98,7 @@ impl ProgramName {
             ProgramName::Ctl => |words| ProgramName::Ctl.find(words).is_some(),
         };
         let asks = |words: &str| {
-            ProgramName::Pinfold.find(words).is_some_and(|command| command.side == Side::Client)
+            ProgramName::Pinfold.find(words).is_some_and(|command| command.side == CommandSide::Client)
         };
         AdviceAudience { program: self.name(), has, asks, usual, pinfolds, place }
     }

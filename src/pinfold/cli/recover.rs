@@ -3,7 +3,7 @@
 use super::commands::StateRecover;
 use super::failure::{Failure, Outcome};
 use super::output::{self, Encoding};
-use crate::daemon::{self, Done, Look, Offer};
+use crate::daemon::{self, RecoveryOutcome, RecoveryPlan, SurvivorReport};
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::Error;
 use pinfold_config::PeerFolder;
@@ -78,7 +78,7 @@ fn show(folder: &PeerFolder, others: &[String], json: bool) -> Outcome {
 }
 
 /// Which of several is the best.
-fn verdict(looks: &[Look]) -> Option<String> {
+fn verdict(looks: &[SurvivorReport]) -> Option<String> {
     let first = looks.first().filter(|_| looks.len() > 1)?;
     if looks.iter().any(|look| look.survivor.cluster_id != first.survivor.cluster_id) {
         return Some("these peers belong to different clusters and cannot be compared".into());
@@ -87,7 +87,7 @@ fn verdict(looks: &[Look]) -> Option<String> {
     Some(format!("the best survivor is {}", best.folder.display()))
 }
 
-fn as_json(look: &Look) -> Value {
+fn as_json(look: &SurvivorReport) -> Value {
     let s = &look.survivor;
     let members: Vec<Value> = s
         .members
@@ -114,7 +114,7 @@ fn as_json(look: &Look) -> Value {
 }
 
 /// What a survivor has, for a person who compares several.
-fn described(look: &Look) -> String {
+fn described(look: &SurvivorReport) -> String {
     let s = &look.survivor;
     let (needed, voters) = daemon::majority_of(s);
     let mut text = format!("{}\n", look.folder.display());
@@ -135,7 +135,7 @@ fn described(look: &Look) -> String {
 }
 
 /// What is about to happen, for the person who is asked.
-fn explained(offer: &Offer) -> String {
+fn explained(offer: &RecoveryPlan) -> String {
     let mut text = described(&offer.look);
     for (peer, at) in &offer.alive {
         let _ = writeln!(text, "  ANSWERS       {peer} at {at}");
@@ -152,7 +152,7 @@ fn explained(offer: &Offer) -> String {
 }
 
 /// What was done, and what comes next.
-fn told(done: &Done) -> String {
+fn told(done: &RecoveryOutcome) -> String {
     let r = &done.recovered;
     let mut text = format!(
         "recovered: the cluster {:016x} of this peer alone, with {} pins\n  {} entries of the log were applied that the state did not have yet",

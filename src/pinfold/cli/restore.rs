@@ -20,12 +20,12 @@ mod scope;
 mod sending;
 mod tree;
 
-use super::backup::checked::Checked;
-use super::backup::damage::{AffectedFile, Findings};
-use super::backup::list::{key, List};
+use super::backup::checked::VerifiedSource;
+use super::backup::damage::{AffectedFile, DamageReport};
+use super::backup::list::{key, PinList};
 use super::backup::manifest::Manifest;
-use super::backup::reading::{self, Saved, Visitor};
-use super::backup::source::Source;
+use super::backup::reading::{self, BackupVisitor, SavedBackup};
+use super::backup::source::BackupBlocks;
 use super::backup::tell_left_out;
 use super::client::{Client, MAX_ANSWER};
 use super::ctl::Ctl;
@@ -33,8 +33,8 @@ use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::progress::{Progress, Unit};
 use super::text::plain;
-use super::{commands, import, since};
-use accounts::Permission;
+use super::{commands, import, older_boards};
+use accounts::AccountPolicy;
 use cid::Cid;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::error::{Context as _, Error, Result};
@@ -43,8 +43,8 @@ use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::files::{MergeChange, TreeReport, TreeRules};
 use pinfold_cluster::{ImportSummary, RefusedLine};
 use pinfold_state::PinMode;
-use scope::{Role, Scope};
-use sending::{Rules, Sender, Sent};
+use scope::{Relevance, RestoreScope};
+use sending::{PinSender, RestoreRules, SentPins};
 use serde::de::DeserializeOwned;
 use serde::Serialize;
 use serde_json::json;
@@ -53,7 +53,7 @@ use std::io::{self, BufWriter, Seek as _, Write as _};
 
 /// The result, as `--enc json` prints it.
 #[derive(Default, Serialize)]
-struct Report {
+struct RestoreReport {
     #[serde(flatten)]
     pins: ImportSummary,
     /// Pins whose content is back.
@@ -77,7 +77,7 @@ struct Report {
     left_out: Vec<LeftOut>,
 }
 
-impl Report {
+impl RestoreReport {
     fn is_complete(&self) -> bool {
         self.pins.refused + self.without_content + self.short_of_copies == 0 && self.missing.is_empty()
     }
@@ -88,12 +88,12 @@ impl Report {
     }
 }
 
-struct Restoring<'a> {
-    sender: Sender<'a>,
-    permission: Permission,
-    rules: Rules,
-    scope: Scope,
-    findings: Findings,
+struct Restorer<'a> {
+    sender: PinSender<'a>,
+    permission: AccountPolicy,
+    rules: RestoreRules,
+    scope: RestoreScope,
+    findings: DamageReport,
     is_dry_run: bool,
 }
 
@@ -104,15 +104,15 @@ struct Restoring<'a> {
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     let client = ctl.client;
     let only = args.only.as_deref().map(TreePath::parse).transpose();
-    let scope = Scope::new(only.map_err(|error| Failure::argument("parsing --only", error))?);
-    let permission = Permission::find(client, args, scope.is_everything())?;
-    let is_older_board = since::older(client, since::MERGE).is_some();
-    let mut restoring = Restoring {
-        sender: Sender::new(client, Progress::start("restoring", Unit::Bytes, 0)),
+    let scope = RestoreScope::new(only.map_err(|error| Failure::argument("parsing --only", error))?);
+    let permission = AccountPolicy::find(client, args, scope.is_everything())?;
+    let is_older_board = older_boards::older(client, older_boards::MERGE).is_some();
+    let mut restoring = Restorer {
+        sender: PinSender::new(client, Progress::start("restoring", Unit::Bytes, 0)),
         permission,
-        rules: Rules { provisional: true, partial: !is_older_board, ..Rules::default() },
+        rules: RestoreRules { provisional: true, partial: !is_older_board, ..RestoreRules::default() },
         scope,
-        findings: Findings::default(),
+        findings: DamageReport::default(),
         is_dry_run: args.dry_run,
     };
     let saved = reading::read(&args.from, &mut restoring)?;
@@ -132,9 +132,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
         return preview::run(ctl, &saved, &restoring.scope, permission, &rules);
     }
     restoring.send_the_rest(&saved)?;
-    let Restoring { sender, scope, findings, .. } = restoring;
+    let Restorer { sender, scope, findings, .. } = restoring;
     let sent = sender.finish();
-    let mut report = Report { missing: saved.problems.clone(), ..Report::default() };
+    let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let merged = match is_older_board {
         true => tree::merge_on_older_board(client, &saved, &rules)?,
@@ -182,8 +182,8 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     report.is_complete().then_some(()).ok_or(Failure::Found)
 }
 
-impl Visitor for Restoring<'_> {
-    fn begin(&mut self, saved: &Saved) -> Outcome {
+impl BackupVisitor for Restorer<'_> {
+    fn begin(&mut self, saved: &SavedBackup) -> Outcome {
         if let Some(list) = saved.lone_list.as_ref().filter(|_| saved.manifest.is_none()) {
             return Err(Failure::Local(Error::not_found(here(format!(
                 "the backup has lists of pins and no files; to pin what the list names and fetch it from other boards: `pinfold \
@@ -192,7 +192,7 @@ impl Visitor for Restoring<'_> {
             )))));
         }
         let (marks, requests) = (self.permission.is_granted, has_requests(saved));
-        self.rules = Rules { provisional: false, marks, requests, ..self.rules };
+        self.rules = RestoreRules { provisional: false, marks, requests, ..self.rules };
         Ok(self.scope.read(saved, self.permission.restores_links())?)
     }
 
@@ -200,7 +200,13 @@ impl Visitor for Restoring<'_> {
         !self.is_dry_run && self.scope.wants(cid) && !self.findings.is_whole(cid)
     }
 
-    fn archive(&mut self, list: Option<&List>, _: &str, cid: Cid, archive: &mut dyn Source) -> Outcome {
+    fn archive(
+        &mut self,
+        list: Option<&PinList>,
+        _: &str,
+        cid: Cid,
+        archive: &mut dyn BackupBlocks,
+    ) -> Outcome {
         let line = match list {
             Some(list) => self.scope.line(list, &cid)?,
             None if self.scope.is_everything() => json!({ "cid": cid.to_string() }).to_string().into_bytes(),
@@ -210,8 +216,8 @@ impl Visitor for Restoring<'_> {
             }
         };
         let mut archive = match self.scope.parts(&cid) {
-            Some(files) => Checked::only(files, cid, archive),
-            None => Checked::of(cid, archive),
+            Some(files) => VerifiedSource::only(files, cid, archive),
+            None => VerifiedSource::of(cid, archive),
         };
         self.sender.push(self.rules, cid, line, Some(&mut archive))?;
         if list.and_then(|list| list.mode(&cid)) == Some(PinMode::Recursive) && archive.dag.awaits_any() {
@@ -223,9 +229,9 @@ impl Visitor for Restoring<'_> {
     }
 }
 
-impl Restoring<'_> {
+impl Restorer<'_> {
     /// Sends the lines that have not gone with an archive.
-    fn send_the_rest(&mut self, saved: &Saved) -> Outcome {
+    fn send_the_rest(&mut self, saved: &SavedBackup) -> Outcome {
         self.sender.flush()?;
         for pin in self.scope.pins(&saved.list) {
             let (cid, sent) = (pin?.cid, &self.sender.sent);
@@ -237,9 +243,15 @@ impl Restoring<'_> {
     }
 }
 
-impl Report {
+impl RestoreReport {
     /// Counts the pins, and names those that lack their content, with their files.
-    fn add_pins(&mut self, saved: &Saved, scope: &Scope, findings: &Findings, sent: &Sent) -> Outcome {
+    fn add_pins(
+        &mut self,
+        saved: &SavedBackup,
+        scope: &RestoreScope,
+        findings: &DamageReport,
+        sent: &SentPins,
+    ) -> Outcome {
         for pin in scope.pins(&saved.list) {
             let pin = pin?;
             let key = key(&pin.cid);
@@ -258,7 +270,7 @@ impl Report {
         }
         if self.without_content > 0 {
             self.affected_files =
-                findings.name_affected(&saved.list.file, |file| scope.role(file) == Role::Wanted)?;
+                findings.name_affected(&saved.list.file, |file| scope.role(file) == Relevance::Wanted)?;
         }
         self.pins.added = sent.total.added;
         self.pins.changed = sent.total.changed;
@@ -271,17 +283,17 @@ impl Report {
 }
 
 /// Whether a backup is from a cluster with a file tree, in which requests are those of the pinning service.
-fn has_requests(saved: &Saved) -> bool {
+fn has_requests(saved: &SavedBackup) -> bool {
     saved.list.has_tree || saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.applied > 0)
 }
 
 /// Makes files of the named pins that were restored with their content, as an upgrade from 0.7 does.
 fn convert_names(
     client: &Client,
-    list: &List,
-    scope: &Scope,
-    findings: &Findings,
-    report: &mut Report,
+    list: &PinList,
+    scope: &RestoreScope,
+    findings: &DamageReport,
+    report: &mut RestoreReport,
 ) -> Outcome {
     if report.content == 0 {
         return Ok(());

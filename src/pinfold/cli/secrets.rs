@@ -47,7 +47,7 @@ pub(super) fn line(what: &str, most: usize) -> Outcome<String> {
     let quiet = if stdin.is_terminal() {
         write!(std::io::stderr(), "{what}: ")?;
         std::io::stderr().flush()?;
-        Quiet::begin()
+        EchoOff::begin()
     } else {
         None
     };
@@ -73,19 +73,19 @@ pub(super) fn line(what: &str, most: usize) -> Outcome<String> {
 }
 
 /// A terminal that shows nothing of what is typed, until it is dropped.
-struct Quiet(Termios);
+struct EchoOff(Termios);
 
-impl Quiet {
-    fn begin() -> Option<Quiet> {
+impl EchoOff {
+    fn begin() -> Option<EchoOff> {
         let before = termios::tcgetattr(std::io::stdin()).ok()?;
         let mut hidden = before.clone();
         hidden.local_modes.remove(LocalModes::ECHO);
         termios::tcsetattr(std::io::stdin(), OptionalActions::Now, &hidden).ok()?;
-        Some(Quiet(before))
+        Some(EchoOff(before))
     }
 }
 
-impl Drop for Quiet {
+impl Drop for EchoOff {
     fn drop(&mut self) {
         let _ = termios::tcsetattr(std::io::stdin(), OptionalActions::Now, &self.0);
     }

@@ -32,7 +32,7 @@ const MAIN_UNIT: &str = "pinfold.service";
 const EXIT_SIGNAL: u8 = 128;
 
 /// A folder that a service works in, and whose owner we are not.
-struct Service<'a> {
+struct ServiceFolder<'a> {
     folder: &'a Path,
     uid: u32,
     gid: u32,
@@ -57,7 +57,7 @@ pub(super) fn on_behalf(folder: &PeerFolder, command: &Parsed, encoding: Encodin
             folder.path().display()
         )))));
     }
-    let service = Service { folder: folder.path(), uid: owner.uid(), gid: owner.gid(), unit };
+    let service = ServiceFolder { folder: folder.path(), uid: owner.uid(), gid: owner.gid(), unit };
     Some(service.run(command, encoding))
 }
 
@@ -80,7 +80,7 @@ fn works_on_folder(command: &Parsed) -> bool {
     }
 }
 
-impl Service<'_> {
+impl ServiceFolder<'_> {
     fn run(&self, command: &Parsed, encoding: Encoding) -> Outcome {
         match command {
             Parsed::Join(args) if !args.once && self.is_managed() => self.join(args),

@@ -4,13 +4,13 @@ use super::client::{Client, Query};
 use super::commands::PinImport;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::import::{send, List};
+use super::import::{send, ListUpload};
 use super::output::Encoding;
-use super::pinning_service::{self, Request, Service};
+use super::pinning_service::{self, RemoteService, Request};
 use super::progress::{Progress, Unit};
 use super::secrets;
 use super::text::plain;
-use super::wait::{self, Waiting};
+use super::wait::{self, WaitOptions};
 use cid::Cid;
 use hyper::{Method, Uri};
 use libp2p::Multiaddr;
@@ -33,13 +33,14 @@ const STATUSES_AT_ONCE: usize = 50;
 const SPOOLING: &str = "keeping the list in a temporary file";
 
 pub(super) fn run(ctl: &mut Ctl<'_>, query: &Query, url: &str, args: &PinImport) -> Outcome {
-    let timeout = wait::timeout(&Waiting { timeout: args.wait_timeout.clone(), ..Waiting::default() })?;
+    let timeout =
+        wait::timeout(&WaitOptions { timeout: args.wait_timeout.clone(), ..WaitOptions::default() })?;
     let is_local = is_local(url)?;
     if !args.dry_run {
         check_board(ctl.client, args.public)?;
     }
     let token = token()?;
-    let service = Service::new(url, &token);
+    let service = RemoteService::new(url, &token);
 
     let (mut spool, mut cids) = (BufWriter::new(tempfile::tempfile().context(SPOOLING)?), BTreeSet::new());
     let mut is_empty = true;
@@ -60,7 +61,7 @@ pub(super) fn run(ctl: &mut Ctl<'_>, query: &Query, url: &str, args: &PinImport)
     let mut file = spool.into_inner().map_err(std::io::Error::from).context(SPOOLING)?;
     let total = file.stream_position().context(SPOOLING)?;
     file.rewind().context(SPOOLING)?;
-    let imported = send(ctl, query, List { source: Box::new(file), name: url, total }, args.dry_run);
+    let imported = send(ctl, query, ListUpload { source: Box::new(file), name: url, total }, args.dry_run);
     if unlisted > 0 {
         writeln!(
             stderr(),

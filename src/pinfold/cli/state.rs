@@ -5,7 +5,7 @@ use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::questions::{must_agree, yes};
 use super::text::plain;
-use crate::daemon::{self, ImportOverrides, Imported, Turn, Upgraded};
+use crate::daemon::{self, ImportOutcome, ImportOverrides, UpgradeClearance, UpgradeOutcome};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::duration;
 use pinfold_config::PeerFolder;
@@ -115,7 +115,7 @@ fn judge(pins: &mut dyn Iterator<Item = Result<Pin>>, drop: bool, asks: bool) ->
     Ok(drop)
 }
 
-fn tell_import(imported: &Imported) -> Outcome {
+fn tell_import(imported: &ImportOutcome) -> Outcome {
     let (report, mut err) = (&imported.report, std::io::stderr());
     for note in &report.notes {
         writeln!(err, "{note}")?;
@@ -144,12 +144,12 @@ fn tell_import(imported: &Imported) -> Outcome {
              pin to pin by mistake. They were imported as they are"
         )?;
     }
-    if !imported.strangers.is_empty() {
+    if !imported.unknown_peers.is_empty() {
         writeln!(
             err,
             "WARNING: the pins name {} holders that are unknown here. Unless these peers join, their copies are made \
              elsewhere (unless cluster.disable_repinning is set); `--reallocate` drops them right away",
-            imported.strangers.len()
+            imported.unknown_peers.len()
         )?;
     }
     if report.reallocated > 0 {
@@ -184,22 +184,22 @@ pub(super) fn upgrade(folder: &PeerFolder, agreed: bool, encoding: Encoding) -> 
     })?;
     let mut out = encoding.text_out();
     match &done {
-        Upgraded::NoData => writeln!(out, "nothing to upgrade: this folder has no data yet")?,
-        Upgraded::Current(format, None) => {
+        UpgradeOutcome::NoData => writeln!(out, "nothing to upgrade: this folder has no data yet")?,
+        UpgradeOutcome::Current(format, None) => {
             writeln!(out, "nothing to upgrade: the data already has the present format, {format}")?;
         }
-        Upgraded::Current(format, Some(backup)) => writeln!(
+        UpgradeOutcome::Current(format, Some(backup)) => writeln!(
             out,
             "finished an interrupted upgrade: the data has format {format}, the old data is kept in {}",
             backup.display()
         )?,
-        Upgraded::Declined => writeln!(out, "nothing was changed")?,
-        Upgraded::Done(plan) => writeln!(out, "{plan}")?,
+        UpgradeOutcome::Declined => writeln!(out, "nothing was changed")?,
+        UpgradeOutcome::Done(plan) => writeln!(out, "{plan}")?,
     }
     let (format, backup) = match &done {
-        Upgraded::NoData | Upgraded::Declined => (None, None),
-        Upgraded::Current(format, backup) => (Some(*format), backup.as_deref()),
-        Upgraded::Done(plan) => (Some(plan.to), Some(plan.backup.as_path())),
+        UpgradeOutcome::NoData | UpgradeOutcome::Declined => (None, None),
+        UpgradeOutcome::Current(format, backup) => (Some(*format), backup.as_deref()),
+        UpgradeOutcome::Done(plan) => (Some(plan.to), Some(plan.backup.as_path())),
     };
     let backup = backup.map(Path::to_string_lossy);
     encoding.print_json(&json!({ "changed": backup.is_some(), "format": format, "backup": backup }))
@@ -212,9 +212,11 @@ pub(super) fn await_turn(folder: &PeerFolder, limit: &str, encoding: Encoding) -
         let _ = writeln!(std::io::stderr(), "waiting until the others can do without this peer: {why}");
     })?;
     let (turn, text) = match turn {
-        Turn::NothingToUpgrade => ("not_needed", "nothing to upgrade"),
-        Turn::NotRunning => ("not_running", "this peer is not running: upgrade its data now"),
-        Turn::Now => ("now", "the others can do without this peer: stop it, and upgrade its data now"),
+        UpgradeClearance::NothingToUpgrade => ("not_needed", "nothing to upgrade"),
+        UpgradeClearance::NotRunning => ("not_running", "this peer is not running: upgrade its data now"),
+        UpgradeClearance::Now => {
+            ("now", "the others can do without this peer: stop it, and upgrade its data now")
+        }
     };
     writeln!(encoding.text_out(), "{text}")?;
     encoding.print_json(&json!({ "turn": turn }))

@@ -8,9 +8,9 @@
 //! show. A command or flag belongs to the programs it lists, and never appears on another one: scripts
 //! that compare the output of `ipfs-cluster-ctl commands` must see no surprise.
 
+use super::args::ParsedArgs;
 use super::commands::*;
 use super::failure::Failure;
-use super::given::Given;
 use super::globals::GLOBALS;
 use super::manual::values::Values;
 use super::program_name::ProgramName;
@@ -46,7 +46,7 @@ impl Programs {
 
 /// Where a command does its work; global flags belong to one side or to both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum CommandSide {
     /// In this process, on a folder.
     Local,
     /// At a peer, over HTTP.
@@ -120,11 +120,11 @@ impl Flag {
 
 /// A flag that stands before or after the sub-command.
 #[derive(Clone, Copy, Debug)]
-pub struct Global {
+pub struct GlobalFlag {
     /// Who shows it.
     pub programs: Programs,
     /// Which commands take it.
-    pub side: Side,
+    pub side: CommandSide,
     /// The flag.
     pub flag: Flag,
 }
@@ -133,7 +133,7 @@ pub struct Global {
 #[derive(Clone, Copy)]
 pub struct Command {
     /// What it does.
-    pub does: Does,
+    pub does: CommandAction,
     /// Its name.
     pub name: &'static str,
     /// Other names.
@@ -157,7 +157,7 @@ pub struct Command {
     /// Who shows it.
     pub programs: Programs,
     /// Where it works.
-    pub side: Side,
+    pub side: CommandSide,
     /// Accepted, not listed.
     pub hidden: bool,
     /// It runs a peer, or prints a script or help, and so has no result to print as JSON.
@@ -166,24 +166,24 @@ pub struct Command {
 
 /// What a command does.
 #[derive(Clone, Copy)]
-pub enum Does {
+pub enum CommandAction {
     /// It has sub-commands, and shows its help.
     Group,
     /// It shows the help of others.
     Help,
     /// It runs with what it was given.
-    Run(fn(&Given) -> Result<Parsed, Failure>),
+    Run(fn(&ParsedArgs) -> Result<Parsed, Failure>),
 }
 
 /// A command without arguments, for [`super::commands`].
 pub(super) const fn command(
     name: &'static str,
     programs: Programs,
-    side: Side,
+    side: CommandSide,
     about: &'static str,
 ) -> Command {
     Command {
-        does: Does::Group,
+        does: CommandAction::Group,
         name,
         aliases: &[],
         args: "",
@@ -204,7 +204,7 @@ pub(super) const fn command(
 const fn group(
     name: &'static str,
     programs: Programs,
-    side: Side,
+    side: CommandSide,
     about: &'static str,
     children: &'static [Command],
 ) -> Command {
@@ -225,8 +225,8 @@ impl Command {
         self.on(Programs::C).details("").flags(self.flags.split_at(self.flags.len() - ours).0)
     }
 
-    pub(super) const fn read_by(mut self, read: fn(&Given) -> Result<Parsed, Failure>) -> Command {
-        self.does = Does::Run(read);
+    pub(super) const fn read_by(mut self, read: fn(&ParsedArgs) -> Result<Parsed, Failure>) -> Command {
+        self.does = CommandAction::Run(read);
         self
     }
 
@@ -278,8 +278,8 @@ pub const ANY: usize = usize::MAX;
 
 const HELP: Command = {
     let about = "Shows a list of commands or help for one command";
-    let mut help = command("help", Programs::ALL, Side::Local, about);
-    help.does = Does::Help;
+    let mut help = command("help", Programs::ALL, CommandSide::Local, about);
+    help.does = CommandAction::Help;
     help.aliases(&["h"]).args("[command]", 0, ANY).completed_by(Values::Commands).text_only()
 };
 
@@ -300,7 +300,7 @@ pub const COMMANDS: &[Command] = &[
     group(
         "state",
         Programs::PS,
-        Side::Local,
+        CommandSide::Local,
         "Manages the peer's persistent state (pinset); the daemon must be stopped",
         &[
             StateExport::COMMAND,
@@ -314,7 +314,7 @@ pub const COMMANDS: &[Command] = &[
     group(
         "config",
         Programs::P,
-        Side::Local,
+        CommandSide::Local,
         "Checks, changes, explains and upgrades the configuration",
         &[ConfigUpgrade::COMMAND, ConfigCheck::COMMAND, ConfigSet::COMMAND, ConfigKeys::COMMAND],
     ),
@@ -323,7 +323,7 @@ pub const COMMANDS: &[Command] = &[
     group(
         "peers",
         Programs::PC,
-        Side::Client,
+        CommandSide::Client,
         "Lists and removes peers",
         &[PeersLs::COMMAND, PeersAdd::COMMAND, PeersRm::COMMAND, PeersRm::COMMAND.on(Programs::C).flags(&[])],
     ),
@@ -353,23 +353,23 @@ pub const COMMANDS: &[Command] = &[
     group(
         "user",
         Programs::P,
-        Side::Client,
+        CommandSide::Client,
         "Manages who may sign in",
         &[UserAdd::COMMAND, UserLs::COMMAND, UserPassword::COMMAND, UserRole::COMMAND, UserRm::COMMAND],
     ),
     group(
         "token",
         Programs::P,
-        Side::Client,
+        CommandSide::Client,
         "Manages tokens for programs",
         &[TokenAdd::COMMAND, TokenLs::COMMAND, TokenRm::COMMAND],
     ),
     Audit::COMMAND,
-    group("key", Programs::P, Side::Client, "Manages the keys of IPNS names", &[KeyExport::COMMAND]),
+    group("key", Programs::P, CommandSide::Client, "Manages the keys of IPNS names", &[KeyExport::COMMAND]),
     group(
         "pin",
         Programs::PC,
-        Side::Client,
+        CommandSide::Client,
         "Pins, unpins and lists content",
         &[
             PinAdd::COMMAND,
@@ -388,7 +388,7 @@ pub const COMMANDS: &[Command] = &[
     group(
         "health",
         Programs::PC,
-        Side::Client,
+        CommandSide::Client,
         "Shows the health of the cluster",
         &[
             HealthGraph::COMMAND,
@@ -398,7 +398,7 @@ pub const COMMANDS: &[Command] = &[
             HealthWorkers::COMMAND,
         ],
     ),
-    group("ipfs", Programs::PC, Side::Client, "Manages the IPFS nodes", &[IpfsGc::COMMAND]),
+    group("ipfs", Programs::PC, CommandSide::Client, "Manages the IPFS nodes", &[IpfsGc::COMMAND]),
     Backup::COMMAND,
     Restore::COMMAND,
     Notify::COMMAND,
@@ -409,14 +409,15 @@ pub const COMMANDS: &[Command] = &[
     HELP,
 ];
 
-/// The global flags that `program_name` shows for commands of `side` ([`Side::Both`]: all of the program).
-pub fn globals(program_name: ProgramName, side: Side) -> impl Iterator<Item = &'static Flag> {
+/// The global flags that `program_name` shows for commands of `side` ([`CommandSide::Both`]: all of the program).
+pub fn globals(program_name: ProgramName, side: CommandSide) -> impl Iterator<Item = &'static Flag> {
     GLOBALS
         .iter()
         .copied()
         .flatten()
         .filter(move |g| {
-            g.programs.has(program_name) && (side == Side::Both || g.side == Side::Both || g.side == side)
+            g.programs.has(program_name)
+                && (side == CommandSide::Both || g.side == CommandSide::Both || g.side == side)
         })
         .map(|g| &g.flag)
 }

@@ -89,18 +89,18 @@ pub fn pin(pin: &PinJson) -> String {
 
 /// What is shown of a pin's status, as it stands in its line: a listing may have a hundred thousand of them.
 #[derive(Deserialize)]
-pub struct Shown<'a> {
+pub struct StatusLine<'a> {
     #[serde(borrow)]
     cid: Cow<'a, str>,
     #[serde(borrow)]
     name: Cow<'a, str>,
     #[serde(borrow)]
-    peer_map: BTreeMap<Cow<'a, str>, On<'a>>,
+    peer_map: BTreeMap<Cow<'a, str>, PeerStatusLine<'a>>,
 }
 
 /// The same on one peer.
 #[derive(Deserialize)]
-struct On<'a> {
+struct PeerStatusLine<'a> {
     #[serde(borrow)]
     peername: Cow<'a, str>,
     status: TrackerStatus,
@@ -111,9 +111,9 @@ struct On<'a> {
     priority_pin: bool,
 }
 
-impl<'a> On<'a> {
-    fn of(info: &'a PinInfo) -> On<'a> {
-        On {
+impl<'a> PeerStatusLine<'a> {
+    fn of(info: &'a PinInfo) -> PeerStatusLine<'a> {
+        PeerStatusLine {
             peername: (&*info.peername).into(),
             status: info.status,
             timestamp: info.timestamp,
@@ -126,12 +126,13 @@ impl<'a> On<'a> {
 
 /// `status`, `recover`, and what `pin add` shows at its end.
 pub fn status(info: &GlobalPinInfo) -> String {
-    let peer_map = info.peer_map.iter().map(|(peer, on)| ((&**peer).into(), On::of(on))).collect();
-    shown(&Shown { cid: info.cid.as_str().into(), name: info.name.as_str().into(), peer_map })
+    let peer_map =
+        info.peer_map.iter().map(|(peer, on)| ((&**peer).into(), PeerStatusLine::of(on))).collect();
+    shown(&StatusLine { cid: info.cid.as_str().into(), name: info.name.as_str().into(), peer_map })
 }
 
 /// The same of a line.
-pub fn shown(info: &Shown<'_>) -> String {
+pub fn shown(info: &StatusLine<'_>) -> String {
     let mut out = info.cid.clone().into_owned();
     if !info.name.is_empty() {
         let _ = write!(out, " | {}", plain(&info.name));

@@ -7,8 +7,8 @@
 
 use super::client;
 use super::failure::{Failure, Outcome};
-use super::form::Form;
-use super::look::{self, Item, Look};
+use super::form::MultipartWriter;
+use super::preflight::{self, OpenedPath, Preflight};
 use super::progress::Counter;
 use parking_lot::Mutex;
 use pinfold_base::input::raw;
@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum UploadSource {
     /// A file, folder or symbolic link, and the name it gets.
     Path(PathBuf, Vec<u8>),
     /// A URL, and the name it gets.
@@ -31,7 +31,7 @@ pub enum Source {
 
 /// What to take and how to call it.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules {
+pub struct UploadRules {
     pub folders: bool,
     pub hidden: bool,
     /// Refer to URLs instead of storing their content.
@@ -48,7 +48,7 @@ pub struct Rules {
     pub descend: bool,
 }
 
-impl Rules {
+impl UploadRules {
     /// Whether a link with this name within the upload is followed.
     pub fn follows(self, name: &[u8]) -> bool {
         self.dereference || self.follow && !name.contains(&b'/')
@@ -57,14 +57,14 @@ impl Rules {
 
 /// What was told while reading, for after the upload.
 #[derive(Clone, Default)]
-pub struct Notes(Arc<Mutex<Vec<String>>>);
+pub struct UploadWarnings(Arc<Mutex<Vec<String>>>);
 
-impl Notes {
+impl UploadWarnings {
     fn add(&self, path: &Path, note: &str) {
         let mut notes = self.0.lock();
         // Beyond these a person stops reading, and a folder where everything changes is told often enough.
-        if notes.len() < look::MAX_NAMED {
-            notes.push(format!("{}: {note}", look::shown(path)));
+        if notes.len() < preflight::MAX_NAMED {
+            notes.push(format!("{}: {note}", preflight::shown(path)));
         }
     }
 
@@ -73,27 +73,27 @@ impl Notes {
     }
 }
 
-impl Source {
+impl UploadSource {
     pub fn name(&self) -> &[u8] {
-        let (Source::Path(_, name) | Source::Url(_, name)) = self;
+        let (UploadSource::Path(_, name) | UploadSource::Url(_, name)) = self;
         name
     }
 
     /// What was typed.
     pub fn word(&self) -> String {
         match self {
-            Source::Path(path, _) => path.display().to_string(),
-            Source::Url(url, _) => url.clone(),
+            UploadSource::Path(path, _) => path.display().to_string(),
+            UploadSource::Url(url, _) => url.clone(),
         }
     }
 
     /// Reads an argument of `add`, and checks that it is there and of a kind that can be added.
-    pub fn of(word: &str, rules: Rules) -> Outcome<Source> {
+    pub fn of(word: &str, rules: UploadRules) -> Outcome<UploadSource> {
         let odd = |why: String| Failure::argument(format!("adding {}", raw::shown(word)), why);
         if word.starts_with("http://") || word.starts_with("https://") {
             let path = word.split(['?', '#']).next().unwrap_or(word).trim_end_matches('/');
             let name = path.rsplit('/').next().unwrap_or(path);
-            return Ok(Source::Url(word.to_string(), name.as_bytes().to_vec()));
+            return Ok(UploadSource::Url(word.to_string(), name.as_bytes().to_vec()));
         }
         if rules.nocopy {
             return Err(odd("--nocopy is for URLs only".into()));
@@ -116,23 +116,23 @@ impl Source {
                 .as_bytes()
                 .to_vec(),
         };
-        Ok(Source::Path(path, name))
+        Ok(UploadSource::Path(path, name))
     }
 }
 
 /// Starts reading. The body of the upload comes out of what is returned.
 pub fn start(
-    sources: Vec<Source>,
-    rules: Rules,
-    look: Look,
-    notes: Notes,
+    sources: Vec<UploadSource>,
+    rules: UploadRules,
+    look: Preflight,
+    notes: UploadWarnings,
     counter: Counter,
-) -> Outcome<client::stream::Upload> {
-    let (form, upload) = Form::start(counter)?;
+) -> Outcome<client::stream::UploadBody> {
+    let (form, upload) = MultipartWriter::start(counter)?;
     std::thread::Builder::new()
         .name("upload".into())
         .spawn(move || {
-            let mut writer = Writer { form, rules, look, notes };
+            let mut writer = UploadWriter { form, rules, look, notes };
             let written = writer.all(&sources);
             writer.form.end(written);
         })
@@ -140,23 +140,23 @@ pub fn start(
     Ok(upload)
 }
 
-struct Writer {
-    form: Form,
-    rules: Rules,
-    look: Look,
-    notes: Notes,
+struct UploadWriter {
+    form: MultipartWriter,
+    rules: UploadRules,
+    look: Preflight,
+    notes: UploadWarnings,
 }
 
 fn about(path: &Path, error: &io::Error) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
-impl Writer {
-    fn all(&mut self, sources: &[Source]) -> io::Result<()> {
+impl UploadWriter {
+    fn all(&mut self, sources: &[UploadSource]) -> io::Result<()> {
         for source in sources {
             match source {
-                Source::Path(path, name) => self.path(path, name)?,
-                Source::Url(url, name) => self.url(url, name)?,
+                UploadSource::Path(path, name) => self.path(path, name)?,
+                UploadSource::Url(url, name) => self.url(url, name)?,
             }
         }
         Ok(())
@@ -166,18 +166,18 @@ impl Writer {
         if self.look.skipped.contains_key(path) {
             return Ok(());
         }
-        match Item::open(path, self.rules.follows(name)) {
-            Ok(Item::Link(target)) => {
+        match OpenedPath::open(path, self.rules.follows(name)) {
+            Ok(OpenedPath::Link(target)) => {
                 self.describe(&fs::symlink_metadata(path).map_err(|e| about(path, &e))?);
                 self.form.part(name, "application/symlink", None)?;
                 self.form.write(&target)
             }
-            Ok(Item::File(file)) => {
+            Ok(OpenedPath::File(file)) => {
                 self.describe(&file.metadata()?);
                 self.form.part(name, "application/octet-stream", None)?;
                 self.file(path, &file).map_err(|e| about(path, &e))
             }
-            Ok(Item::Folder(names)) => {
+            Ok(OpenedPath::Folder(names)) => {
                 self.describe(&fs::metadata(path).map_err(|e| about(path, &e))?);
                 self.form.part(name, "application/x-directory", None)?;
                 for entry in if self.rules.descend { names } else { Vec::new() } {
@@ -192,7 +192,10 @@ impl Writer {
             Err(error) if self.rules.skip && name.contains(&b'/') => {
                 self.notes.add(
                     path,
-                    &format!("skipped, because it has changed since the upload began: {}", look::why(&error)),
+                    &format!(
+                        "skipped, because it has changed since the upload began: {}",
+                        preflight::why(&error)
+                    ),
                 );
                 Ok(())
             }

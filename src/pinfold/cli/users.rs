@@ -9,7 +9,7 @@ use super::output::Encoding;
 use super::questions::{ask, is_attended};
 use super::secrets::new_password;
 use super::text::plain;
-use super::{humanize, since};
+use super::{humanize, older_boards};
 use hyper::Method;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::clock::Timestamp;
@@ -137,8 +137,8 @@ impl Ctl<'_> {
     /// A role in the words that the board knows.
     fn role_fields(&self, role: Role) -> Outcome<Value> {
         if role.is_limited() {
-            since::require(self.client, since::ROLES)?;
-        } else if since::older(self.client, since::ROLES).is_some() {
+            older_boards::require(self.client, older_boards::ROLES)?;
+        } else if older_boards::older(self.client, older_boards::ROLES).is_some() {
             return Ok(json!({ "read_only": !role.writes() }));
         }
         Ok(json!({ "role": role }))
@@ -187,7 +187,11 @@ impl Ctl<'_> {
     pub(super) fn user_rm(&self, args: &UserRm) -> Outcome {
         let address = path("users", &args.name)?;
         let (mut removes, mut heir) = (args.remove_folder, args.give_to.clone());
-        if !removes && heir.is_none() && is_attended() && since::older(self.client, since::ROLES).is_none() {
+        if !removes
+            && heir.is_none()
+            && is_attended()
+            && older_boards::older(self.client, older_boards::ROLES).is_none()
+        {
             let question =
                 "Their private folder: keep (for the admins), remove, or give (to another user)? [keep] ";
             match ask(question)?.map(|word| word.to_lowercase()).as_deref() {

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 /// How to wait, and whether to show the status: common to `pin add`, `pin rm`, `pin update`, `add`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Waiting {
+pub struct WaitOptions {
     /// Print the pin only.
     pub no_status: bool,
     pub wait: bool,
@@ -41,7 +41,7 @@ const SOON: Duration = Duration::from_secs(1);
 const SOON_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time limit of `--wait-timeout`; `None` waits for ever.
-pub fn timeout(waiting: &Waiting) -> Outcome<Option<Duration>> {
+pub fn timeout(waiting: &WaitOptions) -> Outcome<Option<Duration>> {
     let Some(text) = &waiting.timeout else { return Ok(None) };
     let limit = duration(text).map_err(|e| Failure::argument("parsing wait-timeout", e))?;
     Ok((!limit.is_zero()).then_some(limit))
@@ -77,7 +77,7 @@ pub fn until(
     client: &Client,
     pin: &PinJson,
     target: TrackerStatus,
-    waiting: &Waiting,
+    waiting: &WaitOptions,
     timeout: Option<Duration>,
 ) -> Outcome<(GlobalPinInfo, Value)> {
     let limit = match waiting.limit {
@@ -114,7 +114,7 @@ pub fn until(
 pub fn until_stored(
     client: &Client,
     path: &TreePath,
-    waiting: &Waiting,
+    waiting: &WaitOptions,
     timeout: Option<Duration>,
 ) -> Outcome {
     let started = Instant::now();

@@ -12,7 +12,7 @@
 //! What must never happen: a second cluster made silently beside one that this peer was told of. Who is told of
 //! peers and finds none of them waits, and then ends with a sentence that says who is missing and why.
 
-use super::nearby::Nearby;
+use super::nearby::NearbyPeers;
 use super::witness;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
@@ -48,7 +48,7 @@ const MAX_ASKED: usize = 64;
 const REMOVED: &str = "removed";
 
 /// Everything that the decision needs.
-pub(super) struct Entry<'a> {
+pub(super) struct StartContext<'a> {
     pub folder: &'a PeerFolder,
     pub config: &'a Config,
     pub identity: &'a Identity,
@@ -62,26 +62,26 @@ pub(super) struct Entry<'a> {
     /// Whether one of those must answer within `wait_for_leader_timeout`; see [`super::DaemonOptions`].
     pub must_answer: bool,
     /// Whom multicast discovery has heard of, where somebody can be heard who knows our secret.
-    pub around: Option<&'a Nearby>,
+    pub around: Option<&'a NearbyPeers>,
 }
 
 /// How the peer enters, and what its cluster was founded with, if that is known here.
-pub(super) struct Entered {
+pub(super) struct StartDecision {
     pub start: StartMode,
     pub chosen: Option<FoundingPlan>,
     /// What it is called there, where it is not alone.
     pub name: Option<String>,
 }
 
-impl From<StartMode> for Entered {
+impl From<StartMode> for StartDecision {
     fn from(start: StartMode) -> Self {
-        Entered { start, chosen: None, name: None }
+        StartDecision { start, chosen: None, name: None }
     }
 }
 
-impl Entry<'_> {
+impl StartContext<'_> {
     /// Decides, waiting for others within limits.
-    pub(super) async fn decide(&self) -> Result<Entered> {
+    pub(super) async fn decide(&self) -> Result<StartDecision> {
         let list = self.list()?;
         let record = read_record(self.data)?;
         if let Some(record) = record.as_ref().filter(|r| r.raft_id != self.incarnation.raft_id) {
@@ -96,7 +96,7 @@ impl Entry<'_> {
         if self.incarnation.cluster_id != 0 {
             self.go_on(&list, record.as_ref()).await?;
             self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
-            return Ok(Entered { chosen: record.and_then(|r| r.chosen), ..StartMode::Restart.into() });
+            return Ok(StartDecision { chosen: record.and_then(|r| r.chosen), ..StartMode::Restart.into() });
         }
         let entered = self.enter_fresh(&list, record).await?;
         self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
@@ -115,7 +115,7 @@ impl Entry<'_> {
     }
 
     /// A peer that belongs to no cluster yet.
-    async fn enter_fresh(&self, list: &[String], record: Option<FoundingRecord>) -> Result<Entered> {
+    async fn enter_fresh(&self, list: &[String], record: Option<FoundingRecord>) -> Result<StartDecision> {
         let us = self.identity.peer_id();
         let others = |all: &[Multiaddr]| -> Vec<Multiaddr> {
             all.iter().filter(|a| split_p2p(a).map_or(true, |(peer, _)| peer != us)).cloned().collect()
@@ -209,7 +209,7 @@ impl Entry<'_> {
     }
 
     /// Founds a cluster with the listed peers, or joins theirs.
-    async fn found(&self, list: &[String], record: Option<FoundingRecord>) -> Result<Entered> {
+    async fn found(&self, list: &[String], record: Option<FoundingRecord>) -> Result<StartDecision> {
         let us = Founder {
             peer: self.identity.peer_id().to_string(),
             raft_id: self.incarnation.raft_id,
@@ -260,12 +260,12 @@ impl Entry<'_> {
         }
     }
 
-    fn together(&self, plan: FoundingPlan) -> Result<Entered> {
+    fn together(&self, plan: FoundingPlan) -> Result<StartDecision> {
         let (cluster_id, version, members) = (plan.cluster_id, plan.version, plan.members()?);
         let us = members.iter().position(|member| member.peer_id == self.identity.peer_id());
         let name = us.map(|at| membership::names_of_founders(&members).swap_remove(at));
         let start = StartMode::FoundTogether { cluster_id, members, version };
-        Ok(Entered { chosen: Some(plan), name, ..start.into() })
+        Ok(StartDecision { chosen: Some(plan), name, ..start.into() })
     }
 
     /// Checks that a member may go on with what it was given.
@@ -318,14 +318,14 @@ impl Entry<'_> {
 
     /// Asks to be let into the cluster of these peers until one of them does. Somebody must answer within `first`; whoever
     /// does may need the rest of `limit`, for others who join or for a leader.
-    async fn join(&self, through: &[Multiaddr], first: Duration, limit: Duration) -> Result<Entered> {
+    async fn join(&self, through: &[Multiaddr], first: Duration, limit: Duration) -> Result<StartDecision> {
         let request = JoinRequest {
             raft_id: self.incarnation.raft_id,
             name: self.config.cluster.peername.clone(),
             addresses: self.rpc.host().addresses().iter().map(ToString::to_string).collect(),
             version: pinfold_base::VERSION.into(),
         };
-        let (mut patience, mut attempts) = (first.min(limit), Attempts::begin());
+        let (mut patience, mut attempts) = (first.min(limit), JoinAttempts::begin());
         loop {
             let mut failures = Vec::new();
             for address in through {
@@ -342,7 +342,7 @@ impl Entry<'_> {
         }
     }
 
-    async fn join_through(&self, address: &Multiaddr, request: &JoinRequest) -> Result<Entered> {
+    async fn join_through(&self, address: &Multiaddr, request: &JoinRequest) -> Result<StartDecision> {
         let (peer, dialable) = split_p2p(address)?;
         let host = self.rpc.host();
         host.connect(peer, vec![dialable]).await?;
@@ -360,7 +360,7 @@ impl Entry<'_> {
         let others: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
         // A leader of 0.7 lets boards in without a look at their names.
         let name = us.first().map(|us| membership::free_name(us.name.clone(), &others));
-        Ok(Entered { name, ..StartMode::Join { cluster_id: reply.cluster_id }.into() })
+        Ok(StartDecision { name, ..StartMode::Join { cluster_id: reply.cluster_id }.into() })
     }
 
     /// A peer that the others removed does not come back by itself, say by systemd's restart.
@@ -378,14 +378,14 @@ impl Entry<'_> {
 }
 
 /// The attempts of a peer to be let in, each at every address that it knows.
-pub(super) struct Attempts {
+pub(super) struct JoinAttempts {
     began: Instant,
     final_rounds: u32,
 }
 
-impl Attempts {
-    pub(super) fn begin() -> Attempts {
-        Attempts { began: Instant::now(), final_rounds: 0 }
+impl JoinAttempts {
+    pub(super) fn begin() -> JoinAttempts {
+        JoinAttempts { began: Instant::now(), final_rounds: 0 }
     }
 
     /// Waits for the next one, after one in which every address failed.
@@ -416,7 +416,7 @@ pub(super) fn waiting_is_in_vain(kind: Kind) -> bool {
     matches!(kind, Kind::Conflict | Kind::Forbidden | Kind::Version | Kind::Invalid)
 }
 
-/// Leaves a note that the others removed this peer; see [`Entry::not_removed`]. The addresses of the old cluster
+/// Leaves a note that the others removed this peer; see [`StartContext::not_removed`]. The addresses of the old cluster
 /// go with it: they are no way home any more.
 pub(super) fn note_removal(folder: &PeerFolder, cluster_id: u64) {
     let note = folder.path().join(REMOVED);

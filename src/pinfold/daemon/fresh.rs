@@ -1,9 +1,9 @@
 //! First start: `up` and `join` make what is missing, choose free ports, and say where everything is.
 
 use super::enter::waiting_is_in_vain;
-use super::joining::Joining;
-use super::switch::{self, Destination, Switched};
-use super::{check_files, invite, invited_page, keys, say, witness, FreshOptions, Join, RunMode};
+use super::joining::PendingJoin;
+use super::switch::{self, SwitchedFolder, TargetCluster};
+use super::{check_files, invite, invited_page, keys, say, witness, FreshOptions, JoinOptions, RunMode};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
 use pinfold_config::init::{self, InitOptions, PortChoice};
@@ -13,14 +13,14 @@ use pinfold_state::Invitation;
 
 /// A folder that is ready to run.
 #[derive(Default)]
-pub(super) struct Prepared {
+pub(super) struct PreparedFolder {
     /// The peers of a token.
     pub(super) invited: Vec<Multiaddr>,
     /// The cluster of its own that the peer is about to give up.
-    pub(super) switched: Option<Switched>,
+    pub(super) switched: Option<SwitchedFolder>,
 }
 
-impl Prepared {
+impl PreparedFolder {
     /// The peer is a member now.
     pub(super) fn entered(self, folder: &PeerFolder) -> Result<()> {
         if let Some(switched) = self.switched {
@@ -39,11 +39,11 @@ pub(super) async fn prepare(
     mode: &RunMode,
     fresh: &FreshOptions,
     env: &Env,
-) -> Result<Prepared> {
+) -> Result<PreparedFolder> {
     if let RunMode::Join(asked) = mode {
         return join(folder, asked, fresh, env).await;
     }
-    if let Some((asked, options)) = Joining::read(folder)? {
+    if let Some((asked, options)) = PendingJoin::read(folder)? {
         log::info!(target: "cluster", "this peer was stopped while joining a cluster: continuing");
         return join(folder, &asked, &FreshOptions { loopback: fresh.loopback, ..options }, env).await;
     }
@@ -56,21 +56,31 @@ pub(super) async fn prepare(
             pinfold_config::public::save(folder, scope)?;
         }
     }
-    Ok(Prepared::default())
+    Ok(PreparedFolder::default())
 }
 
 /// Makes the folder that of a peer which is about to join.
-async fn join(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
+async fn join(
+    folder: &PeerFolder,
+    asked: &JoinOptions,
+    fresh: &FreshOptions,
+    env: &Env,
+) -> Result<PreparedFolder> {
     let done = make_ready(folder, asked, fresh, env).await;
     // Nobody was there, and a fresh peer has nothing else to be: the next start tries again.
     let later = |error: &Error| init::is_unfinished(folder) && !waiting_is_in_vain(error.kind());
     if !done.as_ref().is_err_and(later) {
-        Joining::end(folder)?;
+        PendingJoin::end(folder)?;
     }
     done
 }
 
-async fn make_ready(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
+async fn make_ready(
+    folder: &PeerFolder,
+    asked: &JoinOptions,
+    fresh: &FreshOptions,
+    env: &Env,
+) -> Result<PreparedFolder> {
     let invite = InviteToken::parse(&asked.token)?;
     // Not for a peer that is a member already: a service may be started with its token again after `pinfold close`.
     let open_page = |is_new| match invite.opens_page && !asked.closed {
@@ -83,7 +93,7 @@ async fn make_ready(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env
         let options = InitOptions { secret, bootstrap, ..InitOptions::default() };
         create(folder, options, fresh, env)?;
         open_page(true)?;
-        return Ok(Prepared { invited: to.peers, switched: None });
+        return Ok(PreparedFolder { invited: to.peers, switched: None });
     }
     let (config, _) = Config::load(folder, env)?;
     let to = destination(folder, &invite, Some(&config), (asked, fresh), env).await?;
@@ -91,7 +101,7 @@ async fn make_ready(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env
     if !same && !is_of(folder, &config, &invite) {
         let switched = Some(switch::switch(folder, &to, fresh, asked.force, env)?);
         open_page(false)?;
-        return Ok(Prepared { invited: to.peers, switched });
+        return Ok(PreparedFolder { invited: to.peers, switched });
     }
     if fresh.witness {
         witness::agrees(folder, &config)?;
@@ -101,7 +111,7 @@ async fn make_ready(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env
         keys::save(folder, secret)?;
     }
     switch::open_folder(folder, &to.peers)?;
-    Ok(Prepared { invited: to.peers, switched: None })
+    Ok(PreparedFolder { invited: to.peers, switched: None })
 }
 
 /// Whether the data of a peer belongs to the cluster of this token.
@@ -116,10 +126,10 @@ async fn destination(
     folder: &PeerFolder,
     invite: &InviteToken,
     known: Option<&Config>,
-    (asked, fresh): (&Join, &FreshOptions),
+    (asked, fresh): (&JoinOptions, &FreshOptions),
     env: &Env,
-) -> Result<Destination> {
-    let to = |secret| Destination { secret, peers: invite.peers.clone() };
+) -> Result<TargetCluster> {
+    let to = |secret| TargetCluster { secret, peers: invite.peers.clone() };
     let (id, key) = match &invite.opener {
         JoinCredential::Secret(secret) => return Ok(to(secret.clone())),
         JoinCredential::Invitation { id, key } => (*id, key),
@@ -155,7 +165,7 @@ async fn destination(
         }
     }
     let identity = init::identity(folder, env)?.identity;
-    Joining::of(asked, fresh).write(folder)?;
+    PendingJoin::of(asked, fresh).write(folder)?;
     match (invite::come(invite, &identity, name, witness).await, member) {
         (Err(error), Some(config)) => {
             log::info!(target: "cluster", "{error}; this peer already belongs to that cluster and continues in it");

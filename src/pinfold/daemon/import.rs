@@ -41,20 +41,20 @@ pub struct ImportOverrides {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Imported {
+pub struct ImportOutcome {
     pub report: transfer::ImportReport,
     /// Whether it became the state. Not, when something was bad and was not to be skipped; then nothing has changed.
     pub done: bool,
     /// Pins in the state now: of two of the same CID in the file the later one stays.
     pub pins: u64,
     /// Holders that this folder does not know, and how many pins name them.
-    pub strangers: BTreeMap<PeerId, u64>,
+    pub unknown_peers: BTreeMap<PeerId, u64>,
     /// Where the data is that was there before.
     pub rotated: Option<PathBuf>,
 }
 
 /// Is given the pins whose expiry may be another one's, and says whether they are to stay for good.
-pub type Judge<'a> = dyn FnMut(&mut dyn Iterator<Item = Result<Pin>>) -> Result<bool> + 'a;
+pub type ExpiryResolver<'a> = dyn FnMut(&mut dyn Iterator<Item = Result<Pin>>) -> Result<bool> + 'a;
 
 /// Replaces the state of this peer by the pins read, all or nothing: a one-peer cluster with exactly these
 /// pins. The present data is rotated away, not deleted. `judge` is asked if ipfs-cluster seems to have copied expiries.
@@ -66,8 +66,8 @@ pub fn state_import(
     folder: &PeerFolder,
     input: &mut dyn Read,
     overrides: &ImportOverrides,
-    judge: &mut Judge<'_>,
-) -> Result<Imported> {
+    judge: &mut ExpiryResolver<'_>,
+) -> Result<ImportOutcome> {
     let _lock = folder.lock("state import")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
@@ -120,7 +120,7 @@ pub fn state_import(
         super::enter::forget_removal(folder);
     }
     let rotated = if done { replace(&data, &fresh, config.consensus.backups_rotate as usize)? } else { None };
-    Ok(Imported { report, done, pins, strangers, rotated })
+    Ok(ImportOutcome { report, done, pins, unknown_peers: strangers, rotated })
 }
 
 /// Why a file without pins replaces nothing.
@@ -134,7 +134,7 @@ fn nothing_in(report: &transfer::ImportReport) -> Error {
 }
 
 /// Drops the expiries that may be copies, if that is wanted.
-fn judge_expiries(data: &Path, leaks: &transfer::LeakDetector, judge: &mut Judge<'_>) -> Result<()> {
+fn judge_expiries(data: &Path, leaks: &transfer::LeakDetector, judge: &mut ExpiryResolver<'_>) -> Result<()> {
     let (_, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     let pins = PinReader::new(state.clone());

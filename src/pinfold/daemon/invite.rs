@@ -4,7 +4,7 @@
 //! here, with the secret of service.json, which no API gives away. While a member runs a release that knows no invitations
 //! the token has to carry that secret itself, as theirs does.
 
-use super::enter::{Attempts, JOIN_LIMIT};
+use super::enter::{JoinAttempts, JOIN_LIMIT};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper::Method;
 use pinfold_api::own;
@@ -29,7 +29,7 @@ const STAGGER: Duration = Duration::from_millis(100);
 const SECOND_OPINION: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct InviteOptions {
     /// For so many boards; one, unless it is said.
     pub boards: Option<u32>,
     /// Open for so long; a day, unless it is said.
@@ -41,7 +41,7 @@ pub struct Wanted {
 }
 
 /// A token, and what its owner should know of it.
-pub struct Invited {
+pub struct IssuedToken {
     pub token: String,
     /// How long and for whom it is good.
     pub notice: String,
@@ -64,7 +64,7 @@ fn running(folder: &PeerFolder) -> Result<(Config, IdResponse)> {
 }
 
 /// Makes a token with which other boards can join the running peer of this folder.
-pub fn invite(folder: &PeerFolder, wanted: &Wanted) -> Result<Invited> {
+pub fn invite(folder: &PeerFolder, wanted: &InviteOptions) -> Result<IssuedToken> {
     let (config, id) = running(folder)?;
     let own = id.addresses.unwrap_or_default();
     let others = id.cluster_peers_addresses.unwrap_or_default();
@@ -75,7 +75,7 @@ pub fn invite(folder: &PeerFolder, wanted: &Wanted) -> Result<Invited> {
     let secret = config.cluster.secret.psk();
     let (opener, cluster_id, mut notice) = match secret.filter(|_| speaks >= version::TRUST) {
         Some(secret) => open(folder, &config, wanted, &secret)?,
-        None if *wanted != Wanted { closed: wanted.closed, ..Wanted::default() } => {
+        None if *wanted != InviteOptions { closed: wanted.closed, ..InviteOptions::default() } => {
             return Err(Error::version(format!(
                 "invitations with limits need a cluster.secret, and pinfold {} on every board; this cluster speaks \
                  version {speaks}. Without options, the token contains the secret itself",
@@ -102,14 +102,14 @@ pub fn invite(folder: &PeerFolder, wanted: &Wanted) -> Result<Invited> {
     }
     let token =
         InviteToken { opener, cluster_id, cluster_name: id.peername, peers, opens_page }.to_token()?;
-    Ok(Invited { token, notice })
+    Ok(IssuedToken { token, notice })
 }
 
 /// Opens an invitation. Its key, the cluster that it is for, and what to say of it.
 fn open(
     folder: &PeerFolder,
     config: &Config,
-    wanted: &Wanted,
+    wanted: &InviteOptions,
     secret: &[u8; 32],
 ) -> Result<(JoinCredential, u64, String)> {
     let mut query = format!("/invitations?boards={}&witness={}", wanted.boards.unwrap_or(1), wanted.witness);
@@ -175,7 +175,7 @@ pub(super) async fn come(
     };
     let introduction = GuestRequest { release: pinfold_base::VERSION.into(), name: name.into(), witness };
     let words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
-    let mut attempts = Attempts::begin();
+    let mut attempts = JoinAttempts::begin();
     // Unless the whole cluster runs on this machine, whatever answers on loopback is not part of it.
     let all_local = invite.peers.iter().all(reach::is_local);
     loop {

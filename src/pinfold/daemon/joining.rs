@@ -4,7 +4,7 @@
 //! it was asked to do stands in a file of its folder: pulled out in the middle, it goes on joining at its next start, and
 //! founds no second cluster beside the one that it was told of.
 
-use super::{FreshOptions, Join};
+use super::{FreshOptions, JoinOptions};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_config::{PeerFolder, SwarmKey};
@@ -15,7 +15,7 @@ use std::path::PathBuf;
 const FILE: &str = "joining.json";
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Joining {
+pub(super) struct PendingJoin {
     token: String,
     force: bool,
     #[serde(default)]
@@ -29,25 +29,26 @@ fn path(folder: &PeerFolder) -> PathBuf {
     folder.path().join(FILE)
 }
 
-impl Joining {
-    pub(super) fn of(join: &Join, fresh: &FreshOptions) -> Joining {
+impl PendingJoin {
+    pub(super) fn of(join: &JoinOptions, fresh: &FreshOptions) -> PendingJoin {
         let swarm_key = fresh.swarm_key.as_ref().map(SwarmKey::to_text);
         let (token, force) = (join.token.clone(), join.force);
-        Joining { token, force, closed: join.closed, witness: fresh.witness, kubo: fresh.kubo, swarm_key }
+        PendingJoin { token, force, closed: join.closed, witness: fresh.witness, kubo: fresh.kubo, swarm_key }
     }
 
     /// What is to be gone on with; `None` when there is nothing.
-    pub(super) fn read(folder: &PeerFolder) -> Result<Option<(Join, FreshOptions)>> {
+    pub(super) fn read(folder: &PeerFolder) -> Result<Option<(JoinOptions, FreshOptions)>> {
         let (path, doing) = (path(folder), || format!("reading {}", path(folder).display()));
         let text = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             text => text.context(doing())?,
         };
-        let joining: Joining = serde_json::from_slice(&text).map_err(|error| {
+        let joining: PendingJoin = serde_json::from_slice(&text).map_err(|error| {
             Error::corrupt(format!("{} is damaged ({error}): remove it, and join again", path.display()))
         })?;
         let swarm_key = joining.swarm_key.and_then(|text| SwarmKey::parse(text.as_bytes()));
-        let join = Join { token: joining.token, once: false, force: joining.force, closed: joining.closed };
+        let join =
+            JoinOptions { token: joining.token, once: false, force: joining.force, closed: joining.closed };
         let (kubo, witness) = (joining.kubo, joining.witness);
         Ok(Some((join, FreshOptions { kubo, swarm_key, witness, ..FreshOptions::default() })))
     }
@@ -76,18 +77,18 @@ mod tests {
     fn what_was_asked_for_comes_back_until_it_is_done() {
         let dir = tempfile::tempdir().expect("folder");
         let folder = PeerFolder::new(dir.path());
-        assert!(Joining::read(&folder).expect("nothing").is_none());
-        let join = Join { token: "pinfold1:x".into(), once: true, force: true, closed: true };
+        assert!(PendingJoin::read(&folder).expect("nothing").is_none());
+        let join = JoinOptions { token: "pinfold1:x".into(), once: true, force: true, closed: true };
         let key = SwarmKey::generate().expect("key");
         let fresh = FreshOptions { witness: true, swarm_key: Some(key.clone()), ..FreshOptions::default() };
-        Joining::of(&join, &fresh).write(&folder).expect("written");
-        let (again, options) = Joining::read(&folder).expect("read").expect("there");
+        PendingJoin::of(&join, &fresh).write(&folder).expect("written");
+        let (again, options) = PendingJoin::read(&folder).expect("read").expect("there");
         // Who goes on with it is no command that ends when it is done.
-        assert_eq!(again, Join { once: false, ..join });
+        assert_eq!(again, JoinOptions { once: false, ..join });
         assert!(options.witness && !options.kubo && options.swarm_key.map(|k| k.psk()) == Some(key.psk()));
         std::fs::write(path(&folder), "{").expect("damaged");
-        assert!(Joining::read(&folder).expect_err("damaged").message().contains("joining.json"));
-        Joining::end(&folder).expect("removed");
-        Joining::end(&folder).expect("nothing to remove");
+        assert!(PendingJoin::read(&folder).expect_err("damaged").message().contains("joining.json"));
+        PendingJoin::end(&folder).expect("removed");
+        PendingJoin::end(&folder).expect("nothing to remove");
     }
 }

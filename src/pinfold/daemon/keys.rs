@@ -90,7 +90,7 @@ pub(super) fn of_node(
 }
 
 /// What a running peer goes over to another secret with.
-pub(super) struct Keeper {
+pub(super) struct KeyUpdater {
     pub folder: PeerFolder,
     pub host: Host,
     /// The keys of the embedded node, where they are the cluster's business, and where this peer keeps them.
@@ -99,7 +99,7 @@ pub(super) struct Keeper {
     pub rpc: Rpc,
 }
 
-impl Keeper {
+impl KeyUpdater {
     /// The worker that follows the replicated state.
     pub(super) fn worker(self, cluster: &Cluster) -> impl Worker {
         if let Some((content, _)) = &self.content {
@@ -157,7 +157,7 @@ impl Keeper {
 }
 
 struct KeySync {
-    keys: Keeper,
+    keys: KeyUpdater,
     consensus: Consensus,
     events: Receiver<Event>,
     backoff: Backoff,

@@ -18,33 +18,33 @@ mod invited_page;
 mod joining;
 mod keys;
 mod legacy;
+mod mounts;
 mod name;
 mod named_files;
 mod nearby;
 mod notify;
 mod offline;
-mod place;
 mod process;
-mod pulse;
-mod reach;
+mod reconnect;
 mod recover;
 pub(crate) mod run;
 mod scrub;
 mod signals;
 mod switch;
-mod turn;
 mod upgrade;
+mod upgrade_order;
+mod watchdog;
 mod witness;
 
-pub use import::{state_import, ImportOverrides, Imported, Judge};
-pub use invite::{invitations, invite, withdraw, Invited, Wanted};
+pub use import::{state_import, ExpiryResolver, ImportOutcome, ImportOverrides};
+pub use invite::{invitations, invite, withdraw, InviteOptions, IssuedToken};
+pub use mounts::{remote, RemoteFolder};
 pub use named_files::{check_access_logs, check_files, check_old_data, check_start};
 pub use offline::{open, state_cleanup, state_export};
-pub use place::{remote, Remote};
-pub use recover::{look, majority_of, state_recover, Done, Look, Offer};
+pub use recover::{look, majority_of, state_recover, RecoveryOutcome, RecoveryPlan, SurvivorReport};
 pub use run::run;
-pub use turn::{await_turn, reason_to_stay, Turn};
-pub use upgrade::{state_upgrade, Upgraded};
+pub use upgrade::{state_upgrade, UpgradeOutcome};
+pub use upgrade_order::{await_turn, reason_to_stay, UpgradeClearance};
 
 use libp2p::Multiaddr;
 use pinfold_config::{PeerFolder, SwarmKey};
@@ -68,11 +68,11 @@ pub enum RunMode {
     /// `up`: initialise what is missing, then run.
     Up,
     /// `join TOKEN`: initialise with the secret that the token opens, join, then run.
-    Join(Join),
+    Join(JoinOptions),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Join {
+pub struct JoinOptions {
     /// From `invite`.
     pub token: String,
     /// Stop as soon as the peer is in: a service runs it from then on.

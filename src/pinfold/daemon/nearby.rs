@@ -39,7 +39,7 @@ const MAX_ATTEMPTS: u32 = 6;
 
 /// Peers that were heard of, with their addresses.
 #[derive(Clone)]
-pub(super) struct Nearby {
+pub(super) struct NearbyPeers {
     host: Host,
     responder: BootstrapResponder,
     heard: Arc<Mutex<BTreeMap<PeerId, Vec<Multiaddr>>>>,
@@ -47,12 +47,13 @@ pub(super) struct Nearby {
     news: async_channel::Receiver<()>,
 }
 
-impl Nearby {
+impl NearbyPeers {
     /// Listens from now on; discovery tells of each peer once.
-    pub(super) fn listen(host: &Host, responder: &BootstrapResponder) -> Nearby {
+    pub(super) fn listen(host: &Host, responder: &BootstrapResponder) -> NearbyPeers {
         let (events, heard) = (host.events(), Arc::new(Mutex::new(BTreeMap::new())));
         let (tell, news) = async_channel::bounded(1);
-        let nearby = Nearby { host: host.clone(), responder: responder.clone(), heard: heard.clone(), news };
+        let nearby =
+            NearbyPeers { host: host.clone(), responder: responder.clone(), heard: heard.clone(), news };
         runtime::spawn(async move {
             while let Ok(event) = events.recv().await {
                 if let HostEvent::Discovered(peer, addresses) = event {
@@ -128,7 +129,7 @@ impl Nearby {
 
 /// Logs, once for each, which other clusters with our secret are nearby.
 pub(super) struct NearbyClusterReporter {
-    nearby: Nearby,
+    nearby: NearbyPeers,
     consensus: Consensus,
     attempts: BTreeMap<PeerId, u32>,
     reported: BTreeSet<u64>,
@@ -136,7 +137,7 @@ pub(super) struct NearbyClusterReporter {
 }
 
 impl NearbyClusterReporter {
-    pub(super) fn new(nearby: Nearby, consensus: &Consensus) -> Self {
+    pub(super) fn new(nearby: NearbyPeers, consensus: &Consensus) -> Self {
         let (attempts, reported) = Default::default();
         NearbyClusterReporter {
             nearby,

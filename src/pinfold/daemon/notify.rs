@@ -3,7 +3,7 @@
 //! The protocol is `sd_notify(3)`: datagrams of `KEY=value` lines to a Unix socket.
 //!
 //! A start or a stop may take long for good reasons: a large log on a slow card, an upgrade of the data, others that are
-//! not there yet. Whoever does such a thing holds a [`Stage`], which asks systemd for more time as long as it is held, up
+//! not there yet. Whoever does such a thing holds a [`LongOperation`], which asks systemd for more time as long as it is held, up
 //! to the stage's own limit: a card that died must not keep a unit "starting" for ever.
 
 use pinfold_base::runtime;
@@ -44,17 +44,17 @@ pub(super) fn watchdog_interval() -> Option<Duration> {
 }
 
 /// Something that may take long before the peer is ready, or after it was told to stop. Drop it when it is done.
-pub(super) struct Stage(#[allow(dead_code)] Option<smol::Task<()>>);
+pub(super) struct LongOperation(#[allow(dead_code)] Option<smol::Task<()>>);
 
-impl Stage {
+impl LongOperation {
     /// Shows `what` as the unit's status, and asks for time for as long as this is held, `limit` at most.
-    pub(super) fn begin(what: &str, limit: Duration) -> Stage {
+    pub(super) fn begin(what: &str, limit: Duration) -> LongOperation {
         if !is_heard() {
-            return Stage(None);
+            return LongOperation(None);
         }
         notify(&format!("STATUS={what}\n{}", more_time()));
         let until = Instant::now() + limit;
-        Stage(Some(runtime::spawn(async move {
+        LongOperation(Some(runtime::spawn(async move {
             while Instant::now() + ASK_AGAIN < until {
                 runtime::sleep(ASK_AGAIN).await;
                 notify(&more_time());

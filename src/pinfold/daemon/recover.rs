@@ -24,12 +24,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// How long an address of another member may take to answer. A board in the same house takes milliseconds.
-const KNOCK: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most addresses that are knocked at, all of them at the same time.
-const MAX_KNOCKS: usize = 128;
+const MAX_PROBES: usize = 128;
 
 #[derive(Clone, Debug)]
-pub struct Look {
+pub struct SurvivorReport {
     pub folder: PathBuf,
     pub peer: PeerId,
     /// Cluster, Raft id, term, last entry, members.
@@ -40,7 +40,7 @@ pub struct Look {
     pub written: Option<SystemTime>,
 }
 
-impl Look {
+impl SurvivorReport {
     /// Raft's order of freshness: the survivor with the highest one is the best.
     pub fn freshness(&self) -> (u64, u64) {
         (self.survivor.last.term, self.survivor.last.index)
@@ -53,21 +53,21 @@ impl Look {
 
 /// What is about to be done.
 #[derive(Clone, Debug)]
-pub struct Offer {
-    pub look: Look,
+pub struct RecoveryPlan {
+    pub look: SurvivorReport,
     /// Members that answered at one of their addresses; only with `force` is there any.
     pub alive: Vec<(PeerId, SocketAddr)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
+pub struct RecoveryOutcome {
     /// Entries, pins, members.
     pub recovered: Recovered,
     /// Where the data from before is.
     pub backup: PathBuf,
 }
 
-struct Held {
+struct LockedFolder {
     folder: PeerFolder,
     config: Config,
     identity: Identity,
@@ -75,24 +75,24 @@ struct Held {
     _lock: FolderLock,
 }
 
-fn hold(folder: &PeerFolder) -> Result<Held> {
+fn hold(folder: &PeerFolder) -> Result<LockedFolder> {
     let lock = folder.lock("state recover")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
     let data = config.resolve(folder, &config.consensus.data_folder);
     legacy::refuse(folder, &data)?;
-    Ok(Held { folder: folder.clone(), config, identity, data, _lock: lock })
+    Ok(LockedFolder { folder: folder.clone(), config, identity, data, _lock: lock })
 }
 
 /// Looks at a survivor, changing nothing.
 ///
 /// # Errors
 /// The folder is in use, never was a member's, was removed from its cluster, or is damaged.
-pub fn look(folder: &PeerFolder) -> Result<Look> {
+pub fn look(folder: &PeerFolder) -> Result<SurvivorReport> {
     look_at(&hold(folder)?)
 }
 
-fn look_at(held: &Held) -> Result<Look> {
+fn look_at(held: &LockedFolder) -> Result<SurvivorReport> {
     let data = &held.data;
     settle(data)?;
     let explain = |error| upgrade::explain(error, &held.folder, data);
@@ -113,7 +113,7 @@ fn look_at(held: &Held) -> Result<Look> {
             held.folder.path().display()
         ))));
     }
-    Ok(Look {
+    Ok(SurvivorReport {
         folder: held.folder.path().to_path_buf(),
         peer: held.identity.peer_id(),
         pins: state.count(Table::Pins),
@@ -130,8 +130,8 @@ fn look_at(held: &Held) -> Result<Look> {
 pub fn state_recover(
     folder: &PeerFolder,
     force: bool,
-    agree: &mut dyn FnMut(&Offer) -> Result<bool>,
-) -> Result<Option<Done>> {
+    agree: &mut dyn FnMut(&RecoveryPlan) -> Result<bool>,
+) -> Result<Option<RecoveryOutcome>> {
     let held = hold(folder)?;
     let look = look_at(&held)?;
     let alive = who_answers(&look);
@@ -145,14 +145,14 @@ pub fn state_recover(
             all.join(", ")
         )));
     }
-    let offer = Offer { look, alive };
+    let offer = RecoveryPlan { look, alive };
     if !agree(&offer)? {
         return Ok(None);
     }
     run(&held, &offer.look).map(Some)
 }
 
-fn run(held: &Held, look: &Look) -> Result<Done> {
+fn run(held: &LockedFolder, look: &SurvivorReport) -> Result<RecoveryOutcome> {
     let (data, us) = (&held.data, held.identity.peer_id());
     let mut random = [0; 8];
     getrandom::fill(&mut random)
@@ -175,12 +175,12 @@ fn run(held: &Held, look: &Look) -> Result<Done> {
     // Closed before their folders change names.
     drop((log, fresh, state));
     let backup = draft.finish(recovered.from, recovered.into)?;
-    Ok(Done { recovered, backup })
+    Ok(RecoveryOutcome { recovered, backup })
 }
 
 /// The other members at whose addresses something answers. Voters only matter for a majority, but a learner may be the
 /// better survivor, so all are knocked at.
-fn who_answers(look: &Look) -> Vec<(PeerId, SocketAddr)> {
+fn who_answers(look: &SurvivorReport) -> Vec<(PeerId, SocketAddr)> {
     let own: Vec<&Multiaddr> =
         look.survivor.members.iter().filter(|m| m.peer_id == look.peer).flat_map(|m| &m.addresses).collect();
     let mut listeners: Vec<(PeerId, Vec<SocketAddr>)> = Vec::new();
@@ -193,14 +193,14 @@ fn who_answers(look: &Look) -> Vec<(PeerId, SocketAddr)> {
         }
         listeners.push((member.peer_id, sockets));
     }
-    let knocks: Vec<(PeerId, SocketAddr)> = listeners
+    let probes: Vec<(PeerId, SocketAddr)> = listeners
         .into_iter()
         .flat_map(|(peer, sockets)| sockets.into_iter().map(move |socket| (peer, socket)))
-        .take(MAX_KNOCKS)
+        .take(MAX_PROBES)
         .collect();
     let mut alive: Vec<(PeerId, SocketAddr)> = std::thread::scope(|scope| {
-        let knock = |at: SocketAddr| move || TcpStream::connect_timeout(&at, KNOCK).is_ok();
-        let running: Vec<_> = knocks.iter().map(|(peer, at)| (*peer, *at, scope.spawn(knock(*at)))).collect();
+        let probe = |at: SocketAddr| move || TcpStream::connect_timeout(&at, PROBE_TIMEOUT).is_ok();
+        let running: Vec<_> = probes.iter().map(|(peer, at)| (*peer, *at, scope.spawn(probe(*at)))).collect();
         let answered = running.into_iter().filter_map(|(peer, at, thread)| {
             // A thread that cannot say is no answer.
             thread.join().unwrap_or(false).then_some((peer, at))

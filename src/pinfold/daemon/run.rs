@@ -4,12 +4,12 @@
 #[path = "../../../tests/fuzz/targets/whole_peer.rs"]
 pub(crate) mod fuzz;
 
-use super::enter::{self, Entered, Entry};
-use super::signals::Stop;
-use super::upgrade::{self, Upgraded};
+use super::enter::{self, StartContext, StartDecision};
+use super::signals::StopSignals;
+use super::upgrade::{self, UpgradeOutcome};
 use super::{
-    build, certificates, fresh, intents, keys, legacy, name, nearby, notify, place, process, pulse, reach,
-    say, scrub, DaemonOptions, RunMode, STOP_LIMIT,
+    build, certificates, fresh, intents, keys, legacy, mounts, name, nearby, notify, process, reconnect, say,
+    scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::PeerId;
@@ -60,7 +60,7 @@ const ENTER_LIMIT: Duration = Duration::from_secs(600);
 const EXPORT_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// Why a running daemon stops.
-enum Ending {
+enum StopReason {
     Signal(String),
     Removed,
     /// The cluster was recovered without this peer, under this id, and has all that this peer knows.
@@ -71,7 +71,7 @@ enum Ending {
 /// Runs a peer until it is told to stop.
 pub fn run(options: DaemonOptions) -> Result<()> {
     // Before anything else: a signal during a slow start must be a clean stop too.
-    let mut stop = Stop::catch()?;
+    let mut stop = StopSignals::catch()?;
     process::raise_limit();
     process::keep_memory_private();
     runtime::block_on(async move {
@@ -88,7 +88,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
             // To leave at this stop would undo what it was started for.
             RunMode::Join(join) if join.once => {
                 peer.config.cluster.leave_on_shutdown = false;
-                Ending::Signal("it has joined".into())
+                StopReason::Signal("it has joined".into())
             }
             _ => peer.wait(&mut stop).await,
         };
@@ -101,7 +101,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
     })
 }
 
-struct Peer {
+struct RunningPeer {
     folder: PeerFolder,
     config: Config,
     host: Host,
@@ -111,8 +111,8 @@ struct Peer {
     tracker: Tracker,
     cluster: Cluster,
     listeners: Arc<Listeners>,
-    damage: scrub::Damage,
-    mounted: place::Mounted,
+    damage: scrub::DamageSignal,
+    mounted: mounts::MountIdentity,
     _lock: FolderLock,
     /// What watches the peer, and tells systemd and people how it is. It ends first.
     tasks: Vec<smol::Task<()>>,
@@ -122,13 +122,13 @@ struct Peer {
 
 /// Members as the calls see them. Calls are served before consensus runs (it needs them), so it is filled later.
 #[derive(Default)]
-struct Members {
+struct RpcMembership {
     consensus: OnceLock<Consensus>,
     /// Every call is registered.
     complete: AtomicBool,
 }
 
-impl Membership for Members {
+impl Membership for RpcMembership {
     fn is_member(&self, peer: &PeerId) -> bool {
         self.consensus.get().is_some_and(|c| c.is_member(peer))
     }
@@ -142,7 +142,7 @@ impl Membership for Members {
     }
 }
 
-async fn start(options: &DaemonOptions) -> Result<Peer> {
+async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let (folder, env) = (options.folder.clone(), Env::process());
     check_mounted(folder.path())?;
     if options.mode == RunMode::Daemon && init::is_fresh(&folder) {
@@ -158,7 +158,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         RunMode::Join(_) => "join",
     };
     let lock = lock(&folder, what).await?;
-    let mounted = place::Mounted::of(&folder);
+    let mounted = mounts::MountIdentity::of(&folder);
     let secret_is_new = options.mode == RunMode::Up && nearby::secret_is_new(&folder, &env);
     let prepared = fresh::prepare(&folder, &options.mode, &options.fresh, &env).await?;
     let (mut config, warnings) = Config::load(&folder, &env)?;
@@ -174,7 +174,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
 
     let data = config.resolve(&folder, &config.consensus.data_folder);
     check_mounted(&data)?;
-    place::check(&config, &folder)?;
+    mounts::check(&config, &folder)?;
     let joins =
         !options.bootstrap.is_empty() || !prepared.invited.is_empty() || !config.cluster.bootstrap.is_empty();
     if let Some(kind) = in_memory(&data).or_else(|| in_memory(folder.path())) {
@@ -187,13 +187,13 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     legacy::before_start(&folder, &data, config.consensus.backups_rotate as usize, joins)?;
     if options.upgrade {
         let data = data.clone();
-        let _stage = notify::Stage::begin("upgrading the data", UPGRADE_LIMIT);
+        let _stage = notify::LongOperation::begin("upgrading the data", UPGRADE_LIMIT);
         let done = runtime::unblock(move || upgrade::upgrade(&data, &mut |_| Ok(true))).await?;
-        if let Upgraded::Done(plan) = done {
+        if let UpgradeOutcome::Done(plan) = done {
             log::info!(target: "service", "{plan}");
         }
     }
-    let stage = notify::Stage::begin("opening the data and checking it", OPEN_LIMIT);
+    let stage = notify::LongOperation::begin("opening the data and checking it", OPEN_LIMIT);
     let opened = {
         let (data, me, is_witness) = (data.clone(), identity.peer_id(), config.consensus.witness);
         runtime::unblock(move || {
@@ -214,21 +214,21 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     };
 
     drop(stage);
-    let stage = notify::Stage::begin("looking for the cluster", ENTER_LIMIT);
+    let stage = notify::LongOperation::begin("looking for the cluster", ENTER_LIMIT);
     let ring = keys::at_start(&mut config, &*state)?;
     let (content, follows) = keys::of_node(&config, &folder, &ring, &*state)?;
     let host = Host::start(build::host(&config, &identity, HostKeys::unconfirmed(ring))).await?;
-    let members = Arc::new(Members::default());
+    let members = Arc::new(RpcMembership::default());
     let rpc = Rpc::start(host.clone(), members.clone())?;
     let responder = BootstrapResponder::open(&rpc, &data);
-    let around = nearby::Nearby::listen(&host, &responder);
+    let around = nearby::NearbyPeers::listen(&host, &responder);
     let mut bootstrap = options.bootstrap.clone();
     bootstrap.extend(prepared.invited.iter().cloned());
-    let known = reach::known_addresses(&folder, &config, &bootstrap);
+    let known = reconnect::known_addresses(&folder, &config, &bootstrap);
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
 
-    let entry = Entry {
+    let entry = StartContext {
         folder: &folder,
         config: &config,
         identity: &identity,
@@ -241,7 +241,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         must_answer: options.must_answer && !notify::is_heard(),
         around: (!config.cluster.mdns_interval.is_zero() && !secret_is_new).then_some(&around),
     };
-    let Entered { start: begin, chosen, name } = entry.decide().await?;
+    let StartDecision { start: begin, chosen, name } = entry.decide().await?;
     name::settle(&mut config, &folder, name)?;
     prepared.entered(&folder)?;
     let joined = matches!(begin, StartMode::Join { .. });
@@ -288,7 +288,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         workers,
     });
     members.complete.store(true, Ordering::Release);
-    let keys = keys::Keeper {
+    let keys = keys::KeyUpdater {
         folder: folder.clone(),
         host: host.clone(),
         content: follows.then(|| (content, cluster.local().content_keys())),
@@ -297,13 +297,13 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     };
     let workers = cluster.local().workers();
     let network_workers = vec![
-        workers.start(reach::DiscoveryDialer::new(&host, &consensus)),
+        workers.start(reconnect::DiscoveryDialer::new(&host, &consensus)),
         workers.start(nearby::NearbyClusterReporter::new(around, &consensus)),
-        workers.start(reach::MemberSearch::new(&host, responder, &consensus, known)),
+        workers.start(reconnect::MemberSearch::new(&host, responder, &consensus, known)),
         workers.start(keys.worker(&cluster)),
-        workers.start(reach::PeerstoreWriter::new(&folder, me, &consensus)),
+        workers.start(reconnect::PeerstoreWriter::new(&folder, me, &consensus)),
     ];
-    let damage = scrub::Damage::default();
+    let damage = scrub::DamageSignal::default();
     let state_check = workers.start(scrub::StateCheck { state: state.clone(), damage: damage.clone() });
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
@@ -313,7 +313,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     // Many may join at once, and each is sent the whole state.
     let patience = if joined { patience.max(enter::JOIN_LIMIT) } else { patience };
     drop(stage);
-    let stage = notify::Stage::begin("catching up with the cluster", patience + ENTER_LIMIT);
+    let stage = notify::LongOperation::begin("catching up with the cluster", patience + ENTER_LIMIT);
     let waited = consensus.wait_ready(patience).await;
     drop(stage);
     match waited {
@@ -328,13 +328,13 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let gone = damage.clone();
     let watch = mounted.clone().watch(move |error| gone.set(error));
     let gone = damage.clone();
-    let disk = pulse::Disk::of(&data.join("log").join("data.mdb"))?;
-    let watchdog = pulse::feed(consensus.clone(), state.clone(), disk, move |error| gone.set(error));
+    let disk = watchdog::DiskProbe::of(&data.join("log").join("data.mdb"))?;
+    let watchdog = watchdog::feed(consensus.clone(), state.clone(), disk, move |error| gone.set(error));
     let how = config.notifications.clone().unwrap_or_default();
     let telling =
         workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().join(notices::FILE)));
     let certificates = certificates::watch(&cluster, &config, &folder);
-    let mut peer = Peer {
+    let mut peer = RunningPeer {
         folder,
         config,
         host,
@@ -358,7 +358,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         let holds = matches!(peer.config.ipfs, IpfsSection::Embedded(_)) && !peer.config.consensus.witness;
         let stat = if holds { peer.ipfs.repo_stat().await.ok() } else { None };
         peer.announce(&identity, stat.map(|stat| stat.storage_max.saturating_sub(stat.repo_size)));
-        peer.tasks.extend(pulse::show(me, peer.cluster.clone(), peer.state.clone()));
+        peer.tasks.extend(watchdog::show(me, peer.cluster.clone(), peer.state.clone()));
     }
     Ok(peer)
 }
@@ -384,7 +384,7 @@ async fn lock_within(folder: &PeerFolder, what: &str, patience: Duration) -> Res
             Err(error) if error.kind() == Kind::Conflict && Instant::now() < until => {
                 stage.get_or_insert_with(|| {
                     log::warn!(target: "service", "waiting, for {} s at most: {error}", patience.as_secs());
-                    notify::Stage::begin(&format!("waiting: {error}"), patience)
+                    notify::LongOperation::begin(&format!("waiting: {error}"), patience)
                 });
                 runtime::sleep(LOCK_AGAIN).await;
             }
@@ -393,7 +393,7 @@ async fn lock_within(folder: &PeerFolder, what: &str, patience: Duration) -> Res
     }
 }
 
-impl Peer {
+impl RunningPeer {
     /// Says that it is ready and where everything is.
     fn announce(&self, identity: &Identity, room: Option<u64>) {
         let members = self.consensus.members();
@@ -411,7 +411,7 @@ impl Peer {
             log::info!(target: "cluster", "    - {} ({})", member.peer_id, member.name);
         }
         log::info!(target: "cluster", "** IPFS Cluster is READY **");
-        notify::notify(&format!("READY=1\nSTATUS={}", pulse::line(me, &self.cluster, &self.state)));
+        notify::notify(&format!("READY=1\nSTATUS={}", watchdog::line(me, &self.cluster, &self.state)));
         say(format_args!(
             "pinfold {} is ready: peer {} ({me}), {} member(s)",
             pinfold_base::VERSION,
@@ -467,41 +467,42 @@ impl Peer {
         say(format_args!("  next    {}", here(next)));
     }
 
-    async fn wait(&self, stop: &mut Stop) -> Ending {
+    async fn wait(&self, stop: &mut StopSignals) -> StopReason {
         let watch = async {
             loop {
                 let changed = self.consensus.next_change();
                 let status = self.consensus.status();
                 if let Some(error) = status.failed {
-                    return Ending::Failed(error);
+                    return StopReason::Failed(error);
                 }
                 if let Some(news) = status.superseded.filter(|news| news.covered) {
-                    return Ending::Superseded(news.into);
+                    return StopReason::Superseded(news.into);
                 }
                 if status.removed {
-                    return Ending::Removed;
+                    return StopReason::Removed;
                 }
                 changed.await;
             }
         };
-        let watch = smol::future::or(watch, async { Ending::Failed(self.damage.found().await) });
-        smol::future::or(async { Ending::Signal(stop.wait().await) }, watch).await
+        let watch = smol::future::or(watch, async { StopReason::Failed(self.damage.found().await) });
+        smol::future::or(async { StopReason::Signal(stop.wait().await) }, watch).await
     }
 
-    async fn stop(mut self, ending: &Ending, leave: bool) -> Result<()> {
+    async fn stop(mut self, ending: &StopReason, leave: bool) -> Result<()> {
         match ending {
-            Ending::Signal(signal) => log::info!(target: "service", "stopping: {signal}"),
-            Ending::Removed => {
+            StopReason::Signal(signal) => log::info!(target: "service", "stopping: {signal}"),
+            StopReason::Removed => {
                 log::warn!(target: "service", "this peer was removed from the cluster: stopping")
             }
-            Ending::Superseded(into) => {
+            StopReason::Superseded(into) => {
                 log::warn!(target: "service", "the cluster was recovered without this peer, as {into:016x}: stopping")
             }
-            Ending::Failed(reason) => log::error!(target: "service", "stopping: {reason}"),
+            StopReason::Failed(reason) => log::error!(target: "service", "stopping: {reason}"),
         }
-        let alive = matches!(ending, Ending::Signal(_));
-        let mut left = matches!(ending, Ending::Removed | Ending::Superseded(_));
-        let stage = notify::Stage::begin("stopping: leaving or handing over", LEAVE_LIMIT + STOP_LIMIT * 2);
+        let alive = matches!(ending, StopReason::Signal(_));
+        let mut left = matches!(ending, StopReason::Removed | StopReason::Superseded(_));
+        let stage =
+            notify::LongOperation::begin("stopping: leaving or handing over", LEAVE_LIMIT + STOP_LIMIT * 2);
         if alive && (leave || self.config.cluster.leave_on_shutdown) {
             match Box::pin(runtime::timeout(
                 LEAVE_LIMIT,
@@ -516,7 +517,7 @@ impl Peer {
         }
         // They would keep their connections for ever.
         self.cluster.events().end_subscriptions();
-        let addresses = reach::member_addresses(self.host.peer_id(), &self.consensus);
+        let addresses = reconnect::member_addresses(self.host.peer_id(), &self.consensus);
         let steps = async {
             self.listeners.close().await;
             if alive && !left {
@@ -536,7 +537,7 @@ impl Peer {
         if let Err(error) = runtime::timeout(STOP_LIMIT, "a clean stop", steps).await {
             log::warn!(target: "service", "{error}; committed changes are safe");
         }
-        if matches!(ending, Ending::Removed) {
+        if matches!(ending, StopReason::Removed) {
             enter::note_removal(&self.folder, self.consensus.status().cluster_id);
         } else if !self.consensus.members().is_empty() && self.mounted.is_there() {
             if let Err(error) = self.folder.write_peerstore(&addresses) {
@@ -544,13 +545,13 @@ impl Peer {
             }
         }
         drop(stage);
-        let _stage = notify::Stage::begin("stopping: exporting the pin list", EXPORT_LIMIT);
+        let _stage = notify::LongOperation::begin("stopping: exporting the pin list", EXPORT_LIMIT);
         self.put_away(ending, left).await
     }
 
     /// After everything is closed: the export, or the rotation of what is no longer a member's.
-    async fn put_away(self, ending: &Ending, left: bool) -> Result<()> {
-        if let Ending::Failed(error) = ending {
+    async fn put_away(self, ending: &StopReason, left: bool) -> Result<()> {
+        if let StopReason::Failed(error) = ending {
             // With its kind, by which systemd knows whether starting again can help.
             return Err(error.clone());
         }
@@ -558,11 +559,11 @@ impl Peer {
         let data = self.config.resolve(&self.folder, &self.config.consensus.data_folder);
         let keep = self.config.consensus.backups_rotate as usize;
         // Nobody asked for the removal of this data: at least one copy of it is kept.
-        let keep = if matches!(ending, Ending::Superseded(_)) { keep.max(1) } else { keep };
+        let keep = if matches!(ending, StopReason::Superseded(_)) { keep.max(1) } else { keep };
         let state = self.state.clone();
         // Handlers of calls still hold the environments, which is no harm: nothing writes any more, and moving their
         // folder aside leaves what is open in it alone.
-        let Peer { _lock: lock, .. } = self;
+        let RunningPeer { _lock: lock, .. } = self;
         let result: Result<()> = runtime::unblock(move || {
             transfer::backup_if_changed(state, &backups, &data.join("last-export"))?;
             if left {
@@ -574,12 +575,12 @@ impl Peer {
         drop(lock);
         result.context("could not store the pin list")?;
         match ending {
-            Ending::Removed => Err(Error::conflict(
+            StopReason::Removed => Err(Error::conflict(
                 here("this peer was removed from the cluster; its data was moved aside, and `pinfold join TOKEN` or \
                     `daemon --bootstrap ADDRESS` lets it back in"),
             )),
             // The peerstore stays: it is the way into the recovered cluster. Not a conflict: systemd starts it again.
-            Ending::Superseded(into) => Err(Error::unavailable(format!(
+            StopReason::Superseded(into) => Err(Error::unavailable(format!(
                 "the cluster lost its majority and was recovered without this peer, as {into:016x}, which includes \
                  everything this peer knew. Its data was moved aside (raft.old.0): start it again, and it joins as \
                  a new member with its content"

@@ -31,9 +31,9 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// What was found wrong while running.
 #[derive(Clone, Default)]
-pub(super) struct Damage(Arc<OnceCell<Error>>);
+pub(super) struct DamageSignal(Arc<OnceCell<Error>>);
 
-impl Damage {
+impl DamageSignal {
     /// Waits for the first that is found.
     pub(super) async fn found(&self) -> Error {
         self.0.wait().await.clone()
@@ -59,7 +59,7 @@ pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
 /// Reads the state now and then, and ends the peer if it is damaged.
 pub(super) struct StateCheck {
     pub state: Arc<dyn StateStore>,
-    pub damage: Damage,
+    pub damage: DamageSignal,
 }
 
 #[async_trait]

@@ -5,16 +5,16 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 
 /// Signals that were asked for before anything else was started, so that none is missed.
-pub struct Stop {
+pub struct StopSignals {
     signals: Signals,
 }
 
-impl Stop {
+impl StopSignals {
     /// Starts catching.
-    pub fn catch() -> Result<Stop> {
+    pub fn catch() -> Result<StopSignals> {
         let signals = Signals::new([Signal::Hup, Signal::Int, Signal::Term])
             .map_err(|e| Error::from_io("cannot catch signals", &e))?;
-        Ok(Stop { signals })
+        Ok(StopSignals { signals })
     }
 
     pub async fn wait(&mut self) -> String {

@@ -5,7 +5,7 @@
 //! it holds pins, and never when it has other members, who would lose a vote without a word.
 //!
 //! Given up is not deleted: the data is rotated to `raft.old.0`, the content of the IPFS node stays where it is. Until
-//! the others have let the peer in everything can be taken back, and is ([`Switched`]'s drop). A power cut in the middle
+//! the others have let the peer in everything can be taken back, and is ([`SwitchedFolder`]'s drop). A power cut in the middle
 //! leaves either the old configuration without data (of a cluster that held nothing) or the new one, which knows whom to
 //! join: never one that founds a second cluster with the others' secret.
 
@@ -21,13 +21,13 @@ use pinfold_state::{PinReader, StateMachine};
 use std::path::{Path, PathBuf};
 
 /// The cluster of a token.
-pub(super) struct Destination {
+pub(super) struct TargetCluster {
     pub(super) secret: Secret,
     pub(super) peers: Vec<Multiaddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Own {
+enum ExistingData {
     /// No data, or data that belongs to no cluster yet.
     Nothing,
     /// A cluster of this many members with this many pins.
@@ -35,8 +35,8 @@ enum Own {
 }
 
 /// A folder that has been made ready for another cluster. What was there before comes back on drop, unless the peer
-/// [has joined](Switched::joined).
-pub(super) struct Switched {
+/// [has joined](SwitchedFolder::joined).
+pub(super) struct SwitchedFolder {
     folder: PeerFolder,
     service: Vec<u8>,
     data: PathBuf,
@@ -62,18 +62,18 @@ pub(super) fn secret_is_overridden() -> Error {
 /// [`pinfold_base::Kind::Conflict`] that says what the present cluster holds and how to give it up.
 pub(super) fn switch(
     folder: &PeerFolder,
-    to: &Destination,
+    to: &TargetCluster,
     fresh: &FreshOptions,
     force: bool,
     env: &Env,
-) -> Result<Switched> {
+) -> Result<SwitchedFolder> {
     let (config, _) = Config::load(folder, env)?;
     let data = config.resolve(folder, &config.consensus.data_folder);
     check(folder, &config, force, env)?;
     let service = std::fs::read(folder.service_json())
         .context(format!("reading {}", folder.service_json().display()))?;
     let rotated = rotate::rotate(&data, (config.consensus.backups_rotate as usize).max(1))?;
-    let switched = Switched { folder: folder.clone(), service, data, rotated, joined: false };
+    let switched = SwitchedFolder { folder: folder.clone(), service, data, rotated, joined: false };
     // Without the variables: they must not become part of the file.
     let (mut config, _) = Config::load(folder, &Env::empty())?;
     config.cluster.secret = to.secret.clone();
@@ -119,24 +119,24 @@ pub(super) fn open_folder(folder: &PeerFolder, peers: &[Multiaddr]) -> Result<()
 }
 
 /// What the peer has, with every committed entry counted. The folder's lock is held.
-fn own(folder: &PeerFolder, data: &Path) -> Result<Own> {
+fn own(folder: &PeerFolder, data: &Path) -> Result<ExistingData> {
     legacy::refuse(folder, data)?;
     if !data.exists() {
-        return Ok(Own::Nothing);
+        return Ok(ExistingData::Nothing);
     }
     let state = offline::replayed(data).map_err(|error| error.context("checking this peer's own cluster"))?;
     let members = StateMachine::open(state.clone())?.members().len();
     Ok(match members {
-        0 => Own::Nothing,
-        members => Own::Cluster { members, pins: PinReader::new(state).count() },
+        0 => ExistingData::Nothing,
+        members => ExistingData::Cluster { members, pins: PinReader::new(state).count() },
     })
 }
 
-fn may_go(folder: &PeerFolder, own: Own, force: bool) -> Result<()> {
+fn may_go(folder: &PeerFolder, own: ExistingData, force: bool) -> Result<()> {
     let at = folder.path().display();
     let pins = match own {
-        Own::Nothing | Own::Cluster { members: 1, pins: 0 } => return Ok(()),
-        Own::Cluster { members, .. } if members > 1 => {
+        ExistingData::Nothing | ExistingData::Cluster { members: 1, pins: 0 } => return Ok(()),
+        ExistingData::Cluster { members, .. } if members > 1 => {
             return Err(Error::conflict(elsewhere(format!(
                 "{at} is a member of another cluster, with {} other(s): remove it there first, with `pinfold peers \
                  rm` and its id, then join",
@@ -144,7 +144,7 @@ fn may_go(folder: &PeerFolder, own: Own, force: bool) -> Result<()> {
             ))))
         }
         _ if force => return Ok(()),
-        Own::Cluster { pins, .. } => pins,
+        ExistingData::Cluster { pins, .. } => pins,
     };
     Err(Error::conflict(here(format!(
         "{at} belongs to another cluster: its own, which has {pins} pin(s). Join in a fresh folder (-c FOLDER), or give \
@@ -153,7 +153,7 @@ fn may_go(folder: &PeerFolder, own: Own, force: bool) -> Result<()> {
     ))))
 }
 
-impl Switched {
+impl SwitchedFolder {
     /// The others have let this peer in: there is no way back any more.
     pub(super) fn joined(mut self) {
         self.joined = true;
@@ -172,7 +172,7 @@ impl Switched {
     }
 }
 
-impl Drop for Switched {
+impl Drop for SwitchedFolder {
     fn drop(&mut self) {
         if self.joined {
             return;
@@ -215,9 +215,9 @@ mod tests {
         (dir, folder)
     }
 
-    fn destination(address: &str) -> Destination {
+    fn destination(address: &str) -> TargetCluster {
         let peer = libp2p::PeerId::random();
-        Destination {
+        TargetCluster {
             secret: Secret::random().expect("secret"),
             peers: vec![format!("{address}/p2p/{peer}").parse().expect("address")],
         }
@@ -231,12 +231,12 @@ mod tests {
     fn what_may_be_given_up() {
         let folder = PeerFolder::new("/peer");
         let refused = |own, force| may_go(&folder, own, force).expect_err("refused").message().to_owned();
-        may_go(&folder, Own::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
-        assert!(refused(Own::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));
-        may_go(&folder, Own::Cluster { members: 1, pins: 3 }, true).expect("told so");
-        may_go(&folder, Own::Nothing, false).expect("it never ran");
+        may_go(&folder, ExistingData::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
+        assert!(refused(ExistingData::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));
+        may_go(&folder, ExistingData::Cluster { members: 1, pins: 3 }, true).expect("told so");
+        may_go(&folder, ExistingData::Nothing, false).expect("it never ran");
         for force in [false, true] {
-            assert!(refused(Own::Cluster { members: 2, pins: 0 }, force).contains("peers rm"));
+            assert!(refused(ExistingData::Cluster { members: 2, pins: 0 }, force).contains("peers rm"));
         }
     }
 
@@ -252,7 +252,13 @@ mod tests {
             let rotated = rotate::rotate(&data, 1).expect("rotate");
             std::fs::create_dir(&data).expect("of the attempt");
             write_private(&folder.service_json(), b"{}").expect("write");
-            Switched { folder: folder.clone(), service: service.clone(), data: data.clone(), rotated, joined }
+            SwitchedFolder {
+                folder: folder.clone(),
+                service: service.clone(),
+                data: data.clone(),
+                rotated,
+                joined,
+            }
         };
         drop(attempt(false));
         assert_eq!(std::fs::read(folder.service_json()).expect("file"), before);

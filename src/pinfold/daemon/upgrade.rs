@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Upgraded {
+pub enum UpgradeOutcome {
     /// There is no data yet: the first start makes it.
     NoData,
     /// Nothing was to be done: the data has this format. With a path, an upgrade that had been cut off at its very end
@@ -30,7 +30,7 @@ pub enum Upgraded {
 pub fn state_upgrade(
     folder: &PeerFolder,
     agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>,
-) -> Result<Upgraded> {
+) -> Result<UpgradeOutcome> {
     let _lock = folder.lock("state upgrade")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let data = config.resolve(folder, &config.consensus.data_folder);
@@ -42,18 +42,21 @@ pub fn state_upgrade(
 }
 
 /// The same for the data of a folder whose lock is held.
-pub(super) fn upgrade(data: &Path, agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>) -> Result<Upgraded> {
+pub(super) fn upgrade(
+    data: &Path,
+    agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>,
+) -> Result<UpgradeOutcome> {
     let options = StoreOptions::default();
     let plan = match plan(data, &options)? {
-        UpgradeNeed::NoData => return Ok(Upgraded::NoData),
-        UpgradeNeed::Current { format, finished } => return Ok(Upgraded::Current(format, finished)),
+        UpgradeNeed::NoData => return Ok(UpgradeOutcome::NoData),
+        UpgradeNeed::Current { format, finished } => return Ok(UpgradeOutcome::Current(format, finished)),
         UpgradeNeed::Needed(plan) => plan,
     };
     if !agree(&plan)? {
-        return Ok(Upgraded::Declined);
+        return Ok(UpgradeOutcome::Declined);
     }
     plan.run(&options, verify)?;
-    Ok(Upgraded::Done(plan))
+    Ok(UpgradeOutcome::Done(plan))
 }
 
 /// Opens a copy as a daemon would, and holds its rows against the digest that the old build kept of them.

@@ -57,7 +57,7 @@ fn apart(graph: &ConnectGraph) -> Option<Finding> {
 }
 
 fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool) -> Vec<Finding> {
-    let said = |group: &PinTally, one: &str, many: &str| match group.count {
+    let describe = |group: &PinTally, one: &str, many: &str| match group.count {
         1 => format!("{} {one}", group.example),
         n => format!("{n} pins {many}, for example {}", group.example),
     };
@@ -78,7 +78,7 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
         };
         findings.push(Finding::fail(
             "content",
-            said(&health.lost, "is on no reachable board", "are on no reachable board"),
+            describe(&health.lost, "is on no reachable board", "are on no reachable board"),
             format!(
                 "start the board that has it, or add the same files again{others}{kubo}    (the files: {at} ls --lost)"
             ),
@@ -87,7 +87,7 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
     if health.awaited.count > 0 {
         findings.push(Finding::warn(
             "content",
-            said(&health.awaited, "is not on any board yet and being searched for", "are not on any board yet and being searched \
+            describe(&health.awaited, "is not on any board yet and being searched for", "are not on any board yet and being searched \
                 for"),
             format!(
                 "nothing, if it was pinned a moment ago; otherwise add the same files again, or start a node that has them{kubo}    (how far it is: {at} status --filter pinning,queued)"
@@ -105,12 +105,13 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
         };
         findings.push(Finding::warn(
             "content",
-            said(&health.short, "has too few copies", "have too few copies"),
+            describe(&health.short, "has too few copies", "have too few copies"),
             fix,
         ));
     }
     if health.copying.count > 0 {
-        findings.push(Finding::ok("content", said(&health.copying, "is being copied", "are being copied")));
+        findings
+            .push(Finding::ok("content", describe(&health.copying, "is being copied", "are being copied")));
     }
     if findings.is_empty() {
         let looked = if health.complete { "all" } else { "as far as time allowed," };
@@ -176,7 +177,7 @@ fn room(store: &StoreOf, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Level;
+    use crate::doctor::Severity;
     use pinfold_config::EmbeddedSection;
 
     #[test]
@@ -186,10 +187,10 @@ mod tests {
             room(&store, "pinfold", &IpfsSection::Embedded(EmbeddedSection::default())).map(|f| f.level)
         };
         assert_eq!(level(90, 100), None);
-        assert_eq!(level(91, 100), Some(Level::Warn));
-        assert_eq!(level(49, 50), Some(Level::Fail), "no room for a block");
-        assert_eq!(level(995, 1_000), Some(Level::Fail));
-        assert_eq!(level(2_000, 1_000), Some(Level::Fail), "the limit was lowered");
+        assert_eq!(level(91, 100), Some(Severity::Warn));
+        assert_eq!(level(49, 50), Some(Severity::Fail), "no room for a block");
+        assert_eq!(level(995, 1_000), Some(Severity::Fail));
+        assert_eq!(level(2_000, 1_000), Some(Severity::Fail), "the limit was lowered");
         assert_eq!(level(5, 0), None, "no limit");
     }
 
@@ -200,11 +201,11 @@ mod tests {
         let all = pins(&health, "pinfold", false, true);
         assert_eq!(
             (all.len(), all[0].level, all[0].what.as_str()),
-            (1, Level::Ok, "all 9 pins have their copies")
+            (1, Severity::Ok, "all 9 pins have their copies")
         );
         (health.lost, health.short) = (group(1), group(3));
         let all = pins(&health, "pinfold", true, true);
-        assert_eq!(all[0].level, Level::Fail);
+        assert_eq!(all[0].level, Severity::Fail);
         assert!(
             all[0].what == "bafy is on no reachable board" && !all[0].fix.contains("pin rm"),
             "{}",

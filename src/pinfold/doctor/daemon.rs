@@ -18,13 +18,13 @@ const ANSWER: Duration = Duration::from_secs(20);
 const DRIFT: i64 = 30;
 
 /// The process that holds the folder.
-pub(super) struct Running {
+pub(super) struct RunningDaemon {
     pub(super) pid: u32,
     /// What it is: `daemon`, `state export`.
     pub(super) what: String,
 }
 
-pub(super) struct Told {
+pub(super) struct DaemonReport {
     /// Members by peer id: empty, or why they do not answer.
     pub(super) members: BTreeMap<String, String>,
     /// Their names, by peer id.
@@ -33,7 +33,7 @@ pub(super) struct Told {
     pub(super) ipfs: Result<String, String>,
 }
 
-impl Told {
+impl DaemonReport {
     /// A member's name, or its id if that name is not unique.
     pub(super) fn name<'a>(&'a self, id: &'a str) -> &'a str {
         let is_unique = |name: &&String| {
@@ -44,7 +44,7 @@ impl Told {
 }
 
 /// Who holds the folder's lock, without touching it: taking it even for a moment could make a daemon fail to start.
-pub(super) fn running(folder: &PeerFolder) -> Option<Running> {
+pub(super) fn running(folder: &PeerFolder) -> Option<RunningDaemon> {
     let path = folder.lock_file();
     let text = std::fs::read_to_string(&path).ok()?;
     let (pid, what) = text.split_once(' ')?;
@@ -53,7 +53,7 @@ pub(super) fn running(folder: &PeerFolder) -> Option<Running> {
     // The kernel skips a line when another lock is released while the list is being read.
     let mut lists = (0..3).filter_map(|_| std::fs::read_to_string("/proc/locks").ok());
     let held = lists.any(|locks| locks.lines().any(|line| is_lock(line, pid, inode)));
-    held.then(|| Running { pid, what: what.chars().filter(|c| !c.is_control()).collect() })
+    held.then(|| RunningDaemon { pid, what: what.chars().filter(|c| !c.is_control()).collect() })
 }
 
 /// `1: FLOCK  ADVISORY  WRITE 4711 fe:00:10084544 0 EOF`
@@ -67,9 +67,9 @@ fn is_lock(line: &str, pid: u32, inode: u64) -> bool {
 pub(super) fn look(
     folder: &PeerFolder,
     config: &Config,
-    running: Option<&Running>,
+    running: Option<&RunningDaemon>,
     findings: &mut Vec<Finding>,
-) -> Option<Told> {
+) -> Option<DaemonReport> {
     let Some(running) = running else {
         findings.push(Finding::ok("daemon", "it is not running; everything was checked without it"));
         return None;
@@ -123,7 +123,7 @@ pub(super) fn look(
         "if they run and have got new addresses (from another router, say), tell this peer one of them: {}, and start it again",
         command(folder.path(), "config set cluster.peer_addresses=/ip4/ADDRESS/tcp/9096/p2p/PEER-ID")
     );
-    let mut told = Told { ipfs: ipfs(&id), members: BTreeMap::new(), names: BTreeMap::new() };
+    let mut told = DaemonReport { ipfs: ipfs(&id), members: BTreeMap::new(), names: BTreeMap::new() };
     let removable = match consensus(&api, (&moved, &recover), &mut told, findings) {
         true => Ok(command(folder.path(), "peers rm")),
         false => Err(recover),
@@ -147,7 +147,7 @@ fn ipfs(id: &Value) -> Result<String, String> {
 fn consensus(
     api: &OwnApi,
     (moved, recover): (&str, &str),
-    told: &mut Told,
+    told: &mut DaemonReport,
     findings: &mut Vec<Finding>,
 ) -> bool {
     let Ok(health) = api.get("/health/consensus") else { return true };
@@ -211,7 +211,12 @@ fn silence(member: &Value) -> String {
 }
 
 /// Who of the members answers. `removable` is how one that never will is removed, or why that cannot work.
-fn members(api: &OwnApi, removable: &Result<String, String>, told: &mut Told, findings: &mut Vec<Finding>) {
+fn members(
+    api: &OwnApi,
+    removable: &Result<String, String>,
+    told: &mut DaemonReport,
+    findings: &mut Vec<Finding>,
+) {
     let Ok(answer) = api.get("/peers") else { return };
     let one = std::slice::from_ref(&answer);
     let peers = answer.as_array().map_or(one, Vec::as_slice);

@@ -1,6 +1,6 @@
 //! The IPFS node of this peer: reachable, not too old, and in which private network.
 
-use super::daemon::Told;
+use super::daemon::DaemonReport;
 use super::{quoted, Finding};
 use pinfold_base::runtime;
 use pinfold_config::{Config, EmbeddedSection, IpfsHttpConfig, IpfsSection, Network, PeerFolder, SwarmKey};
@@ -19,7 +19,7 @@ const OLDEST_KUBO: (u32, u32) = (0, 18);
 const MAX_KEY: u64 = 4 << 10;
 
 /// Looks at whichever node the configuration names.
-pub(super) async fn look(folder: &PeerFolder, config: &Config, told: Option<&Told>) -> Vec<Finding> {
+pub(super) async fn look(folder: &PeerFolder, config: &Config, told: Option<&DaemonReport>) -> Vec<Finding> {
     if config.consensus.witness {
         return vec![Finding::ok("ipfs", "none: this peer is a witness, which votes but holds no content")];
     }
@@ -118,7 +118,7 @@ fn embedded(
     folder: &PeerFolder,
     config: &Config,
     node: &EmbeddedSection,
-    told: Option<&Told>,
+    told: Option<&DaemonReport>,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let blocks = config.resolve(folder, &node.data_folder);
@@ -164,7 +164,7 @@ fn embedded(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Level;
+    use crate::doctor::Severity;
 
     #[test]
     fn agents_of_kubo_are_understood() {
@@ -181,9 +181,9 @@ mod tests {
         let key = "ab".repeat(32);
         std::fs::write(&path, format!("/key/swarm/psk/1.0.0/\n/base16/\n{key}\n")).expect("write");
         let good = key_file(&path, "it").expect("found");
-        assert_eq!(good.level, Level::Ok);
+        assert_eq!(good.level, Severity::Ok);
         assert!(good.what.contains("fingerprint ") && !good.what.contains("abababab"), "{}", good.what);
         std::fs::write(&path, "/key/swarm/psk/1.0.0/\n/base16/\nabc\n").expect("write");
-        assert_eq!(key_file(&path, "it").expect("found").level, Level::Fail);
+        assert_eq!(key_file(&path, "it").expect("found").level, Severity::Fail);
     }
 }

@@ -1,6 +1,6 @@
 //! The machine: its clock, its memory, and how many files a process may have open.
 
-use super::daemon::Running;
+use super::daemon::RunningDaemon;
 use super::Finding;
 use pinfold_base::clock::Timestamp;
 use rustix::process::{getrlimit, Resource};
@@ -15,13 +15,13 @@ const FILES: u64 = 2_048;
 /// The year, at least.
 pub(super) fn clock(findings: &mut Vec<Finding>) {
     let now = Timestamp::now();
-    let said = format!("it says {} UTC", now.plain());
+    let message = format!("it says {} UTC", now.plain());
     findings.push(if (Timestamp::EARLIEST.secs..LATEST).contains(&now.secs) {
-        Finding::ok("clock", said)
+        Finding::ok("clock", message)
     } else {
         Finding::fail(
             "clock",
-            format!("{said}, which is impossible: certificates, tokens and expiry times will not work"),
+            format!("{message}, which is impossible: certificates, tokens and expiry times will not work"),
             "timedatectl set-ntp true    (without Internet: date -u -s '2026-01-31 12:00:00')",
         )
     });
@@ -49,7 +49,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
 }
 
 /// How many files may be open, in the running daemon or in what would be started from here.
-pub(super) fn files(running: Option<&Running>, findings: &mut Vec<Finding>) {
+pub(super) fn files(running: Option<&RunningDaemon>, findings: &mut Vec<Finding>) {
     let (limit, whose) = match running.and_then(|running| limit_of(running.pid)) {
         Some(limit) => (limit, "the running daemon"),
         // The daemon raises its limit to the highest that it may have.

@@ -39,7 +39,7 @@ use std::fmt::Write as _;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub enum Level {
+pub enum Severity {
     Ok,
     /// It works, and is worth a look.
     Warn,
@@ -50,7 +50,7 @@ pub enum Level {
 pub struct Finding {
     /// What was looked at, one word: `clock`.
     pub check: &'static str,
-    pub level: Level,
+    pub level: Severity,
     /// In a sentence.
     pub what: String,
     /// A command, or what to do, when there is something to do.
@@ -60,46 +60,46 @@ pub struct Finding {
 
 impl Finding {
     fn ok(check: &'static str, what: impl Into<String>) -> Finding {
-        Finding { check, level: Level::Ok, what: what.into(), fix: String::new() }
+        Finding { check, level: Severity::Ok, what: what.into(), fix: String::new() }
     }
 
     fn warn(check: &'static str, what: impl Into<String>, fix: impl Into<String>) -> Finding {
-        Finding { check, level: Level::Warn, what: what.into(), fix: fix.into() }
+        Finding { check, level: Severity::Warn, what: what.into(), fix: fix.into() }
     }
 
     fn fail(check: &'static str, what: impl Into<String>, fix: impl Into<String>) -> Finding {
-        Finding { check, level: Level::Fail, what: what.into(), fix: fix.into() }
+        Finding { check, level: Severity::Fail, what: what.into(), fix: fix.into() }
     }
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Report {
+pub struct DoctorReport {
     pub folder: String,
     /// In the order of looking.
     pub findings: Vec<Finding>,
 }
 
-impl Report {
+impl DoctorReport {
     /// Whether something does not work.
     pub fn failed(&self) -> bool {
-        self.findings.iter().any(|finding| finding.level == Level::Fail)
+        self.findings.iter().any(|finding| finding.level == Severity::Fail)
     }
 
-    /// As [`Report::text`], with one line for all checks that passed.
+    /// As [`DoctorReport::text`], with one line for all checks that passed.
     pub fn brief(&self) -> String {
         let (passed, others): (Vec<_>, Vec<_>) =
-            self.findings.iter().cloned().partition(|finding| finding.level == Level::Ok);
+            self.findings.iter().cloned().partition(|finding| finding.level == Severity::Ok);
         let passed = Finding::ok("checks", format!("{} passed; --all lists them", passed.len()));
-        Report { folder: self.folder.clone(), findings: [vec![passed], others].concat() }.text()
+        DoctorReport { folder: self.folder.clone(), findings: [vec![passed], others].concat() }.text()
     }
 
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.folder);
         for finding in &self.findings {
             let level = match finding.level {
-                Level::Ok => "OK  ",
-                Level::Warn => "WARN",
-                Level::Fail => "FAIL",
+                Severity::Ok => "OK  ",
+                Severity::Warn => "WARN",
+                Severity::Fail => "FAIL",
             };
             let _ = writeln!(text, "{level}  {:<11} {}", finding.check, finding.what);
             if !finding.fix.is_empty() {
@@ -107,7 +107,7 @@ impl Report {
             }
         }
         let count = |level| self.findings.iter().filter(|f| f.level == level).count();
-        let (fails, warns) = (count(Level::Fail), count(Level::Warn));
+        let (fails, warns) = (count(Severity::Fail), count(Severity::Warn));
         let _ = match (fails, warns) {
             (0, 0) => writeln!(text, "Everything is as it should be."),
             (0, n) => writeln!(text, "It works; {n} worth a look."),
@@ -117,7 +117,7 @@ impl Report {
     }
 }
 
-pub fn examine(folder: &PeerFolder, env: &Env) -> Report {
+pub fn examine(folder: &PeerFolder, env: &Env) -> DoctorReport {
     let (mut findings, config) = settings::look(folder, env);
     machine::clock(&mut findings);
     machine::memory(&mut findings);
@@ -134,7 +134,7 @@ pub fn examine(folder: &PeerFolder, env: &Env) -> Report {
             network
         }));
     }
-    Report { folder: folder.path().display().to_string(), findings }
+    DoctorReport { folder: folder.path().display().to_string(), findings }
 }
 
 #[cfg(test)]
@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_report_shows_each_finding_with_its_fix_and_ends_with_the_count() {
-        let mut report = Report { folder: "/f".into(), findings: vec![Finding::ok("clock", "it is fine")] };
+        let mut report =
+            DoctorReport { folder: "/f".into(), findings: vec![Finding::ok("clock", "it is fine")] };
         assert!(!report.failed());
         assert_eq!(report.text(), "/f\nOK    clock       it is fine\nEverything is as it should be.\n");
         report.findings.push(Finding::warn("disk", "nearly full", "make room"));

@@ -4,7 +4,7 @@
 //! the address and a firewall each show as what they are. A member that the running daemon reaches counts as
 //! reached, whatever became of an old address of it.
 
-use super::daemon::Told;
+use super::daemon::DaemonReport;
 use super::{quoted, Finding};
 use futures::stream::{self, StreamExt};
 use libp2p::{Multiaddr, PeerId};
@@ -28,7 +28,7 @@ pub(super) async fn look(
     folder: &PeerFolder,
     config: &Config,
     env: &Env,
-    told: Option<&Told>,
+    told: Option<&DaemonReport>,
 ) -> Vec<Finding> {
     let (stored, mut findings) = match folder.read_peerstore() {
         Ok((addresses, warnings)) => {

@@ -3,7 +3,7 @@
 //! A port is tried by binding it for a moment, as a fresh start does. Who holds a taken one is read from `/proc`: the
 //! kernel lists listening sockets by inode, and each process its open sockets (those of other users only to root).
 
-use super::daemon::Running;
+use super::daemon::RunningDaemon;
 use super::{quoted, Finding};
 use pinfold_config::{host_port, Config, HostPort};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ const MAX_PROCESSES: usize = 20_000;
 /// A listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 
-pub(super) fn look(config: &Config, running: Option<&Running>, findings: &mut Vec<Finding>) {
+pub(super) fn look(config: &Config, running: Option<&RunningDaemon>, findings: &mut Vec<Finding>) {
     let ours = running.map(|running| sockets_of(running.pid)).unwrap_or_default();
     for (listener, addresses) in config.listeners() {
         for target in addresses.iter().filter_map(host_port).filter(|target| target.port != 0) {
@@ -26,7 +26,7 @@ pub(super) fn look(config: &Config, running: Option<&Running>, findings: &mut Ve
 }
 
 /// A finding about one address of a key.
-fn one(key: &str, target: &HostPort, running: Option<&Running>, ours: &BTreeSet<u64>) -> Finding {
+fn one(key: &str, target: &HostPort, running: Option<&RunningDaemon>, ours: &BTreeSet<u64>) -> Finding {
     let at = target.authority();
     let free = match bind(target) {
         Ok(free) => free,

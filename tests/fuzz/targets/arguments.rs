@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use super::help::help;
-use super::normalise::{normalise, Asked};
+use super::normalise::{normalise, CliRequest};
 use super::program_name::ProgramName;
 use super::table::{self, Command};
 use testkit::fuzz::Input;
@@ -40,12 +40,12 @@ pub(crate) fn arguments(data: &[u8]) {
     }
     let env = |_: &str| set.then(|| value.clone());
     match normalise(program_name, &words, &env) {
-        Ok(Asked::Run(given)) => match given.read() {
+        Ok(CliRequest::Run(given)) => match given.read() {
             Ok(_) => {}
             Err(Failure::Usage(text)) => assert!(!text.is_empty()),
             Err(_) => {}
         },
-        Ok(Asked::Help(path)) => assert!(!help(program_name, &path).is_empty()),
-        Ok(Asked::Version | Asked::Nothing) | Err(_) => {}
+        Ok(CliRequest::Help(path)) => assert!(!help(program_name, &path).is_empty()),
+        Ok(CliRequest::Version | CliRequest::Nothing) | Err(_) => {}
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! It is started once. After each input the pins are as they were before, so that one input does not explain another.
 
-use super::{start, DaemonOptions, Peer, RunMode};
+use super::{start, DaemonOptions, RunMode, RunningPeer};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
 use pinfold_cluster::files::LockRequest;
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_millis(300);
 const ENOUGH: u64 = 1 << 20;
 
 struct Whole {
-    peer: Peer,
+    peer: RunningPeer,
     rest: SocketAddr,
     proxy: SocketAddr,
 }

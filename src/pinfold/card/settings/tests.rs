@@ -13,26 +13,26 @@ pub fn a_token() -> String {
         .expect("a token")
 }
 
-fn read(files: &[(&str, &[u8])]) -> Settings {
+fn read(files: &[(&str, &[u8])]) -> CardSettings {
     let dir = tempfile::tempdir().expect("a folder");
     for (name, bytes) in files {
         std::fs::write(dir.path().join(name), bytes).expect("written");
     }
-    Settings::read(dir.path())
+    CardSettings::read(dir.path())
 }
 
-pub fn of(text: &str) -> Settings {
+pub fn of(text: &str) -> CardSettings {
     read(&[(FILE, text.as_bytes())])
 }
 
 #[test]
 fn the_shipped_file_sets_nothing_and_has_an_example_of_every_setting() {
-    assert_eq!(of(SHIPPED), Settings::default());
-    assert_eq!(read(&[]), Settings::default());
+    assert_eq!(of(SHIPPED), CardSettings::default());
+    assert_eq!(read(&[]), CardSettings::default());
     for key in KEYS {
         let example = SHIPPED.lines().find(|line| line.starts_with(&format!("#{key} = "))).expect(key);
         let is_placeholder = example.ends_with("...");
-        assert_eq!(Settings::default().set(&example[1..]).is_err(), is_placeholder, "{example}");
+        assert_eq!(CardSettings::default().set(&example[1..]).is_err(), is_placeholder, "{example}");
     }
 }
 
@@ -44,7 +44,7 @@ fn every_way_of_saving_it_gives_the_same_settings() {
          router = 10.0.1.1\ndns = 10.0.0.2, 10.0.0.3\nssh key = {KEY} ann@laptop\ntoken = echo {token} | sudo pinfold join\n"
     );
     let ip = |text: &str| text.parse::<Ipv4Addr>().expect("an address");
-    let wanted = Settings {
+    let wanted = CardSettings {
         name: Some("attic".into()),
         wifi: Some("Café # 2".into()),
         wifi_password: Some("a=b:c #d\"e".into()),
@@ -65,7 +65,7 @@ fn every_way_of_saving_it_gives_the_same_settings() {
     }
     let misnamed = read(&[(FILE, SHIPPED.as_bytes()), (MISNAMED, text.as_bytes())]);
     assert!(misnamed.problems[0].contains("one .txt too many"));
-    assert_eq!(Settings { problems: Vec::new(), ..misnamed }, wanted);
+    assert_eq!(CardSettings { problems: Vec::new(), ..misnamed }, wanted);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn what_is_not_plain_text_is_refused_with_the_fix() {
         (FILE, b"wifi = Caf\xe9\n", "save the file as UTF-8"),
         (FILE, &large, "larger than"),
     ] {
-        let Settings { problems, wifi, name, .. } = read(&[(name, bytes)]);
+        let CardSettings { problems, wifi, name, .. } = read(&[(name, bytes)]);
         assert!(problems.len() == 1 && problems[0].contains(told), "{problems:?}");
         assert_eq!((wifi, name), (None, None));
     }

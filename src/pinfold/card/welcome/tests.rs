@@ -1,7 +1,7 @@
 //! The guards of the set-up page. Every request here is refused before it could change this machine.
 
 use super::*;
-use crate::card::places::Places;
+use crate::card::paths::CardPaths;
 use pinfold_api::http::server::Server;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -17,10 +17,10 @@ struct Page {
 
 impl Page {
     fn with(settings: &str) -> Page {
-        let (_dir, places) = Places::temporary();
+        let (_dir, places) = CardPaths::temporary();
         std::fs::write(places.boot().join("pinfold.txt"), settings).expect("written");
         let board = Board::new(places);
-        let server = crate::card::board::listen("/ip4/127.0.0.1/tcp/0".into(), Welcome::new(board.clone()));
+        let server = crate::card::board::listen("/ip4/127.0.0.1/tcp/0".into(), SetupApi::new(board.clone()));
         Page { _dir, board, server: server.expect("a port") }
     }
 
@@ -107,7 +107,7 @@ fn only_its_own_network_may_ask() {
 #[test]
 fn a_board_that_is_set_up_takes_no_orders_and_tells_no_problems() {
     let page = Page::with("country = Norway");
-    Stage::Ready.save(&page.board.places).expect("saved");
+    SetupStage::Ready.save(&page.board.places).expect("saved");
     for request in ["POST /start", "POST /join", "POST /qr"] {
         page.expect(request, OWN, START, 403, "already set up");
     }

@@ -4,12 +4,12 @@
 //! and what the cluster has add up, and it gets its name back once it is whole.
 
 use super::inventory::Inventory;
-use super::{copy, names_in, write_small, Archive, Copied, Target, FOLDER};
-use crate::cli::backup::checked::Checked;
-use crate::cli::backup::list::{key, pins, List, Listed};
+use super::{copy, names_in, write_small, ArchiveName, ArchiveTarget, CopySummary, FOLDER};
+use crate::cli::backup::checked::VerifiedSource;
+use crate::cli::backup::list::{key, pins, ListedContent, PinList};
 use crate::cli::backup::pack::{self, is_pack, Pack};
-use crate::cli::backup::source::{ArchiveFile, Source};
-use crate::cli::backup::Room;
+use crate::cli::backup::source::{ArchiveFile, BackupBlocks};
+use crate::cli::backup::DiskReserve;
 use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
 use cid::Cid;
@@ -26,10 +26,10 @@ use std::path::{Path, PathBuf};
 /// Bytes that are written at once.
 const BUFFER: usize = 256 << 10;
 
-struct Disk<'a> {
+struct FolderTarget<'a> {
     folder: &'a Path,
     place: PathBuf,
-    room: Room<'a>,
+    room: DiskReserve<'a>,
     inventory: Inventory,
     /// The [`key`]s of the pins that it has, and of those with a partial archive.
     whole: HashSet<u64>,
@@ -41,10 +41,11 @@ struct Disk<'a> {
 ///
 /// # Errors
 /// The folder cannot be written, or the API is gone.
-pub fn into_folder(client: &Client, folder: &Path, list: &Path) -> Outcome<Copied> {
+pub fn into_folder(client: &Client, folder: &Path, list: &Path) -> Outcome<CopySummary> {
     let (whole, direct, partial) = Default::default();
     let (place, inventory) = (folder.join(FOLDER), Inventory::of(folder));
-    let mut disk = Disk { folder, place, room: Room::on(folder), inventory, whole, direct, partial };
+    let mut disk =
+        FolderTarget { folder, place, room: DiskReserve::on(folder), inventory, whole, direct, partial };
     make_folder(&disk.place)?;
     disk.take_stock()?;
     let copied = copy(client, &open(list)?, &mut disk)?;
@@ -65,14 +66,14 @@ fn remove(path: &Path) -> Result<()> {
 }
 
 /// What an archive has, and whether it has anything besides.
-fn examine(cid: Cid, source: &mut dyn Source) -> Result<(CompletenessCheck, bool)> {
-    let mut archive = Checked::of(cid, source);
+fn examine(cid: Cid, source: &mut dyn BackupBlocks) -> Result<(CompletenessCheck, bool)> {
+    let mut archive = VerifiedSource::of(cid, source);
     archive.skip().context("reading an archive")?;
     let has_garbage = archive.has_garbage();
     Ok((archive.dag, has_garbage))
 }
 
-fn pour(from: &mut dyn Read, to: &mut dyn Write, room: &mut Room<'_>, path: &Path) -> Result<()> {
+fn pour(from: &mut dyn Read, to: &mut dyn Write, room: &mut DiskReserve<'_>, path: &Path) -> Result<()> {
     let mut buffer = Vec::new();
     while from.take(BUFFER as u64).read_to_end(&mut buffer).context("reading an archive")? > 0 {
         room.take(buffer.len())?;
@@ -82,8 +83,8 @@ fn pour(from: &mut dyn Read, to: &mut dyn Write, room: &mut Room<'_>, path: &Pat
     Ok(())
 }
 
-impl Disk<'_> {
-    fn path(&self, archive: Archive) -> PathBuf {
+impl FolderTarget<'_> {
+    fn path(&self, archive: ArchiveName) -> PathBuf {
         self.place.join(archive.to_string())
     }
 
@@ -93,16 +94,16 @@ impl Disk<'_> {
         self.inventory.retain(|name, then| size(&place.join(name)) == Ok(then))?;
         let names = names_in(&place)?;
         for name in &names {
-            if let Some(Archive::Partial(cid)) = Archive::of(name) {
+            if let Some(ArchiveName::Partial(cid)) = ArchiveName::of(name) {
                 self.partial.insert(key(&cid));
             }
         }
         for name in &names {
-            match Archive::of(name) {
-                Some(Archive::Whole(cid)) if self.inventory.has(name) => {
+            match ArchiveName::of(name) {
+                Some(ArchiveName::Whole(cid)) if self.inventory.has(name) => {
                     self.note(&[(cid, PinMode::Recursive)])
                 }
-                Some(Archive::Whole(cid)) => self.check_archive(cid)?,
+                Some(ArchiveName::Whole(cid)) => self.check_archive(cid)?,
                 None if is_pack(name) => match pack::contents(ArchiveFile::at(place.join(name))) {
                     Ok(pins) if self.inventory.has(name) => self.note(&pins),
                     Err(error) if error.kind() == Kind::Version => {}
@@ -125,21 +126,21 @@ impl Disk<'_> {
         self.inventory.add(name, size(&self.place.join(name))?)
     }
 
-    fn examine_file(&self, archive: Archive) -> Result<(CompletenessCheck, bool)> {
+    fn examine_file(&self, archive: ArchiveName) -> Result<(CompletenessCheck, bool)> {
         let mut file = ArchiveFile::at(self.path(archive));
         let found = examine(archive.cid(), &mut file)?;
         file.check().map(|()| found)
     }
 
     fn check_archive(&mut self, cid: Cid) -> Outcome {
-        let archive = Archive::Whole(cid);
+        let archive = ArchiveName::Whole(cid);
         let (dag, has_garbage) = self.examine_file(archive)?;
         if dag.is_whole(&cid) && !has_garbage {
             self.note(&[(cid, PinMode::Recursive)]);
             return Ok(self.vouch_for(&archive.to_string())?);
         }
         if self.partial.insert(key(&cid)) {
-            return Ok(self.rename(archive, Archive::Partial(cid))?);
+            return Ok(self.rename(archive, ArchiveName::Partial(cid))?);
         }
         self.complete(cid, &mut ArchiveFile::at(self.path(archive)))?;
         // If that has made it whole, it has this name again.
@@ -148,14 +149,14 @@ impl Disk<'_> {
 
     fn check_pack(&mut self, name: &str) -> Outcome {
         let path = self.place.join(name);
-        let read = |lists: &[&List]| {
+        let read = |lists: &[&PinList]| {
             let mut file = ArchiveFile::at(path.clone());
             Pack::read(&mut file, lists).and_then(|pack| file.check().map(|()| pack))
         };
         let mut pack = read(&[])?;
         if pack.is_rescued {
-            let shelf = BackupRotation::of(self.folder)?;
-            let lists = shelf.all().map(|list| List::read(open(&list)?));
+            let rotation = BackupRotation::of(self.folder)?;
+            let lists = rotation.all().map(|list| PinList::read(open(&list)?));
             pack = read(&lists.collect::<Result<Vec<_>>>()?.iter().collect::<Vec<_>>())?;
         }
         let mut is_intact = !pack.is_rescued;
@@ -169,7 +170,7 @@ impl Disk<'_> {
             }
             is_intact = false;
             if self.complete(pin.cid, &mut &archive[..])?.is_none() {
-                self.write_archive(pin.cid, Vec::new(), &mut Checked::of(pin.cid, &mut &archive[..]))?;
+                self.write_archive(pin.cid, Vec::new(), &mut VerifiedSource::of(pin.cid, &mut &archive[..]))?;
             }
         }
         if is_intact {
@@ -186,23 +187,23 @@ impl Disk<'_> {
         Ok(if self.inventory.has(name) { Ok(()) } else { remove(&self.place.join(name)) }?)
     }
 
-    fn rename(&self, from: Archive, to: Archive) -> Result<()> {
+    fn rename(&self, from: ArchiveName, to: ArchiveName) -> Result<()> {
         fs::rename(self.path(from), self.path(to)).context(format!("writing {}", self.path(to).display()))?;
         sync_folder(&self.place)
     }
 
     fn write_partial(&mut self, cid: Cid, archive: &mut dyn Read) -> Result<()> {
-        let path = self.path(Archive::Partial(cid));
+        let path = self.path(ArchiveName::Partial(cid));
         self.partial.insert(key(&cid));
         write_private_with(&path, |out| pour(archive, out, &mut self.room, &path))
     }
 
     /// Gives a partial archive that is whole now the name that says so.
     fn promote(&mut self, cid: Cid) -> Result<()> {
-        self.rename(Archive::Partial(cid), Archive::Whole(cid))?;
+        self.rename(ArchiveName::Partial(cid), ArchiveName::Whole(cid))?;
         self.partial.remove(&key(&cid));
         self.note(&[(cid, PinMode::Recursive)]);
-        self.vouch_for(&Archive::Whole(cid).to_string())
+        self.vouch_for(&ArchiveName::Whole(cid).to_string())
     }
 
     /// Deletes the content that no list names. Whatever else somebody has put there stays.
@@ -221,9 +222,9 @@ impl Disk<'_> {
             let has_unnamed = || {
                 open(&path).and_then(pack::contents).unwrap_or_default().iter().any(|(cid, _)| !is_named(cid))
             };
-            match Archive::of(&name) {
+            match ArchiveName::of(&name) {
                 Some(archive) if !is_named(&archive.cid()) => remove(&path)?,
-                Some(Archive::Partial(cid)) if self.whole.contains(&key(&cid)) => remove(&path)?,
+                Some(ArchiveName::Partial(cid)) if self.whole.contains(&key(&cid)) => remove(&path)?,
                 None if is_pack(&name) && has_unnamed() => {
                     let mut pack = Pack::read(open(&path)?, &[])?;
                     pack.pins.retain(|pin| is_named(&pin.cid));
@@ -236,8 +237,8 @@ impl Disk<'_> {
     }
 }
 
-impl Target for Disk<'_> {
-    fn has(&self, pin: &Listed) -> bool {
+impl ArchiveTarget for FolderTarget<'_> {
+    fn has(&self, pin: &ListedContent) -> bool {
         let key = key(&pin.cid);
         self.whole.contains(&key) || pin.mode == PinMode::Direct && self.direct.contains(&key)
     }
@@ -248,30 +249,30 @@ impl Target for Disk<'_> {
         Ok(self.vouch_for(name)?)
     }
 
-    fn write_archive(&mut self, cid: Cid, start: Vec<u8>, rest: &mut Checked<'_>) -> Outcome {
+    fn write_archive(&mut self, cid: Cid, start: Vec<u8>, rest: &mut VerifiedSource<'_>) -> Outcome {
         self.write_partial(cid, &mut start.chain(&mut *rest))?;
         Ok(if rest.dag.is_whole(&cid) { self.promote(cid) } else { Ok(()) }?)
     }
 
-    fn complete(&mut self, cid: Cid, source: &mut dyn Source) -> Outcome<Option<CompletenessCheck>> {
+    fn complete(&mut self, cid: Cid, source: &mut dyn BackupBlocks) -> Outcome<Option<CompletenessCheck>> {
         if !self.partial.contains(&key(&cid)) {
             return Ok(None);
         }
-        let path = self.path(Archive::Partial(cid));
-        let (mut dag, has_garbage) = self.examine_file(Archive::Partial(cid))?;
+        let path = self.path(ArchiveName::Partial(cid));
+        let (mut dag, has_garbage) = self.examine_file(ArchiveName::Partial(cid))?;
         // Even an empty file has no header to append to.
         let is_unclean = has_garbage || dag.blocks() == 0;
         if !dag.is_whole(&cid) {
             let writing = || format!("writing {}", path.display());
             let mut file = OpenOptions::new().append(true).open(&path).context(writing())?;
-            let mut rest = Checked::after(dag, cid, source);
+            let mut rest = VerifiedSource::after(dag, cid, source);
             pour(&mut rest, &mut file, &mut self.room, &path)?;
             file.sync_data().context(writing())?;
             dag = rest.dag;
         }
         if dag.is_whole(&cid) && is_unclean {
             let mut file = ArchiveFile::at(path.clone());
-            let mut clean = Checked::of(cid, &mut file);
+            let mut clean = VerifiedSource::of(cid, &mut file);
             let room = &mut self.room;
             write_private_with(&path, |out| {
                 pour(&mut clean, out, room, &path)?;

@@ -1,7 +1,7 @@
 //! Standard output as the target of a backup.
 
-use super::{copy, Archive, Copied, Target, FOLDER};
-use crate::cli::backup::checked::Checked;
+use super::{copy, ArchiveName, ArchiveTarget, CopySummary, FOLDER};
+use crate::cli::backup::checked::VerifiedSource;
 use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
 use cid::Cid;
@@ -13,11 +13,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Bytes of a piece of an archive: it is held in memory.
 const PIECE: usize = 8 << 20;
 
-pub struct Tar(tar::Builder<BufWriter<StdoutLock<'static>>>);
+pub struct TarTarget(tar::Builder<BufWriter<StdoutLock<'static>>>);
 
-impl Tar {
-    pub fn on_stdout() -> Tar {
-        Tar(tar::Builder::new(BufWriter::new(io::stdout().lock())))
+impl TarTarget {
+    pub fn on_stdout() -> TarTarget {
+        TarTarget(tar::Builder::new(BufWriter::new(io::stdout().lock())))
     }
 
     pub fn append(&mut self, name: &str, content: &mut dyn Read, length: u64) -> io::Result<()> {
@@ -38,17 +38,21 @@ impl Tar {
     }
 }
 
-impl Target for Tar {
+impl ArchiveTarget for TarTarget {
     fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome {
         Ok(self.append_bytes(&format!("{FOLDER}/{name}"), bytes)?)
     }
 
-    fn write_archive(&mut self, cid: Cid, mut piece: Vec<u8>, rest: &mut Checked<'_>) -> Outcome {
+    fn write_archive(&mut self, cid: Cid, mut piece: Vec<u8>, rest: &mut VerifiedSource<'_>) -> Outcome {
         for number in 1.. {
             let room = PIECE.saturating_sub(piece.len());
             rest.take(room as u64).read_to_end(&mut piece).context("reading an archive")?;
             let is_last = piece.len() < PIECE;
-            let name = if is_last && number == 1 { Archive::Whole(cid) } else { Archive::Piece(cid, number) };
+            let name = if is_last && number == 1 {
+                ArchiveName::Whole(cid)
+            } else {
+                ArchiveName::Piece(cid, number)
+            };
             self.write(&name.to_string(), &piece)?;
             if is_last {
                 break;
@@ -60,6 +64,6 @@ impl Target for Tar {
 }
 
 /// Appends the content of a list's pins to a stream.
-pub fn into_stream(client: &Client, list: &File, tar: &mut Tar) -> Outcome<Copied> {
+pub fn into_stream(client: &Client, list: &File, tar: &mut TarTarget) -> Outcome<CopySummary> {
     copy(client, list, tar)
 }

@@ -1,15 +1,15 @@
 //! An archive with nothing but its intact blocks, each once. Backups are written, verified and restored through it.
 
-use super::source::Source;
+use super::source::BackupBlocks;
 use bytes::{Buf as _, Bytes};
 use cid::Cid;
 use pinfold_ipfs::car::{self, CompletenessCheck, SalvageReader};
 use pinfold_ipfs::Block;
 use std::io::{self, Read};
 
-pub struct Checked<'a> {
+pub struct VerifiedSource<'a> {
     root: Cid,
-    source: &'a mut dyn Source,
+    source: &'a mut dyn BackupBlocks,
     blocks: SalvageReader,
     pub dag: CompletenessCheck,
     /// If only some files are wanted, how many blocks had arrived when this pass over the source began.
@@ -18,17 +18,17 @@ pub struct Checked<'a> {
     data: Bytes,
 }
 
-impl<'a> Checked<'a> {
-    pub fn of(root: Cid, source: &'a mut dyn Source) -> Checked<'a> {
-        Checked {
+impl<'a> VerifiedSource<'a> {
+    pub fn of(root: Cid, source: &'a mut dyn BackupBlocks) -> VerifiedSource<'a> {
+        VerifiedSource {
             head: car::header(&[root]).into(),
-            ..Checked::after(CompletenessCheck::of(&[root]), root, source)
+            ..VerifiedSource::after(CompletenessCheck::of(&[root]), root, source)
         }
     }
 
     /// Only the sections that another archive lacks, to be appended to it.
-    pub fn after(dag: CompletenessCheck, root: Cid, source: &'a mut dyn Source) -> Checked<'a> {
-        Checked {
+    pub fn after(dag: CompletenessCheck, root: Cid, source: &'a mut dyn BackupBlocks) -> VerifiedSource<'a> {
+        VerifiedSource {
             root,
             source,
             blocks: SalvageReader::of(&root),
@@ -41,11 +41,15 @@ impl<'a> Checked<'a> {
 
     /// Only the blocks of some files. That can take several passes, since an archive has a shared block only where it first
     /// occurs; so a source that cannot restart gives everything.
-    pub fn only(files: &[Cid], root: Cid, source: &'a mut dyn Source) -> Checked<'a> {
+    pub fn only(files: &[Cid], root: Cid, source: &'a mut dyn BackupBlocks) -> VerifiedSource<'a> {
         if !source.restart() {
-            return Checked::of(root, source);
+            return VerifiedSource::of(root, source);
         }
-        Checked { dag: CompletenessCheck::of(files), pass: Some(0), ..Checked::of(root, source) }
+        VerifiedSource {
+            dag: CompletenessCheck::of(files),
+            pass: Some(0),
+            ..VerifiedSource::of(root, source)
+        }
     }
 
     /// Reads the rest for nothing but what it has.
@@ -77,7 +81,7 @@ impl<'a> Checked<'a> {
     }
 }
 
-impl Read for Checked<'_> {
+impl Read for VerifiedSource<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.head.is_empty() && self.data.is_empty() {
             let Some(block) = self.next_block()? else { return Ok(0) };

@@ -1,7 +1,7 @@
 //! What the archives of a backup have of each pin, and which files that affects.
 
-use super::list::{key, Listed};
-use super::records::{records, Located};
+use super::list::{key, ListedContent};
+use super::records::{records, LocatedRecord};
 use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::Result;
@@ -16,7 +16,7 @@ use std::io::{self, Write as _};
 
 /// All pins are known by their [`key`]s.
 #[derive(Default)]
-pub struct Findings {
+pub struct DamageReport {
     whole: HashSet<u64>,
     /// Pins with an archive that lacks blocks.
     partial: HashSet<u64>,
@@ -34,7 +34,7 @@ pub struct AffectedFile {
     removed: bool,
 }
 
-impl Findings {
+impl DamageReport {
     /// Takes in what one archive of a pin has.
     pub fn add(&mut self, pin: &Cid, dag: CompletenessCheck) {
         if dag.is_whole(pin) {
@@ -53,12 +53,12 @@ impl Findings {
         self.whole.contains(&key(pin))
     }
 
-    pub fn covers(&self, pin: &Listed) -> bool {
+    pub fn covers(&self, pin: &ListedContent) -> bool {
         self.is_whole(&pin.cid) || pin.mode == PinMode::Direct && self.rooted.contains(&key(&pin.cid))
     }
 
     /// What to call a pin that is not covered.
-    pub fn verdict(&self, pin: &Listed) -> String {
+    pub fn verdict(&self, pin: &ListedContent) -> String {
         let what = if self.partial.contains(&key(&pin.cid)) { "damaged" } else { "not in the backup" };
         format!("{what}: {}", pin.label())
     }
@@ -78,7 +78,11 @@ impl Findings {
     }
 
     /// Names on standard error those of a list's `wanted` files whose content is not all there.
-    pub fn name_affected(&self, list: &File, wanted: impl Fn(&Located) -> bool) -> Result<Vec<AffectedFile>> {
+    pub fn name_affected(
+        &self,
+        list: &File,
+        wanted: impl Fn(&LocatedRecord) -> bool,
+    ) -> Result<Vec<AffectedFile>> {
         let mut affected = Vec::new();
         for file in records(list) {
             let file = file?;

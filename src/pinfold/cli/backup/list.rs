@@ -18,7 +18,7 @@ pub use pinfold_ipfs::car::key;
 const MAX_LINE: u64 = 4 << 20;
 
 /// What a line says about the content that its pin keeps.
-pub struct Listed {
+pub struct ListedContent {
     pub cid: Cid,
     pub mode: PinMode,
     name: String,
@@ -36,7 +36,7 @@ pub struct Listed {
     has_tree: bool,
 }
 
-impl Listed {
+impl ListedContent {
     /// Its CID and its name.
     pub fn label(&self) -> String {
         format!("{} {}", self.cid, plain(&self.name)).trim_end().to_owned()
@@ -46,7 +46,7 @@ impl Listed {
         self.expire_at.is_some_and(|end| !end.is_zero() && end <= now)
     }
 
-    fn parse(text: &[u8], number: u64, offset: u64) -> Result<Listed> {
+    fn parse(text: &[u8], number: u64, offset: u64) -> Result<ListedContent> {
         #[derive(Deserialize)]
         struct Request {
             replaced: Option<Timestamp>,
@@ -69,7 +69,7 @@ impl Listed {
         };
         let line: Line = serde_json::from_slice(text).map_err(|error| invalid(&error))?;
         let requests = line.requests.unwrap_or_default();
-        Ok(Listed {
+        Ok(ListedContent {
             cid: line.cid.parse().map_err(|error| invalid(&error))?,
             mode: if line.max_depth == Some(0) { PinMode::Direct } else { PinMode::Recursive },
             name: line.name,
@@ -86,9 +86,9 @@ impl Listed {
 }
 
 /// Reads a file from an offset, whatever else reads it meanwhile.
-struct At<'a>(&'a File, u64);
+struct OffsetReader<'a>(&'a File, u64);
 
-impl Read for At<'_> {
+impl Read for OffsetReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.0.read_at(buffer, self.1)?;
         self.1 += read as u64;
@@ -96,26 +96,26 @@ impl Read for At<'_> {
     }
 }
 
-fn read_line(from: &mut BufReader<At<'_>>) -> Result<Vec<u8>> {
+fn read_line(from: &mut BufReader<OffsetReader<'_>>) -> Result<Vec<u8>> {
     let mut line = Vec::new();
     from.take(MAX_LINE).read_until(b'\n', &mut line).context("reading a list of pins")?;
     Ok(line)
 }
 
 pub fn lines(list: &File) -> impl Iterator<Item = Result<Vec<u8>>> + '_ {
-    let mut reader = BufReader::new(At(list, 0));
+    let mut reader = BufReader::new(OffsetReader(list, 0));
     std::iter::from_fn(move || {
         Some(read_line(&mut reader)).filter(|line| !line.as_ref().is_ok_and(Vec::is_empty))
     })
 }
 
 /// The pins of a list, each once.
-pub fn pins(list: &File) -> impl Iterator<Item = Result<Listed>> + '_ {
+pub fn pins(list: &File) -> impl Iterator<Item = Result<ListedContent>> + '_ {
     let mut offset = 0;
     let mut last = None;
     let mut parse = move |line: Result<Vec<u8>>, number: u64| {
         let line = line?;
-        let pin = Listed::parse(&line, number, offset)?;
+        let pin = ListedContent::parse(&line, number, offset)?;
         offset += line.len() as u64;
         // The last pin is repeated if the tree needs more lines.
         Ok((last.replace(pin.cid) != Some(pin.cid)).then_some(pin))
@@ -123,15 +123,15 @@ pub fn pins(list: &File) -> impl Iterator<Item = Result<Listed>> + '_ {
     lines(list).zip(1..).filter_map(move |(line, number)| parse(line, number).transpose())
 }
 
-pub struct List {
+pub struct PinList {
     pub file: File,
     pub has_tree: bool,
     /// The key of each pin, and its offset with the lowest bit set if it is direct. Sorted.
     index: Vec<(u64, u64)>,
 }
 
-impl List {
-    pub fn read(file: File) -> Result<List> {
+impl PinList {
+    pub fn read(file: File) -> Result<PinList> {
         let mut index = Vec::new();
         let mut has_tree = false;
         for pin in pins(&file) {
@@ -140,7 +140,7 @@ impl List {
             index.push((key(&pin.cid), pin.offset << 1 | u64::from(pin.mode == PinMode::Direct)));
         }
         index.sort_unstable();
-        Ok(List { file, has_tree, index })
+        Ok(PinList { file, has_tree, index })
     }
 
     pub fn count(&self) -> u64 {
@@ -159,7 +159,7 @@ impl List {
     /// The fields of a pin's line, without the part of the file tree that it carries.
     pub fn fields(&self, cid: &Cid) -> Result<Map<String, Value>> {
         let found = self.find(cid).ok_or_else(|| Error::not_found(format!("{cid} is not in the list")))?;
-        let line = read_line(&mut BufReader::with_capacity(1 << 10, At(&self.file, found >> 1)))?;
+        let line = read_line(&mut BufReader::with_capacity(1 << 10, OffsetReader(&self.file, found >> 1)))?;
         let mut fields: Map<String, Value> = serde_json::from_slice(&line)
             .map_err(|_| Error::conflict("the pin list changed while it was read: try again"))?;
         fields.remove("tree");

@@ -27,39 +27,40 @@ const MAX_JSON: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Part {
+pub enum BackupPart {
     Manifest,
     Entries,
     Secrets,
     List,
 }
 
-impl Part {
-    pub const ALL: [Part; 4] = [Part::Manifest, Part::Entries, Part::Secrets, Part::List];
+impl BackupPart {
+    pub const ALL: [BackupPart; 4] =
+        [BackupPart::Manifest, BackupPart::Entries, BackupPart::Secrets, BackupPart::List];
 
     pub fn name(self, number: u64) -> String {
         match self {
-            Part::Manifest => format!("{PREFIX}{number:06}.json"),
-            Part::Entries => format!("{PREFIX}{number:06}.entries.ndjson"),
-            Part::Secrets => format!("{PREFIX}{number:06}.secrets.json"),
-            Part::List => BackupRotation::name_of(number),
+            BackupPart::Manifest => format!("{PREFIX}{number:06}.json"),
+            BackupPart::Entries => format!("{PREFIX}{number:06}.entries.ndjson"),
+            BackupPart::Secrets => format!("{PREFIX}{number:06}.secrets.json"),
+            BackupPart::List => BackupRotation::name_of(number),
         }
     }
 
     /// The part and the number of the backup that a file's name stands for.
-    pub fn of(name: &str) -> Option<(Part, u64)> {
+    pub fn of(name: &str) -> Option<(BackupPart, u64)> {
         if let Some(number) = BackupRotation::number_of(name) {
-            return Some((Part::List, number));
+            return Some((BackupPart::List, number));
         }
         let number = name.strip_prefix(PREFIX)?.split_once('.')?.0.parse().ok()?;
-        Part::ALL.into_iter().find(|part| part.name(number) == name).map(|part| (part, number))
+        BackupPart::ALL.into_iter().find(|part| part.name(number) == name).map(|part| (part, number))
     }
 }
 
 /// Whether the content of the pins was saved too.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Content {
+pub enum ContentCoverage {
     None,
     Unfinished,
     Saved,
@@ -71,8 +72,8 @@ pub struct Manifest {
     pub snapshot: SnapshotInfo,
     pub pins: u64,
     /// Of the other files of this backup.
-    pub sha256: BTreeMap<Part, String>,
-    pub content: Content,
+    pub sha256: BTreeMap<BackupPart, String>,
+    pub content: ContentCoverage,
     /// Pins whose content no board could give.
     pub unavailable: u64,
     /// It was written as a stream, in which nothing but its own files comes before the archives.
@@ -91,10 +92,16 @@ impl Manifest {
 
     pub fn left_out(&self) -> Vec<LeftOut> {
         let content = match (self.content, self.unavailable) {
-            (Content::None, _) => Some("the content of files and pins, which --content saves".to_owned()),
-            (Content::Unfinished, _) => Some("some of the content: the backup was interrupted".to_owned()),
-            (Content::Saved, 0) => None,
-            (Content::Saved, pins) => Some(format!("the content of {pins} pins, which no board could give")),
+            (ContentCoverage::None, _) => {
+                Some("the content of files and pins, which --content saves".to_owned())
+            }
+            (ContentCoverage::Unfinished, _) => {
+                Some("some of the content: the backup was interrupted".to_owned())
+            }
+            (ContentCoverage::Saved, 0) => None,
+            (ContentCoverage::Saved, pins) => {
+                Some(format!("the content of {pins} pins, which no board could give"))
+            }
         };
         let content = content.map(|text| LeftOut::new("content", text));
         content.into_iter().chain(self.snapshot.left_out.iter().cloned()).collect()

@@ -4,7 +4,7 @@
 //! nothing pins. Then come the blocks of each pin, in the order of the index. Pins share no blocks, so damage to one spares
 //! the others. Without the index, the pin list tells which blocks belong together.
 
-use super::list::{key, List};
+use super::list::{key, PinList};
 use super::records::records;
 use bytes::Bytes;
 use cid::Cid;
@@ -34,19 +34,19 @@ const MAX_BYTES: u64 = 2 * FULL as u64;
 const PIECE: u64 = 64 << 10;
 
 #[derive(Serialize, Deserialize)]
-struct Index {
+struct PackIndex {
     format: u32,
-    pins: Vec<Indexed>,
+    pins: Vec<IndexEntry>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Indexed {
+struct IndexEntry {
     cid: StoredCid,
     direct: bool,
     bytes: usize,
 }
 
-impl Indexed {
+impl IndexEntry {
     fn mode(&self) -> PinMode {
         if self.direct {
             PinMode::Direct
@@ -56,14 +56,14 @@ impl Indexed {
     }
 }
 
-pub struct Packed {
+pub struct PackedPin {
     pub cid: Cid,
     pub mode: PinMode,
     /// Its archive without the header.
     pub blocks: Bytes,
 }
 
-impl Packed {
+impl PackedPin {
     /// As an archive of its own.
     pub fn archive(&self) -> Vec<u8> {
         [&car::header(&[self.cid])[..], &self.blocks].concat()
@@ -72,7 +72,7 @@ impl Packed {
 
 #[derive(Default)]
 pub struct Pack {
-    pub pins: Vec<Packed>,
+    pub pins: Vec<PackedPin>,
     /// Its index could not be read.
     pub is_rescued: bool,
 }
@@ -92,11 +92,11 @@ fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
 }
 
 /// The index, and where the blocks of the first pin begin.
-fn read_index(from: impl Read) -> Result<(Index, usize)> {
+fn read_index(from: impl Read) -> Result<(PackIndex, usize)> {
     runtime::block_on(async {
         let mut reader = car::CarReader::open(pieces(from)).await?;
         let block = reader.next().await?.ok_or_else(|| Error::corrupt("it has no index"))?;
-        let index: Index =
+        let index: PackIndex =
             serde_json::from_slice(&block.data).map_err(|_| Error::corrupt("it has no index"))?;
         check_format(index.format)?;
         if !index.pins.iter().map(|pin| &pin.cid.0).eq(reader.roots()) {
@@ -128,7 +128,7 @@ fn below(blocks: &BTreeMap<Cid, Bytes>, mut open: Vec<Cid>) -> Vec<(Cid, &Bytes)
 impl Pack {
     /// Checks the index alone. Of a pack that was cut off, the last pins lack blocks. If the index is damaged, it finds the
     /// pins of `lists`.
-    pub fn read(from: impl Read, lists: &[&List]) -> Result<Pack> {
+    pub fn read(from: impl Read, lists: &[&PinList]) -> Result<Pack> {
         let mut bytes = Vec::new();
         from.take(MAX_BYTES).read_to_end(&mut bytes).context("reading it")?;
         let (index, start) = match read_index(&bytes[..]) {
@@ -138,12 +138,15 @@ impl Pack {
         let mut rest = Bytes::from(bytes);
         let mut take = |length: usize| rest.split_to(length.min(rest.len()));
         take(start);
-        let pins =
-            index.pins.iter().map(|pin| Packed { cid: pin.cid.0, mode: pin.mode(), blocks: take(pin.bytes) });
+        let pins = index.pins.iter().map(|pin| PackedPin {
+            cid: pin.cid.0,
+            mode: pin.mode(),
+            blocks: take(pin.bytes),
+        });
         Ok(Pack { pins: pins.collect(), is_rescued: false })
     }
 
-    fn rescue(mut bytes: &[u8], lists: &[&List]) -> Result<Pack> {
+    fn rescue(mut bytes: &[u8], lists: &[&PinList]) -> Result<Pack> {
         let mut blocks = BTreeMap::new();
         let mut salvage = SalvageReader::of(&Cid::default());
         while let Some(block) = salvage.next(&mut bytes)? {
@@ -169,7 +172,7 @@ impl Pack {
                 .map(|(cid, data)| [&car::section_head(&cid, data.len())[..], data].concat());
             let is_recursive = lists.iter().any(|list| list.mode(&cid) == Some(PinMode::Recursive));
             let mode = if is_recursive { PinMode::Recursive } else { PinMode::Direct };
-            Packed { cid, mode, blocks: sections.collect::<Vec<_>>().concat().into() }
+            PackedPin { cid, mode, blocks: sections.collect::<Vec<_>>().concat().into() }
         };
         Ok(Pack { pins: roots.into_iter().map(packed).collect(), is_rescued: true })
     }
@@ -180,12 +183,12 @@ impl Pack {
 
     /// Its file name, which follows from its pins, and its bytes.
     pub fn encode(&self) -> Result<(String, Vec<u8>)> {
-        let indexed = |pin: &Packed| Indexed {
+        let indexed = |pin: &PackedPin| IndexEntry {
             cid: StoredCid(pin.cid),
             direct: pin.mode == PinMode::Direct,
             bytes: pin.blocks.len(),
         };
-        let index = Index { format: FORMAT, pins: self.pins.iter().map(indexed).collect() };
+        let index = PackIndex { format: FORMAT, pins: self.pins.iter().map(indexed).collect() };
         let index = serde_json::to_vec(&index).map_err(|error| Error::internal(error.to_string()))?;
         let id = cid_of(1, RAW, &index);
         let roots: Vec<Cid> = self.pins.iter().map(|pin| pin.cid).collect();

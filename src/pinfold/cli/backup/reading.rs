@@ -1,11 +1,11 @@
 //! Reads a backup of any release from a folder or a stream, for `restore` and `backup --verify`.
 
-use super::list::List;
-use super::manifest::{read_json, sha256, Content, Manifest, Part};
+use super::list::PinList;
+use super::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
 use super::pack::{self, is_pack, Pack};
-use super::source::{ArchiveFile, PastBadSectors, Source};
+use super::source::{ArchiveFile, BackupBlocks, PastBadSectors};
 use super::STANDARD_STREAM;
-use crate::cli::archives::{names_in, Archive, FOLDER};
+use crate::cli::archives::{names_in, ArchiveName, FOLDER};
 use crate::cli::failure::Outcome;
 use crate::cli::text::plain;
 use cid::Cid;
@@ -25,8 +25,8 @@ const CUT_OFF: &str = "standard input was cut off: try again with the whole back
 const MAX_SKIPPED: u32 = 128 << 10;
 
 /// A backup without its archives.
-pub struct Saved {
-    pub list: List,
+pub struct SavedBackup {
+    pub list: PinList,
     /// Releases before 0.12 wrote none.
     pub manifest: Option<Manifest>,
     pub entries: Option<File>,
@@ -37,22 +37,28 @@ pub struct Saved {
     pub lone_list: Option<PathBuf>,
 }
 
-pub trait Visitor {
+pub trait BackupVisitor {
     /// Called once: before the archives, unless the list comes after them in a stream.
-    fn begin(&mut self, saved: &Saved) -> Outcome;
+    fn begin(&mut self, saved: &SavedBackup) -> Outcome;
 
     /// Whether the archive of a pin is to be read.
     fn wants(&self, cid: &Cid) -> bool;
 
     /// An archive of one pin, in the file `name`. It may be damaged, and a pin may have several.
-    fn archive(&mut self, list: Option<&List>, name: &str, cid: Cid, archive: &mut dyn Source) -> Outcome;
+    fn archive(
+        &mut self,
+        list: Option<&PinList>,
+        name: &str,
+        cid: Cid,
+        archive: &mut dyn BackupBlocks,
+    ) -> Outcome;
 
     /// A pack whose index is damaged. What can be found in it follows.
     fn damaged_pack(&mut self, _name: &str) {}
 }
 
 /// Shows `visitor` the archives of the backup `from`: a folder, one of its lists, or standard input.
-pub fn read(from: &str, visitor: &mut dyn Visitor) -> Outcome<Saved> {
+pub fn read(from: &str, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     if from == STANDARD_STREAM {
         read_stream(visitor)
     } else {
@@ -78,12 +84,13 @@ pub fn locate(from: &Path) -> Result<(&Path, PathBuf)> {
     Ok((from, BackupRotation::of(from)?.newest().ok_or_else(none)?))
 }
 
-fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
+fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     let (folder, list) = locate(from)?;
     let number = list.file_name().and_then(|name| BackupRotation::number_of(name.to_str()?));
-    let mut files = BTreeMap::from([(Part::List, File::open(&list).context(reading(&list))?)]);
-    for (part, number) in
-        [Part::Manifest, Part::Entries, Part::Secrets].into_iter().zip(number.iter().cycle())
+    let mut files = BTreeMap::from([(BackupPart::List, File::open(&list).context(reading(&list))?)]);
+    for (part, number) in [BackupPart::Manifest, BackupPart::Entries, BackupPart::Secrets]
+        .into_iter()
+        .zip(number.iter().cycle())
     {
         let path = folder.join(part.name(*number));
         match File::open(&path) {
@@ -92,7 +99,7 @@ fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
             Err(error) => return Err(Error::from_io(reading(&path), &error).into()),
         }
     }
-    let mut saved = Saved::of(files, number.unwrap_or_default())?;
+    let mut saved = SavedBackup::of(files, number.unwrap_or_default())?;
     let place = folder.join(FOLDER);
     let mut names = Vec::new();
     if place.exists() {
@@ -102,10 +109,10 @@ fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
     }
     visitor.begin(&saved)?;
     // What is left of an archive counts only if there is no whole one.
-    names.sort_by_key(|name| matches!(Archive::of(name), Some(Archive::Partial(_))));
+    names.sort_by_key(|name| matches!(ArchiveName::of(name), Some(ArchiveName::Partial(_))));
     let members = names.into_iter().map(|name| {
         let content = Box::new(ArchiveFile::at(place.join(&name)));
-        Ok(Member { name, content })
+        Ok(BackupFile { name, content })
     });
     let mut members = members.peekable();
     while let Some(member) = members.next() {
@@ -115,9 +122,9 @@ fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
 }
 
 /// A stream whose end is an error: a tar archive says itself where it ends, and a file in it must not look complete.
-struct Endless<R>(R);
+struct NoEofReader<R>(R);
 
-impl<R: Read> Read for Endless<R> {
+impl<R: Read> Read for NoEofReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.0.read(buffer)? {
             0 if !buffer.is_empty() => Err(io::Error::new(io::ErrorKind::UnexpectedEof, CUT_OFF)),
@@ -126,28 +133,28 @@ impl<R: Read> Read for Endless<R> {
     }
 }
 
-impl<R: Read> Source for tar::Entry<'_, R> {}
+impl<R: Read> BackupBlocks for tar::Entry<'_, R> {}
 
-fn read_stream(visitor: &mut dyn Visitor) -> Outcome<Saved> {
+fn read_stream(visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     let broken = |error: io::Error| Error::from_io("reading the backup", &error);
     let stdin = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(broken)?);
     let mut input = BufReader::with_capacity(64 << 10, PastBadSectors::of(stdin));
-    let mut parts = Parts::default();
+    let mut parts = BackupParts::default();
     let mut saved = None;
     let mut skipped = 0;
     // A damaged header looks like garbage or like the end, and costs only the file behind it.
     while skipped < MAX_SKIPPED && !input.fill_buf().map_err(broken)?.is_empty() {
         skipped += 1;
-        let mut archive = tar::Archive::new(Endless(&mut input));
+        let mut archive = tar::Archive::new(NoEofReader(&mut input));
         let members = archive.entries().map_err(broken)?.map(|entry| {
             let entry = entry?;
             let name = entry.path()?.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            Ok(Member { name, content: Box::new(entry) })
+            Ok(BackupFile { name, content: Box::new(entry) })
         });
         let mut members = members.peekable();
         while let Some(Ok(mut member)) = members.next() {
             skipped = 0;
-            if let Some((part, number)) = Part::of(&member.name) {
+            if let Some((part, number)) = BackupPart::of(&member.name) {
                 parts.take(part, number, &mut member.content).map_err(broken)?;
                 continue;
             }
@@ -162,7 +169,7 @@ fn read_stream(visitor: &mut dyn Visitor) -> Outcome<Saved> {
     if saved
         .manifest
         .as_ref()
-        .is_some_and(|manifest| manifest.streamed && manifest.content == Content::Unfinished)
+        .is_some_and(|manifest| manifest.streamed && manifest.content == ContentCoverage::Unfinished)
     {
         return Err(Error::invalid(CUT_OFF).into());
     }
@@ -174,15 +181,15 @@ fn read_stream(visitor: &mut dyn Visitor) -> Outcome<Saved> {
 
 /// The files of the newest backup in a stream so far.
 #[derive(Default)]
-struct Parts {
+struct BackupParts {
     number: u64,
-    files: BTreeMap<Part, File>,
+    files: BTreeMap<BackupPart, File>,
 }
 
-impl Parts {
-    fn take(&mut self, part: Part, number: u64, content: &mut dyn Read) -> io::Result<()> {
+impl BackupParts {
+    fn take(&mut self, part: BackupPart, number: u64, content: &mut dyn Read) -> io::Result<()> {
         if number > self.number {
-            *self = Parts { number, files: BTreeMap::new() };
+            *self = BackupParts { number, files: BTreeMap::new() };
         }
         if number == self.number {
             let mut file = tempfile::tempfile()?;
@@ -194,35 +201,36 @@ impl Parts {
 
     /// Whether no other list can follow. Somebody's own tar of a folder has its files in any order.
     fn is_complete_stream(&self) -> bool {
-        let manifest = self.files.get(&Part::Manifest).and_then(|file| Manifest::read(file).ok());
+        let manifest = self.files.get(&BackupPart::Manifest).and_then(|file| Manifest::read(file).ok());
         manifest.is_some_and(|manifest| {
             manifest.streamed && manifest.sha256.keys().all(|part| self.files.contains_key(part))
         })
     }
 
-    fn saved(&self) -> Result<Saved> {
+    fn saved(&self) -> Result<SavedBackup> {
         let files = self.files.iter().map(|(part, file)| Ok((*part, file.try_clone()?)));
-        Saved::of(files.collect::<io::Result<_>>().context("reading the backup")?, self.number)
+        SavedBackup::of(files.collect::<io::Result<_>>().context("reading the backup")?, self.number)
     }
 }
 
-impl Saved {
-    fn of(mut files: BTreeMap<Part, File>, number: u64) -> Result<Saved> {
+impl SavedBackup {
+    fn of(mut files: BTreeMap<BackupPart, File>, number: u64) -> Result<SavedBackup> {
         let mut problems = Vec::new();
-        let manifest = match files.remove(&Part::Manifest).map(|file| Manifest::read(&file)) {
+        let manifest = match files.remove(&BackupPart::Manifest).map(|file| Manifest::read(&file)) {
             Some(Ok(manifest)) => Some(manifest),
             Some(Err(error)) if error.kind() == Kind::Version => return Err(error),
             Some(Err(error)) => {
-                problems.push(format!("{} is damaged: {error}", Part::Manifest.name(number)));
+                problems.push(format!("{} is damaged: {error}", BackupPart::Manifest.name(number)));
                 None
             }
             None => {
-                let has_others = files.keys().any(|part| *part != Part::List);
-                problems.extend(has_others.then(|| format!("{} is missing", Part::Manifest.name(number))));
+                let has_others = files.keys().any(|part| *part != BackupPart::List);
+                problems
+                    .extend(has_others.then(|| format!("{} is missing", BackupPart::Manifest.name(number))));
                 None
             }
         };
-        let list = files.remove(&Part::List).ok_or_else(|| {
+        let list = files.remove(&BackupPart::List).ok_or_else(|| {
             Error::invalid(
                 "there is no list of pins on standard input: it was cut off, or `backup` did not write it",
             )
@@ -233,8 +241,8 @@ impl Saved {
             let is_whole =
                 |file: &File| sha256(file).map(|sum| sum == *expected).context(format!("reading {name}"));
             match files.remove(part) {
-                _ if *part == Part::List && is_whole(&list)? => {}
-                _ if *part == Part::List => {
+                _ if *part == BackupPart::List && is_whole(&list)? => {}
+                _ if *part == BackupPart::List => {
                     return Err(Error::corrupt(format!(
                         "{name} is damaged or was edited: name an older list, or copy it to another name to use it anyway"
                     )));
@@ -244,11 +252,11 @@ impl Saved {
                 None => problems.push(format!("{name} is missing")),
             }
         }
-        Ok(Saved {
-            list: List::read(list)?,
+        Ok(SavedBackup {
+            list: PinList::read(list)?,
             manifest,
-            entries: checked.remove(&Part::Entries),
-            secrets: checked.get(&Part::Secrets).map(read_json).transpose()?,
+            entries: checked.remove(&BackupPart::Entries),
+            secrets: checked.get(&BackupPart::Secrets).map(read_json).transpose()?,
             problems,
             lone_list: None,
         })
@@ -264,32 +272,34 @@ impl Saved {
 
     /// Whether every pin should have an archive.
     pub fn has_content(&self) -> bool {
-        self.manifest.as_ref().map_or(self.lone_list.is_none(), |manifest| manifest.content != Content::None)
+        self.manifest
+            .as_ref()
+            .map_or(self.lone_list.is_none(), |manifest| manifest.content != ContentCoverage::None)
     }
 }
 
 /// A file of a backup.
-struct Member<'a> {
+struct BackupFile<'a> {
     name: String,
-    content: Box<dyn Source + 'a>,
+    content: Box<dyn BackupBlocks + 'a>,
 }
 
 fn visit<'a>(
-    mut member: Member<'a>,
-    rest: &mut Peekable<impl Iterator<Item = io::Result<Member<'a>>>>,
-    list: Option<&List>,
-    visitor: &mut dyn Visitor,
+    mut member: BackupFile<'a>,
+    rest: &mut Peekable<impl Iterator<Item = io::Result<BackupFile<'a>>>>,
+    list: Option<&PinList>,
+    visitor: &mut dyn BackupVisitor,
 ) -> Outcome {
-    let is_wanted = |visitor: &dyn Visitor, cid: &Cid, has: PinMode| {
+    let is_wanted = |visitor: &dyn BackupVisitor, cid: &Cid, has: PinMode| {
         let is_listed =
-            |list: &List| list.mode(cid).is_some_and(|wanted| has == PinMode::Recursive || has == wanted);
+            |list: &PinList| list.mode(cid).is_some_and(|wanted| has == PinMode::Recursive || has == wanted);
         list.is_none_or(is_listed) && visitor.wants(cid)
     };
     let name = member.name.clone();
-    match Archive::of(&name) {
+    match ArchiveName::of(&name) {
         Some(archive) if !is_wanted(visitor, &archive.cid(), PinMode::Recursive) => {}
-        Some(Archive::Piece(cid, _)) => {
-            visitor.archive(list, &name, cid, &mut Pieces { cid, current: Some(member), rest })?
+        Some(ArchiveName::Piece(cid, _)) => {
+            visitor.archive(list, &name, cid, &mut JoinedArchive { cid, current: Some(member), rest })?
         }
         Some(archive) => visitor.archive(list, &name, archive.cid(), &mut *member.content)?,
         None if is_pack(&name) => {
@@ -316,13 +326,13 @@ fn visit<'a>(
 }
 
 /// An archive, put together from its numbered pieces.
-struct Pieces<'a, 'r, I: Iterator<Item = io::Result<Member<'a>>>> {
+struct JoinedArchive<'a, 'r, I: Iterator<Item = io::Result<BackupFile<'a>>>> {
     cid: Cid,
-    current: Option<Member<'a>>,
+    current: Option<BackupFile<'a>>,
     rest: &'r mut Peekable<I>,
 }
 
-impl<'a, I: Iterator<Item = io::Result<Member<'a>>>> Read for Pieces<'a, '_, I> {
+impl<'a, I: Iterator<Item = io::Result<BackupFile<'a>>>> Read for JoinedArchive<'a, '_, I> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(member) = self.current.as_mut().filter(|_| !buffer.is_empty()) {
             match member.content.read(buffer)? {
@@ -330,9 +340,9 @@ impl<'a, I: Iterator<Item = io::Result<Member<'a>>>> Read for Pieces<'a, '_, I> 
                 read => return Ok(read),
             }
             // If the stream ends here, more pieces may have been to come.
-            let is_next = |next: &io::Result<Member<'a>>| match next {
+            let is_next = |next: &io::Result<BackupFile<'a>>| match next {
                 Ok(next) => {
-                    matches!(Archive::of(&next.name), Some(Archive::Piece(cid, _)) if cid == self.cid)
+                    matches!(ArchiveName::of(&next.name), Some(ArchiveName::Piece(cid, _)) if cid == self.cid)
                 }
                 Err(error) => error.kind() == io::ErrorKind::UnexpectedEof,
             };
@@ -342,4 +352,4 @@ impl<'a, I: Iterator<Item = io::Result<Member<'a>>>> Read for Pieces<'a, '_, I> 
     }
 }
 
-impl<'a, I: Iterator<Item = io::Result<Member<'a>>>> Source for Pieces<'a, '_, I> {}
+impl<'a, I: Iterator<Item = io::Result<BackupFile<'a>>>> BackupBlocks for JoinedArchive<'a, '_, I> {}

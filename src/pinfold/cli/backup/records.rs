@@ -6,7 +6,7 @@ use pinfold_state::tree::transfer::{records_in, EntryRecord};
 use pinfold_state::tree::{EntryId, REMOVED};
 use std::fs::File;
 
-pub struct Located {
+pub struct LocatedRecord {
     pub record: EntryRecord,
     /// In Removed, the one that it had.
     pub path: String,
@@ -14,7 +14,7 @@ pub struct Located {
 }
 
 /// Folders come before their contents.
-pub fn records(list: &File) -> impl Iterator<Item = Result<Located>> + '_ {
+pub fn records(list: &File) -> impl Iterator<Item = Result<LocatedRecord>> + '_ {
     // The folders above the last record: their ids, their paths, and whether they are in Removed.
     let mut open: Vec<(EntryId, String, bool)> = Vec::new();
     let records = lines(list).flat_map(|line| match line.and_then(|line| records_in(&line)) {
@@ -34,6 +34,6 @@ pub fn records(list: &File) -> impl Iterator<Item = Result<Located>> + '_ {
         if entry.is_folder() && record.folder != 0 {
             open.push((entry.id, path.clone(), is_removed));
         }
-        Ok(Located { record, path, is_removed })
+        Ok(LocatedRecord { record, path, is_removed })
     })
 }

@@ -1,11 +1,11 @@
 //! Fetches a snapshot from the peer into temporary files, so that the peer need not hold it while content is copied.
 
-use super::manifest::{sha256, to_json, Content, Manifest, Part};
-use super::Room;
-use crate::cli::client::stream::Answer;
+use super::manifest::{sha256, to_json, BackupPart, ContentCoverage, Manifest};
+use super::DiskReserve;
+use crate::cli::client::stream::StreamedResponse;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::since;
+use crate::cli::older_boards;
 use hyper::Method;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -30,25 +30,25 @@ pub enum WithSecrets {
 }
 
 /// A snapshot that the peer has begun to send.
-pub struct Arriving {
+pub struct IncomingSnapshot {
     head: BackupHeader,
-    answer: Answer,
+    answer: StreamedResponse,
 }
 
-pub struct Fetched {
+pub struct FetchedSnapshot {
     pub manifest: Manifest,
     pub secrets: Option<SavedSecrets>,
     /// All parts but the manifest, each rewound.
-    pub files: BTreeMap<Part, File>,
+    pub files: BTreeMap<BackupPart, File>,
 }
 
 /// What must be in a line for it to be a pin.
 #[derive(Deserialize)]
-struct Line {
+struct PinLine {
     cid: String,
 }
 
-pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<Arriving> {
+pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<IncomingSnapshot> {
     let mut opened = None;
     if secrets != WithSecrets::No && client.is_this_machine() {
         opened = match client.open(&Method::GET, "/backup/secrets") {
@@ -75,16 +75,16 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<Arriving> {
         let why = if secrets == WithSecrets::No { "on a board, --secrets saves them" } else { ON_A_BOARD };
         left_out.text = format!("{}: {why}", left_out.text);
     }
-    Ok(Arriving { head, answer })
+    Ok(IncomingSnapshot { head, answer })
 }
 
 /// Whether a refusal is that of a board without snapshots, which forbids a read-only caller what it does not know.
 fn is_unknown(client: &Client, code: u16) -> bool {
-    code == 404 || code == 403 && since::older(client, since::SNAPSHOTS).is_some()
+    code == 404 || code == 403 && older_boards::older(client, older_boards::SNAPSHOTS).is_some()
 }
 
 /// A board before 0.12 has nothing but its list to give.
-fn ask_older(client: &Client) -> Outcome<Arriving> {
+fn ask_older(client: &Client) -> Outcome<IncomingSnapshot> {
     let release = client.ask::<VersionInfo>(&Method::GET, "/version")?.0.version;
     let text =
         format!("everything but the pins and the file tree, because the board runs {release}: upgrade it");
@@ -98,37 +98,37 @@ fn ask_older(client: &Client) -> Outcome<Arriving> {
         sharing: SavedSharing::default(),
     };
     let answer = client.open(&Method::GET, "/allocations?tree=true")?;
-    Ok(Arriving { head: BackupHeader { snapshot, secrets: None }, answer })
+    Ok(IncomingSnapshot { head: BackupHeader { snapshot, secrets: None }, answer })
 }
 
-impl Arriving {
+impl IncomingSnapshot {
     /// Reads the rest into files without a name in `dir`.
-    pub fn fetch(mut self, dir: &Path) -> Outcome<Fetched> {
-        let mut spool = Spool { dir, room: Room::on(dir), files: BTreeMap::new() };
-        spool.write(Part::List, &[])?;
+    pub fn fetch(mut self, dir: &Path) -> Outcome<FetchedSnapshot> {
+        let mut spool = Spool { dir, room: DiskReserve::on(dir), files: BTreeMap::new() };
+        spool.write(BackupPart::List, &[])?;
         let mut pins = 0;
         let mut last = String::new();
         while let Some(line) = self.answer.next_line()? {
             if ExtraLine::is_line(&line) {
-                spool.write(Part::Entries, &[&line, b"\n"])?;
+                spool.write(BackupPart::Entries, &[&line, b"\n"])?;
                 continue;
             }
-            let Line { cid } = serde_json::from_slice(&line)
+            let PinLine { cid } = serde_json::from_slice(&line)
                 .map_err(|e| Error::unavailable(format!("invalid line in the peer's pin list: {e}")))?;
-            spool.write(Part::List, &[&line, b"\n"])?;
+            spool.write(BackupPart::List, &[&line, b"\n"])?;
             // The last pin is repeated if the tree needs more lines.
             pins += u64::from(cid != last);
             last = cid;
         }
         let BackupHeader { snapshot, secrets } = self.head;
         if let Some(secrets) = &secrets {
-            spool.write(Part::Secrets, &[&to_json(secrets)?])?;
+            spool.write(BackupPart::Secrets, &[&to_json(secrets)?])?;
         }
         let mut manifest = Manifest {
             snapshot,
             pins,
             sha256: BTreeMap::new(),
-            content: Content::None,
+            content: ContentCoverage::None,
             unavailable: 0,
             streamed: false,
         };
@@ -138,7 +138,7 @@ impl Arriving {
             manifest.sha256.insert(part, sha256(&file).context(writing(dir))?);
             files.insert(part, file);
         }
-        Ok(Fetched { manifest, secrets, files })
+        Ok(FetchedSnapshot { manifest, secrets, files })
     }
 }
 
@@ -148,12 +148,12 @@ fn writing(dir: &Path) -> String {
 
 struct Spool<'a> {
     dir: &'a Path,
-    room: Room<'a>,
-    files: BTreeMap<Part, BufWriter<File>>,
+    room: DiskReserve<'a>,
+    files: BTreeMap<BackupPart, BufWriter<File>>,
 }
 
 impl Spool<'_> {
-    fn write(&mut self, part: Part, pieces: &[&[u8]]) -> Result<()> {
+    fn write(&mut self, part: BackupPart, pieces: &[&[u8]]) -> Result<()> {
         let failed = |error: io::Error| Error::from_io(writing(self.dir), &error);
         let mut file = match self.files.remove(&part) {
             Some(file) => file,

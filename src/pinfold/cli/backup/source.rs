@@ -10,14 +10,14 @@ const SECTOR: u64 = 4 << 10;
 /// After so many bad sectors in a row, the disk is taken to be gone.
 const MAX_BAD_SECTORS: u32 = 4_096;
 
-pub trait Source: Read {
+pub trait BackupBlocks: Read {
     /// Goes back to the start; whether it could.
     fn restart(&mut self) -> bool {
         false
     }
 }
 
-impl Source for &[u8] {}
+impl BackupBlocks for &[u8] {}
 
 /// Reads zeros for a sector that cannot be read, so that what follows it is not lost.
 pub struct PastBadSectors<F> {
@@ -113,7 +113,7 @@ impl Read for ArchiveFile {
     }
 }
 
-impl Source for ArchiveFile {
+impl BackupBlocks for ArchiveFile {
     fn restart(&mut self) -> bool {
         self.file = None;
         true

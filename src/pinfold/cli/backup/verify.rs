@@ -1,15 +1,15 @@
 //! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It changes nothing
 //! but the inventory, so that the next backup mends what is damaged.
 
-use super::checked::Checked;
-use super::damage::Findings;
-use super::list::{pins, List};
+use super::checked::VerifiedSource;
+use super::damage::DamageReport;
+use super::list::{pins, PinList};
 use super::manifest::Manifest;
-use super::reading::{self, Saved, Visitor};
-use super::source::Source;
+use super::reading::{self, BackupVisitor, SavedBackup};
+use super::source::BackupBlocks;
 use super::{tell_left_out, STANDARD_STREAM};
 use crate::cli::archives::inventory::Inventory;
-use crate::cli::archives::Archive;
+use crate::cli::archives::ArchiveName;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::humanize;
 use crate::cli::output::{Encoding, Output};
@@ -23,9 +23,9 @@ use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-struct Checking {
+struct BackupVerifier {
     progress: Progress,
-    findings: Findings,
+    findings: DamageReport,
     /// The names of files with damage, whether or not a block is lost by it.
     damaged: BTreeSet<String>,
     bytes: u64,
@@ -34,9 +34,9 @@ struct Checking {
 pub fn run(from: &str, out: &mut Output) -> Outcome {
     let progress = Progress::start("verifying", Unit::Bytes, 0);
     let mut checking =
-        Checking { progress, findings: Findings::default(), damaged: BTreeSet::new(), bytes: 0 };
+        BackupVerifier { progress, findings: DamageReport::default(), damaged: BTreeSet::new(), bytes: 0 };
     let mut saved = reading::read(from, &mut checking)?;
-    let Checking { progress, findings, damaged, bytes } = checking;
+    let BackupVerifier { progress, findings, damaged, bytes } = checking;
     drop(progress);
     let mut lost = 0;
     for pin in pins(&saved.list.file).filter(|_| saved.has_content()) {
@@ -88,8 +88,8 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
     is_whole.then_some(()).ok_or(Failure::Found)
 }
 
-impl Visitor for Checking {
-    fn begin(&mut self, _: &Saved) -> Outcome {
+impl BackupVisitor for BackupVerifier {
+    fn begin(&mut self, _: &SavedBackup) -> Outcome {
         Ok(())
     }
 
@@ -97,8 +97,14 @@ impl Visitor for Checking {
         true
     }
 
-    fn archive(&mut self, list: Option<&List>, name: &str, cid: Cid, archive: &mut dyn Source) -> Outcome {
-        let mut archive = Checked::of(cid, archive);
+    fn archive(
+        &mut self,
+        list: Option<&PinList>,
+        name: &str,
+        cid: Cid,
+        archive: &mut dyn BackupBlocks,
+    ) -> Outcome {
+        let mut archive = VerifiedSource::of(cid, archive);
         let counter = self.progress.counter();
         while let Some(block) = archive.next_block().context("reading the backup")? {
             self.bytes += block.data.len() as u64;
@@ -107,7 +113,9 @@ impl Visitor for Checking {
         // Without the list, an archive of one block may be that of a direct pin.
         let needs_all = list.is_some_and(|list| list.mode(&cid) == Some(PinMode::Recursive));
         let is_short = needs_all && !archive.dag.is_whole(&cid) || !archive.dag.has(&cid);
-        if (is_short || archive.has_garbage()) && !matches!(Archive::of(name), Some(Archive::Partial(_))) {
+        if (is_short || archive.has_garbage())
+            && !matches!(ArchiveName::of(name), Some(ArchiveName::Partial(_)))
+        {
             self.damaged.insert(name.to_owned());
         }
         self.findings.add(&cid, archive.dag);

@@ -40,7 +40,7 @@ const MAX_ADDRESS: usize = 65_000;
 
 /// Why HTTPS is spoken where the address does not say it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Https {
+enum HttpsReason {
     Not,
     /// `--https`.
     Asked,
@@ -55,7 +55,7 @@ pub struct Client {
     trust: ServerTrust,
     /// Whether errors may point to `pinfold login`.
     suggests_login: bool,
-    https: Https,
+    https: HttpsReason,
     debug: bool,
     /// The folder that the addresses come from, and whose it is.
     owner: Option<(PathBuf, String)>,
@@ -92,8 +92,8 @@ impl Client {
                     verify &= !api.endpoints.iter().all(Endpoint::is_this_machine);
                     authorization = api.authorization;
                     // Who says how to come in means the network API.
-                    let said = globals.basic_auth.is_some() || globals.https || globals.force_http;
-                    let socket = api.socket.filter(|_| !said);
+                    let is_explicit = globals.basic_auth.is_some() || globals.https || globals.force_http;
+                    let socket = api.socket.filter(|_| !is_explicit);
                     endpoints = Some(socket.into_iter().chain(api.endpoints).collect());
                     owner = peer.filter(|_| globals.host.is_none()).map(|peer| (folder, peer));
                 }
@@ -102,18 +102,18 @@ impl Client {
                 Err(e) => return Err(Failure::argument("finding the API", e)),
             }
         }
-        let mut https = if globals.https { Https::Asked } else { Https::Not };
+        let mut https = if globals.https { HttpsReason::Asked } else { HttpsReason::Not };
         if let Some(text) = &globals.basic_auth {
             authorization = Some(basic(text));
             if globals.force_http {
                 eprintln!("WARNING: sending credentials without encryption (--force-http)");
             } else if endpoints.is_none() || globals.host.is_some() {
-                https = if globals.https { Https::Asked } else { Https::Implied };
+                https = if globals.https { HttpsReason::Asked } else { HttpsReason::Implied };
             }
         }
         if globals.host.is_some() || endpoints.is_none() {
             let text = globals.host.as_deref().unwrap_or(hosts::DEFAULT_HOST);
-            let parsed = hosts::parse_hosts(text, https != Https::Not)
+            let parsed = hosts::parse_hosts(text, https != HttpsReason::Not)
                 .map_err(|e| Failure::argument("parsing host multiaddress", e))?;
             if globals.host.is_some() {
                 verify = !globals.no_check_certificate;
@@ -154,7 +154,7 @@ impl Client {
             timeout: globals.timeout.filter(|t| *t > 0).map(Duration::from_secs),
             trust,
             suggests_login: false,
-            https: Https::Not,
+            https: HttpsReason::Not,
             debug: globals.debug,
             owner: None,
             met: OnceLock::new(),
@@ -194,19 +194,19 @@ impl Client {
     }
 
     /// A request whose answer comes in pieces.
-    pub fn open(&self, method: &Method, path: &str) -> Outcome<stream::Answer> {
+    pub fn open(&self, method: &Method, path: &str) -> Outcome<stream::StreamedResponse> {
         fits(path)?;
         self.first(|endpoint| stream::open(self, endpoint, method, path, None, 0))
     }
 
     /// A file from an offset on.
-    pub fn open_from(&self, path: &str, offset: u64) -> Outcome<stream::Answer> {
+    pub fn open_from(&self, path: &str, offset: u64) -> Outcome<stream::StreamedResponse> {
         fits(path)?;
         self.first(|endpoint| stream::open(self, endpoint, &Method::GET, path, None, offset))
     }
 
     /// An upload: `upload` is made once, when a connection stands.
-    pub fn upload(&self, path: &str, upload: stream::Upload) -> Outcome<stream::Answer> {
+    pub fn upload(&self, path: &str, upload: stream::UploadBody) -> Outcome<stream::StreamedResponse> {
         self.send(&Method::POST, path, upload)
     }
 
@@ -216,11 +216,16 @@ impl Client {
         let _ = sender.try_send(Ok(body.to_string().into()));
         drop(sender);
         let mut answer =
-            self.send(method, path, stream::Upload { content_type: "application/json".into(), pieces })?;
+            self.send(method, path, stream::UploadBody { content_type: "application/json".into(), pieces })?;
         parse(method, path, &answer.read_whole(MAX_ANSWER)?)
     }
 
-    fn send(&self, method: &Method, path: &str, upload: stream::Upload) -> Outcome<stream::Answer> {
+    fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        upload: stream::UploadBody,
+    ) -> Outcome<stream::StreamedResponse> {
         fits(path)?;
         // Only connecting may be repeated elsewhere: an upload that began is not sent twice.
         let endpoint = self.first(|e| stream::reach(self, e).map(|()| e))?;
@@ -377,12 +382,12 @@ impl Client {
                 false => "the server closed the connection and probably speaks plain HTTP",
             };
             let fix = match self.https {
-                Https::Asked => "omit --https",
-                Https::Implied => {
+                HttpsReason::Asked => "omit --https",
+                HttpsReason::Implied => {
                     "credentials turn on HTTPS; --force-http sends them unencrypted, readable by anyone on the \
                      network path"
                 }
-                Https::Not => "write the address without https",
+                HttpsReason::Not => "write the address without https",
             };
             return format!("{what}; {fix}");
         }

@@ -29,13 +29,13 @@ const MAX_ERROR: u64 = 1 << 20;
 pub const UPLOAD_PIECES: usize = 4;
 
 /// The pieces of an upload, as they become ready. An error ends the upload.
-pub struct Upload {
+pub struct UploadBody {
     pub content_type: String,
     pub pieces: async_channel::Receiver<io::Result<Bytes>>,
 }
 
 /// An answer of which the body is still to come.
-pub struct Answer {
+pub struct StreamedResponse {
     body: Incoming,
     unread: Bytes,
     line: Vec<u8>,
@@ -115,9 +115,9 @@ pub(super) fn open(
     endpoint: &Endpoint,
     method: &Method,
     path: &str,
-    upload: Option<Upload>,
+    upload: Option<UploadBody>,
     offset: u64,
-) -> Outcome<Answer> {
+) -> Outcome<StreamedResponse> {
     let what = format!("{method} {}{path}", endpoint.label());
     client.trace(&what);
     let deadline = client.timeout.map(|t| Instant::now() + t);
@@ -152,7 +152,7 @@ pub(super) fn open(
         let status = answer.status().as_u16();
         let length =
             answer.headers().get("content-length").and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok());
-        let mut answer = Answer {
+        let mut answer = StreamedResponse {
             is_folder: answer.headers().get(KIND).is_some_and(|kind| kind == "directory"),
             body: answer.into_body(),
             unread: Bytes::new(),
@@ -225,7 +225,7 @@ fn reason(error: &hyper::Error) -> String {
     text
 }
 
-impl Answer {
+impl StreamedResponse {
     /// The length of the body, if the server said it.
     pub fn length(&self) -> Option<u64> {
         self.length
@@ -336,8 +336,8 @@ impl Answer {
 }
 
 /// A body as a reader, for the tar unpacker. The failure that ends it is kept for whoever asks.
-pub struct Reader<'a> {
-    answer: &'a mut Answer,
+pub struct BodyReader<'a> {
+    answer: &'a mut StreamedResponse,
     piece: Bytes,
     /// Why reading ended early.
     pub failure: Option<Failure>,
@@ -345,13 +345,13 @@ pub struct Reader<'a> {
     pub on_bytes: Box<dyn FnMut(u64) + 'a>,
 }
 
-impl<'a> Reader<'a> {
-    pub fn new(answer: &'a mut Answer, on_bytes: Box<dyn FnMut(u64) + 'a>) -> Self {
-        Reader { answer, piece: Bytes::new(), failure: None, on_bytes }
+impl<'a> BodyReader<'a> {
+    pub fn new(answer: &'a mut StreamedResponse, on_bytes: Box<dyn FnMut(u64) + 'a>) -> Self {
+        BodyReader { answer, piece: Bytes::new(), failure: None, on_bytes }
     }
 }
 
-impl Read for Reader<'_> {
+impl Read for BodyReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.piece.is_empty() {
             match self.answer.next_piece() {

@@ -2,11 +2,11 @@
 //! or fetched. Bytes that were here already count only if the whole file has its CID.
 
 use super::staging::{is_folder, merge, overwrite, remove, StagingFolder};
-use super::unpack::{under, OmittedFile, Unpacked};
+use super::unpack::{under, OmittedFile, UnpackSummary};
 use super::Download;
-use crate::cli::client::stream::Reader;
+use crate::cli::client::stream::BodyReader;
 use crate::cli::hashing::cid_of;
-use crate::cli::look::shown;
+use crate::cli::preflight::shown;
 use crate::cli::progress::Progress;
 use pinfold_base::input::percent;
 use pinfold_ipfs::unixfs::ImportSettings;
@@ -97,7 +97,7 @@ fn prepare(root: &Path, path: &Path) -> io::Result<PathBuf> {
 
 impl Download<'_> {
     /// Completes an unpacked archive, and moves it into place. Returns how many files were there already.
-    pub(super) fn resume(&mut self, staging: &StagingFolder, unpacked: &Unpacked) -> io::Result<u64> {
+    pub(super) fn resume(&mut self, staging: &StagingFolder, unpacked: &UnpackSummary) -> io::Result<u64> {
         let result = staging.resumed();
         let has_result = || fs::symlink_metadata(&result).is_ok();
         unpacked.omitted.iter().try_for_each(|file| fs::remove_file(under(&result, &file.path)))?;
@@ -165,6 +165,6 @@ impl Download<'_> {
             format!("/ipfs/{}", file.cid)
         };
         let answer = self.client.open_from(&address, from);
-        self.read(answer, |body: &mut Reader<'_>| io::copy(body, &mut out)).map(drop)
+        self.read(answer, |body: &mut BodyReader<'_>| io::copy(body, &mut out)).map(drop)
     }
 }

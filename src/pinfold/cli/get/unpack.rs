@@ -20,7 +20,7 @@ const BUFFER: usize = 64 << 10;
 
 /// Paths are from the root of the archive.
 #[derive(Debug, Default)]
-pub(super) struct Unpacked {
+pub(super) struct UnpackSummary {
     pub(super) files: u64,
     pub(super) bytes: u64,
     /// They get their attributes last: writing to a folder changes its time, and needs the right to.
@@ -43,9 +43,9 @@ pub(super) fn under(root: &Path, path: &Path) -> PathBuf {
 }
 
 /// Unpacks a tar stream with one root, a file or a folder, as `place`.
-pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<Unpacked> {
+pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<UnpackSummary> {
     let mut archive = tar::Archive::new(reader);
-    let mut what = Unpacked::default();
+    let mut what = UnpackSummary::default();
     let mut root: Option<Vec<u8>> = None;
     let mut links: Vec<(PathBuf, PathBuf, FileAttributes)> = Vec::new();
     let mut buffer = vec![0u8; BUFFER];

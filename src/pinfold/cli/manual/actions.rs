@@ -4,9 +4,9 @@
 //! A value for which nothing can be offered has no action.
 
 use super::values::{of_flag, Values};
-use super::{commands, Entry};
+use super::{commands, CommandEntry};
 
-pub(super) fn action(values: Values, entries: &[Entry]) -> Option<String> {
+pub(super) fn action(values: Values, entries: &[CommandEntry]) -> Option<String> {
     Some(match values {
         Values::Nothing => return None,
         Values::Words(words) => format!("words {}", words.join(" ")),
@@ -21,7 +21,7 @@ pub(super) fn action(values: Values, entries: &[Entry]) -> Option<String> {
 }
 
 /// Each action of a flag's value, empty where there is none, with the patterns `'COMMANDS:FLAG'` of the flags it is for.
-pub(super) fn by_flag(entries: &[Entry]) -> Vec<(String, Vec<String>)> {
+pub(super) fn by_flag(entries: &[CommandEntry]) -> Vec<(String, Vec<String>)> {
     let mut arms: Vec<(String, Vec<String>)> = Vec::new();
     for entry in entries {
         let words = entry.words();

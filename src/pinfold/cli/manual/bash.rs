@@ -4,7 +4,7 @@
 //! names with a colon or a comma are its own affair; what is offered has neither.
 
 use super::actions::{action, by_flag};
-use super::{entries, identifier, names, Entry};
+use super::{entries, identifier, names, CommandEntry};
 use crate::cli::program_name::ProgramName;
 use std::fmt::Write;
 
@@ -21,7 +21,7 @@ pub(super) fn script(program_name: ProgramName) -> String {
 }
 
 /// What stands behind which words.
-fn at(out: &mut String, function: &str, entries: &[Entry]) {
+fn at(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# What can stand behind the commands of $1: further commands, flags, arguments.");
     let _ = writeln!(out, "{function}_at() {{\n    children='' flags='' arguments=''\n    case \"$1\" in");
     for entry in entries {
@@ -40,7 +40,7 @@ fn at(out: &mut String, function: &str, entries: &[Entry]) {
 }
 
 /// Which flags take a value, and what it can be.
-fn value(out: &mut String, function: &str, entries: &[Entry]) {
+fn value(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# What the value of the flag $2 (without dashes) can be behind the commands of $1; fails for a switch.");
     let _ = writeln!(out, "{function}_value() {{\n    value=''\n    case \"$1:$2\" in");
     for (action, patterns) in by_flag(entries) {

@@ -1,7 +1,7 @@
 //! Completions for fish: one line for each command, flag and argument, with the words before the cursor as condition.
 
 use super::values::{of_flag, Values};
-use super::{commands, entries, identifier, names, Entry};
+use super::{commands, entries, identifier, names, CommandEntry};
 use crate::cli::program_name::ProgramName;
 use std::fmt::Write;
 
@@ -21,12 +21,12 @@ pub(super) fn script(program_name: ProgramName) -> String {
 }
 
 /// Which commands stand behind which.
-fn children(out: &mut String, function: &str, entries: &[Entry]) {
+fn children(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# The commands behind those of $argv[1].\nfunction {function}_children");
     switch(out, entries, |entry| names(&entry.children));
 }
 
-fn valued(out: &mut String, function: &str, entries: &[Entry]) {
+fn valued(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(
         out,
         "# The flags with a value behind the commands of $argv[1].\nfunction {function}_valued"
@@ -40,7 +40,7 @@ fn valued(out: &mut String, function: &str, entries: &[Entry]) {
 }
 
 /// The body of a function that prints the words for the commands in `$argv[1]`, where there are any.
-fn switch(out: &mut String, entries: &[Entry], words: impl Fn(&Entry) -> String) {
+fn switch(out: &mut String, entries: &[CommandEntry], words: impl Fn(&CommandEntry) -> String) {
     out.push_str("    switch \"$argv[1]\"\n");
     for entry in entries {
         let words = words(entry);
@@ -51,7 +51,7 @@ fn switch(out: &mut String, entries: &[Entry], words: impl Fn(&Entry) -> String)
     out.push_str("    end\nend\n\n");
 }
 
-fn lines(out: &mut String, name: &str, function: &str, entry: &Entry, entries: &[Entry]) {
+fn lines(out: &mut String, name: &str, function: &str, entry: &CommandEntry, entries: &[CommandEntry]) {
     let begin = format!("complete -c {name} -n \"{function}_at '{}'\"", entry.words());
     let _ = writeln!(out, "\n# {}", if entry.path.is_empty() { name.to_owned() } else { entry.words() });
     for child in &entry.children {
@@ -79,7 +79,7 @@ fn lines(out: &mut String, name: &str, function: &str, entry: &Entry, entries: &
 }
 
 /// What is offered for a value, as flags of `complete`: `files` stands before those of files, `only` before the others.
-fn offer(values: Values, function: &str, entries: &[Entry], files: &str, only: &str) -> String {
+fn offer(values: Values, function: &str, entries: &[CommandEntry], files: &str, only: &str) -> String {
     match values {
         Values::Nothing => only.to_owned(),
         Values::File => format!("{files} -F"),

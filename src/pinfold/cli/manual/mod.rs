@@ -21,7 +21,7 @@ mod zsh;
 
 use super::failure::{Failure, Outcome};
 use super::program_name::ProgramName;
-use super::table::{self, Command, Side};
+use super::table::{self, Command, CommandSide};
 use pinfold_base::error::Error;
 use std::io::{IsTerminal, Write};
 
@@ -93,16 +93,16 @@ fn print(text: &str, hint: &str) -> Outcome {
 }
 
 /// One command of a program with all the words before it, and the flags that may stand behind it.
-struct Entry {
+struct CommandEntry {
     /// The commands from the first word on; empty for the program itself.
     path: Vec<&'static Command>,
     /// Its own flags and the global ones that it does not hide.
-    flags: Vec<Shown>,
+    flags: Vec<VisibleFlag>,
     /// What can stand behind it as a further word: sub-commands.
     children: Vec<&'static Command>,
 }
 
-impl Entry {
+impl CommandEntry {
     /// The words before what may follow, as somebody types them.
     fn words(&self) -> String {
         names(&self.path)
@@ -119,27 +119,28 @@ fn names(commands: &[&Command]) -> String {
 }
 
 /// The names of the program's commands, the sub-commands of its first entry.
-fn commands(entries: &[Entry]) -> String {
+fn commands(entries: &[CommandEntry]) -> String {
     entries.first().map(|entry| names(&entry.children)).unwrap_or_default()
 }
 
 /// A flag as it is offered: a name that the command itself uses means no global flag.
 #[derive(Clone)]
-struct Shown {
+struct VisibleFlag {
     flag: &'static table::Flag,
     /// All names with their dashes, the long one first.
     names: Vec<String>,
 }
 
 /// Every command that a program shows, in the table's order, after the program itself.
-fn entries(program_name: ProgramName) -> Vec<Entry> {
+fn entries(program_name: ProgramName) -> Vec<CommandEntry> {
     let top = table::COMMANDS.iter().filter(|c| c.programs.has(program_name) && !c.hidden).collect();
-    let globals = table::globals(program_name, Side::Both).map(|flag| shown(flag, &[]));
-    let mut all = vec![Entry { path: Vec::new(), flags: globals.collect(), children: top }];
+    let globals = table::globals(program_name, CommandSide::Both).map(|flag| shown(flag, &[]));
+    let mut all = vec![CommandEntry { path: Vec::new(), flags: globals.collect(), children: top }];
     table::walk(program_name, &mut |path| {
         let Some(command) = path.last().filter(|_| path.iter().all(|c| !c.hidden)) else { return };
         let own = command.flags;
-        let mut flags: Vec<Shown> = own.iter().filter(|f| !f.hidden).map(|flag| shown(flag, &[])).collect();
+        let mut flags: Vec<VisibleFlag> =
+            own.iter().filter(|f| !f.hidden).map(|flag| shown(flag, &[])).collect();
         flags.extend(
             table::globals(program_name, command.side)
                 .filter(|global| !(command.is_text_only && global.is("enc")))
@@ -148,15 +149,15 @@ fn entries(program_name: ProgramName) -> Vec<Entry> {
         );
         let children =
             command.children.iter().filter(|c| c.programs.has(program_name) && !c.hidden).collect();
-        all.push(Entry { path: path.to_vec(), flags, children });
+        all.push(CommandEntry { path: path.to_vec(), flags, children });
     });
     all
 }
 
-fn shown(flag: &'static table::Flag, taken: &[table::Flag]) -> Shown {
+fn shown(flag: &'static table::Flag, taken: &[table::Flag]) -> VisibleFlag {
     let aliases = flag.aliases.iter().filter(|alias| !taken.iter().any(|f| f.is(alias)));
     let names = std::iter::once(&flag.long).chain(aliases).map(|name| dashed(name)).collect();
-    Shown { flag, names }
+    VisibleFlag { flag, names }
 }
 
 fn dashed(name: &str) -> String {

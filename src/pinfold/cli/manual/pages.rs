@@ -2,7 +2,7 @@
 
 use super::roff::{bold, italic, Page};
 use super::tables::{examples, FILES, INSTALLED, VARIABLES};
-use super::{entries, Entry, Shown};
+use super::{entries, CommandEntry, VisibleFlag};
 use crate::cli::exits::EXITS;
 use crate::cli::help;
 use crate::cli::program_name::ProgramName;
@@ -83,7 +83,7 @@ fn reference(page: &str) -> Option<String> {
     Some(format!("{}({section})", bold(name)))
 }
 
-fn command(page: &mut Page, program: &str, entry: &Entry) {
+fn command(page: &mut Page, program: &str, entry: &CommandEntry) {
     let Some(command) = entry.path.last() else { return };
     let words: Vec<&str> = entry.path.iter().map(|c| c.name).collect();
     page.sub(&words.join(" "));
@@ -107,7 +107,7 @@ fn usage(program: &str, words: &[&str], command: &Command) -> String {
     usage
 }
 
-fn option(page: &mut Page, shown: &Shown) {
+fn option(page: &mut Page, shown: &VisibleFlag) {
     let mut term: String = shown.names.iter().map(|name| bold(name)).collect::<Vec<_>>().join(", ");
     if let Some(value) = shown.flag.value {
         term.push_str(&format!(" {}", italic(value)));
@@ -167,7 +167,7 @@ fn exit_status(page: &mut Page, program_name: ProgramName) {
 }
 
 /// The flags that a variable can stand in for, each variable once.
-fn flags_with_variables(entries: &[Entry]) -> Vec<&'static Flag> {
+fn flags_with_variables(entries: &[CommandEntry]) -> Vec<&'static Flag> {
     let mut found: Vec<&'static Flag> = Vec::new();
     for shown in entries.iter().flat_map(|entry| &entry.flags).filter(|shown| !shown.flag.env.is_empty()) {
         if !found.iter().any(|flag| flag.env == shown.flag.env) {

@@ -2,7 +2,7 @@
 //! with its explanation.
 
 use super::actions::{action, by_flag};
-use super::{entries, identifier, Entry};
+use super::{entries, identifier, CommandEntry};
 use crate::cli::program_name::ProgramName;
 use std::fmt::Write;
 
@@ -18,7 +18,7 @@ pub(super) fn script(program_name: ProgramName) -> String {
     out
 }
 
-fn at(out: &mut String, function: &str, entries: &[Entry]) {
+fn at(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# What can stand behind the commands of $1: further commands, flags, arguments.");
     let _ = writeln!(out, "{function}_at() {{\n  children=() flags=() arguments=\n  case \"$1\" in");
     for entry in entries {
@@ -49,7 +49,7 @@ fn described(word: &str, text: &str) -> String {
     format!("'{word}:{}'", text.replace('\\', "\\\\").replace(':', "\\:").replace('\'', "'\\''"))
 }
 
-fn value(out: &mut String, function: &str, entries: &[Entry]) {
+fn value(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# What the value of the flag $2 (without dashes) can be behind the commands of $1; fails for a switch.");
     let _ = writeln!(out, "{function}_value() {{\n  value=\n  case \"$1:$2\" in");
     for (action, patterns) in by_flag(entries) {

@@ -1,10 +1,10 @@
 //! Compares local folders with their manifests.
 
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::hashing::{cid_of, Discard};
-use crate::cli::look::{Item, Look};
+use crate::cli::hashing::{cid_of, NullSink};
+use crate::cli::preflight::{OpenedPath, Preflight};
 use crate::cli::progress::Counter;
-use crate::cli::upload::{Rules, Source};
+use crate::cli::upload::{UploadRules, UploadSource};
 use bstr::BString;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::login::composed;
@@ -39,7 +39,7 @@ pub(super) enum LocalContent {
 
 /// Paths are those of the upload.
 pub(super) struct Scan {
-    pub(super) rules: Rules,
+    pub(super) rules: UploadRules,
     pub(super) import: ImportOptions,
     /// Whether size and time decide.
     pub(super) is_quick: bool,
@@ -47,7 +47,7 @@ pub(super) struct Scan {
     /// What the cluster has, by composed path.
     pub(super) stored: HashMap<String, ManifestEntry>,
     /// What differs, and the folders above it.
-    pub(super) to_send: Vec<Source>,
+    pub(super) to_send: Vec<UploadSource>,
     /// Unchanged files with another time or mode.
     pub(super) to_touch: Vec<(String, ManifestEntry)>,
     pub(super) renamed: Vec<RenamedPath>,
@@ -61,7 +61,7 @@ impl Scan {
     /// `None` if it cannot be added.
     pub(super) fn entry(
         &mut self,
-        look: &mut Look,
+        look: &mut Preflight,
         path: &Path,
         name: &str,
         depth: usize,
@@ -82,23 +82,25 @@ impl Scan {
         let about = stat().ok();
         let size = about.as_ref().map(Metadata::len);
         let position = self.to_send.len();
-        self.to_send.push(Source::Path(path.to_owned(), bytes.into()));
+        self.to_send.push(UploadSource::Path(path.to_owned(), bytes.into()));
         // What cannot be hashed is left to the upload, which reports it.
         let cid = match item {
-            Item::Folder(names) => {
+            OpenedPath::Folder(names) => {
                 let entries = self.folder(look, path, name, &names, depth)?;
                 if stored.is_some_and(|stored| stored.cid.is_empty()) && self.to_send.len() == position + 1 {
                     self.to_send.pop();
                 }
                 return Ok(Some(LocalContent::Folder(entries)));
             }
-            Item::File(file) if stored.as_ref().is_some_and(|stored| stored.size == size) => {
+            OpenedPath::File(file) if stored.as_ref().is_some_and(|stored| stored.size == size) => {
                 cid_of(&file, &self.import, &self.hashed).ok()
             }
-            Item::File(_) => None,
-            Item::Link(target) => runtime::block_on(build_symlink(&self.import, &target, None, &mut Discard))
-                .ok()
-                .map(|link| link.cid),
+            OpenedPath::File(_) => None,
+            OpenedPath::Link(target) => {
+                runtime::block_on(build_symlink(&self.import, &target, None, &mut NullSink))
+                    .ok()
+                    .map(|link| link.cid)
+            }
         };
         if let Some((stored, about)) =
             stored.filter(|stored| cid.is_some_and(|cid| cid.to_string() == stored.cid)).zip(about)
@@ -121,7 +123,7 @@ impl Scan {
 
     fn folder(
         &mut self,
-        look: &mut Look,
+        look: &mut Preflight,
         path: &Path,
         name: &str,
         names: &[OsString],

@@ -1,10 +1,10 @@
 //! Restores users, tokens, keys, links and public marks, where that is allowed.
 
-use super::{post_file, Report};
-use crate::cli::backup::reading::Saved;
+use super::{post_file, RestoreReport};
+use crate::cli::backup::reading::SavedBackup;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::{commands, since};
+use crate::cli::{commands, older_boards};
 use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
@@ -18,7 +18,7 @@ const HAS_USERS: &str =
 
 /// What a restore may do about accounts.
 #[derive(Clone, Copy)]
-pub struct Permission {
+pub struct AccountPolicy {
     /// The flags and the cluster's users allow it.
     pub is_granted: bool,
     /// The command has the folder's socket, without which no secret is sent.
@@ -26,9 +26,9 @@ pub struct Permission {
     is_declined: bool,
 }
 
-impl Permission {
+impl AccountPolicy {
     /// Accounts come back only with the `whole` backup.
-    pub fn find(client: &Client, args: &commands::Restore, whole: bool) -> Outcome<Permission> {
+    pub fn find(client: &Client, args: &commands::Restore, whole: bool) -> Outcome<AccountPolicy> {
         if args.accounts && !whole {
             return Err(Failure::argument(
                 "parsing flags",
@@ -52,7 +52,11 @@ impl Permission {
         let users = unless_refused(client.call(&Method::GET, "/users"))?.flatten();
         let has_no_users = users.is_some_and(|users| users.as_array().is_some_and(Vec::is_empty));
         let is_declined = args.no_accounts || !whole;
-        Ok(Permission { is_granted: args.accounts || has_no_users && !is_declined, is_on_board, is_declined })
+        Ok(AccountPolicy {
+            is_granted: args.accounts || has_no_users && !is_declined,
+            is_on_board,
+            is_declined,
+        })
     }
 
     pub fn restores_links(self) -> bool {
@@ -60,7 +64,12 @@ impl Permission {
     }
 
     /// Returns what it would restore, and reports what it would not.
-    pub fn preview(self, client: &Client, saved: &Saved, report: &mut Report) -> Outcome<Vec<String>> {
+    pub fn preview(
+        self,
+        client: &Client,
+        saved: &SavedBackup,
+        report: &mut RestoreReport,
+    ) -> Outcome<Vec<String>> {
         if !self.restores_links() {
             return self.restore(client, saved, 0, &[], report).map(|()| Vec::new());
         }
@@ -74,10 +83,10 @@ impl Permission {
     pub fn restore(
         self,
         client: &Client,
-        saved: &Saved,
+        saved: &SavedBackup,
         unmarked: u64,
         folders: &[(EntryId, EntryId)],
-        report: &mut Report,
+        report: &mut RestoreReport,
     ) -> Outcome {
         if self.is_declined {
             return Ok(());
@@ -85,7 +94,7 @@ impl Permission {
         if saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.format > FORMAT_WITHOUT_LIMITS)
             && self.restores_links()
         {
-            since::require(client, since::ROLES)?;
+            older_boards::require(client, older_boards::ROLES)?;
         }
         let accounts = accounts_of(saved, folders);
         let mut withheld =
@@ -114,7 +123,7 @@ impl Permission {
     }
 }
 
-fn accounts_of(saved: &Saved, folders: &[(EntryId, EntryId)]) -> SavedAccounts {
+fn accounts_of(saved: &SavedBackup, folders: &[(EntryId, EntryId)]) -> SavedAccounts {
     let mut secrets = saved.secrets.clone().unwrap_or_default();
     for scope in secrets.roster.rights.grants.values_mut().filter_map(|grant| grant.scope.as_mut()) {
         scope.folder =

@@ -1,6 +1,6 @@
 //! Waits for the further copies of what was restored.
 
-use super::Report;
+use super::RestoreReport;
 use crate::cli::backup::list::key;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Waits while the holders pin what was restored, and names the pins on which one has failed.
-pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut Report) -> Outcome {
+pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport) -> Outcome {
     let mut fewest = u64::MAX;
     let mut deadline = Instant::now() + PATIENCE;
     loop {

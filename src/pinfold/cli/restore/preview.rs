@@ -1,11 +1,11 @@
 //! `restore --dry-run`: what a restore would change. It reads no content, and so knows nothing of damage.
 
-use super::accounts::Permission;
-use super::scope::Scope;
-use super::{tree, Report};
-use crate::cli::backup::damage::Findings;
+use super::accounts::AccountPolicy;
+use super::scope::RestoreScope;
+use super::{tree, RestoreReport};
+use crate::cli::backup::damage::DamageReport;
 use crate::cli::backup::list::key;
-use crate::cli::backup::reading::Saved;
+use crate::cli::backup::reading::SavedBackup;
 use crate::cli::client::Client;
 use crate::cli::ctl::Ctl;
 use crate::cli::failure::{Failure, Outcome};
@@ -20,9 +20,9 @@ use std::io::{self, Write as _};
 
 pub fn run(
     ctl: &mut Ctl<'_>,
-    saved: &Saved,
-    scope: &Scope,
-    permission: Permission,
+    saved: &SavedBackup,
+    scope: &RestoreScope,
+    permission: AccountPolicy,
     rules: &TreeRules,
 ) -> Outcome {
     let client = ctl.client;
@@ -33,12 +33,12 @@ pub fn run(
             pins.push(pin.label());
         }
     }
-    let mut report = Report { missing: saved.problems.clone(), ..Report::default() };
-    report.add_tree(tree::merge(client, saved, scope, &Findings::default(), rules)?.unwrap_or_default());
+    let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
+    report.add_tree(tree::merge(client, saved, scope, &DamageReport::default(), rules)?.unwrap_or_default());
     let accounts = permission.preview(client, saved, &mut report)?;
     report.tell_notes()?;
     if ctl.out.encoding == Encoding::Json {
-        let Report { entries, changes, missing, notes, .. } = report;
+        let RestoreReport { entries, changes, missing, notes, .. } = report;
         let plan = json!({ "pins": pins, "entries": entries, "changes": changes, "accounts": accounts, "missing": missing, "notes": notes });
         return ctl.out.json(&plan);
     }

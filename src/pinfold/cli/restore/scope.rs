@@ -1,8 +1,8 @@
 //! Which pins and entries of a backup a restore is about.
 
-use crate::cli::backup::list::{key, lines, pins, List, Listed};
-use crate::cli::backup::reading::Saved;
-use crate::cli::backup::records::{records, Located};
+use crate::cli::backup::list::{key, lines, pins, ListedContent, PinList};
+use crate::cli::backup::reading::SavedBackup;
+use crate::cli::backup::records::{records, LocatedRecord};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -14,7 +14,7 @@ use std::collections::{HashMap, HashSet};
 
 /// Pins are known by their [`key`]s.
 #[derive(Default)]
-pub struct Scope {
+pub struct RestoreScope {
     only: Option<TreePath>,
     /// Pins that the entries need.
     needed: HashSet<u64>,
@@ -34,17 +34,17 @@ pub struct Scope {
 }
 
 #[derive(PartialEq, Eq)]
-pub enum Role {
+pub enum Relevance {
     Wanted,
     /// A folder above what is wanted.
     Ancestor,
     Unwanted,
 }
 
-impl Scope {
+impl RestoreScope {
     /// Until the backup has been read.
-    pub fn new(only: Option<TreePath>) -> Scope {
-        Scope { only: only.filter(|path| !path.0.is_empty()), ..Scope::default() }
+    pub fn new(only: Option<TreePath>) -> RestoreScope {
+        RestoreScope { only: only.filter(|path| !path.0.is_empty()), ..RestoreScope::default() }
     }
 
     pub fn is_everything(&self) -> bool {
@@ -52,7 +52,7 @@ impl Scope {
     }
 
     /// Reads a backup. Pins that only links keep are wanted only `with_links`.
-    pub fn read(&mut self, saved: &Saved, with_links: bool) -> Result<()> {
+    pub fn read(&mut self, saved: &SavedBackup, with_links: bool) -> Result<()> {
         self.read_tree(saved)?;
         for line in saved.entries.iter().flat_map(lines).filter(|_| self.only.is_none()) {
             let extra = serde_json::from_slice(&line?)
@@ -81,7 +81,7 @@ impl Scope {
         Ok(())
     }
 
-    fn read_tree(&mut self, saved: &Saved) -> Result<()> {
+    fn read_tree(&mut self, saved: &SavedBackup) -> Result<()> {
         let mut needed_whole = HashSet::new();
         let mut is_found = false;
         for located in saved.tree().into_iter().flat_map(records) {
@@ -90,7 +90,7 @@ impl Scope {
             let owner =
                 entry.access().and_then(|access| access.owner.clone()).filter(|_| entry.id >= DERIVED_IDS);
             self.homes.extend(owner.map(|owner| (owner, entry.created)));
-            if self.role(&located) != Role::Wanted {
+            if self.role(&located) != Relevance::Wanted {
                 continue;
             }
             is_found = true;
@@ -116,13 +116,13 @@ impl Scope {
         }
     }
 
-    pub fn role(&self, located: &Located) -> Role {
-        let Some(only) = &self.only else { return Role::Wanted };
+    pub fn role(&self, located: &LocatedRecord) -> Relevance {
+        let Some(only) = &self.only else { return Relevance::Wanted };
         match TreePath::parse(&located.path) {
-            _ if located.is_removed || located.path.is_empty() => Role::Unwanted,
-            Ok(path) if path.is_within(only) => Role::Wanted,
-            Ok(path) if only.is_within(&path) => Role::Ancestor,
-            _ => Role::Unwanted,
+            _ if located.is_removed || located.path.is_empty() => Relevance::Unwanted,
+            Ok(path) if path.is_within(only) => Relevance::Wanted,
+            Ok(path) if only.is_within(&path) => Relevance::Ancestor,
+            _ => Relevance::Unwanted,
         }
     }
 
@@ -135,12 +135,12 @@ impl Scope {
         self.parts.get(&key(cid)).map(Vec::as_slice)
     }
 
-    pub fn pins<'a>(&'a self, list: &'a List) -> impl Iterator<Item = Result<Listed>> + 'a {
+    pub fn pins<'a>(&'a self, list: &'a PinList) -> impl Iterator<Item = Result<ListedContent>> + 'a {
         pins(&list.file).filter(|pin| pin.as_ref().map_or(true, |pin| self.wants(&pin.cid)))
     }
 
     /// The pin that stands in for entries, if a pin is restored for nothing but those.
-    pub fn interim(&self, pin: &Listed) -> Option<InterimPin> {
+    pub fn interim(&self, pin: &ListedContent) -> Option<InterimPin> {
         let dropped = self.dropped.get(&key(&pin.cid)).copied();
         let has_own_claim = pin.is_plain && dropped.is_none() || pin.has_requests && self.only.is_none();
         let interim = InterimPin {
@@ -152,7 +152,7 @@ impl Scope {
     }
 
     /// The line of a pin, with only those of its claims that are restored.
-    pub fn line(&self, list: &List, cid: &Cid) -> Result<Vec<u8>> {
+    pub fn line(&self, list: &PinList, cid: &Cid) -> Result<Vec<u8>> {
         let mut fields = list.fields(cid)?;
         if self.only.is_some() {
             fields.remove("requests");

@@ -4,7 +4,7 @@ use crate::cli::backup::list::key;
 use crate::cli::backup::pack::SMALL;
 use crate::cli::client::{Client, Query};
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::form::Form;
+use crate::cli::form::MultipartWriter;
 use crate::cli::pinning::PinWords;
 use crate::cli::progress::Progress;
 use crate::cli::text::plain;
@@ -23,14 +23,14 @@ const MAX_REASONS: usize = 100;
 
 /// The options of a request; see `PinRules`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct RestoreRules {
     pub provisional: bool,
     pub marks: bool,
     pub requests: bool,
     pub partial: bool,
 }
 
-struct Waiting {
+struct QueuedPin {
     cid: Cid,
     line: Vec<u8>,
     /// All of its archive, or the start of a large one.
@@ -39,7 +39,7 @@ struct Waiting {
 
 /// What has come of the pins so far, by their [`key`]s.
 #[derive(Default)]
-pub struct Sent {
+pub struct SentPins {
     /// What its archive has is back, and a pin keeps it.
     pub stored: HashSet<u64>,
     /// The same, but its own line is still to be sent.
@@ -50,30 +50,30 @@ pub struct Sent {
     pub total: PinsReport,
 }
 
-pub struct Sender<'a> {
+pub struct PinSender<'a> {
     client: &'a Client,
     progress: Progress,
-    rules: Rules,
-    waiting: Vec<Waiting>,
+    rules: RestoreRules,
+    waiting: Vec<QueuedPin>,
     bytes: usize,
-    pub sent: Sent,
+    pub sent: SentPins,
 }
 
-impl<'a> Sender<'a> {
-    pub fn new(client: &'a Client, progress: Progress) -> Sender<'a> {
-        Sender {
+impl<'a> PinSender<'a> {
+    pub fn new(client: &'a Client, progress: Progress) -> PinSender<'a> {
+        PinSender {
             client,
             progress,
-            rules: Rules::default(),
+            rules: RestoreRules::default(),
             waiting: Vec::new(),
             bytes: 0,
-            sent: Sent::default(),
+            sent: SentPins::default(),
         }
     }
 
     pub fn push(
         &mut self,
-        rules: Rules,
+        rules: RestoreRules,
         cid: Cid,
         line: Vec<u8>,
         mut archive: Option<&mut dyn Read>,
@@ -90,7 +90,7 @@ impl<'a> Sender<'a> {
         }
         self.rules = rules;
         self.bytes += line.len() + size;
-        self.waiting.push(Waiting { cid, line, content });
+        self.waiting.push(QueuedPin { cid, line, content });
         match archive.filter(|_| size > SMALL) {
             Some(rest) => self.send(rest),
             None if self.bytes >= BATCH || self.waiting.len() >= MAX_PINS => self.flush(),
@@ -109,8 +109,8 @@ impl<'a> Sender<'a> {
         self.progress.print(|| writeln!(io::stderr(), "not restored: {pin}: {}", plain(why)))
     }
 
-    /// Call it after the last [`Sender::flush`].
-    pub fn finish(mut self) -> Sent {
+    /// Call it after the last [`PinSender::flush`].
+    pub fn finish(mut self) -> SentPins {
         self.sent.stored.extend(std::mem::take(&mut self.sent.provisional));
         self.sent
     }
@@ -125,7 +125,7 @@ impl<'a> Sender<'a> {
         query.switch("marks", self.rules.marks);
         query.switch("requests", self.rules.requests);
         query.switch("partial", self.rules.partial);
-        let (mut form, upload) = Form::start(self.progress.counter())?;
+        let (mut form, upload) = MultipartWriter::start(self.progress.counter())?;
         let client = self.client;
         let answer = std::thread::scope(|scope| {
             let sending = scope
@@ -140,7 +140,7 @@ impl<'a> Sender<'a> {
         self.record(&pins, report)
     }
 
-    fn record(&mut self, pins: &[Waiting], report: PinsReport) -> Outcome {
+    fn record(&mut self, pins: &[QueuedPin], report: PinsReport) -> Outcome {
         let failed: HashMap<usize, &FailedPin> =
             report.failed.iter().map(|failed| (failed.index, failed)).collect();
         for (index, pin) in pins.iter().enumerate() {
@@ -173,7 +173,7 @@ impl<'a> Sender<'a> {
     }
 }
 
-fn write(form: &mut Form, pins: &[Waiting], rest: &mut dyn Read) -> io::Result<()> {
+fn write(form: &mut MultipartWriter, pins: &[QueuedPin], rest: &mut dyn Read) -> io::Result<()> {
     for pin in pins {
         form.part(PIN_PART.as_bytes(), "application/json", None)?;
         form.write(&pin.line)?;

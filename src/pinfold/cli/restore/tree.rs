@@ -1,9 +1,9 @@
 //! Restores files and folders, once their pins are there.
 
-use super::scope::{Role, Scope};
-use super::{post, post_file, Report};
-use crate::cli::backup::damage::Findings;
-use crate::cli::backup::reading::Saved;
+use super::scope::{Relevance, RestoreScope};
+use super::{post, post_file, RestoreReport};
+use crate::cli::backup::damage::DamageReport;
+use crate::cli::backup::reading::SavedBackup;
 use crate::cli::backup::records::records;
 use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
@@ -18,9 +18,9 @@ fn line(value: &impl Serialize) -> Result<Vec<u8>> {
 
 pub fn merge(
     client: &Client,
-    saved: &Saved,
-    scope: &Scope,
-    findings: &Findings,
+    saved: &SavedBackup,
+    scope: &RestoreScope,
+    findings: &DamageReport,
     rules: &TreeRules,
 ) -> Outcome<Option<TreeReport>> {
     let Some(file) = saved.tree() else { return Ok(None) };
@@ -29,12 +29,12 @@ pub fn merge(
             Ok(located) => located,
             Err(error) => return Some(Err(error)),
         };
-        let role = Some(scope.role(&located)).filter(|role| *role != Role::Unwanted)?;
+        let role = Some(scope.role(&located)).filter(|role| *role != Relevance::Unwanted)?;
         let content = match rules.dry_run && saved.has_content() {
             true => SavedContent::Whole,
             false => findings.content(&located.record.entry),
         };
-        Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Role::Ancestor }))
+        Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Relevance::Ancestor }))
     });
     post(client, "/restore/tree", [line(rules)].into_iter().chain(entries)).map(Some)
 }
@@ -42,7 +42,7 @@ pub fn merge(
 /// The same on a board of an earlier release, which has rules of its own.
 pub fn merge_on_older_board(
     client: &Client,
-    saved: &Saved,
+    saved: &SavedBackup,
     rules: &TreeRules,
 ) -> Outcome<Option<TreeReport>> {
     let path = if rules.unmark { "/tree?unmark=true" } else { "/tree" };
@@ -50,12 +50,12 @@ pub fn merge_on_older_board(
 }
 
 /// Releases the pins that were sent for entries, and which these have not taken over.
-pub fn finish(client: &Client, saved: &Saved, scope: &Scope) -> Outcome<FinishReport> {
+pub fn finish(client: &Client, saved: &SavedBackup, scope: &RestoreScope) -> Outcome<FinishReport> {
     let interim = scope.pins(&saved.list).filter_map(|pin| pin.map(|pin| scope.interim(&pin)).transpose());
     post(client, &format!("/restore/finish?versions={}", scope.has_versions), interim.map(|pin| line(&pin?)))
 }
 
-impl Report {
+impl RestoreReport {
     pub(super) fn add_tree(&mut self, done: TreeReport) {
         self.entries += done.restored;
         let (failed, changes): (Vec<_>, _) =

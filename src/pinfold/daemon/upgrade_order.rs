@@ -24,7 +24,7 @@ const BEGIN: u64 = 4;
 
 /// Why a board may go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum UpgradeClearance {
     /// The data has the present format, or there is none: a restart takes a moment.
     NothingToUpgrade,
     /// Nobody would miss it: no daemon answers for this folder.
@@ -37,18 +37,22 @@ pub enum Turn {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Unavailable`] after the limit, with who is missing; or the configuration cannot be read.
-pub fn await_turn(folder: &PeerFolder, limit: Duration, tell: &mut dyn FnMut(&str)) -> Result<Turn> {
+pub fn await_turn(
+    folder: &PeerFolder,
+    limit: Duration,
+    tell: &mut dyn FnMut(&str),
+) -> Result<UpgradeClearance> {
     let (config, _) = Config::load(folder, &Env::process())?;
     if !inspect::is_older(&config.resolve(folder, &config.consensus.data_folder))? {
-        return Ok(Turn::NothingToUpgrade);
+        return Ok(UpgradeClearance::NothingToUpgrade);
     }
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
     let (us, until, mut told) = (identity.peer_id().to_string(), Instant::now() + limit, String::new());
     loop {
         let Ok(health) = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON) else {
-            return Ok(Turn::NotRunning);
+            return Ok(UpgradeClearance::NotRunning);
         };
-        let Some(why) = reason_to_stay(&health, &us) else { return Ok(Turn::Now) };
+        let Some(why) = reason_to_stay(&health, &us) else { return Ok(UpgradeClearance::Now) };
         if Instant::now() >= until {
             return Err(Error::unavailable(format!("the others need this peer: {why}")));
         }

@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// A folder of databases that is not on a disk of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remote {
+pub struct RemoteFolder {
     pub path: PathBuf,
     /// Whether there are databases in it.
     pub used: bool,
@@ -29,7 +29,7 @@ pub struct Remote {
     key: &'static str,
 }
 
-impl std::fmt::Display for Remote {
+impl std::fmt::Display for RemoteFolder {
     /// What is wrong, without the way out.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
@@ -41,7 +41,7 @@ impl std::fmt::Display for Remote {
     }
 }
 
-impl Remote {
+impl RemoteFolder {
     pub fn fix(&self) -> String {
         match self.used {
             true => format!(
@@ -54,7 +54,7 @@ impl Remote {
 }
 
 /// Every folder with databases of this peer that lies on a network file system.
-pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<Remote> {
+pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<RemoteFolder> {
     let mut places = vec![(&config.consensus.data_folder, "consensus.raft.data_folder", "log/data.mdb")];
     if let (IpfsSection::Embedded(node), false) = (&config.ipfs, config.consensus.witness) {
         places.push((&node.data_folder, "ipfs_connector.embedded.data_folder", "data.mdb"));
@@ -62,7 +62,7 @@ pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<Remote> {
     let found = places.into_iter().filter_map(|(name, key, database)| {
         let path = config.resolve(folder, name);
         let kind = mounts::remote(&path)?;
-        Some(Remote { used: path.join(database).exists(), path, kind, key })
+        Some(RemoteFolder { used: path.join(database).exists(), path, kind, key })
     });
     found.collect()
 }
@@ -86,14 +86,14 @@ fn device(folder: &Path) -> Option<u64> {
 
 /// The disk of a folder, as it was when the peer started.
 #[derive(Clone)]
-pub(super) struct Mounted {
+pub(super) struct MountIdentity {
     folder: PathBuf,
     device: Option<u64>,
 }
 
-impl Mounted {
-    pub(super) fn of(folder: &PeerFolder) -> Mounted {
-        Mounted { folder: folder.path().to_owned(), device: device(folder.path()) }
+impl MountIdentity {
+    pub(super) fn of(folder: &PeerFolder) -> MountIdentity {
+        MountIdentity { folder: folder.path().to_owned(), device: device(folder.path()) }
     }
 
     /// Whether the path still leads to it.
@@ -126,11 +126,11 @@ mod tests {
         let tmp = tempfile::tempdir().expect("folder");
         let folder = PeerFolder::new(tmp.path().join("peer"));
         folder.create().expect("made");
-        let mounted = Mounted::of(&folder);
+        let mounted = MountIdentity::of(&folder);
         assert!(mounted.is_there());
         std::fs::rename(folder.path(), tmp.path().join("other")).expect("renamed");
         assert!(mounted.is_there(), "its place is on the same disk");
-        let elsewhere = Mounted { folder: "/proc/self".into(), ..mounted };
+        let elsewhere = MountIdentity { folder: "/proc/self".into(), ..mounted };
         assert!(!elsewhere.is_there());
     }
 }

@@ -34,22 +34,22 @@ const NO_ROW: &[u8] = b"is anybody there?";
 const LOOK: Duration = Duration::from_secs(5);
 
 /// A file of the data, to ask its disk whether it is there.
-pub(super) struct Disk {
+pub(super) struct DiskProbe {
     file: File,
     path: PathBuf,
 }
 
-impl Disk {
+impl DiskProbe {
     /// The file that is read: open for as long as the peer runs, so that it is this disk that answers even when
     /// another one is mounted over it.
-    pub(super) fn of(path: &Path) -> Result<Disk> {
+    pub(super) fn of(path: &Path) -> Result<DiskProbe> {
         let doing = || format!("opening {}", path.display());
         let flags = OFlags::RDWR | OFlags::CLOEXEC;
         // Some file systems have no reading past the cache (tmpfs, those that compress).
         let file = rustix::fs::open(path, flags | OFlags::DIRECT, Mode::empty())
             .or_else(|_| rustix::fs::open(path, flags, Mode::empty()))
             .map_err(|error| Error::from_io(doing(), &error.into()))?;
-        Ok(Disk { file: file.into(), path: path.to_owned() })
+        Ok(DiskProbe { file: file.into(), path: path.to_owned() })
     }
 
     /// Returns when the disk has answered, however long that takes.
@@ -72,17 +72,17 @@ impl Disk {
 }
 
 /// A question to the disk, which may hang in it.
-type Ask = Arc<dyn Fn() -> Result<()> + Send + Sync>;
+type PendingProbe = Arc<dyn Fn() -> Result<()> + Send + Sync>;
 
 /// Feeds the watchdog, if systemd has set one, until the task is dropped. `trouble` hears of a disk that is gone.
 pub(super) fn feed(
     consensus: Consensus,
     state: Arc<dyn StateStore>,
-    disk: Disk,
+    disk: DiskProbe,
     trouble: impl Fn(&Error) + Send + 'static,
 ) -> Option<smol::Task<()>> {
     let interval = watchdog_interval()?;
-    let ask: Ask = Arc::new(move || {
+    let ask: PendingProbe = Arc::new(move || {
         disk.ask()?;
         state.get(Table::Meta, NO_ROW).map(drop)
     });
@@ -94,7 +94,7 @@ pub(super) fn feed(
 async fn watch(
     interval: Duration,
     beats: impl Fn() -> u64 + Send + 'static,
-    ask: Ask,
+    ask: PendingProbe,
     trouble: impl Fn(&Error) + Send + 'static,
     eat: impl Fn() + Send + 'static,
 ) {
@@ -216,7 +216,7 @@ mod tests {
         }
     }
 
-    fn start(beats: impl Fn() -> u64 + Send + 'static, ask: Ask) -> (Fed, smol::Task<()>) {
+    fn start(beats: impl Fn() -> u64 + Send + 'static, ask: PendingProbe) -> (Fed, smol::Task<()>) {
         let fed = Fed::default();
         let (eaten, told) = (fed.clone(), fed.1.clone());
         let trouble = move |e: &Error| *told.lock() = Some(e.to_string());
@@ -240,7 +240,7 @@ mod tests {
     fn a_driver_that_does_not_turn_starves_the_watchdog() {
         let file = tempfile::NamedTempFile::new().expect("file");
         std::fs::write(file.path(), [7; 3 * PAGE]).expect("written");
-        let disk = Disk::of(file.path()).expect("open");
+        let disk = DiskProbe::of(file.path()).expect("open");
         let (on, beats) = driver();
         let (fed, _task) = start(beats, Arc::new(move || disk.ask()));
         fed.more(5, "it turns and the disk answers");
@@ -255,7 +255,7 @@ mod tests {
     fn a_disk_that_does_not_answer_starves_the_watchdog_although_the_driver_turns() {
         let (answer, questions) = std::sync::mpsc::channel::<()>();
         let questions = Mutex::new(questions);
-        let ask: Ask = Arc::new(move || {
+        let ask: PendingProbe = Arc::new(move || {
             let _ = questions.lock().recv();
             Ok(())
         });

@@ -1,7 +1,7 @@
 //! pinfold-says.txt on the boot partition, for an owner who cannot reach the page.
 
 use crate::card::board::{Board, Job, JobState};
-use crate::card::stage::Stage;
+use crate::card::stage::SetupStage;
 use crate::card::{network, programs};
 use pinfold_base::error::Result;
 use std::net::Ipv4Addr;
@@ -31,7 +31,7 @@ pub fn keep_current(board: &Board) -> Result<()> {
         if let Some(Job { text, state: JobState::Failed }) = board.job() {
             problems.push(text);
         }
-        let is_set_up = Stage::load(&board.places) == Stage::Ready;
+        let is_set_up = SetupStage::load(&board.places) == SetupStage::Ready;
         let text = text(&board.name, &addresses, is_set_up, &problems);
         if std::fs::read(&path).is_ok_and(|old| old.starts_with(text.as_bytes())) {
             continue;

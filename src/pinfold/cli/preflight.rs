@@ -7,7 +7,7 @@
 
 use super::failure::{Failure, Outcome};
 use super::text::plain;
-use super::upload::{Rules, Source};
+use super::upload::{UploadRules, UploadSource};
 use pinfold_base::input::upload::MAX_PATH;
 use pinfold_cluster::{MAX_ENTRIES, MAX_FOLDERS};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub const MAX_NAMED: usize = 20;
 const MAX_SKIPPED: usize = 10_000;
 
 /// What is at a path, opened as far as it takes to know that it can be read.
-pub enum Item {
+pub enum OpenedPath {
     File(File),
     /// A folder, with the names in it, sorted.
     Folder(Vec<OsString>),
@@ -32,9 +32,9 @@ pub enum Item {
     Link(Vec<u8>),
 }
 
-impl Item {
+impl OpenedPath {
     /// Opens what is at `path` or, if `follows`, what a link there leads to.
-    pub fn open(path: &Path, follows: bool) -> io::Result<Item> {
+    pub fn open(path: &Path, follows: bool) -> io::Result<OpenedPath> {
         let kind = if follows { fs::metadata(path) } else { fs::symlink_metadata(path) }?.file_type();
         if kind.is_symlink() {
             // One that leads nowhere may mean something elsewhere; one that leads to itself never does.
@@ -42,13 +42,13 @@ impl Item {
             if astray == Some(rustix::io::Errno::LOOP.raw_os_error()) {
                 return Err(io::Error::other("a symbolic link that points to itself"));
             }
-            return Ok(Item::Link(fs::read_link(path)?.into_os_string().into_vec()));
+            return Ok(OpenedPath::Link(fs::read_link(path)?.into_os_string().into_vec()));
         }
         if kind.is_dir() {
             let names = fs::read_dir(path)?.map(|entry| entry.map(|e| e.file_name()));
             let mut names = names.collect::<io::Result<Vec<_>>>()?;
             names.sort_unstable();
-            return Ok(Item::Folder(names));
+            return Ok(OpenedPath::Folder(names));
         }
         if !kind.is_file() {
             return Err(no_file(kind));
@@ -58,7 +58,7 @@ impl Item {
         flags.set(rustix::fs::OFlags::NOFOLLOW, !follows);
         let file = OpenOptions::new().read(true).custom_flags(flags.bits() as i32).open(path)?;
         match file.metadata()?.file_type() {
-            kind if kind.is_file() => Ok(Item::File(file)),
+            kind if kind.is_file() => Ok(OpenedPath::File(file)),
             kind => Err(no_file(kind)),
         }
     }
@@ -78,7 +78,7 @@ fn no_file(kind: fs::FileType) -> io::Error {
 }
 
 #[derive(Debug, Default)]
-pub struct Look {
+pub struct Preflight {
     /// Bytes of all files.
     pub bytes: u64,
     /// Hidden files and folders that are left out.
@@ -88,35 +88,34 @@ pub struct Look {
     entries: usize,
 }
 
-impl Look {
+impl Preflight {
     /// Looks at everything below `sources`.
     ///
     /// # Errors
     /// A name that stands twice, an argument that cannot be added, too much of anything; and, unless the rules say to
     /// leave it out, whatever else cannot be added. `hint` says how to have the rest.
-    pub fn at(sources: &[Source], rules: Rules, hint: &str) -> Outcome<Look> {
-        Look::with(sources, rules, hint, |look, path, name| look.below(path, name, 1, rules))
+    pub fn at(sources: &[UploadSource], rules: UploadRules, hint: &str) -> Outcome<Preflight> {
+        Preflight::with(sources, rules, hint, |look, path, name| look.below(path, name, 1, rules))
     }
 
-    /// The same, where `walk` calls [`Look::open`] for what is below each path.
+    /// The same, where `walk` calls [`Preflight::open`] for what is below each path.
     pub fn with(
-        sources: &[Source],
-        rules: Rules,
+        sources: &[UploadSource],
+        rules: UploadRules,
         hint: &str,
-        mut walk: impl FnMut(&mut Look, &Path, &[u8]) -> Outcome,
-    ) -> Outcome<Look> {
+        mut walk: impl FnMut(&mut Preflight, &Path, &[u8]) -> Outcome,
+    ) -> Outcome<Preflight> {
         names(sources)?;
-        let mut look = Look::default();
+        let mut look = Preflight::default();
         for source in sources {
-            if let Source::Path(path, name) = source {
+            if let UploadSource::Path(path, name) = source {
                 walk(&mut look, path, name)?;
                 if let Some(why) = look.skipped.get(path).filter(|_| !rules.skip) {
                     return Err(refused(format!("{}: {why}", shown(path))));
                 }
             }
         }
-        let is_skipped =
-            |source: &Source| matches!(source, Source::Path(path, _) if look.skipped.contains_key(path));
+        let is_skipped = |source: &UploadSource| matches!(source, UploadSource::Path(path, _) if look.skipped.contains_key(path));
         if sources.iter().all(is_skipped) {
             return Err(refused(format!("nothing of it can be added:{}", look.named())));
         }
@@ -126,10 +125,10 @@ impl Look {
         Err(refused(format!("nothing was sent, because some of it cannot be added{hint}:{}", look.named())))
     }
 
-    fn below(&mut self, path: &Path, name: &[u8], depth: usize, rules: Rules) -> Outcome {
+    fn below(&mut self, path: &Path, name: &[u8], depth: usize, rules: UploadRules) -> Outcome {
         match self.open(path, name, depth, rules)? {
-            Some(Item::File(file)) => self.bytes += file.metadata().map_or(0, |m| m.len()),
-            Some(Item::Folder(names)) => {
+            Some(OpenedPath::File(file)) => self.bytes += file.metadata().map_or(0, |m| m.len()),
+            Some(OpenedPath::Folder(names)) => {
                 for entry in names {
                     self.below(
                         &path.join(&entry),
@@ -139,22 +138,28 @@ impl Look {
                     )?;
                 }
             }
-            Some(Item::Link(_)) | None => {}
+            Some(OpenedPath::Link(_)) | None => {}
         }
         Ok(())
     }
 
     /// Opens one entry, or notes why it cannot be added. A folder comes without the hidden names that are left out.
-    pub fn open(&mut self, path: &Path, name: &[u8], depth: usize, rules: Rules) -> Outcome<Option<Item>> {
+    pub fn open(
+        &mut self,
+        path: &Path,
+        name: &[u8],
+        depth: usize,
+        rules: UploadRules,
+    ) -> Outcome<Option<OpenedPath>> {
         self.entries += 1;
         if self.entries > MAX_ENTRIES {
             return Err(refused(format!(
                 "more than {MAX_ENTRIES} files and folders, the most that one upload may have; add them in parts"
             )));
         }
-        let found = Item::open(path, rules.follows(name)).and_then(|item| fits(item, name, depth));
+        let found = OpenedPath::open(path, rules.follows(name)).and_then(|item| fits(item, name, depth));
         match found {
-            Ok(Item::Folder(mut names)) => {
+            Ok(OpenedPath::Folder(mut names)) => {
                 for hidden in names.extract_if(.., |name| !rules.hidden && name.as_bytes().starts_with(b"."))
                 {
                     match fs::symlink_metadata(path.join(hidden)).is_ok_and(|m| m.is_dir()) {
@@ -162,7 +167,7 @@ impl Look {
                         false => self.hidden.0 += 1,
                     }
                 }
-                Ok(Some(Item::Folder(names)))
+                Ok(Some(OpenedPath::Folder(names)))
             }
             Ok(item) => Ok(Some(item)),
             Err(error) => {
@@ -212,13 +217,13 @@ pub fn why(error: &io::Error) -> String {
 }
 
 /// What a peer takes: it would say so in the middle of the upload.
-fn fits(item: Item, name: &[u8], depth: usize) -> io::Result<Item> {
+fn fits(item: OpenedPath, name: &[u8], depth: usize) -> io::Result<OpenedPath> {
     let odd = |why: String| Err(io::Error::other(why));
     if name.len() > MAX_PATH {
         return odd(format!("its path within the upload is longer than {MAX_PATH} bytes"));
     }
     match &item {
-        Item::Folder(_) if depth > MAX_FOLDERS => {
+        OpenedPath::Folder(_) if depth > MAX_FOLDERS => {
             odd(format!("folders are nested more than {MAX_FOLDERS} levels deep"))
         }
         _ => Ok(item),
@@ -226,12 +231,12 @@ fn fits(item: Item, name: &[u8], depth: usize) -> io::Result<Item> {
 }
 
 /// Everything goes into one folder, where a name stands once.
-fn names(sources: &[Source]) -> Outcome {
+fn names(sources: &[UploadSource]) -> Outcome {
     let mut seen = BTreeSet::new();
     for source in sources {
         let name = source.name();
         if !seen.insert(name) {
-            let all: Vec<_> = sources.iter().filter(|s| s.name() == name).map(Source::word).collect();
+            let all: Vec<_> = sources.iter().filter(|s| s.name() == name).map(UploadSource::word).collect();
             let name = String::from_utf8_lossy(name);
             return Err(Failure::argument(
                 "adding",
@@ -257,11 +262,12 @@ mod tests {
 
     #[test]
     fn what_is_hidden_is_counted_in_words() {
-        let said = |files, folders| Look { hidden: (files, folders), ..Look::default() }.hidden_left_out();
-        assert_eq!(said(0, 0), None);
-        assert_eq!(said(1, 0).as_deref(), Some("1 hidden file skipped (-H includes them)"));
+        let message =
+            |files, folders| Preflight { hidden: (files, folders), ..Preflight::default() }.hidden_left_out();
+        assert_eq!(message(0, 0), None);
+        assert_eq!(message(1, 0).as_deref(), Some("1 hidden file skipped (-H includes them)"));
         assert_eq!(
-            said(2, 1).as_deref(),
+            message(2, 1).as_deref(),
             Some("2 hidden files and 1 hidden folder skipped (-H includes them)")
         );
     }

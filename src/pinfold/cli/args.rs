@@ -3,13 +3,13 @@
 use super::commands::Parsed;
 use super::failure::Failure;
 use super::globals::Globals;
-use super::table::{Command, Does, Flag};
+use super::table::{Command, CommandAction, Flag};
 use std::fmt::Display;
 use std::str::FromStr;
 
 /// A command line that names a command to run.
 #[derive(Clone)]
-pub struct Given {
+pub struct ParsedArgs {
     /// The command and the groups it is in.
     pub path: Vec<&'static Command>,
     pub globals: Flags,
@@ -21,7 +21,7 @@ pub struct Given {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags(pub Vec<(&'static str, Option<String>)>);
 
-impl Given {
+impl ParsedArgs {
     /// The folder that was named, by `-c` or a variable.
     pub fn folder(&self) -> Option<&str> {
         self.globals.values("config").next().flatten()
@@ -35,8 +35,8 @@ impl Given {
     pub fn read(&self) -> Result<(Globals, Parsed), Failure> {
         let globals = Globals::read(&self.globals)?;
         match self.command().does {
-            Does::Run(read) => Ok((globals, read(self)?)),
-            Does::Group | Does::Help => Err(Failure::Usage("show this help".into())),
+            CommandAction::Run(read) => Ok((globals, read(self)?)),
+            CommandAction::Group | CommandAction::Help => Err(Failure::Usage("show this help".into())),
         }
     }
 
@@ -52,7 +52,7 @@ impl Flags {
     }
 
     /// What a flag says.
-    pub(super) fn read<T: Value>(&self, flag: &Flag) -> Result<T, Failure> {
+    pub(super) fn read<T: FlagValue>(&self, flag: &Flag) -> Result<T, Failure> {
         T::of(&mut self.values(flag.long)).map_err(|(value, why)| {
             Failure::Usage(format!("Error parsing option '--{}' with value '{value}': {why}", flag.long))
         })
@@ -60,25 +60,25 @@ impl Flags {
 }
 
 /// What a flag can be: a switch, one value or many.
-pub(super) trait Value: Sized {
+pub(super) trait FlagValue: Sized {
     /// Reads the values of one flag; or which one does not fit, and why.
     fn of(values: &mut dyn Iterator<Item = Option<&str>>) -> Result<Self, (String, String)>;
 }
 
-impl Value for bool {
+impl FlagValue for bool {
     fn of(values: &mut dyn Iterator<Item = Option<&str>>) -> Result<Self, (String, String)> {
         Ok(values.next().is_some())
     }
 }
 
-impl<T: FromStr<Err: Display>> Value for Option<T> {
+impl<T: FromStr<Err: Display>> FlagValue for Option<T> {
     fn of(values: &mut dyn Iterator<Item = Option<&str>>) -> Result<Self, (String, String)> {
         let Some(value) = values.next().flatten() else { return Ok(None) };
         value.parse::<T>().map(Some).map_err(|why| (value.to_owned(), why.to_string()))
     }
 }
 
-impl Value for Vec<String> {
+impl FlagValue for Vec<String> {
     fn of(values: &mut dyn Iterator<Item = Option<&str>>) -> Result<Self, (String, String)> {
         Ok(values.flatten().map(|value| value.to_owned()).collect())
     }

@@ -6,20 +6,20 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct CardPaths {
     root: PathBuf,
 }
 
-impl Places {
-    pub fn of_card() -> Places {
-        Places { root: "/".into() }
+impl CardPaths {
+    pub fn of_card() -> CardPaths {
+        CardPaths { root: "/".into() }
     }
 
     /// A card's folders below a temporary one.
     #[cfg(test)]
-    pub fn temporary() -> (tempfile::TempDir, Places) {
+    pub fn temporary() -> (tempfile::TempDir, CardPaths) {
         let dir = tempfile::tempdir().expect("a folder");
-        let places = Places { root: dir.path().into() };
+        let places = CardPaths { root: dir.path().into() };
         for folder in [places.boot(), places.state(""), places.run(""), places.peer().path().into()] {
             std::fs::create_dir_all(folder).expect("a folder");
         }
