@@ -115,24 +115,24 @@ struct Row {
     detector: Detector,
     /// Seeds that it took from each starting point; `None` where the limit came first.
     seeds: Vec<Option<u64>>,
-    said: String,
+    message: String,
     took: Duration,
 }
 
 impl Row {
     fn look_for(bug: Bug, detector: Detector, base: u64, guilty: &Mutex<BTreeSet<(Detector, u64)>>) -> Row {
-        let (begun, mut seeds, mut said) = (Instant::now(), Vec::new(), String::new());
+        let (begun, mut seeds, mut message) = (Instant::now(), Vec::new(), String::new());
         for start in (0..STARTS).map(|n| base + n * APART) {
             let found = (0..detector.limit()).find_map(|n| Some((n, detector.run(Some(bug), start + n)?)));
             if let Some((n, words)) = &found {
                 guilty.lock().expect("nothing panics in here").insert((detector, start + n));
-                if said.is_empty() {
-                    said.clone_from(words);
+                if message.is_empty() {
+                    message.clone_from(words);
                 }
             }
             seeds.push(found.map(|(n, _)| n + 1));
         }
-        Row { bug, detector, seeds, said, took: begun.elapsed() }
+        Row { bug, detector, seeds, message, took: begun.elapsed() }
     }
 
     fn median(&self) -> Option<u64> {
@@ -143,14 +143,20 @@ impl Row {
 
     fn line(&self) -> String {
         let number = |n: Option<u64>| n.map_or("–".to_owned(), |n| n.to_string());
-        let mut said =
-            self.said.split(": ").skip(1).collect::<Vec<_>>().join(": ").replace('|', "/").replace('\n', " ");
-        if let Some((end, _)) = said.char_indices().nth(110) {
-            said.truncate(end);
-            said.push('…');
+        let mut message = self
+            .message
+            .split(": ")
+            .skip(1)
+            .collect::<Vec<_>>()
+            .join(": ")
+            .replace('|', "/")
+            .replace('\n', " ");
+        if let Some((end, _)) = message.char_indices().nth(110) {
+            message.truncate(end);
+            message.push('…');
         }
         format!(
-            "| `{}` | {} | {} | {} | {} | {said} |",
+            "| `{}` | {} | {} | {} | {} | {message} |",
             self.bug.name(),
             self.bug.sentence(),
             self.detector.name(),
@@ -188,7 +194,7 @@ fn every_planted_bug_is_found() {
                         row.took.as_secs_f64(),
                         bug.name(),
                         row.seeds,
-                        row.said
+                        row.message
                     );
                     rows.lock().expect("nothing panics in here").push(row);
                 }

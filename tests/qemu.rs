@@ -18,7 +18,7 @@ use support::foreign::{foreign, AARCH64, ARMV7, X86_64};
 use support::http::{multipart, send, Answer};
 use support::{skip, wait_for};
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -131,7 +131,7 @@ fn a_day_of_three(target: &str) {
     }
     for peer in &mut cluster.peers {
         let looked = peer.ctl(&["state", "check"]);
-        assert!(looked.status.success(), "{}", said(&looked));
+        assert!(looked.status.success(), "{}", output_text(&looked));
         peer.spawn(&["daemon"]);
     }
     for peer in &mut cluster.peers {
@@ -140,7 +140,7 @@ fn a_day_of_three(target: &str) {
     assert_eq!(wait_agreement(&cluster.peers.iter().collect::<Vec<_>>(), expected), before);
     // Beside the daemon, which has the same files mapped.
     let looked = cluster.peers[0].ctl(&["state", "check"]);
-    assert!(looked.status.success(), "{}", said(&looked));
+    assert!(looked.status.success(), "{}", output_text(&looked));
     for peer in &mut cluster.peers {
         let (status, _) = peer.stop();
         assert!(status.success(), "{status}\n{}", peer.log());
@@ -443,8 +443,12 @@ fn a_folder_of_other_words_is_refused_with_what_to_do() {
         let expected = format!("was written by a {bits}-bit pinfold, but this one has {} bits", 96 - bits);
         assert!(words.contains(&expected) && words.contains(" state export`"), "{words}");
         let looked = moved.ctl(&["state", "check"]);
-        assert_eq!(looked.status.code(), Some(10), "{}", said(&looked));
-        assert!(said(&looked).contains(&format!("a {bits}-bit system, but this is")), "{}", said(&looked));
+        assert_eq!(looked.status.code(), Some(10), "{}", output_text(&looked));
+        assert!(
+            output_text(&looked).contains(&format!("a {bits}-bit system, but this is")),
+            "{}",
+            output_text(&looked)
+        );
         // Nothing was touched: where it came from it still works.
         assert_eq!(ok(peer.ctl(&["state", "export"])), before);
         // What the sentence says: a new folder, and the pins imported.

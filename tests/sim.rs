@@ -95,14 +95,14 @@ impl Args {
 }
 
 /// What all threads share.
-struct Hall {
+struct SharedProgress {
     next: AtomicU64,
     stop: AtomicBool,
     total: Mutex<Report>,
     failures: Mutex<BTreeMap<u64, Failure>>,
 }
 
-impl Hall {
+impl SharedProgress {
     /// Runs seeds from `from` until `to` or the deadline, on so many threads.
     fn run(&self, from: u64, to: u64, deadline: Option<Instant>, threads: usize) {
         self.next.store(from, Ordering::SeqCst);
@@ -269,7 +269,7 @@ fn main() -> ExitCode {
         };
     }
     let threads = args.threads.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
-    let hall = Hall {
+    let hall = SharedProgress {
         next: AtomicU64::new(0),
         stop: AtomicBool::new(false),
         total: Mutex::default(),

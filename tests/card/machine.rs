@@ -177,7 +177,7 @@ impl<'l> Machine<'l> {
 
     pub fn ssh(&self, script: &str) -> String {
         eventually("SSH", || self.try_ssh("true"));
-        self.try_ssh(script).unwrap_or_else(|said| panic!("{said}"))
+        self.try_ssh(script).unwrap_or_else(|message| panic!("{message}"))
     }
 }
 
@@ -186,10 +186,10 @@ impl Drop for Machine<'_> {
         if std::thread::panicking() {
             let journal = self
                 .try_ssh("journalctl --no-pager --lines=60 --unit='pinfold*' --unit='srv-*'")
-                .unwrap_or_else(|said| said);
-            let said = std::fs::read_to_string(self.file("said")).unwrap_or_default();
+                .unwrap_or_else(|message| message);
+            let message = std::fs::read_to_string(self.file("said")).unwrap_or_default();
             eprintln!(
-                "---- board {}\n{said}{journal}{}",
+                "---- board {}\n{message}{journal}{}",
                 self.number,
                 self.read("pinfold-says.txt").unwrap_or_default().trim_end()
             );

@@ -4,8 +4,8 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-mod bad_days;
 mod cluster_name;
+mod faults;
 mod first_start;
 mod lan;
 mod machine;
@@ -43,7 +43,7 @@ fn attempt(command: &mut Command) -> Result<String, String> {
 /// Runs a shell script with these arguments.
 fn sh(script: &str, arguments: &[&dyn AsRef<std::ffi::OsStr>]) -> String {
     attempt(Command::new("sh").args(["-ec", script, "sh"]).args(arguments))
-        .unwrap_or_else(|said| panic!("{said}"))
+        .unwrap_or_else(|message| panic!("{message}"))
 }
 
 /// Waits for something on an emulated board, without keeping its processor busy with questions.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// A request.
 #[derive(Clone, Debug, Default)]
-pub struct Asked {
+pub struct ReceivedRequest {
     pub method: String,
     /// Without the query.
     pub path: String,
@@ -19,7 +19,7 @@ pub struct Asked {
     pub body: Vec<u8>,
 }
 
-impl Asked {
+impl ReceivedRequest {
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, v)| v.as_str())
     }
@@ -118,13 +118,13 @@ impl Answer {
 /// The running server; it ends with the test.
 pub struct Server {
     pub port: u16,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    asked: Arc<Mutex<Vec<ReceivedRequest>>>,
 }
 
 impl Server {
     /// Answers whole requests.
-    pub fn start(answer: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> Server {
-        let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
+    pub fn start(answer: impl Fn(&ReceivedRequest) -> Answer + Send + Sync + 'static) -> Server {
+        let asked: Arc<Mutex<Vec<ReceivedRequest>>> = Arc::default();
         let log = Arc::clone(&asked);
         let server = Self::raw(move |mut asked, mut reader, mut stream| {
             read_body(&mut asked, &mut reader)?;
@@ -139,7 +139,10 @@ impl Server {
 
     /// Hands out the connection after the head of the request, which is not recorded.
     pub fn raw(
-        talk: impl Fn(Asked, BufReader<TcpStream>, TcpStream) -> std::io::Result<()> + Send + Sync + 'static,
+        talk: impl Fn(ReceivedRequest, BufReader<TcpStream>, TcpStream) -> std::io::Result<()>
+            + Send
+            + Sync
+            + 'static,
     ) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().expect("address").port();
@@ -169,19 +172,23 @@ impl Server {
         self.requests().iter().map(|a| format!("{} {}?{}", a.method, a.path, a.query)).collect()
     }
 
-    pub fn requests(&self) -> Vec<Asked> {
+    pub fn requests(&self) -> Vec<ReceivedRequest> {
         self.asked.lock().expect("log").clone()
     }
 }
 
-fn read_head(reader: &mut impl BufRead) -> std::io::Result<Option<Asked>> {
+fn read_head(reader: &mut impl BufRead) -> std::io::Result<Option<ReceivedRequest>> {
     let mut line = String::new();
     reader.read_line(&mut line)?;
     let mut parts = line.split_whitespace();
     let (Some(method), Some(target)) = (parts.next(), parts.next()) else { return Ok(None) };
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let mut asked =
-        Asked { method: method.into(), path: path.into(), query: query.into(), ..Asked::default() };
+    let mut asked = ReceivedRequest {
+        method: method.into(),
+        path: path.into(),
+        query: query.into(),
+        ..ReceivedRequest::default()
+    };
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
@@ -192,7 +199,7 @@ fn read_head(reader: &mut impl BufRead) -> std::io::Result<Option<Asked>> {
 }
 
 /// Reads a body by its length or its chunks.
-pub fn read_body(asked: &mut Asked, reader: &mut impl BufRead) -> std::io::Result<()> {
+pub fn read_body(asked: &mut ReceivedRequest, reader: &mut impl BufRead) -> std::io::Result<()> {
     if let Some(length) = asked.header("content-length").and_then(|l| l.parse::<usize>().ok()) {
         asked.body = vec![0; length];
         return reader.read_exact(&mut asked.body);

@@ -14,7 +14,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// How a command ended.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandResult {
     pub code: i32,
     pub out: String,
     pub err: String,
@@ -34,7 +34,7 @@ pub fn command(name: &str, words: &[String], folder: &Path) -> Command {
 }
 
 /// Runs the executable under `name` to its end.
-pub fn run_as(name: &str, words: &[String], folder: &Path, input: &str) -> Ran {
+pub fn run_as(name: &str, words: &[String], folder: &Path, input: &str) -> CommandResult {
     let mut child = command(name, words, folder).spawn().expect("the executable starts");
     let mut stdin = child.stdin.take().expect("stdin");
     // A command that does not read its input closes the pipe; that is its right.
@@ -44,7 +44,7 @@ pub fn run_as(name: &str, words: &[String], folder: &Path, input: &str) -> Ran {
 }
 
 /// The rest of a running command.
-pub fn finish(mut child: Child) -> Ran {
+pub fn finish(mut child: Child) -> CommandResult {
     let mut stdout = child.stdout.take().expect("stdout");
     let mut stderr = child.stderr.take().expect("stderr");
     let out = std::thread::spawn(move || {
@@ -69,7 +69,7 @@ pub fn finish(mut child: Child) -> Ran {
     let text = |t: std::thread::JoinHandle<std::io::Result<Vec<u8>>>| {
         String::from_utf8_lossy(&t.join().expect("reader").expect("read")).into_owned()
     };
-    Ran { code: status.code().unwrap_or(-1), out: text(out), err: text(err) }
+    CommandResult { code: status.code().unwrap_or(-1), out: text(out), err: text(err) }
 }
 
 /// Words of a command line.

@@ -3,7 +3,7 @@
 
 #[path = "../cli_support/mod.rs"]
 mod cli_support;
-mod itself;
+mod harness;
 #[path = "../support/mod.rs"]
 mod support;
 
@@ -28,22 +28,22 @@ mod commands {
     mod links;
     mod login;
     mod manual;
+    mod network_errors;
     mod notices;
-    mod plain_words;
     mod transcript;
     mod troubleshooting;
 }
 
-mod doors {
+mod listeners {
     mod access;
     mod composite;
+    mod exposure;
     mod gateway;
     mod kubo_cluster;
     mod machine;
     mod node_ipfs_cli;
     mod node_rpc;
     mod one_address;
-    mod open_doors;
     mod opened_board;
     mod pinning;
     mod private_network;
@@ -66,19 +66,19 @@ mod doors {
 }
 
 mod faults {
-    mod bad_days;
     mod bad_input;
     mod bad_ipfs;
     mod corruption;
     mod external_disk;
     mod failover;
     mod full_disk;
-    mod kubo_bad_days;
+    mod host_faults;
+    mod kubo_faults;
     mod leader_death;
     mod linear;
     mod metrics;
     mod nemesis;
-    mod resting;
+    mod quiescence;
     mod rolling_restart;
     mod scrub;
     mod state_check;
@@ -91,8 +91,7 @@ mod files {
     mod downloads;
     mod drive;
     mod drive_clients;
-    mod evening;
-    mod keeping;
+    mod file_manager;
     mod listing;
     mod losses;
     mod merge;
@@ -100,6 +99,7 @@ mod files {
     mod page;
     mod private;
     mod resume;
+    mod retention;
     mod reverse_proxy;
     mod sequences;
     mod upgrade;
@@ -115,11 +115,11 @@ mod library {
 
 mod members {
     mod addresses;
-    mod belonging;
+    mod admission;
+    mod board_failures;
     mod cluster;
     mod founding;
     mod guard;
-    mod hard_days;
     mod membership;
     mod own_cluster;
     mod recover;
@@ -150,8 +150,8 @@ mod pins {
 mod public {
     mod announcing;
     mod archives;
-    mod bad_days;
     mod codecs;
+    mod faults;
     mod internet;
     mod moving_in;
     mod names;

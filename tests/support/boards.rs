@@ -157,8 +157,8 @@ impl Boards {
     }
 
     /// Somebody on board `n` who makes connections.
-    pub fn porter(&self, n: usize) -> Porter {
-        Porter::start(self.namespace(n))
+    pub fn porter(&self, n: usize) -> NamespaceDialer {
+        NamespaceDialer::start(self.namespace(n))
     }
 
     /// From now on nothing that board `from` sends to board `to` arrives, and `from` is not told: its packets go to a
@@ -217,7 +217,7 @@ impl Boards {
 /// Makes connections on a board for whoever is not on it: a socket stays in the network in which it was made, whoever
 /// uses it. Clone is cheap.
 #[derive(Clone)]
-pub struct Porter {
+pub struct NamespaceDialer {
     orders: std::sync::mpsc::Sender<Order>,
 }
 
@@ -227,9 +227,9 @@ type Order = (SocketAddr, std::sync::mpsc::SyncSender<std::io::Result<TcpStream>
 /// A connection on the same board is there at once or never.
 const CONNECT: Duration = Duration::from_secs(2);
 
-impl Porter {
+impl NamespaceDialer {
     /// A thread that lives on the board.
-    fn start(namespace: &str) -> Porter {
+    fn start(namespace: &str) -> NamespaceDialer {
         let entrance = std::fs::File::open(format!("/run/netns/{namespace}")).expect("a namespace");
         let (orders, taken) = std::sync::mpsc::channel::<Order>();
         std::thread::spawn(move || {
@@ -238,7 +238,7 @@ impl Porter {
                 let _ = reply.send(TcpStream::connect_timeout(&to, CONNECT));
             }
         });
-        Porter { orders }
+        NamespaceDialer { orders }
     }
 
     /// A connection to an address as it is on the board.

@@ -10,7 +10,7 @@ use tiny_http::{Header, Request, Response};
 
 /// How it behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Mood {
+pub enum DaemonBehaviour {
     /// As Kubo.
     Good,
     /// Something else answers on the port: a router's page, with status 200.
@@ -64,7 +64,7 @@ pub const STEPS: (u32, Duration) = (8, Duration::from_millis(500));
 /// What it has and was asked.
 #[derive(Default)]
 struct Store {
-    mood: Option<Mood>,
+    mood: Option<DaemonBehaviour>,
     pins: BTreeSet<String>,
     id: String,
     started: Option<String>,
@@ -97,7 +97,7 @@ pub fn free_port() -> SocketAddr {
 const THREADS: usize = 40;
 
 impl FakeKubo {
-    pub fn start(at: SocketAddr, mood: Mood) -> FakeKubo {
+    pub fn start(at: SocketAddr, mood: DaemonBehaviour) -> FakeKubo {
         let listener = super::wait_for("the port", Duration::from_secs(20), || {
             TcpListener::bind(at).map_err(|e| e.to_string())
         });
@@ -118,7 +118,7 @@ impl FakeKubo {
     }
 
     /// Behaves like this from now on.
-    pub fn turn(&self, mood: Mood) {
+    pub fn turn(&self, mood: DaemonBehaviour) {
         self.store().mood = Some(mood);
     }
 
@@ -179,26 +179,26 @@ impl Shared {
         };
         let pin = asked.strip_prefix("pin/add?");
         match (mood, pin) {
-            (Mood::Silent, _) => self.unanswered.lock().expect("lock").push(request),
-            (Mood::Cut, _) => {
+            (DaemonBehaviour::Silent, _) => self.unanswered.lock().expect("lock").push(request),
+            (DaemonBehaviour::Cut, _) => {
                 let half = "{\"Progress\":1}\n{\"Ci";
                 let _ = relay.cut_after(request, |request| pieces(request, relay, half, 1, Duration::ZERO));
             }
-            (Mood::EndlessLine, _) => {
+            (DaemonBehaviour::EndlessLine, _) => {
                 let _ = pieces(request, relay, &"x".repeat(16 << 10), u32::MAX, Duration::ZERO);
             }
-            (Mood::EndlessProgress, Some(_)) => {
+            (DaemonBehaviour::EndlessProgress, Some(_)) => {
                 let _ = pieces(request, relay, "{}\n{\"Progress\":0}\n", u32::MAX, Duration::ZERO);
             }
-            (Mood::Searching, Some(_)) => {
+            (DaemonBehaviour::Searching, Some(_)) => {
                 self.count(1);
                 let _ = pieces(request, relay, "{}\n", u32::MAX, Duration::from_millis(500));
                 self.count(-1);
             }
-            (Mood::Slow, Some(query)) => {
+            (DaemonBehaviour::Slow, Some(query)) => {
                 let _ = self.steps(request, &argument(query, "arg"));
             }
-            (Mood::TrailerError, Some(_)) => {
+            (DaemonBehaviour::TrailerError, Some(_)) => {
                 let mut out = request.into_writer();
                 let words = "pin: the content is gone";
                 let _ = write!(
@@ -209,8 +209,8 @@ impl Shared {
             }
             _ => {
                 let late = match asked.split('?').next() {
-                    Some("pin/add") if mood == Mood::Late => Some(LATE.0),
-                    Some("pin/rm") if mood == Mood::Late => Some(LATE.1),
+                    Some("pin/add") if mood == DaemonBehaviour::Late => Some(LATE.0),
+                    Some("pin/rm") if mood == DaemonBehaviour::Late => Some(LATE.1),
                     _ => None,
                 };
                 if let Some(late) = late {
@@ -264,22 +264,22 @@ fn argument(query: &str, name: &str) -> String {
 }
 
 /// Status and body.
-fn answer(url: &str, mood: Mood, store: &mut Store) -> (u16, String) {
+fn answer(url: &str, mood: DaemonBehaviour, store: &mut Store) -> (u16, String) {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let argument = |name: &str| argument(query, name);
     let pins = &mut store.pins;
     // Those that are bad in one thing only.
     let works = matches!(
         mood,
-        Mood::Good
-            | Mood::ShortList
-            | Mood::DiskFull
-            | Mood::TrailerError
-            | Mood::EndlessProgress
-            | Mood::Searching
-            | Mood::Slow
-            | Mood::Late
-            | Mood::Rusty
+        DaemonBehaviour::Good
+            | DaemonBehaviour::ShortList
+            | DaemonBehaviour::DiskFull
+            | DaemonBehaviour::TrailerError
+            | DaemonBehaviour::EndlessProgress
+            | DaemonBehaviour::Searching
+            | DaemonBehaviour::Slow
+            | DaemonBehaviour::Late
+            | DaemonBehaviour::Rusty
     );
     let cid = argument("arg");
     let (status, mut body) = match path.trim_start_matches("/api/v0/") {
@@ -289,7 +289,7 @@ fn answer(url: &str, mood: Mood, store: &mut Store) -> (u16, String) {
             None => (404, "404 page not found\n".to_owned()),
         },
         "repo/stat" => (200, r#"{"RepoSize":1000,"StorageMax":1000000000}"#.to_owned()),
-        "repo/gc" if mood == Mood::Rusty => {
+        "repo/gc" if mood == DaemonBehaviour::Rusty => {
             let line = |cid: &str| format!("{{\"Key\":{{\"/\":\"{cid}\"}}}}\n");
             let trouble = "{\"Key\":{},\"Error\":\"a block cannot be removed: input/output error\"}\n";
             (200, line(GARBAGE[0]) + trouble + &line(GARBAGE[1]))
@@ -301,13 +301,13 @@ fn answer(url: &str, mood: Mood, store: &mut Store) -> (u16, String) {
             (500, format!(r#"{{"Message":"path '{cid}' is not pinned","Code":0,"Type":"error"}}"#))
         }
         "pin/ls" if argument("type") == "direct" => (200, String::new()),
-        "pin/ls" if mood == Mood::ShortList && cid.is_empty() => (200, String::new()),
+        "pin/ls" if mood == DaemonBehaviour::ShortList && cid.is_empty() => (200, String::new()),
         "pin/ls" => {
             let asked = pins.iter().filter(|p| cid.is_empty() || **p == cid);
             (200, asked.map(|p| format!("{{\"Cid\":\"{p}\",\"Type\":\"recursive\"}}\n")).collect())
         }
         "pin/add" => {
-            if works && mood != Mood::DiskFull {
+            if works && mood != DaemonBehaviour::DiskFull {
                 pins.insert(cid.clone());
             }
             (200, format!("{{\"Progress\":1}}\n{{\"Pins\":[\"{cid}\"]}}\n"))
@@ -322,22 +322,22 @@ fn answer(url: &str, mood: Mood, store: &mut Store) -> (u16, String) {
     };
     let mut status = status;
     match mood {
-        Mood::Redirect => (status, body) = (302, String::new()),
-        Mood::HtmlError => {
+        DaemonBehaviour::Redirect => (status, body) = (302, String::new()),
+        DaemonBehaviour::HtmlError => {
             (status, body) = (500, "<html><body><h1>502 Bad Gateway</h1></body></html>".into())
         }
-        Mood::Html => {
+        DaemonBehaviour::Html => {
             (status, body) = (200, "<!DOCTYPE html><html><h1>Welcome to your router</h1></html>".into())
         }
-        Mood::HalfLines => {
+        DaemonBehaviour::HalfLines => {
             status = 200;
             body = "{\"Progress\":1}\n{\"Ci".into();
         }
-        Mood::WrongShape => (status, body) = (200, "[17, {\"Pins\": 3}]\n".into()),
-        Mood::Broken => {
+        DaemonBehaviour::WrongShape => (status, body) = (200, "[17, {\"Pins\": 3}]\n".into()),
+        DaemonBehaviour::Broken => {
             (status, body) = (500, r#"{"Message":"the datastore is on fire","Code":0,"Type":"error"}"#.into())
         }
-        Mood::DiskFull if path.ends_with("pin/add") => {
+        DaemonBehaviour::DiskFull if path.ends_with("pin/add") => {
             let words =
                 r#"{"Message":"pin: write /repo/blocks/x: no space left on device","Code":0,"Type":"error"}"#;
             (status, body) = (500, words.into());
@@ -347,12 +347,12 @@ fn answer(url: &str, mood: Mood, store: &mut Store) -> (u16, String) {
     (status, body)
 }
 
-fn respond(request: Request, mood: Mood, status: u16, body: String) {
+fn respond(request: Request, mood: DaemonBehaviour, status: u16, body: String) {
     let header = |name: &str, value: &str| Header::from_bytes(name, value).expect("a header");
-    let html = matches!(mood, Mood::Html | Mood::HtmlError);
+    let html = matches!(mood, DaemonBehaviour::Html | DaemonBehaviour::HtmlError);
     let kind = header("Content-Type", if html { "text/html" } else { "application/json" });
     let mut response = Response::from_string(body).with_status_code(status).with_header(kind);
-    if mood == Mood::Redirect {
+    if mood == DaemonBehaviour::Redirect {
         response.add_header(header("Location", "http://127.0.0.1:1/login"));
     }
     let _ = request.respond(response);

@@ -67,8 +67,8 @@ impl Peer {
     /// Runs a command that must fail with these words.
     pub fn refuses(&self, args: &[&str], words: &str) {
         let output = self.ctl(args);
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(!output.status.success() && said.contains(words), "{args:?}: {said}");
+        let message = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!output.status.success() && message.contains(words), "{args:?}: {message}");
     }
 }
 

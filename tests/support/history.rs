@@ -20,10 +20,10 @@
 //! Calls and answers are numbered by one counter, taken before the request is sent and after the answer was read, so
 //! that "ended before the other began" is never claimed wrongly.
 
-use super::boards::Porter;
+use super::boards::NamespaceDialer;
 use super::dice::Dice;
 use super::http::{multipart, send_over, Answer};
-use super::linear::{Name, Operation, What};
+use super::linear::{Name, Operation, OperationKind};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -42,10 +42,10 @@ const KEEPER: Duration = Duration::from_millis(5);
 
 /// Where an API is served.
 #[derive(Clone)]
-pub struct Door {
+pub struct ApiEndpoint {
     pub address: SocketAddr,
     /// Who makes connections there, when that is another network.
-    pub porter: Option<Porter>,
+    pub porter: Option<NamespaceDialer>,
 }
 
 /// Why there is no answer.
@@ -57,7 +57,7 @@ pub enum Silence {
     Cut(String),
 }
 
-impl Door {
+impl ApiEndpoint {
     /// One request over a connection of its own.
     pub fn ask(&self, method: &str, path: &str, limit: Duration) -> Result<Answer, Silence> {
         self.ask_with(method, path, limit, None)
@@ -112,12 +112,13 @@ impl Register {
     /// after every other write had been.
     pub fn outcome(&self) -> Option<Option<Name>> {
         let history = self.history();
-        let writes: Vec<&Operation> = history.iter().filter(|o| !matches!(o.what, What::Read(_))).collect();
+        let writes: Vec<&Operation> =
+            history.iter().filter(|o| !matches!(o.what, OperationKind::Read(_))).collect();
         let (last, others) = writes.split_last()?;
         let clear = writes.iter().all(|w| w.what.is_sure()) && others.iter().all(|w| w.end < last.call);
         match last.what {
-            What::Pin(name) if clear => Some(Some(name)),
-            What::Unpin(_) if clear => Some(None),
+            OperationKind::Pin(name) if clear => Some(Some(name)),
+            OperationKind::Unpin(_) if clear => Some(None),
             _ => None,
         }
     }
@@ -125,7 +126,7 @@ impl Register {
 
 /// What a client wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum PlannedCall {
     Pin,
     Unpin,
     /// Up to date.
@@ -151,7 +152,7 @@ pub struct Tally {
 
 /// What the clients share.
 pub struct Load {
-    doors: Vec<Door>,
+    endpoints: Vec<ApiEndpoint>,
     clock: AtomicU64,
     names: AtomicU32,
     in_use: Mutex<Vec<Arc<Register>>>,
@@ -180,9 +181,9 @@ pub fn content_of(file: &serde_json::Value) -> Option<String> {
 
 impl Load {
     /// Nobody works yet.
-    pub fn new(doors: Vec<Door>) -> Load {
+    pub fn new(listeners: Vec<ApiEndpoint>) -> Load {
         let load = Load {
-            doors,
+            endpoints: listeners,
             clock: AtomicU64::new(1),
             names: AtomicU32::new(1),
             in_use: Mutex::default(),
@@ -225,13 +226,13 @@ impl Load {
     pub fn client(&self, number: u32, peer: usize, mut dice: Dice) {
         while !self.stop.load(Ordering::Relaxed) {
             let register = self.register(&mut dice);
-            let wish = match dice.below(20) {
-                0..=6 => Wish::Pin,
-                7..=10 => Wish::Unpin,
-                11..=17 => Wish::Read,
-                _ => Wish::Local,
+            let planned = match dice.below(20) {
+                0..=6 => PlannedCall::Pin,
+                7..=10 => PlannedCall::Unpin,
+                11..=17 => PlannedCall::Read,
+                _ => PlannedCall::Local,
             };
-            if !self.perform(number, peer, &register, wish) {
+            if !self.perform(number, peer, &register, planned) {
                 std::thread::sleep(PAUSE);
             }
         }
@@ -245,36 +246,36 @@ impl Load {
                 return;
             }
             let register = self.another();
-            let pinned = self.perform(number, peer, &register, Wish::Pin);
-            let done = pinned && (turn % 2 == 0 || self.perform(number, peer, &register, Wish::Unpin));
+            let pinned = self.perform(number, peer, &register, PlannedCall::Pin);
+            let done = pinned && (turn % 2 == 0 || self.perform(number, peer, &register, PlannedCall::Unpin));
             std::thread::sleep(if done { KEEPER } else { PAUSE });
         }
     }
 
     /// Does one operation and writes it down. Whether it was answered.
-    pub fn perform(&self, client: u32, peer: usize, register: &Register, wish: Wish) -> bool {
-        let name = if wish == Wish::Pin { self.names.fetch_add(1, Ordering::Relaxed) } else { 0 };
+    pub fn perform(&self, client: u32, peer: usize, register: &Register, planned: PlannedCall) -> bool {
+        let name = if planned == PlannedCall::Pin { self.names.fetch_add(1, Ordering::Relaxed) } else { 0 };
         let cid = &register.cid;
         let is_file = register.is_file;
-        let (method, path) = match wish {
-            Wish::Pin if is_file => (
+        let (method, path) = match planned {
+            PlannedCall::Pin if is_file => (
                 "POST",
                 format!("/add?into=/&name={cid}&taken=replace&inline=true&raw-leaves=true&local=true"),
             ),
-            Wish::Unpin if is_file => ("DELETE", format!("/files/{cid}")),
-            Wish::Read if is_file => ("GET", format!("/files/{cid}?format=stat&consistency=strong")),
-            Wish::Local if is_file => ("GET", format!("/files/{cid}?format=stat")),
-            Wish::Pin => ("POST", format!("/pins/{cid}?name=v{name}")),
-            Wish::Unpin => ("DELETE", format!("/pins/{cid}")),
-            Wish::Read => ("GET", format!("/allocations/{cid}?consistency=strong")),
-            Wish::Local => ("GET", format!("/allocations/{cid}")),
+            PlannedCall::Unpin if is_file => ("DELETE", format!("/files/{cid}")),
+            PlannedCall::Read if is_file => ("GET", format!("/files/{cid}?format=stat&consistency=strong")),
+            PlannedCall::Local if is_file => ("GET", format!("/files/{cid}?format=stat")),
+            PlannedCall::Pin => ("POST", format!("/pins/{cid}?name=v{name}")),
+            PlannedCall::Unpin => ("DELETE", format!("/pins/{cid}")),
+            PlannedCall::Read => ("GET", format!("/allocations/{cid}?consistency=strong")),
+            PlannedCall::Local => ("GET", format!("/allocations/{cid}")),
         };
         let (call, asked) = (self.clock.fetch_add(1, Ordering::SeqCst), Instant::now());
-        let answer = self.doors[peer].ask_with(
+        let answer = self.endpoints[peer].ask_with(
             method,
             &path,
             PATIENCE,
-            (is_file && wish == Wish::Pin).then(|| format!("v{name}")),
+            (is_file && planned == PlannedCall::Pin).then(|| format!("v{name}")),
         );
         let (end, now) = (self.clock.fetch_add(1, Ordering::SeqCst), Instant::now());
         let operation = |what| Operation { client, call, end, what };
@@ -290,7 +291,7 @@ impl Load {
                     }
                 });
                 let shown = value.and_then(|value| value.strip_prefix('v')?.parse().ok());
-                if shown.is_none() || wish == Wish::Pin && shown != Some(name) {
+                if shown.is_none() || planned == PlannedCall::Pin && shown != Some(name) {
                     lock(&self.odd).push(format!("{method} {path}: {}", answer.text()));
                     return false;
                 }
@@ -298,7 +299,7 @@ impl Load {
             }
             Ok(answer)
                 if answer.status == 404
-                    && wish != Wish::Pin
+                    && planned != PlannedCall::Pin
                     && answer.text().contains(if is_file {
                         "no file or folder"
                     } else {
@@ -308,36 +309,36 @@ impl Load {
                 None
             }
             Ok(answer) if answer.status < 500 && !(is_file && answer.status == 409) => {
-                let said = format!("{method} {path}: {} {}", answer.status, answer.text());
-                lock(&self.odd).push(said);
+                let message = format!("{method} {path}: {} {}", answer.status, answer.text());
+                lock(&self.odd).push(message);
                 return false;
             }
             Err(Silence::Closed) => return false,
             unanswered => {
                 count(if unanswered.is_ok() { &self.tally.refused } else { &self.tally.cut });
-                let what = match wish {
-                    Wish::Pin => What::MaybePin(name),
-                    Wish::Unpin => What::MaybeUnpin,
-                    Wish::Read | Wish::Local => return false,
+                let what = match planned {
+                    PlannedCall::Pin => OperationKind::MaybePin(name),
+                    PlannedCall::Unpin => OperationKind::MaybeUnpin,
+                    PlannedCall::Read | PlannedCall::Local => return false,
                 };
                 count(&self.tally.unanswered);
                 lock(&register.operations).push(operation(what));
                 return false;
             }
         };
-        let what = match wish {
-            Wish::Pin => What::Pin(name),
-            Wish::Unpin => What::Unpin(seen),
-            Wish::Read => What::Read(seen),
-            Wish::Local => {
+        let what = match planned {
+            PlannedCall::Pin => OperationKind::Pin(name),
+            PlannedCall::Unpin => OperationKind::Unpin(seen),
+            PlannedCall::Read => OperationKind::Read(seen),
+            PlannedCall::Local => {
                 count(&self.tally.local);
-                lock(&register.local).push(operation(What::Read(seen)));
+                lock(&register.local).push(operation(OperationKind::Read(seen)));
                 return true;
             }
         };
         count(&self.tally.answered);
         lock(&register.operations).push(operation(what));
-        if wish != Wish::Read {
+        if planned != PlannedCall::Read {
             lock(&self.served).push((asked, now));
         }
         true
@@ -376,9 +377,10 @@ impl Load {
 /// The name in a local read must have been written by somebody who had begun before the read ended.
 pub fn from_nowhere(history: &[Operation], local: &[Operation]) -> Vec<Operation> {
     let written = |read: &Operation, name| {
-        let by = |o: &&Operation| matches!(o.what, What::Pin(n) | What::MaybePin(n) if n == name);
+        let by = |o: &&Operation| matches!(o.what, OperationKind::Pin(n) | OperationKind::MaybePin(n) if n == name);
         history.iter().find(by).is_some_and(|write| write.call < read.end)
     };
-    let bad = |read: &&Operation| matches!(read.what, What::Read(Some(name)) if !written(read, name));
+    let bad =
+        |read: &&Operation| matches!(read.what, OperationKind::Read(Some(name)) if !written(read, name));
     local.iter().filter(bad).copied().collect()
 }

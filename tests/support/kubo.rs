@@ -153,16 +153,17 @@ impl KuboDaemon {
 
     /// Starts the daemon on its repository and waits until its API listens.
     pub fn run(&mut self) {
-        let said = self.folder().join("api");
+        let message = self.folder().join("api");
         // What a killed daemon left behind must not be taken for the new one's.
-        let _ = std::fs::remove_file(&said);
+        let _ = std::fs::remove_file(&message);
         let mut daemon = self.command();
         daemon.arg("daemon").stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = daemon.spawn().expect("ipfs daemon");
         let deadline = Instant::now() + START_LIMIT;
         let api: Multiaddr = loop {
             // The file appears when the API listens.
-            if let Some(address) = std::fs::read_to_string(&said).ok().and_then(|t| t.trim().parse().ok()) {
+            if let Some(address) = std::fs::read_to_string(&message).ok().and_then(|t| t.trim().parse().ok())
+            {
                 break address;
             }
             assert!(child.try_wait().expect("wait").is_none(), "the daemon ended at once");

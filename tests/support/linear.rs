@@ -30,7 +30,7 @@ pub type Name = u32;
 
 /// What was asked and answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum OperationKind {
     /// A pin that was acknowledged.
     Pin(Name),
     /// An unpin that was answered: with what it removed, or that nothing was pinned.
@@ -43,26 +43,26 @@ pub enum What {
     MaybeUnpin,
 }
 
-impl What {
+impl OperationKind {
     /// Whether it was answered.
     pub fn is_sure(self) -> bool {
-        !matches!(self, What::MaybePin(_) | What::MaybeUnpin)
+        !matches!(self, OperationKind::MaybePin(_) | OperationKind::MaybeUnpin)
     }
 
     /// The register after it; `None` when this answer is not that of a register in this state.
     fn apply(self, state: Option<Name>) -> Option<Option<Name>> {
         match self {
-            What::Pin(name) | What::MaybePin(name) => Some(Some(name)),
-            What::MaybeUnpin => Some(None),
-            What::Unpin(removed) => (removed == state).then_some(None),
-            What::Read(seen) => (seen == state).then_some(state),
+            OperationKind::Pin(name) | OperationKind::MaybePin(name) => Some(Some(name)),
+            OperationKind::MaybeUnpin => Some(None),
+            OperationKind::Unpin(removed) => (removed == state).then_some(None),
+            OperationKind::Read(seen) => (seen == state).then_some(state),
         }
     }
 
     /// The name that an answer shows.
     fn shows(self) -> Option<Name> {
         match self {
-            What::Unpin(seen) | What::Read(seen) => seen,
+            OperationKind::Unpin(seen) | OperationKind::Read(seen) => seen,
             _ => None,
         }
     }
@@ -78,7 +78,7 @@ pub struct Operation {
     /// When its answer was there; without meaning for one without an answer.
     pub end: u64,
     /// What it was.
-    pub what: What,
+    pub what: OperationKind,
 }
 
 /// The answer.
@@ -189,10 +189,10 @@ impl Set {
 /// Checks the history of one CID that nobody had pinned before, trying at most `effort` states.
 pub fn check(history: &[Operation], effort: usize) -> Verdict {
     let shown: HashSet<Name> = history.iter().filter_map(|o| o.what.shows()).collect();
-    let unseen = |what| matches!(what, What::MaybePin(name) if !shown.contains(&name));
+    let unseen = |what| matches!(what, OperationKind::MaybePin(name) if !shown.contains(&name));
     let left_out: HashSet<usize> = (0..history.len()).filter(|i| unseen(history[*i].what)).collect();
     let mut unpins: Vec<usize> =
-        (0..history.len()).filter(|i| history[*i].what == What::MaybeUnpin).collect();
+        (0..history.len()).filter(|i| history[*i].what == OperationKind::MaybeUnpin).collect();
     unpins.sort_by_key(|i| history[*i].call);
 
     let mut timeline = Timeline::of(history, &left_out);
@@ -206,7 +206,7 @@ pub fn check(history: &[Operation], effort: usize) -> Verdict {
     while open > 0 {
         if let Some((i, false)) = timeline.event(node) {
             let what = history[i].what;
-            let in_turn = what != What::MaybeUnpin
+            let in_turn = what != OperationKind::MaybeUnpin
                 || unpins.iter().find(|u| !done.has(**u)).is_some_and(|first| *first == i);
             // Something that may as well not have happened need not be placed where it changes nothing.
             let after = what.apply(state).filter(|after| in_turn && (what.is_sure() || *after != state));

@@ -16,7 +16,7 @@ use super::cluster::{is_root, Peer, SECRET};
 use super::dice::Dice;
 use super::disk::SmallDisk;
 use super::executable::executable;
-use super::history::{Door, Load, Silence, Wish};
+use super::history::{ApiEndpoint, Load, PlannedCall, Silence};
 use super::{skip, wait_for};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ const EXTRA: u32 = 900;
 
 /// To whom something is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whom {
+pub enum FaultTarget {
     Anyone,
     Leader,
     /// A majority.
@@ -79,26 +79,26 @@ pub enum Cut {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// kill -9, and a start after a while.
-    Kill(Whom),
+    Kill(FaultTarget),
     /// kill -9, and again while it starts.
     KillTwice,
     /// SIGSTOP for longer than an election takes.
-    Pause(Whom),
+    Pause(FaultTarget),
     /// The leader sleeps, another one takes over and is written to, and the old one is read the moment it wakes.
     StaleRead,
     Partition(Cut),
     /// No byte is free on a peer's disk.
     FullDisk,
     /// SIGTERM, by which a leader hands over.
-    Stop(Whom),
+    Stop(FaultTarget),
 }
 
 impl Fault {
     /// Kills in it.
     fn kills(self, peers: usize) -> usize {
         match self {
-            Fault::Kill(Whom::All) => peers,
-            Fault::Kill(Whom::Most) => peers / 2 + 1,
+            Fault::Kill(FaultTarget::All) => peers,
+            Fault::Kill(FaultTarget::Most) => peers / 2 + 1,
             Fault::Kill(_) => 1,
             Fault::KillTwice => 2,
             _ => 0,
@@ -108,36 +108,40 @@ impl Fault {
 
 /// What is done once in every round.
 const ROUND: [Fault; 16] = [
-    Fault::Kill(Whom::Leader),
-    Fault::Kill(Whom::Leader),
-    Fault::Kill(Whom::Anyone),
-    Fault::Kill(Whom::Most),
-    Fault::Kill(Whom::All),
+    Fault::Kill(FaultTarget::Leader),
+    Fault::Kill(FaultTarget::Leader),
+    Fault::Kill(FaultTarget::Anyone),
+    Fault::Kill(FaultTarget::Most),
+    Fault::Kill(FaultTarget::All),
     Fault::KillTwice,
-    Fault::Pause(Whom::Leader),
-    Fault::Pause(Whom::Most),
+    Fault::Pause(FaultTarget::Leader),
+    Fault::Pause(FaultTarget::Most),
     Fault::StaleRead,
     Fault::Partition(Cut::Leader),
     Fault::Partition(Cut::Minority),
     Fault::Partition(Cut::LeaderUnheard),
     Fault::FullDisk,
-    Fault::Stop(Whom::Leader),
+    Fault::Stop(FaultTarget::Leader),
     // Two that differ from round to round.
     Fault::Partition(Cut::OneWire),
-    Fault::Stop(Whom::Anyone),
+    Fault::Stop(FaultTarget::Anyone),
 ];
 const IN_TURN: [[Fault; 2]; 3] = [
-    [Fault::Partition(Cut::OneWire), Fault::Stop(Whom::Anyone)],
-    [Fault::Partition(Cut::LeaderDeaf), Fault::Pause(Whom::Anyone)],
+    [Fault::Partition(Cut::OneWire), Fault::Stop(FaultTarget::Anyone)],
+    [Fault::Partition(Cut::LeaderDeaf), Fault::Pause(FaultTarget::Anyone)],
     [Fault::Partition(Cut::Chain), Fault::FullDisk],
 ];
 
 /// What is done instead where few kills are wanted.
-const SHORT_ROUND: [Fault; 4] =
-    [Fault::Kill(Whom::Leader), Fault::Kill(Whom::All), Fault::StaleRead, Fault::Partition(Cut::Leader)];
+const SHORT_ROUND: [Fault; 4] = [
+    Fault::Kill(FaultTarget::Leader),
+    Fault::Kill(FaultTarget::All),
+    Fault::StaleRead,
+    Fault::Partition(Cut::Leader),
+];
 
 /// A shuffled deck with at least this many kills.
-pub fn deck(dice: &mut Dice, arena: &Arena, kills: usize) -> Vec<Fault> {
+pub fn deck(dice: &mut Dice, arena: &NemesisCluster, kills: usize) -> Vec<Fault> {
     let (mut deck, mut planned, mut rounds) = (Vec::new(), 0, 0);
     let kills_in = |round: &[Fault]| round.iter().map(|f| f.kills(arena.peers.len())).sum::<usize>();
     while planned < kills {
@@ -156,7 +160,7 @@ pub fn deck(dice: &mut Dice, arena: &Arena, kills: usize) -> Vec<Fault> {
 
 /// What was done, and how long it was felt.
 #[derive(Default)]
-pub struct Done {
+pub struct InjectedFault {
     pub kills: usize,
     /// Kills that cut a request under way.
     pub hits: usize,
@@ -178,38 +182,38 @@ pub struct Done {
 }
 
 /// The peers of one run. They end before their disks do, and these before the boards.
-pub struct Arena {
+pub struct NemesisCluster {
     pub peers: Vec<Peer>,
     programs: Vec<PathBuf>,
     /// Where each peer's API is.
-    pub doors: Vec<Door>,
+    pub endpoints: Vec<ApiEndpoint>,
     disks: Vec<SmallDisk>,
     boards: Option<Boards>,
     _folder: Option<tempfile::TempDir>,
-    pub done: Done,
+    pub done: InjectedFault,
 }
 
-impl Arena {
+impl NemesisCluster {
     /// Whether the peers have networks and disks of their own.
     pub fn has_boards(&self) -> bool {
         self.boards.is_some()
     }
 
     /// A cluster of so many peers.
-    pub fn new(count: usize) -> Arena {
+    pub fn new(count: usize) -> NemesisCluster {
         let boards = if is_root() { Boards::new(count) } else { None };
         let folder = boards.is_none().then(|| tempfile::tempdir().expect("a folder"));
         if boards.is_none() {
             skip("without root and `ip` there are no cut networks and no full disks, only kills and pauses");
         }
-        let mut arena = Arena {
+        let mut arena = NemesisCluster {
             peers: Vec::new(),
             programs: Vec::new(),
-            doors: Vec::new(),
+            endpoints: Vec::new(),
             disks: Vec::new(),
             boards,
             _folder: folder,
-            done: Done::default(),
+            done: InjectedFault::default(),
         };
         for n in 1..=count {
             let home = match (&arena.boards, &arena._folder) {
@@ -246,7 +250,7 @@ impl Arena {
             super::write_script(&program, &script);
             let address = peer.rest();
             let porter = arena.boards.as_ref().map(|b| b.porter(n));
-            arena.doors.push(Door { address, porter });
+            arena.endpoints.push(ApiEndpoint { address, porter });
             arena.peers.push(peer);
             arena.programs.push(program);
         }
@@ -268,14 +272,14 @@ impl Arena {
 
     /// The whole answer to a GET that must succeed, line by line.
     pub fn lines(&self, peer: usize, path: &str) -> Vec<Value> {
-        let answer = self.doors[peer].ask("GET", path, RECOVERY).expect("an answer");
+        let answer = self.endpoints[peer].ask("GET", path, RECOVERY).expect("an answer");
         assert_eq!(answer.status, 200, "{path}: {}", answer.text());
         answer.text().lines().map(|l| serde_json::from_str(l).expect("JSON")).collect()
     }
 
     /// What a peer knows of the leader; `None` when it does not answer.
     pub fn health(&self, peer: usize) -> Option<Value> {
-        let answer = self.doors[peer].ask("GET", "/health/consensus", ASK).ok()?;
+        let answer = self.endpoints[peer].ask("GET", "/health/consensus", ASK).ok()?;
         serde_json::from_slice(&answer.body).ok()
     }
 
@@ -302,14 +306,14 @@ impl Arena {
         (0..self.peers.len()).collect()
     }
 
-    fn victims(&mut self, whom: Whom, dice: &mut Dice) -> Vec<usize> {
+    fn victims(&mut self, whom: FaultTarget, dice: &mut Dice) -> Vec<usize> {
         let mut all = self.all();
         match whom {
-            Whom::Leader => vec![self.leader(&all)],
-            Whom::All => all,
-            Whom::Anyone | Whom::Most => {
+            FaultTarget::Leader => vec![self.leader(&all)],
+            FaultTarget::All => all,
+            FaultTarget::Anyone | FaultTarget::Most => {
                 dice.shuffle(&mut all);
-                all.truncate(if whom == Whom::Most { self.peers.len() / 2 + 1 } else { 1 });
+                all.truncate(if whom == FaultTarget::Most { self.peers.len() / 2 + 1 } else { 1 });
                 all
             }
         }
@@ -365,9 +369,9 @@ impl Arena {
 
     /// Waits until every peer works: a strong read at each is answered.
     pub fn recover(&mut self, since: Instant, fault: Fault) {
-        for (n, door) in self.doors.clone().iter().enumerate() {
+        for (n, listener) in self.endpoints.clone().iter().enumerate() {
             wait_for(&format!("a strong read at p{} after {fault:?}", n + 1), RECOVERY, || {
-                match door.ask("GET", "/id?consistency=strong", RECOVERY) {
+                match listener.ask("GET", "/id?consistency=strong", RECOVERY) {
                     Ok(answer) if answer.status == 200 => Ok(()),
                     Ok(answer) => Err(format!("{}\n{}", answer.text(), self.report())),
                     Err(Silence::Cut(why)) => Err(format!("{why}\n{}", self.report())),
@@ -395,7 +399,7 @@ impl Arena {
                 self.restart(&victims);
             }
             Fault::KillTwice => {
-                let victims = self.victims(Whom::Anyone, dice);
+                let victims = self.victims(FaultTarget::Anyone, dice);
                 self.kill(load, &victims);
                 self.spawn(victims[0]);
                 std::thread::sleep(dice.millis(0, 250));
@@ -449,9 +453,9 @@ impl Arena {
         self.feel(load, now, Fault::StaleRead);
         let register = load.register(dice);
         wait_for("a write at the new leader", RECOVERY, || {
-            load.perform(EXTRA, leader, &register, Wish::Pin).then_some(()).ok_or_else(String::new)
+            load.perform(EXTRA, leader, &register, PlannedCall::Pin).then_some(()).ok_or_else(String::new)
         });
-        let read = |reader: u32| load.perform(EXTRA + 1 + reader, asleep, &register, Wish::Read);
+        let read = |reader: u32| load.perform(EXTRA + 1 + reader, asleep, &register, PlannedCall::Read);
         let peer = &self.peers[asleep];
         let woken = std::thread::scope(|scope| {
             // Some have asked before it wakes, and some ask as it does.
@@ -506,7 +510,7 @@ impl Arena {
     }
 
     fn full_disk(&mut self, load: &Load, dice: &mut Dice) {
-        let whom = *dice.pick(&[Whom::Leader, Whom::Anyone]);
+        let whom = *dice.pick(&[FaultTarget::Leader, FaultTarget::Anyone]);
         let victim = self.victims(whom, dice)[0];
         self.disks[victim].fill_to(0);
         self.done.full += 1;
@@ -514,9 +518,9 @@ impl Arena {
         std::thread::sleep(dice.millis(500, 1_500));
         self.disks[victim].make_room();
         // It goes on by itself, or has ended or is about to, with the reason.
-        let door = self.doors[victim].clone();
+        let listener = self.endpoints[victim].clone();
         let running = wait_for("a peer after its full disk", RECOVERY, || {
-            let works = door.ask("GET", "/id?consistency=strong", ASK);
+            let works = listener.ask("GET", "/id?consistency=strong", ASK);
             match (self.peers[victim].is_running(), works) {
                 (false, _) => Ok(false),
                 (true, Ok(answer)) if answer.status == 200 => Ok(true),

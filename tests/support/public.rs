@@ -55,10 +55,10 @@ impl Peer {
     pub fn says(&self, args: &[&str], words: &str) {
         wait_for(words, 2 * PATIENCE, || {
             let output = self.ctl(args);
-            let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             // Each attempt is a process.
-            std::thread::sleep(std::time::Duration::from_millis(if said.contains(words) { 0 } else { 200 }));
-            said.contains(words).then_some(()).ok_or(said)
+            std::thread::sleep(std::time::Duration::from_millis(if text.contains(words) { 0 } else { 200 }));
+            text.contains(words).then_some(()).ok_or(text)
         });
     }
 
@@ -71,7 +71,7 @@ impl Peer {
 }
 
 #[derive(Default)]
-struct Heard {
+struct BitswapLog {
     wants: HashSet<Cid>,
     /// Whether the block came.
     answers: HashMap<Cid, bool>,
@@ -80,7 +80,7 @@ struct Heard {
 /// A node that has no blocks, and notes all that it is told over Bitswap.
 pub struct Stranger {
     pub host: Host,
-    heard: Arc<Mutex<Heard>>,
+    heard: Arc<Mutex<BitswapLog>>,
     _listening: smol::Task<()>,
 }
 
@@ -106,7 +106,7 @@ impl Stranger {
         };
         strangers.limiter.allow(([127, 0, 0, 1], 0).into());
         let host = block_on(Box::pin(Host::start_among(config, Some(&strangers)))).expect("a host");
-        let (streams, heard) = (host.accept(PROTOCOL).expect("Bitswap"), Arc::<Mutex<Heard>>::default());
+        let (streams, heard) = (host.accept(PROTOCOL).expect("Bitswap"), Arc::<Mutex<BitswapLog>>::default());
         let (notes, liar) = (heard.clone(), lies.then(|| host.clone()));
         let listening = spawn(async move {
             while let Ok((peer, stream)) = streams.recv().await {
@@ -159,7 +159,7 @@ async fn send(host: &Host, peer: PeerId, message: Bytes) -> pinfold_base::Result
 async fn listen(
     peer: PeerId,
     mut stream: Stream,
-    heard: Arc<Mutex<Heard>>,
+    heard: Arc<Mutex<BitswapLog>>,
     liar: Option<Host>,
 ) -> pinfold_base::Result<()> {
     while let Some(length) = wire::read_length(&mut stream).await? {

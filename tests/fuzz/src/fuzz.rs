@@ -61,8 +61,8 @@ mod fuzzer {
     }
 
     /// Prints the paths as libFuzzer's `-seed_inputs` takes them.
-    fn write_mutants(target: &Target, wish: &str) -> Result<(), Box<dyn std::error::Error>> {
-        let [count, seed, folder] = wish.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+    fn write_mutants(target: &Target, requested: &str) -> Result<(), Box<dyn std::error::Error>> {
+        let [count, seed, folder] = requested.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             return Err("PINFOLD_FUZZ_MUTANTS must be COUNT SEED FOLDER".into());
         };
         let files = mutants::write(target, count.parse()?, seed.parse()?, Path::new(folder))?;
@@ -86,8 +86,8 @@ mod fuzzer {
             eprintln!("PINFOLD_FUZZ names no target ({name:?}); `list` lists them");
             std::process::exit(2);
         };
-        if let Ok(wish) = std::env::var("PINFOLD_FUZZ_MUTANTS") {
-            write_mutants(target, &wish).expect("the mutants are written");
+        if let Ok(requested) = std::env::var("PINFOLD_FUZZ_MUTANTS") {
+            write_mutants(target, &requested).expect("the mutants are written");
             std::process::exit(0);
         }
         let _ = CHOSEN.set(target);

@@ -25,8 +25,8 @@ pub fn call(cluster: &Cluster, data: &[u8]) {
         }
         bytes.extend([0, 0, 0, 0, 1]);
     }
-    let said = block_on(rpc::fuzz::raw_call(&cluster.local().rpc, &bytes));
-    if let Some(said) = said {
-        assert!(said.iter().all(|frame| frame.len() <= rpc::MAX_FRAME));
+    let message = block_on(rpc::fuzz::raw_call(&cluster.local().rpc, &bytes));
+    if let Some(message) = message {
+        assert!(message.iter().all(|frame| frame.len() <= rpc::MAX_FRAME));
     }
 }

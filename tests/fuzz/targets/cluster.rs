@@ -205,9 +205,10 @@ pub(super) fn founding(data: &[u8]) {
                 founding.heard(now, &to, &kind, Ok(answer))
             }
             _ => {
-                let (kind, said) = (ask_kind(&mut input), answer(&mut input));
-                let said = if input.below(8) == 0 { Err("it did not answer".to_owned()) } else { Ok(said) };
-                founding.heard(now, &from, &kind, said)
+                let (kind, printed) = (ask_kind(&mut input), answer(&mut input));
+                let printed =
+                    if input.below(8) == 0 { Err("it did not answer".to_owned()) } else { Ok(printed) };
+                founding.heard(now, &from, &kind, printed)
             }
         };
         asked.extend(mail.into_iter().map(|(to, ask)| (to, ask.kind)));

@@ -76,14 +76,18 @@ pub(super) fn names(data: &[u8]) {
         }
         3 => {
             if let Ok(wait) = duration(&text) {
-                let said = format_duration(wait);
-                assert_eq!(duration(&said).expect("read again"), wait, "{text:?} became {said}");
+                let message = format_duration(wait);
+                assert_eq!(duration(&message).expect("read again"), wait, "{text:?} became {message}");
             }
         }
         4 => {
             if let Ok(time) = Timestamp::parse(&text) {
-                let said = time.to_string();
-                assert_eq!(Timestamp::parse(&said).expect("read again"), time, "{text:?} became {said}");
+                let message = time.to_string();
+                assert_eq!(
+                    Timestamp::parse(&message).expect("read again"),
+                    time,
+                    "{text:?} became {message}"
+                );
                 let _ = (time.plain(), time.unix_nanos(), time.plus(std::time::Duration::MAX));
             }
         }

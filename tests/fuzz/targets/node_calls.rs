@@ -19,8 +19,8 @@ pub fn calls(data: &[u8]) {
     let components: Vec<&str> = path.split('/').collect();
     if let Ok(path) = Path::parse(path) {
         assert!(!path.name().is_empty());
-        let said = format!("/{}/{}/{}", path.namespace, path.root, path.segments.join("/"));
-        assert_eq!(Path::parse(&said).expect("read again"), path);
+        let message = format!("/{}/{}/{}", path.namespace, path.root, path.segments.join("/"));
+        assert_eq!(Path::parse(&message).expect("read again"), path);
     }
     assert!(pairs(query).count() <= super::MAX_PAIRS);
     let _ = base_of(path);

@@ -11,19 +11,19 @@ use testkit::fuzz::pieces;
 
 /// What a stream says: the method, the frames, and how it ends.
 #[derive(Debug, PartialEq)]
-struct Said {
+struct Message {
     method: Option<String>,
     frames: Vec<Result<Bytes, Result<(), Error>>>,
     end: String,
 }
 
 /// Reads a stream whose pieces arrive one by one; the watcher looks at it in between when `watched`.
-fn listen(pieces: &[Bytes], watched: bool) -> Said {
+fn listen(pieces: &[Bytes], watched: bool) -> Message {
     let (mut far, near) = pipe::pipe();
     let mut channel = FrameChannel::new(FrameTransport::Local(near));
     let waker = noop_waker();
     let mut cx = Context::from_waker(&waker);
-    let mut said = Said { method: None, frames: Vec::new(), end: String::new() };
+    let mut text = Message { method: None, frames: Vec::new(), end: String::new() };
     let mut rest = pieces.iter();
     let mut next = rest.next();
     loop {
@@ -39,11 +39,11 @@ fn listen(pieces: &[Bytes], watched: bool) -> Said {
             let _ = channel.poll_watch(&mut cx);
         }
         loop {
-            let error = if said.method.is_none() {
+            let error = if text.method.is_none() {
                 match channel.poll_method(&mut cx) {
                     Poll::Ready(Ok(method)) => {
                         assert!((1..=METHOD_MAX).contains(&method.len()));
-                        said.method = Some(method);
+                        text.method = Some(method);
                         continue;
                     }
                     Poll::Ready(Err(error)) => error,
@@ -53,22 +53,22 @@ fn listen(pieces: &[Bytes], watched: bool) -> Said {
                 match channel.poll_frame(&mut cx) {
                     Poll::Ready(Ok(Frame::Data(bytes))) => {
                         assert!(bytes.len() <= MAX_FRAME);
-                        said.frames.push(Ok(bytes));
+                        text.frames.push(Ok(bytes));
                         continue;
                     }
                     Poll::Ready(Ok(Frame::End(outcome))) => {
-                        said.frames.push(Err(outcome));
+                        text.frames.push(Err(outcome));
                         continue;
                     }
                     Poll::Ready(Err(error)) => error,
                     Poll::Pending => break,
                 }
             };
-            said.end = match error {
+            text.end = match error {
                 WireError::Gone => "gone".to_owned(),
                 other => format!("{other:?}"),
             };
-            return said;
+            return text;
         }
         if over && next.is_none() {
             futures::executor::block_on(far.close()).expect("closed");
@@ -108,9 +108,9 @@ pub fn frames(data: &[u8]) {
     assert_eq!(&again, method);
     for frame in &whole.frames {
         match (back.poll_frame(&mut cx), frame) {
-            (Poll::Ready(Ok(Frame::Data(bytes))), Ok(said)) => assert_eq!(&bytes, said),
-            (Poll::Ready(Ok(Frame::End(outcome))), Err(said)) => assert_eq!(&outcome, said),
-            (heard, said) => panic!("{said:?} was said and {:?} was heard", heard.is_ready()),
+            (Poll::Ready(Ok(Frame::Data(bytes))), Ok(text)) => assert_eq!(&bytes, text),
+            (Poll::Ready(Ok(Frame::End(outcome))), Err(text)) => assert_eq!(&outcome, text),
+            (heard, text) => panic!("{text:?} was said and {:?} was heard", heard.is_ready()),
         }
     }
 }

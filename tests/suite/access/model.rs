@@ -45,7 +45,7 @@ struct Permissions {
     others: usize,
 }
 
-struct World<'c> {
+struct AccessModel<'c> {
     peer: &'c Peer,
     dice: Dice,
     /// By top-level folder.
@@ -72,11 +72,11 @@ impl File {
     }
 }
 
-impl<'c> World<'c> {
-    fn new(cluster: &'c Cluster, dice: Dice) -> (World<'c>, Vec<Caller>) {
+impl<'c> AccessModel<'c> {
+    fn new(cluster: &'c Cluster, dice: Dice) -> (AccessModel<'c>, Vec<Caller>) {
         let peer = &cluster.peers[0];
         let (permissions, folders, files, secrets) = Default::default();
-        let mut world = World { peer, dice, permissions, folders, files, secrets };
+        let mut world = AccessModel { peer, dice, permissions, folders, files, secrets };
         let mut callers = Vec::new();
         let mut roles = ROLES;
         world.dice.shuffle(&mut roles);
@@ -312,7 +312,7 @@ impl<'c> World<'c> {
 #[test]
 fn nobody_learns_or_changes_what_the_rules_deny() {
     let cluster = opened();
-    let (mut world, mut callers) = World::new(&cluster, Dice::new("access::model"));
+    let (mut world, mut callers) = AccessModel::new(&cluster, Dice::new("access::model"));
     let mut ever: Vec<File> = Vec::new();
     let steps =
         std::env::var("PINFOLD_STEPS").map_or(STEPS, |text| text.parse().expect("PINFOLD_STEPS is a number"));

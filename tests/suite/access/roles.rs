@@ -27,8 +27,8 @@ fn roles(peer: &Peer) -> Vec<String> {
 fn a_member_keeps_files_and_manages_nothing_but_their_own() {
     let cluster = opened();
     let peer = &cluster.peers[0];
-    let said = peer.with_password(&["user", "add", "ann"], PASSWORD).stderr;
-    assert!(String::from_utf8_lossy(&said).contains("ann is an admin"));
+    let message = peer.with_password(&["user", "add", "ann"], PASSWORD).stderr;
+    assert!(String::from_utf8_lossy(&message).contains("ann is an admin"));
     let (ann, kim) = (Login::basic("ann", PASSWORD), peer.add_user("kim", &MEMBER));
     peer.does(&["mkdir", "Photos"]);
     peer.put("ann/diary", "not counted");

@@ -3,7 +3,7 @@
 use crate::cli_support;
 
 use cli_support::http::{read_body, read_chunk, Answer, Server};
-use cli_support::{command, finish, run_as, words, Ran};
+use cli_support::{command, finish, run_as, words, CommandResult};
 use serde_json::json;
 use std::io::{Read, Write};
 use std::path::Path;
@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 
 const CID: &str = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o";
 
-fn ctl(server: &Server, folder: &Path, line: &str) -> Ran {
+fn ctl(server: &Server, folder: &Path, line: &str) -> CommandResult {
     let mut all = vec!["--host".to_string(), server.multiaddr()];
     all.extend(words(line));
     run_as("ipfs-cluster-ctl", &all, folder, "")
 }
 
-fn pinfold(server: &Server, folder: &Path, line: &str) -> Ran {
+fn pinfold(server: &Server, folder: &Path, line: &str) -> CommandResult {
     let mut all = vec!["--host".to_string(), server.multiaddr()];
     all.extend(words(line));
     run_as("pinfold", &all, folder, "")
@@ -591,7 +591,7 @@ fn the_api_is_reached_over_a_unix_socket() {
 #[test]
 fn uploads_are_read_to_their_end_by_the_helper_of_these_tests() {
     // The helper itself: a chunked body arrives whole.
-    let mut asked = cli_support::http::Asked {
+    let mut asked = cli_support::http::ReceivedRequest {
         headers: vec![("Transfer-Encoding".into(), "chunked".into())],
         ..Default::default()
     };

@@ -6,9 +6,9 @@
 
 use crate::cli_support;
 
-use cli_support::http::{Answer, Asked, Server};
+use cli_support::http::{Answer, ReceivedRequest, Server};
 use cli_support::run_as;
-use cli_support::Ran;
+use cli_support::CommandResult;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -183,7 +183,7 @@ fn service_answers_as_the_recorded_program() {
     assert_eq!((ran.code, &json!(ran.err)), (1, &expected["stderr"]));
 }
 
-fn differs(name: &str, ran: &Ran, expected: &Value) -> Option<String> {
+fn differs(name: &str, ran: &CommandResult, expected: &Value) -> Option<String> {
     if json!(ran.code) != expected["exit"] {
         return Some(format!("exit {} instead of {}\n{}\n{}", ran.code, expected["exit"], ran.out, ran.err));
     }
@@ -204,7 +204,11 @@ fn differs(name: &str, ran: &Ran, expected: &Value) -> Option<String> {
 }
 
 /// The API that makes the recorded program print `stdout`.
-fn answers(name: &str, stdout: &str, rest: &[Value]) -> impl Fn(&Asked) -> Answer + Send + Sync + 'static {
+fn answers(
+    name: &str,
+    stdout: &str,
+    rest: &[Value],
+) -> impl Fn(&ReceivedRequest) -> Answer + Send + Sync + 'static {
     let recorded = |name: &str| -> String {
         let case = rest.iter().find(|c| c["name"] == name).unwrap_or_else(|| panic!("no REST case {name}"));
         case["response"]["body"].as_str().expect("body").to_string()
@@ -226,7 +230,7 @@ fn answers(name: &str, stdout: &str, rest: &[Value]) -> impl Fn(&Asked) -> Answe
         Vec::new()
     };
     let (name, stdout) = (name.to_string(), stdout.to_string());
-    move |asked: &Asked| {
+    move |asked: &ReceivedRequest| {
         let lines = |values: Vec<Value>| {
             Answer::stream(&values.iter().map(|v| format!("{v}\n")).collect::<String>(), "")
         };

@@ -110,9 +110,9 @@ fn a_flat_file_starts_as_it_is_and_again_after_its_upgrade() {
     let (status, _) = peer.stop();
     assert!(status.success(), "{}", peer.log());
 
-    let said = ok(config_command(&peer, &["upgrade"]));
-    assert!(said.contains("added    cluster.mdns_interval = \"10s\"\n"), "{said}");
-    assert!(said.contains("service.json.bak.0\n"), "{said}");
+    let message = ok(config_command(&peer, &["upgrade"]));
+    assert!(message.contains("added    cluster.mdns_interval = \"10s\"\n"), "{message}");
+    assert!(message.contains("service.json.bak.0\n"), "{message}");
     assert_eq!(std::fs::read(peer.folder.join("service.json.bak.0")).expect("backup"), before);
     let identity = std::fs::read_to_string(peer.folder.join("identity.json")).expect("identity.json");
     assert!(identity.contains(ID));

@@ -2,11 +2,11 @@
 
 use crate::cli_support;
 
-use cli_support::{run_as, Ran};
+use cli_support::{run_as, CommandResult};
 use serde_json::Value;
 use std::path::Path;
 
-fn pinfold(folder: &Path, words: &[&str], input: &str) -> Ran {
+fn pinfold(folder: &Path, words: &[&str], input: &str) -> CommandResult {
     let mut all = vec!["-c".to_owned(), "peer".to_owned()];
     all.extend(words.iter().map(|word| (*word).to_owned()));
     run_as("pinfold", &all, folder, input)

@@ -82,13 +82,13 @@ fn what_is_not_there_is_refused_with_what_is() {
     let no_page = run(["man", "pinfold.7"]);
     assert_eq!(no_page.status.code(), Some(4));
     assert!(String::from_utf8_lossy(&no_page.stderr).contains("pinfold.1, pinfold.5"));
-    for (args, said) in [
+    for (args, message) in [
         (["completion", "tcsh", "--name", "pinfold"], "bash, zsh, fish"),
         (["completion", "bash", "--name", "kubo"], "ipfs-cluster-ctl"),
     ] {
         let refused = run(args);
         assert_eq!(refused.status.code(), Some(2));
-        assert!(String::from_utf8_lossy(&refused.stderr).contains(said), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains(message), "{refused:?}");
     }
     assert_eq!(ok(run(["man"])), ok(run(["man", "pinfold"])));
     // Scripts compare what the programs of ipfs-cluster list.
@@ -117,12 +117,12 @@ fn man_and_mandoc_have_nothing_to_say_against_the_pages() {
             .env("LC_ALL", "C.UTF-8")
             .output()
             .expect("man");
-        let said = String::from_utf8_lossy(&man.stderr).into_owned();
-        assert!(man.status.success() && said.is_empty(), "{page}: {said}");
+        let message = String::from_utf8_lossy(&man.stderr).into_owned();
+        assert!(man.status.success() && message.is_empty(), "{page}: {message}");
         let lint =
             Command::new("mandoc").args(["-T", "lint", "-W", "warning", path]).output().expect("mandoc");
-        let said = String::from_utf8_lossy(&lint.stdout).into_owned();
-        assert!(lint.status.success() && said.is_empty(), "{page}: {said}");
+        let message = String::from_utf8_lossy(&lint.stdout).into_owned();
+        assert!(lint.status.success() && message.is_empty(), "{page}: {message}");
         let shown = Command::new("mandoc").args(["-T", "ascii", path]).output().expect("mandoc");
         let shown = String::from_utf8_lossy(&shown.stdout).replace('\u{8}', "");
         assert!(!shown.contains("\\f") && !shown.contains("\\("), "{page}: roff that is shown");

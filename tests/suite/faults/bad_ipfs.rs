@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, Peer, PATIENCE, SECRET};
 use support::dice::Dice;
-use support::fake_kubo::{free_port, FakeKubo, Mood, GARBAGE};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo, GARBAGE};
 use support::wait_for;
 
 /// A peer that uses the daemon at this address.
@@ -67,7 +67,7 @@ fn a_daemon_that_is_down_at_the_start_is_waited_for() {
     peer.json("DELETE", &format!("/pins/{gone}"));
     assert_eq!(peer.pinned_cids(), std::slice::from_ref(&cid));
     // It comes up: everything is made up for, without anybody's help.
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     peer.wait_status(&cid, "pinned", 1);
     wait_for("exactly the pin list at the daemon", PATIENCE, || {
         let pins: Vec<String> = daemon.pins().into_iter().collect();
@@ -85,7 +85,7 @@ fn a_daemon_that_is_down_at_the_start_is_waited_for() {
 fn a_daemon_that_dies_and_returns_empty_gets_its_pins_again() {
     let tmp = tempfile::tempdir().expect("folder");
     let at = free_port();
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     let mut peer = peer_of(&tmp, at);
     peer.start(&["daemon"]);
     let (before, during) = (cid_of(1), cid_of(2));
@@ -103,7 +103,7 @@ fn a_daemon_that_dies_and_returns_empty_gets_its_pins_again() {
     peer.json("POST", &format!("/pins/{during}"));
     pin_error(&peer, &during);
     // Its repository was lost, too.
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     for cid in [&before, &during] {
         wait_for("both pins at the new daemon", PATIENCE, || {
             if daemon.pins().contains(cid) {
@@ -120,8 +120,15 @@ fn a_daemon_that_dies_and_returns_empty_gets_its_pins_again() {
 #[test]
 #[ignore = "slow: long waits"]
 fn whatever_a_daemon_answers_the_pins_end_in_errors_and_recover() {
-    for (n, mood) in
-        [Mood::Html, Mood::HalfLines, Mood::WrongShape, Mood::Broken, Mood::Silent].into_iter().enumerate()
+    for (n, mood) in [
+        DaemonBehaviour::Html,
+        DaemonBehaviour::HalfLines,
+        DaemonBehaviour::WrongShape,
+        DaemonBehaviour::Broken,
+        DaemonBehaviour::Silent,
+    ]
+    .into_iter()
+    .enumerate()
     {
         let tmp = tempfile::tempdir().expect("folder");
         let at = free_port();
@@ -134,8 +141,8 @@ fn whatever_a_daemon_answers_the_pins_end_in_errors_and_recover() {
         let error = pin_error(&peer, &cid);
         assert!(error.len() < 2000, "{mood:?}: {error}");
         let word = match mood {
-            Mood::Broken => "on fire",
-            Mood::Silent => "2s",
+            DaemonBehaviour::Broken => "on fire",
+            DaemonBehaviour::Silent => "2s",
             _ => "IPFS daemon",
         };
         assert!(error.contains(word), "{mood:?}: {error}");
@@ -145,7 +152,7 @@ fn whatever_a_daemon_answers_the_pins_end_in_errors_and_recover() {
         assert_eq!(peer.pinned_cids(), std::slice::from_ref(&cid));
         let status: Vec<Value> = peer.lines("/pins?local=true");
         assert_eq!(status.len(), 1, "{mood:?}: {status:?}");
-        daemon.turn(Mood::Good);
+        daemon.turn(DaemonBehaviour::Good);
         peer.wait_status(&cid, "pinned", 1);
         assert_eq!(ipfs_error(&peer), "", "{mood:?}");
         assert_alive(&mut peer);
@@ -164,7 +171,7 @@ fn ipfs_ends_where_the_list_ends_though_the_daemon_does_what_was_cancelled() {
     const PINS: usize = 24;
     let tmp = tempfile::tempdir().expect("folder");
     let at = free_port();
-    let daemon = FakeKubo::start(at, Mood::Late);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Late);
     let mut peer = peer_of(&tmp, at);
     peer.edit(|config| {
         // No comparison helps.
@@ -210,7 +217,7 @@ fn ipfs_ends_where_the_list_ends_though_the_daemon_does_what_was_cancelled() {
 fn garbage_that_was_collected_is_told_with_what_went_wrong() {
     let tmp = tempfile::tempdir().expect("folder");
     let at = free_port();
-    let _daemon = FakeKubo::start(at, Mood::Rusty);
+    let _daemon = FakeKubo::start(at, DaemonBehaviour::Rusty);
     let mut peer = peer_of(&tmp, at);
     peer.edit(|config| {
         let node = format!("/ip4/127.0.0.1/tcp/{}", at.port());

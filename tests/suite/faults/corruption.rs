@@ -101,24 +101,24 @@ fn make_data(data: &Path) {
 
 /// Everything that a daemon can read from its data, as text.
 fn read_data(data: &Path) -> Result<Vec<String>, String> {
-    let said = |e: pinfold_base::Error| e.to_string();
+    let message = |e: pinfold_base::Error| e.to_string();
     // Setting room aside takes longer than everything else that a flip does.
     let options = store::StoreOptions { reserve: 0, ..store::StoreOptions::default() };
-    let log = store::open_log(&data.join("log"), &options).map_err(said)?;
-    let state = store::open_state(&data.join("state"), &options).map_err(said)?;
+    let log = store::open_log(&data.join("log"), &options).map_err(message)?;
+    let state = store::open_state(&data.join("state"), &options).map_err(message)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     // As the daemon does before it answers (`daemon::scrub`).
-    let machine = StateMachine::open(state.clone()).map_err(said)?;
-    machine.verify().map_err(said)?;
+    let machine = StateMachine::open(state.clone()).map_err(message)?;
+    machine.verify().map_err(message)?;
     let mut all = vec![
-        format!("{:?} {:?} {:?}", log.incarnation(), log.hard_state().map_err(said)?, state.applied()),
+        format!("{:?} {:?} {:?}", log.incarnation(), log.hard_state().map_err(message)?, state.applied()),
         format!("{} {} {:?} {}", log.first_index(), log.last_index(), machine.conf_state(), machine.digest()),
         format!("{:?} {}", machine.members(), machine.cluster_version()),
     ];
     let mut next = log.first_index();
     let mut rows = DefaultHasher::new();
     while next <= log.last_index() {
-        for entry in log.entries(next, log.last_index() + 1, 1 << 20).map_err(said)? {
+        for entry in log.entries(next, log.last_index() + 1, 1 << 20).map_err(message)? {
             next = entry.index + 1;
             (entry.index, entry.term, entry.entry_type as i32, &entry.data[..], &entry.context[..])
                 .hash(&mut rows);
@@ -127,13 +127,13 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
     all.push(format!("entries {next} {:x}", rows.finish()));
     for table in Table::ALL {
         let mut rows = DefaultHasher::new();
-        for (key, value) in state.scan(table, None, usize::MAX).map_err(said)? {
+        for (key, value) in state.scan(table, None, usize::MAX).map_err(message)? {
             match table {
-                Table::Pins => drop(Pin::decode(&value).map_err(said)?),
-                Table::Local => drop(TrackerRecord::decode(&key, &value).map_err(said)?),
+                Table::Pins => drop(Pin::decode(&value).map_err(message)?),
+                Table::Local => drop(TrackerRecord::decode(&key, &value).map_err(message)?),
                 Table::Members | Table::Meta => {}
             }
-            if state.get(table, &key).map_err(said)?.as_ref() != Some(&value) {
+            if state.get(table, &key).map_err(message)?.as_ref() != Some(&value) {
                 return Err("a row is not found under its key".into());
             }
             (key, value).hash(&mut rows);
@@ -143,7 +143,7 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
     // Every pin that was ever asked for is found or not, as before.
     let pins = pinfold_state::PinReader::new(state);
     for n in 0..PINS {
-        all.push(format!("{n} {}", pins.get(&cid(n)).map_err(said)?.is_some()));
+        all.push(format!("{n} {}", pins.get(&cid(n)).map_err(message)?.is_some()));
     }
     Ok(all)
 }
@@ -197,37 +197,37 @@ fn read_blocks(folder: &Path) -> Result<Vec<String>, String> {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum What {
+enum FlipTarget {
     Data,
     Blocks,
 }
 
-impl What {
+impl FlipTarget {
     fn name(self) -> &'static str {
         match self {
-            What::Data => "data",
-            What::Blocks => "blocks",
+            FlipTarget::Data => "data",
+            FlipTarget::Blocks => "blocks",
         }
     }
 
     fn make(self, at: &Path) {
         match self {
-            What::Data => make_data(at),
-            What::Blocks => make_blocks(at),
+            FlipTarget::Data => make_data(at),
+            FlipTarget::Blocks => make_blocks(at),
         }
     }
 
     fn read(self, at: &Path) -> Result<Vec<String>, String> {
         match self {
-            What::Data => read_data(at),
-            What::Blocks => read_blocks(at),
+            FlipTarget::Data => read_data(at),
+            FlipTarget::Blocks => read_blocks(at),
         }
     }
 
     fn is_damaged(self, at: &Path) -> bool {
         match self {
-            What::Data => check::examine_data(at, false),
-            What::Blocks => check::examine_blocks(at),
+            FlipTarget::Data => check::examine_data(at, false),
+            FlipTarget::Blocks => check::examine_blocks(at),
         }
         .is_damaged()
     }
@@ -293,7 +293,7 @@ fn child() {
     let mut words = job.split(' ');
     let mut word = || words.next().expect("a word").to_owned();
     let (what, pristine, seed, from, to) = (word(), word(), word(), word(), word());
-    let what = if what == "data" { What::Data } else { What::Blocks };
+    let what = if what == "data" { FlipTarget::Data } else { FlipTarget::Blocks };
     let (seed, from, to): (u64, u64, u64) =
         (seed.parse().expect("seed"), from.parse().expect("from"), to.parse().expect("to"));
     let files = files(Path::new(&pristine));
@@ -326,7 +326,7 @@ struct Tally {
     wrong: Vec<String>,
 }
 
-fn sweep(what: What, flips: u64) {
+fn sweep(what: FlipTarget, flips: u64) {
     let seed = number("PINFOLD_SEED", SEED);
     let made = scratch();
     let pristine = made.path().join("pristine");
@@ -377,7 +377,14 @@ fn sweep(what: What, flips: u64) {
 }
 
 /// Children one after the other, until all flips of this part are judged.
-fn run(what: What, files: &[(PathBuf, Vec<u8>)], pristine: &Path, seed: u64, from: u64, to: u64) -> Tally {
+fn run(
+    what: FlipTarget,
+    files: &[(PathBuf, Vec<u8>)],
+    pristine: &Path,
+    seed: u64,
+    from: u64,
+    to: u64,
+) -> Tally {
     let mut tally = Tally::default();
     let mut next = from;
     while next < to {
@@ -420,7 +427,7 @@ fn run(what: What, files: &[(PathBuf, Vec<u8>)], pristine: &Path, seed: u64, fro
         if let Some((n, damaged)) = begun {
             tally.died += 1;
             tally.checked += u64::from(damaged);
-            if !damaged || what == What::Blocks {
+            if !damaged || what == FlipTarget::Blocks {
                 let (file, at, xor) = flip(files, seed, n);
                 let place = format!("flip {n}: {} at {at} by {xor:#x}", files[file].0.display());
                 tally.wrong.push(format!("{place}: it kills its reader ({status}; state check: {damaged})"));
@@ -436,11 +443,11 @@ fn run(what: What, files: &[(PathBuf, Vec<u8>)], pristine: &Path, seed: u64, fro
 #[test]
 fn a_flipped_byte_in_log_and_state_is_noticed_or_harmless() {
     let _turn = support::turn();
-    sweep(What::Data, number("PINFOLD_FLIPS", FLIPS));
+    sweep(FlipTarget::Data, number("PINFOLD_FLIPS", FLIPS));
 }
 
 #[test]
 fn a_flipped_byte_in_the_block_store_costs_at_most_its_block() {
     let _turn = support::turn();
-    sweep(What::Blocks, number("PINFOLD_FLIPS", FLIPS) / BLOCK_SHARE);
+    sweep(FlipTarget::Blocks, number("PINFOLD_FLIPS", FLIPS) / BLOCK_SHARE);
 }

@@ -94,7 +94,7 @@ fn assert_alive(peer: &mut Peer) {
     assert!(!log.contains("panic") && !log.contains("a bug"), "{log}");
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -124,8 +124,8 @@ fn a_disk_that_is_not_mounted_at_the_start_is_no_empty_store() {
     for refused in [on.try_add("other", b"more"), on.peer.ctl(&["cat", &cid])] {
         assert!(!refused.status.success());
     }
-    assert!(said(&on.peer.ctl(&["cat", &cid])).contains("the disk with the blocks is missing"));
-    let doctor = said(&on.peer.ctl(&["doctor"]));
+    assert!(output_text(&on.peer.ctl(&["cat", &cid])).contains("the disk with the blocks is missing"));
+    let doctor = output_text(&on.peer.ctl(&["doctor"]));
     let line = doctor.lines().find(|line| line.starts_with("FAIL  ipfs"));
     assert!(line.is_some_and(|l| l.contains("the disk with the blocks is missing")), "{doctor}");
     let log = on.peer.log();
@@ -196,7 +196,7 @@ fn a_disk_that_fails_is_noticed_and_comes_back_with_what_was_acknowledged() {
     let (status, why) = told(&on.peer, &cid, "p");
     assert!(status == "pin_error" && why.contains("fsck"), "{status} {why}");
     let refused = on.try_add("other", b"more");
-    assert!(!refused.status.success(), "{}", said(&refused));
+    assert!(!refused.status.success(), "{}", output_text(&refused));
     on.peer.json("POST", &format!("/pins/{}", cid_of(3)));
     on.disk.unplug();
     on.disk.wait_released();
@@ -223,8 +223,12 @@ fn a_disk_that_can_only_be_read_is_read() {
     assert!(ok(on.peer.ctl(&["cat", &cid])) == content);
     assert_eq!(told(&on.peer, &cid, "p").0, "pinned");
     let refused = on.try_add("other", b"more");
-    assert!(!refused.status.success() && said(&refused).contains("can only be read"), "{}", said(&refused));
-    let doctor = said(&on.peer.ctl(&["doctor"]));
+    assert!(
+        !refused.status.success() && output_text(&refused).contains("can only be read"),
+        "{}",
+        output_text(&refused)
+    );
+    let doctor = output_text(&on.peer.ctl(&["doctor"]));
     assert!(doctor.lines().any(|l| l.starts_with("FAIL  disk") && l.contains("read-only")), "{doctor}");
     on.disk.unplug();
     wait_away(&on.peer, "the disk with the blocks is missing");
@@ -234,7 +238,7 @@ fn a_disk_that_can_only_be_read_is_read() {
         let output = on.try_add("other", b"more");
         match output.status.success() {
             true => Ok(()),
-            false => Err(said(&output)),
+            false => Err(output_text(&output)),
         }
     });
     assert!(ok(on.peer.ctl(&["cat", &cid])) == content);
@@ -325,7 +329,7 @@ fn a_full_disk_of_the_blocks_is_no_missing_one() {
         }
     }
     let refused = on.try_add("other", b"more");
-    assert!(!refused.status.success() && said(&refused).contains("free"), "{}", said(&refused));
+    assert!(!refused.status.success() && output_text(&refused).contains("free"), "{}", output_text(&refused));
     assert_eq!(told(&on.peer, &cid, "p").0, "pinned");
     assert_eq!(ok(on.peer.ctl(&["cat", &cid])), "small");
     assert_eq!(ipfs_error(&on.peer), "");
@@ -333,7 +337,7 @@ fn a_full_disk_of_the_blocks_is_no_missing_one() {
     std::fs::remove_file(ballast).expect("room");
     wait_for("the add, with room", PATIENCE, || {
         let output = on.try_add("other", b"more");
-        output.status.success().then_some(()).ok_or_else(|| said(&output))
+        output.status.success().then_some(()).ok_or_else(|| output_text(&output))
     });
     assert_alive(&mut on.peer);
 }
@@ -363,7 +367,7 @@ fn a_whole_folder_on_a_disk_that_is_not_mounted_is_not_begun_anew() {
     disk.unplug();
     for what in ["up", "daemon", "init"] {
         let output = up(what);
-        let told = said(&output);
+        let told = output_text(&output);
         assert_eq!(output.status.code(), Some(6), "{what}: {told}");
         assert!(
             told.contains("/etc/fstab expects") && told.contains("nothing was created"),
@@ -373,7 +377,7 @@ fn a_whole_folder_on_a_disk_that_is_not_mounted_is_not_begun_anew() {
     }
     disk.plug_in();
     let output = up("init");
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
     assert!(folder.join("service.json").exists());
 }
 

@@ -65,8 +65,8 @@ fn content(size: usize, n: u32) -> Vec<u8> {
 }
 
 /// Whether a message says that the disk is the trouble.
-fn names_the_disk(said: &str) -> bool {
-    ["disk", "No space left"].iter().any(|words| said.contains(words))
+fn names_the_disk(message: &str) -> bool {
+    ["disk", "No space left"].iter().any(|words| message.contains(words))
 }
 
 fn assert_kept(peer: &Peer, acknowledged: &[String]) {
@@ -183,9 +183,9 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
         }
         _ => drop(on.peer.wait_end()),
     }
-    let said = on.peer.log();
-    assert!(!said.contains("panic"), "{said}");
-    assert!(names_the_disk(&said), "{said}");
+    let message = on.peer.log();
+    assert!(!message.contains("panic"), "{message}");
+    assert!(names_the_disk(&message), "{message}");
     // On the full disk it either starts and has everything, or says why not.
     on.peer.spawn(&["daemon"]);
     wait_for("a start or its end", PATIENCE, || {
@@ -196,11 +196,11 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
             Err(on.peer.log())
         }
     });
-    let said = on.peer.log();
+    let message = on.peer.log();
     if on.peer.is_running() {
         assert_kept(&on.peer, &acknowledged);
     } else {
-        assert!(!said.contains("panic") && names_the_disk(&said), "{said}");
+        assert!(!message.contains("panic") && names_the_disk(&message), "{message}");
     }
     on.peer.kill();
     on.disk.make_room();
@@ -222,16 +222,16 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
     // Room for the beginning of the big one only.
     on.disk.fill_to(80 << 20);
     let output = on.peer.ctl(&["add", "-Q", big]);
-    let said =
+    let message =
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success(), "{said}");
-    assert!(said.contains("disk") && said.contains("free"), "{said}");
+    assert!(!output.status.success(), "{message}");
+    assert!(message.contains("disk") && message.contains("free"), "{message}");
     assert_eq!(on.peer.pinned_cids(), std::slice::from_ref(&root), "half an upload is not pinned");
     on.disk.fill_to(0);
     let output = on.peer.ctl(&["add", "-Q", file]);
     // The same file needs no room; if it is refused, then with the reason.
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success() || said.contains("full") || said.contains("free"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success() || message.contains("full") || message.contains("free"), "{message}");
     assert_eq!(ok(on.peer.ctl(&["cat", &root])), "hello world\n");
     assert!(on.peer.is_running());
     on.disk.make_room();
@@ -262,9 +262,9 @@ fn a_card_that_blocks_and_others_have_filled_is_emptied_by_removing_pins() {
         .map(|n| add_file(&on.peer, &at, n))
         .find(|output| !output.status.success())
         .expect("blocks fill the card");
-    let said =
+    let message =
         String::from_utf8_lossy(&refused.stderr).into_owned() + &String::from_utf8_lossy(&refused.stdout);
-    assert!(said.contains("64 MiB are reserved") && said.contains("unpin"), "{said}");
+    assert!(message.contains("64 MiB are reserved") && message.contains("unpin"), "{message}");
     assert!(on.disk.free() > 60 << 20, "{} bytes are free", on.disk.free());
     let held = on.peer.pinned_cids();
     assert!(held.len() > 10, "{held:?}");

@@ -4,12 +4,12 @@
 use crate::support;
 
 use support::dice::Dice;
-use support::linear::{check, explain, Name, Operation, Verdict, What};
+use support::linear::{check, explain, Name, Operation, OperationKind, Verdict};
 
 /// More than any history here needs.
 const EFFORT: usize = 1_000_000;
 
-fn at(call: u64, end: u64, what: What) -> Operation {
+fn at(call: u64, end: u64, what: OperationKind) -> Operation {
     Operation { client: 0, call, end, what }
 }
 
@@ -25,7 +25,7 @@ fn holds(history: &[Operation]) -> bool {
     }
 }
 
-use What::{MaybePin, MaybeUnpin, Pin, Read, Unpin};
+use OperationKind::{MaybePin, MaybeUnpin, Pin, Read, Unpin};
 
 #[test]
 fn histories_that_hold() {
@@ -134,16 +134,16 @@ fn what_costs_too_much_is_not_called_good() {
 enum Doing {
     Nothing,
     /// Asked and not done yet.
-    Asked(u64, What),
+    Asked(u64, OperationKind),
     /// Done, not answered yet.
-    Done(u64, What),
+    Done(u64, OperationKind),
 }
 
 /// A history of a register that works, with clients side by side, some of which die.
 fn true_history(dice: &mut Dice, clients: usize, operations: usize) -> Vec<Operation> {
     let mut doing: Vec<Doing> = (0..clients).map(|_| Doing::Nothing).collect();
     // Writes whose client died: they may be done at any time later, or never.
-    let mut orphans: Vec<What> = Vec::new();
+    let mut orphans: Vec<OperationKind> = Vec::new();
     let (mut history, mut state, mut names, mut now) = (Vec::new(), None, 0, 0);
     while history.len() < operations {
         now += 1;

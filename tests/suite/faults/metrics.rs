@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
-use support::fake_kubo::{free_port, FakeKubo, Mood};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::wait_for;
 
 /// Long enough that what a slow machine tells late still counts; told again after half of it.
@@ -201,7 +201,7 @@ fn copies_are_spread_over_tags_of_two_levels() {
 fn the_disk_is_measured_after_so_many_pins() {
     let folder = tempfile::tempdir().expect("a folder");
     let at = free_port();
-    let kubo = FakeKubo::start(at, Mood::Good);
+    let kubo = FakeKubo::start(at, DaemonBehaviour::Good);
     let mut peer = Peer::init(folder.path().join("p"), "p", SECRET);
     peer.edit(|c| {
         c["ipfs_connector"] = json!({"ipfshttp": {
@@ -335,12 +335,12 @@ fn check_grammar(text: &str) {
 }
 
 /// A member that takes metrics, but not when it is told to refuse.
-struct Ear {
+struct MetricListener {
     refuse: AtomicBool,
     heard: Mutex<Vec<(Instant, bool)>>,
 }
 
-impl Ear {
+impl MetricListener {
     fn take(&self) -> pinfold_base::Result<()> {
         let refuses = self.refuse.swap(false, Ordering::SeqCst);
         self.heard.lock().expect("lock").push((Instant::now(), refuses));
@@ -368,7 +368,7 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
         command.env("CLUSTER_MONITORPINGINTERVAL", "4s");
     });
     peer.wait_ready();
-    let ear = Arc::new(Ear { refuse: AtomicBool::new(false), heard: Mutex::default() });
+    let ear = Arc::new(MetricListener { refuse: AtomicBool::new(false), heard: Mutex::default() });
     let psk = data_encoding::HEXLOWER.decode(SECRET.as_bytes()).expect("hexadecimal");
     let host = block_on(Host::start(HostConfig {
         listen_key: "cluster.listen_multiaddress",
@@ -398,14 +398,14 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
         host.connect(id, vec![address]).await.expect("connected");
         join(&rpc, id, &request).await.expect("a member");
     });
-    let said = || ear.heard.lock().expect("lock").clone();
-    wait_for("the greeting", PATIENCE, || (!said().is_empty()).then_some(()).ok_or_else(String::new));
+    let message = || ear.heard.lock().expect("lock").clone();
+    wait_for("the greeting", PATIENCE, || (!message().is_empty()).then_some(()).ok_or_else(String::new));
     ear.refuse.store(true, Ordering::SeqCst);
     let again = wait_for("what was refused", PATIENCE, || {
-        let said = said();
-        match said.iter().position(|(_, refused)| *refused).and_then(|at| said.get(at..at + 2)) {
+        let message = message();
+        match message.iter().position(|(_, refused)| *refused).and_then(|at| message.get(at..at + 2)) {
             Some([refused, next]) => Ok(next.0 - refused.0),
-            _ => Err(format!("{said:?}")),
+            _ => Err(format!("{message:?}")),
         }
     });
     testkit::assert_in_time!(again < ROUND / 2, "{again:?}");

@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use support::dice::Dice;
-use support::history::{content_of, from_nowhere, Load, Register, Wish};
+use support::history::{content_of, from_nowhere, Load, PlannedCall, Register};
 use support::linear::{check, explain, Name, Verdict};
-use support::nemesis::{deck, Arena, Fault, RECOVERY};
+use support::nemesis::{deck, Fault, NemesisCluster, RECOVERY};
 use support::wait_for;
 
 /// Kills in all runs together, unless `$PINFOLD_KILLS` says otherwise.
@@ -47,7 +47,7 @@ fn read_everything(load: &Load, registers: &[Arc<Register>], peers: usize) {
             scope.spawn(move || {
                 for register in registers {
                     wait_for("the last read of a CID", RECOVERY, || {
-                        let read = load.perform(LAST + peer as u32, peer, register, Wish::Read);
+                        let read = load.perform(LAST + peer as u32, peer, register, PlannedCall::Read);
                         read.then_some(()).ok_or_else(|| register.cid.clone())
                     });
                 }
@@ -57,20 +57,20 @@ fn read_everything(load: &Load, registers: &[Arc<Register>], peers: usize) {
 }
 
 /// The pins of a peer: name by CID.
-fn pins(arena: &Arena, peer: usize) -> BTreeMap<String, String> {
+fn pins(arena: &NemesisCluster, peer: usize) -> BTreeMap<String, String> {
     let text = |v: &serde_json::Value| v.as_str().expect("text").to_owned();
     arena.lines(peer, "/allocations").iter().map(|p| (text(&p["cid"]), text(&p["name"]))).collect()
 }
 
 /// The same with its files: content by name.
-fn values(arena: &Arena, peer: usize) -> BTreeMap<String, String> {
+fn values(arena: &NemesisCluster, peer: usize) -> BTreeMap<String, String> {
     let files = arena.lines(peer, "/files")[0]["entries"].take();
     let file = |file: &serde_json::Value| Some((file["name"].as_str()?.to_owned(), content_of(file)?));
     files.as_array().expect("entries").iter().filter_map(file).chain(pins(arena, peer)).collect()
 }
 
 /// The same pins and files at every peer, and what no doubt can be had about is as it was acknowledged.
-fn compare(arena: &Arena, registers: &[Arc<Register>]) -> usize {
+fn compare(arena: &NemesisCluster, registers: &[Arc<Register>]) -> usize {
     let first = wait_for("the same applied entry everywhere", RECOVERY, || {
         let applied = |p| arena.health(p).and_then(|h| h["applied"].as_u64());
         let all: Vec<_> = (0..arena.peers.len()).map(applied).collect();
@@ -99,7 +99,7 @@ fn compare(arena: &Arena, registers: &[Arc<Register>]) -> usize {
 }
 
 /// Every peer's IPFS side has what is pinned, and says nothing else of anything.
-fn converge(arena: &Arena) {
+fn converge(arena: &NemesisCluster) {
     let wanted = pins(arena, 0).len();
     for peer in 0..arena.peers.len() {
         wait_for(&format!("everything pinned in IPFS at p{}", peer + 1), CONVERGENCE, || {
@@ -118,7 +118,7 @@ fn converge(arena: &Arena) {
 }
 
 /// Applied index and digest of each stopped peer, recomputed from its rows.
-fn digests(arena: &mut Arena) -> Vec<(u64, u128)> {
+fn digests(arena: &mut NemesisCluster) -> Vec<(u64, u128)> {
     for peer in &mut arena.peers {
         let (status, _) = peer.stop();
         assert!(status.success(), "{status}\n{}", peer.log());
@@ -166,8 +166,8 @@ fn milliseconds(times: &[(Duration, Fault)]) -> String {
 /// One cluster, so many kills and everything else.
 fn run(name: &str, peers: usize, clients: usize, kills: usize) {
     let mut dice = Dice::new(name);
-    let mut arena = Arena::new(peers);
-    let load = Load::new(arena.doors.clone());
+    let mut arena = NemesisCluster::new(peers);
+    let load = Load::new(arena.endpoints.clone());
     let faults = deck(&mut dice, &arena, kills);
     let began = Instant::now();
     // A missed deadline is retried, so it must not end the test before the history has been checked.

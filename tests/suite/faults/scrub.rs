@@ -8,10 +8,10 @@ use std::path::Path;
 use support::browser::Browser;
 use support::cluster::{cid_of, Cluster, Peer};
 use support::damage::{files_below, overwrite};
-use support::fake_kubo::{free_port, FakeKubo, Mood};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::files::becomes;
-use support::fold::{error_of, listed, Fold, Node};
 use support::logins::open_to_users;
+use support::node_cluster::{error_of, listed, Node, NodeCluster};
 
 /// A text of one block that no other name shares a line with.
 fn text(name: &str) -> String {
@@ -195,7 +195,7 @@ fn the_background_pass_resumes_and_recurring_damage_raises_an_alert() {
 
 #[test]
 fn a_damaged_block_in_kubo_is_fetched_again() {
-    let Some(fold) = Fold::of(2, Node::Kubo, |_, _| {}) else { return };
+    let Some(fold) = NodeCluster::of(2, Node::Kubo, |_, _| {}) else { return };
     let album = add_album(&fold.cluster, &["good", "bad"]);
     overwrite(fold.kubos[1].folder(), text("bad").as_bytes());
     fold.peer(0).ctl(&["scrub", "--wait"]);
@@ -207,7 +207,7 @@ fn a_damaged_block_in_kubo_is_fetched_again() {
 #[test]
 fn a_pin_that_the_daemon_made_just_before_a_kill_is_still_removed() {
     let at = free_port();
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     let mut cluster = Cluster::with(3, |n, config| {
         if n == 2 {
             let address = format!("/ip4/127.0.0.1/tcp/{}", at.port());

@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 fn report(peer: &Peer) -> Value {
     let output = peer.ctl(&["state", "check", "--json"]);
     let all: Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", said(&output)));
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", output_text(&output)));
     all[0].clone()
 }
 
@@ -121,9 +121,13 @@ fn a_changed_name_is_found_and_never_served_and_the_others_give_everything_back(
     cluster.peers[1].stop();
     assert!(change(&state_file(&cluster.peers[1]), name) > 0, "the name is in the file");
     let found = cluster.peers[1].ctl(&["state", "check"]);
-    assert_eq!(found.status.code(), Some(10), "{}", said(&found));
-    assert!(said(&found).contains("DAMAGED: state: the digest of the rows is"), "{}", said(&found));
-    assert!(said(&found).contains("state cleanup"), "it says what to do: {}", said(&found));
+    assert_eq!(found.status.code(), Some(10), "{}", output_text(&found));
+    assert!(
+        output_text(&found).contains("DAMAGED: state: the digest of the rows is"),
+        "{}",
+        output_text(&found)
+    );
+    assert!(output_text(&found).contains("state cleanup"), "it says what to do: {}", output_text(&found));
     cluster.peers[1].spawn(&["daemon"]);
     let (status, _) = cluster.peers[1].wait_end();
     assert_eq!(status.code(), Some(10), "{}", cluster.peers[1].log());
@@ -146,15 +150,15 @@ fn a_changed_log_entry_is_found_and_not_sent_on() {
     peer.kill();
     assert!(change(&peer.folder.join("raft/log/data.mdb"), name) > 0, "the name is in the file");
     let found = peer.ctl(&["state", "check"]);
-    assert_eq!(found.status.code(), Some(10), "{}", said(&found));
-    assert!(said(&found).contains("its checksum is wrong"), "{}", said(&found));
+    assert_eq!(found.status.code(), Some(10), "{}", output_text(&found));
+    assert!(output_text(&found).contains("its checksum is wrong"), "{}", output_text(&found));
     peer.spawn(&["daemon"]);
     let (status, _) = peer.wait_end();
     assert_eq!(status.code(), Some(10), "{}", peer.log());
     assert!(peer.log().contains("its checksum is wrong"), "{}", peer.log());
     // Nothing is made of it either.
     let recovered = peer.ctl(&["state", "recover", "--yes"]);
-    assert_eq!(recovered.status.code(), Some(10), "{}", said(&recovered));
+    assert_eq!(recovered.status.code(), Some(10), "{}", output_text(&recovered));
 }
 
 #[test]
@@ -173,8 +177,8 @@ fn a_changed_block_is_found_when_blocks_are_read() {
     assert_eq!(change(&segment.expect("a block file"), text), 1);
     assert!(ok(peer.ctl(&["state", "check"])).contains("no damage found"), "places only");
     let found = peer.ctl(&["state", "check", "--blocks"]);
-    assert_eq!(found.status.code(), Some(10), "{}", said(&found));
-    assert!(said(&found).contains("does not match its hash"), "{}", said(&found));
+    assert_eq!(found.status.code(), Some(10), "{}", output_text(&found));
+    assert!(output_text(&found).contains("does not match its hash"), "{}", output_text(&found));
 }
 
 #[test]
@@ -182,6 +186,6 @@ fn without_data_there_is_nothing_to_check() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = Peer::init(tmp.path().join("p"), "p", SECRET);
     let empty = peer.ctl(&["state", "check"]);
-    assert_eq!(empty.status.code(), Some(4), "{}", said(&empty));
-    assert!(said(&empty).contains("nothing to check"), "{}", said(&empty));
+    assert_eq!(empty.status.code(), Some(4), "{}", output_text(&empty));
+    assert!(output_text(&empty).contains("nothing to check"), "{}", output_text(&empty));
 }

@@ -114,8 +114,8 @@ fn an_entry_becomes_ordinary_when_it_changes_or_is_private() {
     let site = cluster.local("site", &[("same", "same"), ("page", "old")]);
     let old = peer.does(&["add", "-Q", &site]);
     cluster.local("site", &[("page", "new")]);
-    let said = stderr(peer, &["add", "--merge", "--replace", "site", &site]);
-    assert!(said.contains("may be gone after the next garbage collection"), "{said}");
+    let message = stderr(peer, &["add", "--merge", "--replace", "site", &site]);
+    assert!(message.contains("may be gone after the next garbage collection"), "{message}");
     peer.does(&["pin", "rm", "--wait", &old]);
 
     peer.add_user("ann", &[]);

@@ -229,7 +229,7 @@ fn a_saved_list_brings_back_a_tree_with_more_lines_than_pins() {
     assert!(std::fs::read_to_string(&list).unwrap().lines().count() > 1);
     peer.does(&["rm", "a"]);
     peer.does(&["removed", "--empty"]);
-    let said = peer.does(&["pin", "import", &list]);
-    assert!(said.contains("1 added, 0 changed, 0 already there"), "{said}");
+    let message = peer.does(&["pin", "import", &list]);
+    assert!(message.contains("1 added, 0 changed, 0 already there"), "{message}");
     assert_eq!(peer.read("a/f99"), "f99");
 }

@@ -52,11 +52,11 @@ fn litmus_passes_on_a_follower() {
     peer.add_user("ann", &[]);
     let mut litmus = Command::new("litmus");
     litmus.current_dir(&peer.folder).args(["-k", &format!("{}/dav/ann/", peer.url()), "ann", PASSWORD]);
-    let said = String::from_utf8_lossy(&litmus.output().expect("litmus starts").stdout).into_owned();
-    let passed = said
+    let message = String::from_utf8_lossy(&litmus.output().expect("litmus starts").stdout).into_owned();
+    let passed = message
         .lines()
         .filter_map(|line| line.split_once("tests run: ")?.1.split(' ').next()?.parse::<u32>().ok());
-    assert_eq!(passed.sum::<u32>(), 104, "{said}");
+    assert_eq!(passed.sum::<u32>(), 104, "{message}");
 }
 
 #[test]

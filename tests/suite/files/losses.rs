@@ -23,7 +23,7 @@ fn request(peer: &Peer, cid: &str) {
     );
 }
 
-fn said(peer: &Peer, args: &[&str]) -> String {
+fn output_text(peer: &Peer, args: &[&str]) -> String {
     let output = peer.ctl(args);
     assert!(output.status.success(), "{args:?}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -184,7 +184,7 @@ fn an_unpin_names_the_link_that_still_keeps_the_content() {
     let peer = &cluster.peers[0];
     let cid = peer.add_bytes("f", "shared", &[]);
     let link = peer.json("POST", "/links?file=f")["id"].as_str().expect("an id").to_owned();
-    let told = said(peer, &["pin", "rm", &cid]);
+    let told = output_text(peer, &["pin", "rm", &cid]);
     assert!(told.contains(&format!("share rm {link}")) && !told.contains("files need it"), "{told}");
     peer.refuses(&["pin", "rm", &cid], &format!("share rm {link}"));
     peer.does(&["share", "rm", &link]);

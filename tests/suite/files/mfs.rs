@@ -37,12 +37,13 @@ fn the_commands_give_kubos_output_and_cids() {
     let many = ipfs_ok(peer, &add);
     assert_eq!(kubo.ok(&add).trim(), many.trim());
 
-    let said =
+    let message =
         |output: Output| (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned());
     let mut differences = Vec::new();
     for command in COMMANDS.trim().replace('@', &local).replace("MANY", many.trim()).split([';', '\n']) {
         let args: Vec<&str> = ["files"].into_iter().chain(command.split_whitespace()).collect();
-        let (ours, theirs) = (said(ipfs(peer, &args).output().expect("ipfs")), said(kubo.output(&args)));
+        let (ours, theirs) =
+            (message(ipfs(peer, &args).output().expect("ipfs")), message(kubo.output(&args)));
         if ours != theirs && (ours.0 || theirs.0) {
             differences.push(format!("{command}\n  ours {ours:?}\n  Kubo {theirs:?}"));
         }

@@ -9,9 +9,9 @@ use support::cluster::Cluster;
 use support::http::send;
 use support::logins::{open_to_users, Login};
 
-fn text(login: &Login, door: SocketAddr, request: &str) -> String {
+fn text(login: &Login, listener: SocketAddr, request: &str) -> String {
     let (method, path) = request.split_once(' ').expect("a method");
-    send(door, method, path, &login.0, Some(b"")).expect("an answer").text()
+    send(listener, method, path, &login.0, Some(b"")).expect("an answer").text()
 }
 
 #[test]
@@ -94,20 +94,20 @@ fn a_private_folder_shows_at_no_door() {
         &format!("names/{}", &cid[..12]),
     ];
     let lists = lists.iter().map(|list| (rest, format!("GET /{list}")));
-    for (door, request) in lists.chain([(proxy, "POST /api/v0/files/ls?arg=/Ann".into())]) {
-        let seen = [&ann, &anns_script, &bob, &script].map(|login| reveals(&text(login, door, &request)));
+    for (listener, request) in lists.chain([(proxy, "POST /api/v0/files/ls?arg=/Ann".into())]) {
+        let seen = [&ann, &anns_script, &bob, &script].map(|login| reveals(&text(login, listener, &request)));
         assert_eq!(seen, [true, true, false, false], "{request}");
     }
     // These list no ordinary file, not even to its owner.
-    for (door, request) in
+    for (listener, request) in
         [(peer.pinning(), "GET /pins?status=queued,pinning,pinned"), (proxy, "POST /api/v0/pin/ls")]
     {
-        assert!([&ann, &bob].iter().all(|login| !reveals(&text(login, door, request))), "{request}");
+        assert!([&ann, &bob].iter().all(|login| !reveals(&text(login, listener, request))), "{request}");
     }
     let root: Value = serde_json::from_str(&text(&bob, proxy, "POST /api/v0/files/flush")).expect("JSON");
     assert!(!peer.does(&["ls", root["Cid"].as_str().expect("a CID")]).contains("Ann"));
     let v1 = cid.parse::<cid::Cid>().and_then(cid::Cid::into_v1).expect("a CID");
-    for (door, request) in [
+    for (listener, request) in [
         (rest, "GET /dav/Ann/secret".into()),
         (rest, format!("GET /ipfs/{cid}")),
         (rest, format!("POST /links?path={cid}")),
@@ -115,7 +115,7 @@ fn a_private_folder_shows_at_no_door() {
         (proxy, format!("POST /api/v0/cat?arg=%2Fipfs%2F{cid}")),
         (rest, format!("POST /removed/{removed}")),
     ] {
-        assert!(bob.status(door, &request) >= 403 && ann.status(door, &request) < 300, "{request}");
+        assert!(bob.status(listener, &request) >= 403 && ann.status(listener, &request) < 300, "{request}");
     }
     // An admin can revoke any link, though the lists above hide its target.
     assert_eq!(bob.ask(peer, &format!("DELETE /links/{link}"), ""), (204, String::new()));

@@ -78,8 +78,11 @@ fn an_unpin_moves_an_entry_of_a_release_without_claims_to_removed() {
     new.start(&["daemon", "--bootstrap", &elder.address()]);
     let [mixed, later] = ["mixed", "later"].map(|name| elder.put(name, name));
     let unpin = |cid: &str, name: &str| {
-        let said = String::from_utf8_lossy(&new.ctl(&["pin", "rm", "--wait", cid]).stderr).into_owned();
-        assert!(said.contains("removed --forget") && !new.names("").contains(&name.to_owned()), "{said}");
+        let message = String::from_utf8_lossy(&new.ctl(&["pin", "rm", "--wait", cid]).stderr).into_owned();
+        assert!(
+            message.contains("removed --forget") && !new.names("").contains(&name.to_owned()),
+            "{message}"
+        );
         new.does(&["ipfs", "gc"]);
         new.does(&["removed", "--restore", name]);
         assert_eq!(new.read(name), name);

@@ -124,14 +124,14 @@ fn an_assertion_a_panic_and_a_crash_are_final() {
 fn a_script_is_retried_only_if_it_reports_a_missed_deadline() {
     let late = "deb/test: missed deadline: the boot";
     let crashed = format!("{late}\ncrashed peer: attic");
-    for (said, expected) in [
+    for (message, expected) in [
         (late, (true, "the boot (./tests)\n")),
         ("deb/test: acknowledged writes are gone", (false, "")),
         (&crashed, (false, "")),
     ] {
         let folder = tempfile::tempdir().expect("a folder");
-        let script = format!("[ -e ran ] && exit\ntouch ran\necho '{said}' >&2\nexit 1");
+        let script = format!("[ -e ran ] && exit\ntouch ran\necho '{message}' >&2\nexit 1");
         let (passed, retries) = retry(folder.path(), &["./tests"], &script);
-        assert_eq!((passed, retries.as_str()), expected, "{said}");
+        assert_eq!((passed, retries.as_str()), expected, "{message}");
     }
 }

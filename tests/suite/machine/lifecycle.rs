@@ -391,20 +391,20 @@ fn few_file_descriptors_cost_a_pause_and_no_pin() {
         .envs(pinfold().get_envs().filter_map(|(k, v)| Some((k, v?))));
     shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     let mut child = Killed(shell.spawn().expect("sh"));
-    let said = || std::fs::read_to_string(tmp.path().join("log")).expect("log");
-    wait_for("a ready peer", PATIENCE, || said().contains("is READY").then_some(()).ok_or_else(said));
+    let text = || std::fs::read_to_string(tmp.path().join("log")).expect("log");
+    wait_for("a ready peer", PATIENCE, || text().contains("is READY").then_some(()).ok_or_else(text));
     let to = peer.url().trim_start_matches("http://").to_owned();
     let crowd: Vec<_> = (0..200).filter_map(|_| std::net::TcpStream::connect(&to).ok()).collect();
     assert!(crowd.len() > 64);
     drop(crowd);
     wait_for("a pin after the crowd has gone", PATIENCE, || {
-        assert!(child.0.try_wait().expect("child").is_none(), "{}", said());
+        assert!(child.0.try_wait().expect("child").is_none(), "{}", text());
         match peer.request("POST", &format!("/pins/{}", cid_of(1))) {
             Ok((200, _)) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     });
-    assert!(!said().contains("panic"), "{}", said());
+    assert!(!text().contains("panic"), "{}", text());
     drop(child);
     peer.start(&["daemon"]);
     assert_eq!(peer.pinned_cids(), [cid_of(1)]);

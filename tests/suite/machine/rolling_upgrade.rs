@@ -66,7 +66,7 @@ fn by(program: &Path, peer: &Peer, args: &[&str]) -> Output {
     under_test(program).args(["-c", peer.path()]).args(args).output().expect("the executable starts")
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -292,10 +292,14 @@ fn upgrade_one_by_one(old: &Old) {
             assert_eq!(peers[n].consensus()["cluster_version"], old.speaks, "one peer is still old");
             if old.speaks < REALLOCATE {
                 let early = peers[n].ctl(&["drain", &holder]);
-                assert!(!early.status.success(), "{}", said(&early));
+                assert!(!early.status.success(), "{}", output_text(&early));
                 // Refused by the version, or by an old peer that has to take part.
                 let told = ["still speaks version 1", "runs another version of pinfold"];
-                assert!(told.iter().any(|words| said(&early).contains(words)), "{}", said(&early));
+                assert!(
+                    told.iter().any(|words| output_text(&early).contains(words)),
+                    "{}",
+                    output_text(&early)
+                );
             }
         }
     }
@@ -339,20 +343,24 @@ fn upgrade_data(old: &Old, peer: &Peer, next: Option<&Peer>) {
     if let Some(next) = next {
         becomes(false, || sees(next, peer));
         let early = next.ctl(&["state", "upgrade", "--turn", "1s"]);
-        assert_eq!(early.status.code(), Some(6), "{}", said(&early));
+        assert_eq!(early.status.code(), Some(6), "{}", output_text(&early));
         let name = peer.folder.file_name().and_then(|name| name.to_str()).expect("UTF-8");
-        assert!(said(&early).contains(&format!("not here: {name}")), "{}", said(&early));
+        assert!(output_text(&early).contains(&format!("not here: {name}")), "{}", output_text(&early));
     }
     // The new build refuses the old data with the command, and the command works.
     let refused = peer.ctl(&["daemon"]);
-    assert_eq!(refused.status.code(), Some(13), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(13), "{}", output_text(&refused));
     let command = format!("`pinfold -c {} state upgrade`", peer.path());
-    assert!(said(&refused).contains(&command), "{}", said(&refused));
+    assert!(output_text(&refused).contains(&command), "{}", output_text(&refused));
     let done = ok(peer.ctl(&["state", "upgrade", "--yes"]));
     assert!(done.contains("from data format 1 to 2"), "{done}");
     // There is no way back, and the old build says so instead of trying.
     let back = by(&old.program, peer, &["daemon"]);
-    assert!(!back.status.success() && said(&back).contains("written by a newer pinfold"), "{}", said(&back));
+    assert!(
+        !back.status.success() && output_text(&back).contains("written by a newer pinfold"),
+        "{}",
+        output_text(&back)
+    );
 }
 
 /// A cluster that has been raised lets no old peer in, and both sides say why.

@@ -20,7 +20,7 @@ fn words_of_the_unit() -> Vec<&'static str> {
     line.split(' ').filter(|word| !word.starts_with('$')).collect()
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -94,10 +94,10 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     // A person is told whom it waits for, and not kept waiting long.
     let began = Instant::now();
     let refused = second.ctl(&["daemon"]);
-    assert_eq!(refused.status.code(), Some(5), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(5), "{}", output_text(&refused));
     testkit::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     let whom = format!("in use by process {} (daemon), which was killed but cannot end", first.pid());
-    assert!(said(&refused).contains(&whom), "{}", said(&refused));
+    assert!(output_text(&refused).contains(&whom), "{}", output_text(&refused));
 
     // Under systemd it waits until the disk answers, and goes on.
     let path = tmp.path().join("notify");
@@ -135,7 +135,11 @@ fn on_a_share(peer: &Peer, args: &[&str]) -> Output {
     command.arg(support::executable::executable()).args(["-c", peer.path()]).args(args);
     let output = command.env("CLUSTER_MDNSINTERVAL", "0s").output().expect("unshare");
     let timed_out = output.status.code() == Some(124);
-    testkit::assert_in_time!(!timed_out || said(&output).contains("is READY"), "{args:?}: {}", said(&output));
+    testkit::assert_in_time!(
+        !timed_out || output_text(&output).contains("is READY"),
+        "{args:?}: {}",
+        output_text(&output)
+    );
     output
 }
 
@@ -148,11 +152,11 @@ fn no_database_is_made_on_a_network_file_system() {
     let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
     for words in [&["daemon"][..], &words_of_the_unit()] {
         let refused = on_a_share(&peer, words);
-        assert_eq!(refused.status.code(), Some(2), "{}", said(&refused));
+        assert_eq!(refused.status.code(), Some(2), "{}", output_text(&refused));
         for part in
             ["p/raft is on a network file system (NFS)", "consensus.raft.data_folder, or with -c FOLDER"]
         {
-            assert!(said(&refused).contains(part), "{}", said(&refused));
+            assert!(output_text(&refused).contains(part), "{}", output_text(&refused));
         }
         assert!(!peer.folder.join("raft").exists(), "a database was made");
     }
@@ -163,17 +167,21 @@ fn no_database_is_made_on_a_network_file_system() {
         config["consensus"]["raft"]["data_folder"] = raft.to_str().expect("UTF-8").into();
     });
     let refused = on_a_share(&peer, &["daemon"]);
-    assert_eq!(refused.status.code(), Some(2), "{}", said(&refused));
-    assert!(said(&refused).contains("ipfs_connector.embedded.data_folder"), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(2), "{}", output_text(&refused));
+    assert!(
+        output_text(&refused).contains("ipfs_connector.embedded.data_folder"),
+        "{}",
+        output_text(&refused)
+    );
 
     // One that was made there all the same is its owner's data: it is opened, and he is told.
     peer.start(&["daemon"]);
     assert!(peer.stop().0.success(), "{}", peer.log());
     let started = on_a_share(&peer, &["daemon"]);
-    let told = said(&started);
+    let told = output_text(&started);
     assert!(told.contains("is READY") && told.contains("copy that folder to a local disk"), "{told}");
-    let doctor = said(&on_a_share(&peer, &["doctor"]));
+    let doctor = output_text(&on_a_share(&peer, &["doctor"]));
     let line = doctor.lines().find(|line| line.contains("p/ipfs is on a network file system (NFS)"));
     assert!(line.is_some_and(|line| line.starts_with("FAIL  disk")), "{doctor}");
-    assert!(!said(&peer.ctl(&["doctor"])).contains("network file system"));
+    assert!(!output_text(&peer.ctl(&["doctor"])).contains("network file system"));
 }

@@ -303,8 +303,8 @@ fn a_large_snapshot_on_a_slow_disk_is_installed_long_before_the_watchdog_bites()
         .args(["--exact", "machine::systemd::a_board_comes_back", "--ignored", "--nocapture"])
         .env(BOARD, tmp.path());
     disk.of(&mut child);
-    let said = ok(child.output().expect("the child"));
-    assert!(said.contains("installed after"), "{said}");
+    let text = ok(child.output().expect("the child"));
+    assert!(text.contains("installed after"), "{text}");
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn fixture(at: PathBuf) -> Peer {
 /// What 0.1.0 itself exported from the fixture.
 const EXPORT: &str = include_str!("../../data/format1/export.ndjson");
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -46,9 +46,9 @@ fn older_data_is_refused_with_the_command_and_the_command_works() {
     let command = format!("`pinfold -c '{}' state upgrade`", peer.path());
     for words in [&["daemon"][..], &["up"], &["state", "export"]] {
         let refused = peer.ctl(words);
-        assert_eq!(refused.status.code(), Some(13), "{words:?}: {}", said(&refused));
-        assert!(said(&refused).contains(&command), "{words:?}: {}", said(&refused));
-        assert!(said(&refused).contains("older format 1"), "{words:?}: {}", said(&refused));
+        assert_eq!(refused.status.code(), Some(13), "{words:?}: {}", output_text(&refused));
+        assert!(output_text(&refused).contains(&command), "{words:?}: {}", output_text(&refused));
+        assert!(output_text(&refused).contains("older format 1"), "{words:?}: {}", output_text(&refused));
     }
     // Asked and not agreed to, nothing happens.
     let mut asked = pinfold();
@@ -87,7 +87,11 @@ fn older_data_is_refused_with_the_command_and_the_command_works() {
     assert!(!peer.lines("/pins?local=true").is_empty());
     // In use: the upgrade waits for its stop.
     let busy = peer.ctl(&["state", "upgrade", "-y"]);
-    assert!(busy.status.code() == Some(5) && said(&busy).contains("stop it first"), "{}", said(&busy));
+    assert!(
+        busy.status.code() == Some(5) && output_text(&busy).contains("stop it first"),
+        "{}",
+        output_text(&busy)
+    );
 }
 
 #[test]
@@ -143,9 +147,13 @@ fn an_upgrade_that_is_killed_leaves_the_old_data_or_the_new() {
             }
             Some(13) => {
                 old += 1;
-                assert!(said(&export).contains("state upgrade`"), "round {round}: {}", said(&export));
+                assert!(
+                    output_text(&export).contains("state upgrade`"),
+                    "round {round}: {}",
+                    output_text(&export)
+                );
             }
-            other => panic!("round {round}: {other:?} {}", said(&export)),
+            other => panic!("round {round}: {other:?} {}", output_text(&export)),
         }
         ok(peer.ctl(&["state", "upgrade", "-y"]));
         assert_eq!(data_names(&peer), ["raft", "raft.format1.0"], "round {round}");
@@ -161,11 +169,11 @@ fn an_upgrade_that_does_not_fit_on_the_disk_is_refused_and_changes_nothing() {
     let Some(_disk) = SmallDisk::mount(&at, 16) else { return };
     let peer = fixture(at.join("p"));
     let refused = peer.ctl(&["state", "upgrade", "-y"]);
-    assert_eq!(refused.status.code(), Some(9), "{}", said(&refused));
-    assert!(said(&refused).contains("free some space there"), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(9), "{}", output_text(&refused));
+    assert!(output_text(&refused).contains("free some space there"), "{}", output_text(&refused));
     assert_eq!(data_names(&peer), ["raft"]);
     let export = peer.ctl(&["state", "export"]);
-    assert_eq!(export.status.code(), Some(13), "still the old data: {}", said(&export));
+    assert_eq!(export.status.code(), Some(13), "still the old data: {}", output_text(&export));
 }
 
 /// A host that has the secret and speaks the cluster's protocol under the number of another age.
@@ -217,10 +225,11 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     pinfold_base::runtime::block_on(host.connect(id.parse().expect("id"), vec![place]))
         .expect("the secret is right");
     wait_for("the warning", PATIENCE, || {
-        let said = peer.log();
-        let told =
-            said.contains("WARN") && said.contains("runs pinfold/9.4.2") && said.contains("update this peer");
-        told.then_some(()).ok_or(said)
+        let message = peer.log();
+        let told = message.contains("WARN")
+            && message.contains("runs pinfold/9.4.2")
+            && message.contains("update this peer");
+        told.then_some(()).ok_or(message)
     });
     // And is told the same, from its side, when it asks: as soon as both have introduced themselves.
     let peer_id = id.parse().expect("id");

@@ -15,7 +15,7 @@ use support::older_build;
 
 /// What users can see of the files that were there before the upgrade.
 #[derive(Debug, PartialEq)]
-struct Seen {
+struct ObservedState {
     contents: String,
     /// The CID and the bytes of each version of one name.
     versions: BTreeSet<(String, String)>,
@@ -23,7 +23,7 @@ struct Seen {
     linked: Vec<(u16, String)>,
 }
 
-fn look(peer: &Peer, names: &[&str], links: &[String]) -> Seen {
+fn look(peer: &Peer, names: &[&str], links: &[String]) -> ObservedState {
     peer.json("GET", "/id?consistency=strong");
     let versions: Vec<Value> =
         serde_json::from_str(&peer.does(&["--enc", "json", "versions", "plan"])).expect("JSON");
@@ -31,7 +31,7 @@ fn look(peer: &Peer, names: &[&str], links: &[String]) -> Seen {
         let cid = version["cid"].as_str().expect("a CID");
         (cid.to_owned(), peer.does(&["cat", cid]))
     };
-    Seen {
+    ObservedState {
         contents: peer.does(&[&["cat"], names].concat()),
         versions: versions.iter().map(version).collect(),
         linked: links.iter().map(|link| peer.request("GET", link).expect("an answer")).collect(),

@@ -5,7 +5,7 @@ use crate::support;
 use serde_json::{json, Value};
 use std::time::Instant;
 use support::cluster::{cid_of, Cluster, Peer};
-use support::fake_kubo::{free_port, FakeKubo, Mood};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::files::becomes;
 use support::slow_disk::SlowDisk;
 
@@ -45,8 +45,10 @@ fn count(peer: &Peer, statuses: &str) -> u64 {
 #[test]
 fn a_pin_takes_two_flushes() {
     let at = free_port();
-    let (daemon, mut cluster) =
-        (FakeKubo::start(at, Mood::Good), Cluster::with(1, |_, config| use_daemon(config, at.port())));
+    let (daemon, mut cluster) = (
+        FakeKubo::start(at, DaemonBehaviour::Good),
+        Cluster::with(1, |_, config| use_daemon(config, at.port())),
+    );
     let Some(disk) = counted(&mut cluster.peers[0]) else { return };
     assert_flushes(&disk, 2 * COUNT, || {
         for n in 1..=COUNT {

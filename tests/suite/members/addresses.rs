@@ -79,11 +79,11 @@ fn two_boards_that_move_at_the_same_time_find_each_other_through_the_third() {
 fn a_board_that_has_not_heard_of_a_pin_is_no_copy() {
     let Some(boards) = Boards::new(3) else { return };
     let mut peers = three(&boards);
-    let wait_copies = |wanted: u32, said: &str| {
+    let wait_copies = |wanted: u32, message: &str| {
         let copies = format!("\"copies\":{wanted},\"wanted\":3");
         wait_for(&format!("{wanted} copies"), PATIENCE, || {
             let told = boards.ok(3, "curl -s http://127.0.0.1:9094/names; pinfold overview");
-            (told.contains(&copies) && told.contains(said)).then_some(()).ok_or(told)
+            (told.contains(&copies) && told.contains(message)).then_some(()).ok_or(told)
         });
     };
     // The third board reaches both, the leader does not reach the second.

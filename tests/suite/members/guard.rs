@@ -53,7 +53,7 @@ fn holders(cluster: &Cluster, at: usize, cid: &str) -> BTreeSet<usize> {
     (0..cluster.peers.len()).filter(|n| ids.contains(&cluster.peers[*n].id().into())).collect()
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
@@ -140,7 +140,7 @@ fn a_board_is_not_removed_while_the_other_is_too_full_for_its_files() {
     small.start(&["daemon", "--bootstrap", &cluster.peers[0].address()]);
     small.wait_members(2);
     let refused = small.ctl(&["peers", "rm", "p0"]);
-    let words = said(&refused);
+    let words = output_text(&refused);
     assert_eq!(refused.status.code(), Some(2), "{words}");
     assert!(words.contains("remains a member") && words.contains(&cid), "{words}");
     assert!(words.contains("0 of 1 pins verified"), "it showed no progress: {words}");
@@ -173,7 +173,7 @@ fn a_removal_survives_a_restart_and_can_be_cancelled() {
         let removal = scope.spawn(|| asked.ctl(&["peers", "rm", &id]));
         becomes(true, is_recorded);
         cluster.peers[1].does(&["drain", "--undo", &id]);
-        let words = said(&removal.join().expect("an end"));
+        let words = output_text(&removal.join().expect("an end"));
         assert!(words.contains("its removal was cancelled"), "{words}");
     });
     std::thread::scope(|scope| {
@@ -206,7 +206,7 @@ fn removing_a_dead_or_stolen_board_names_what_is_lost() {
         [(&["peers", "rm", "p2"][..], "diary"), (&["peers", "rm", "--stolen", "p3"], "letters")]
     {
         let output = cluster.peers[0].ctl(command);
-        let words = said(&output);
+        let words = output_text(&output);
         assert!(output.status.success() && output.stdout.is_empty(), "{words}");
         assert!(words.contains("1 pin(s)") && words.contains(&format!("in reach: {lost}.")), "{words}");
     }

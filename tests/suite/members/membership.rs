@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 use support::clock::Clock;
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
-use support::fake_kubo::{free_port, FakeKubo, Mood};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::http::send;
 use support::kubo::KuboDaemon;
 use support::wait_for;
@@ -37,7 +37,7 @@ fn refused(peer: &mut Peer, code: i32) -> String {
 }
 
 /// What a command wrote, to whichever end.
-fn all_said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text)).concat()
 }
 
@@ -640,10 +640,10 @@ fn a_follower_lets_no_client_change_pins_and_does_its_part() {
     for command in [&["add", file][..], &["pin", "add", &new], &["pin", "rm", &cid], &["pin", "import", file]]
     {
         let output = follower.ctl(command);
-        let said = all_said(&output);
+        let message = output_text(&output);
         assert!(
-            output.status.code() == Some(2) && said.contains(WORDS),
-            "{command:?}: {} {said}",
+            output.status.code() == Some(2) && message.contains(WORDS),
+            "{command:?}: {} {message}",
             output.status
         );
     }
@@ -684,10 +684,10 @@ fn without_a_majority_a_removal_ends_soon_and_names_who_is_silent_since_when() {
     let refused = |words: &[&str]| {
         let began = Instant::now();
         let output = left.ctl(&["peers", "rm", &gone.id()]);
-        let said = all_said(&output);
-        assert!(!output.status.success(), "{said}");
-        testkit::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{said}");
-        words.iter().for_each(|word| assert!(said.contains(word), "no {word:?} in {said}"));
+        let message = output_text(&output);
+        assert!(!output.status.success(), "{message}");
+        testkit::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{message}");
+        words.iter().for_each(|word| assert!(message.contains(word), "no {word:?} in {message}"));
     };
     refused(&["remains a member", "there is no majority: "]);
     wait_for("the silence", PATIENCE, || {
@@ -703,8 +703,10 @@ fn without_a_majority_a_removal_ends_soon_and_names_who_is_silent_since_when() {
 
 #[test]
 fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
-    let daemons: Vec<_> =
-        (0..3).map(|_| free_port()).map(|at| (at.port(), FakeKubo::start(at, Mood::Good))).collect();
+    let daemons: Vec<_> = (0..3)
+        .map(|_| free_port())
+        .map(|at| (at.port(), FakeKubo::start(at, DaemonBehaviour::Good)))
+        .collect();
     let cluster = Cluster::members(3, |n, config| {
         moving(config);
         let node = format!("/ip4/127.0.0.1/tcp/{}", daemons[n].0);
@@ -725,7 +727,7 @@ fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
     asked.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", victim.id()));
     victim.wait_status(&cid, "pinned", 1);
     // The one that is to take over never gets it.
-    daemons[1].1.turn(Mood::Searching);
+    daemons[1].1.turn(DaemonBehaviour::Searching);
     let output = std::thread::scope(|scope| {
         let removal = scope.spawn(|| asked.ctl(&["peers", "rm", &victim.id()]));
         wait_for("the second holder", PATIENCE, || {
@@ -739,8 +741,11 @@ fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
         output
     });
     [other, victim].iter().for_each(|peer| peer.signal("CONT"));
-    let said = all_said(&output);
-    assert!(said.contains("remains a member") && said.contains("there is no majority: 1 of 3"), "{said}");
+    let message = output_text(&output);
+    assert!(
+        message.contains("remains a member") && message.contains("there is no majority: 1 of 3"),
+        "{message}"
+    );
 }
 
 #[test]

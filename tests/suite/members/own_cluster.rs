@@ -48,9 +48,9 @@ fn an_empty_cluster_of_ones_own_gives_way_by_one_command() {
     let mut peer = alone(&cluster, 0);
     let (id, before) = (peer.id(), peer.config());
     let invitation = token(&cluster);
-    let (well, said) = run(&mut peer, &["join", &invitation, "--once"]);
-    assert!(well, "{said}");
-    assert!(said.contains("2 member(s)"), "{said}");
+    let (well, message) = run(&mut peer, &["join", &invitation, "--once"]);
+    assert!(well, "{message}");
+    assert!(message.contains("2 member(s)"), "{message}");
     let after = peer.config();
     assert_eq!(after["cluster"]["secret"], cluster.peers[0].config()["cluster"]["secret"]);
     assert_ne!(after["cluster"]["secret"], before["cluster"]["secret"]);
@@ -67,8 +67,8 @@ fn an_empty_cluster_of_ones_own_gives_way_by_one_command() {
     cluster.peers[0].wait_members(2);
     // Again, as a person would who is not sure: nothing happens.
     assert!(peer.stop().0.success());
-    let (well, said) = run(&mut peer, &["join", &invitation, "--once"]);
-    assert!(well, "{said}");
+    let (well, message) = run(&mut peer, &["join", &invitation, "--once"]);
+    assert!(well, "{message}");
     assert!(!peer.folder.join("raft.old.1").exists());
 }
 
@@ -78,17 +78,17 @@ fn a_cluster_with_pins_is_given_up_only_when_told_so_and_one_with_members_never(
     let mut peer = alone(&cluster, 3);
     let invitation = token(&cluster);
     let before = peer.config();
-    let (well, said) = run(&mut peer, &["join", &invitation, "--once"]);
-    assert!(!well && said.contains("which has 3 pin(s)") && said.contains("--force"), "{said}");
+    let (well, message) = run(&mut peer, &["join", &invitation, "--once"]);
+    assert!(!well && message.contains("which has 3 pin(s)") && message.contains("--force"), "{message}");
     assert_eq!(peer.config(), before);
-    let (well, said) = run(&mut peer, &["join", &invitation, "--once", "--force"]);
-    assert!(well, "{said}");
+    let (well, message) = run(&mut peer, &["join", &invitation, "--once", "--force"]);
+    assert!(well, "{message}");
     // Now it has company, and is not to be lured away.
     let mut other = Peer::init(cluster.path("other"), "other", &"f".repeat(64));
     other.start(&["daemon"]);
     let lure = ok(other.ctl(&["invite"]));
-    let (well, said) = run(&mut peer, &["join", lure.trim(), "--once", "--force"]);
-    assert!(!well && said.contains("with 1 other(s)") && said.contains("peers rm"), "{said}");
+    let (well, message) = run(&mut peer, &["join", lure.trim(), "--once", "--force"]);
+    assert!(!well && message.contains("with 1 other(s)") && message.contains("peers rm"), "{message}");
     peer.start(&["up"]);
     peer.wait_members(2);
     assert!(peer.pinned_cids().is_empty(), "the pins of the cluster that was given up");
@@ -99,8 +99,8 @@ fn what_was_given_up_comes_back_when_the_joining_fails() {
     let cluster = Cluster::of(1);
     let mut peer = alone(&cluster, 2);
     let before = peer.config();
-    let (well, said) = run(&mut peer, &["join", &useless(&cluster), "--once", "--force"]);
-    assert!(!well && said.contains("could not join") && said.contains("is unchanged"), "{said}");
+    let (well, message) = run(&mut peer, &["join", &useless(&cluster), "--once", "--force"]);
+    assert!(!well && message.contains("could not join") && message.contains("is unchanged"), "{message}");
     assert_eq!(peer.config(), before);
     peer.start(&["up"]);
     assert_eq!(peer.pinned_cids().len(), 2);
@@ -145,8 +145,8 @@ fn a_closed_peer_is_opened_once_and_a_token_may_come_by_a_pipe() {
         .expect("join");
     writeln!(join.stdin.take().expect("pipe"), "{}", token(&cluster)).expect("told");
     assert!(join.wait().expect("joined").success());
-    let said = ok(peer.ctl(&["open"]));
-    assert!(said.contains("cluster.listen_multiaddress: /ip4/0.0.0.0/tcp/"), "{said}");
+    let message = ok(peer.ctl(&["open"]));
+    assert!(message.contains("cluster.listen_multiaddress: /ip4/0.0.0.0/tcp/"), "{message}");
     assert!(listens(&peer).contains("/ip4/0.0.0.0/tcp/"), "{}", listens(&peer));
     assert_eq!(ok(peer.ctl(&["open"])), "", "it is open already");
     peer.start(&["up", "--loopback"]);

@@ -12,7 +12,7 @@ use support::disk::SmallDisk;
 use support::executable::executable;
 use support::{copy_tree, wait_for};
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -102,8 +102,8 @@ fn two_of_three_are_lost_and_the_third_goes_on_with_everything() {
     let look: Value = serde_json::from_str(&look).expect("JSON");
     assert_eq!(look[0]["members"].as_array().map(Vec::len), Some(3), "{look}");
     let refused = left.ctl(&["state", "recover"]);
-    assert_eq!(refused.status.code(), Some(2), "{}", said(&refused));
-    assert!(said(&refused).contains("is not a terminal"), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(2), "{}", output_text(&refused));
+    assert!(output_text(&refused).contains("is not a terminal"), "{}", output_text(&refused));
     assert_eq!(std::fs::read(left.folder.join("raft/log/data.mdb")).expect("log"), before);
     assert_eq!(data_names(&left), ["raft"]);
 
@@ -201,11 +201,11 @@ fn old_boards_that_know_more_are_not_told_to_forget_it() {
     cluster.peers[2].kill();
     cluster.peers[0].json("POST", &format!("/pins/{}?replication-min=1&replication-max=1", cid_of(2)));
     let refused = cluster.peers[2].ctl(&["state", "recover", "--yes"]);
-    assert_eq!(refused.status.code(), Some(5), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(5), "{}", output_text(&refused));
     assert!(
-        said(&refused).contains("something answers at the addresses of 2 other member"),
+        output_text(&refused).contains("something answers at the addresses of 2 other member"),
         "{}",
-        said(&refused)
+        output_text(&refused)
     );
     assert_eq!(data_names(&cluster.peers[2]), ["raft"]);
     ok(cluster.peers[2].ctl(&["state", "recover", "--yes", "--force"]));
@@ -265,13 +265,17 @@ fn what_is_no_survivor_is_refused() {
     let recover = |peer: &Peer| peer.ctl(&["state", "recover", "--yes"]);
     let fresh = recover(&peer);
     assert!(
-        fresh.status.code() == Some(4) && said(&fresh).contains("nothing to recover"),
+        fresh.status.code() == Some(4) && output_text(&fresh).contains("nothing to recover"),
         "{}",
-        said(&fresh)
+        output_text(&fresh)
     );
     peer.start(&["daemon"]);
     let busy = recover(&peer);
-    assert!(busy.status.code() == Some(5) && said(&busy).contains("stop it first"), "{}", said(&busy));
+    assert!(
+        busy.status.code() == Some(5) && output_text(&busy).contains("stop it first"),
+        "{}",
+        output_text(&busy)
+    );
     peer.kill();
 
     // Data of the release before last.
@@ -280,8 +284,8 @@ fn what_is_no_survivor_is_refused() {
     copy_tree(&old.join("raft"), &peer.folder.join("raft"));
     std::fs::copy(old.join("identity.json"), peer.folder.join("identity.json")).expect("identity");
     let older = recover(&peer);
-    assert_eq!(older.status.code(), Some(13), "{}", said(&older));
-    assert!(said(&older).contains("state upgrade`"), "{}", said(&older));
+    assert_eq!(older.status.code(), Some(13), "{}", output_text(&older));
+    assert!(output_text(&older).contains("state upgrade`"), "{}", output_text(&older));
     ok(peer.ctl(&["state", "upgrade", "--yes"]));
     let told = ok(recover(&peer));
     // What stood in its log and nowhere else came along.
@@ -300,8 +304,8 @@ fn a_peer_that_was_removed_is_no_survivor() {
     cluster.peers[2].spawn(&["daemon"]);
     let (_, _) = cluster.peers[2].wait_end();
     let refused = cluster.peers[2].ctl(&["state", "recover", "--yes"]);
-    assert!(!refused.status.success(), "{}", said(&refused));
-    assert!(said(&refused).contains("nothing to recover"), "{}", said(&refused));
+    assert!(!refused.status.success(), "{}", output_text(&refused));
+    assert!(output_text(&refused).contains("nothing to recover"), "{}", output_text(&refused));
 }
 
 /// The plug is pulled at any moment: the data is the old or the new, whole, and the next start says which.
@@ -342,10 +346,10 @@ fn a_recovery_that_is_killed_leaves_the_old_data_or_the_new() {
             data_names(&third).iter().any(|n| n.ends_with(".recovering") || n.ends_with(".recovered"));
         // Looking settles, as a start does.
         let look = third.ctl(&["state", "recover", "--look"]);
-        assert!(look.status.success(), "round {round}: {}", said(&look));
+        assert!(look.status.success(), "round {round}: {}", output_text(&look));
         if was_cut {
             settled += 1;
-            assert!(said(&look).contains("interrupted"), "round {round}: {}", said(&look));
+            assert!(output_text(&look).contains("interrupted"), "round {round}: {}", output_text(&look));
         }
         let names = data_names(&third);
         if cluster_of(&third) == old {
@@ -384,8 +388,8 @@ fn a_full_disk_leaves_the_old_data() {
     peer.kill();
     disk.fill_to(4 << 20);
     let full = peer.ctl(&["state", "recover", "--yes"]);
-    assert_eq!(full.status.code(), Some(9), "{}", said(&full));
-    assert!(said(&full).contains("free some space there"), "{}", said(&full));
+    assert_eq!(full.status.code(), Some(9), "{}", output_text(&full));
+    assert!(output_text(&full).contains("free some space there"), "{}", output_text(&full));
     disk.make_room();
     assert_eq!(data_names(&peer), ["raft"]);
     assert_eq!(ok(peer.ctl(&["state", "export"])).lines().count(), 5);

@@ -53,21 +53,21 @@ fn two_clusters_with_one_secret_stay_two_and_a_fresh_peer_does_not_choose() {
 
     // A fresh peer hears of both, and of itself founds no third.
     let mut third = start(&boards, 3);
-    let said = third.wait_until("a refusal that names both", |log| {
+    let message = third.wait_until("a refusal that names both", |log| {
         let line = log.lines().find(|l| l.contains("it does not guess which one to join"))?;
         Some(line.to_string())
     });
-    assert!(ids.iter().all(|id| said.contains(id)), "{said}");
+    assert!(ids.iter().all(|id| message.contains(id)), "{message}");
     wait_for("its end", PATIENCE, || (!third.is_running()).then_some(()).ok_or_else(String::new));
     // Nor when it is told of a peer of each, by id alone: where they are it hears by multicast.
     let peers = [1, 2].map(|n| health(&boards, n)["members"][0]["peer"].clone());
     init_peerset(&boards, 3, peers.to_vec().into());
     let mut third = start(&boards, 3);
-    let said = third.wait_until("a refusal that names both", |log| {
+    let message = third.wait_until("a refusal that names both", |log| {
         let line = log.lines().find(|l| l.contains("belong to two clusters"))?;
         Some(line.to_string())
     });
-    assert!(ids.iter().all(|id| said.contains(id)), "{said}");
+    assert!(ids.iter().all(|id| message.contains(id)), "{message}");
     init_peerset(&boards, 3, Value::Array(Vec::new()));
 
     // Nothing has merged, and what the sentences say is the way out.

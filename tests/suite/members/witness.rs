@@ -288,8 +288,8 @@ fn the_boards_refuse_a_witness_of_a_release_that_does_not_restrain_itself() {
         &["drain", "board"],
         &["invite"],
     ] {
-        let said = words(&witness.ctl(args));
-        assert!(said.contains("is a witness, which only votes"), "{args:?}: {said}");
+        let message = words(&witness.ctl(args));
+        assert!(message.contains("is a witness, which only votes"), "{args:?}: {message}");
     }
     assert_eq!(board.pinned_cids(), [kept]);
 }
@@ -349,8 +349,8 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     for c in [&cid, &everywhere] {
         // It may not have found the one that came back just now.
         wait_for("the word of the witness", PATIENCE, || {
-            let said = status(&cluster.peers[1], c)["p3"].clone();
-            (said == "remote").then_some(()).ok_or_else(|| format!("{said:?}"))
+            let message = status(&cluster.peers[1], c)["p3"].clone();
+            (message == "remote").then_some(()).ok_or_else(|| format!("{message:?}"))
         });
         assert!(!ok(cluster.peers[0].ctl(&["cat", c])).is_empty());
     }
@@ -439,18 +439,18 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
     let runs = ok(under_test(&old).arg("--version").output().expect("starts"));
     let runs =
         runs.trim().rsplit_once('.').expect("a version").0.rsplit(' ').next().expect("a number").to_string();
-    for (through, said) in [
+    for (through, message) in [
         (&new, format!("oldie ({}, which runs {runs}", elder.id())),
         (&elder, "does not support witnesses".into()),
     ] {
-        let mut witness = Peer::init(folder.path().join(format!("w{}", said.len())), "w", SECRET);
+        let mut witness = Peer::init(folder.path().join(format!("w{}", message.len())), "w", SECRET);
         witness.edit(|config| config["consensus"]["raft"]["witness"] = true.into());
         // Metrics tell the release; until the first has come, the record of the membership does.
         witness.spawn(&["daemon", "--bootstrap", &through.address()]);
         let (ended, _) = witness.wait_end();
         let log = witness.log();
         assert_eq!(ended.code(), Some(13), "{log}");
-        assert!(log.contains(&said) && log.contains("install pinfold 0.3.0 or newer"), "{log}");
+        assert!(log.contains(&message) && log.contains("install pinfold 0.3.0 or newer"), "{log}");
     }
     // A member of such a cluster does not go on as one either.
     new.stop();

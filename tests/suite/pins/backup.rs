@@ -88,27 +88,27 @@ fn a_backup_of_a_running_peer_is_taken_back_in_both_ways() {
 fn old_backups_go_and_good_ones_are_not_pushed_out() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = running(tmp.path().join("p"));
-    let shelf = tmp.path().join("shelf");
-    let backup = |keep: &str| ok(peer.ctl(&["backup", "--keep", keep, shelf.to_str().expect("UTF-8")]));
+    let rotation = tmp.path().join("shelf");
+    let backup = |keep: &str| ok(peer.ctl(&["backup", "--keep", keep, rotation.to_str().expect("UTF-8")]));
     // A new peer has an empty list, and that is one, too.
     assert!(backup("3").starts_with("saved 0 pins to "));
     for n in 1..=4 {
         peer.json("POST", &format!("/pins/{}", cid_of(n)));
         backup("3");
     }
-    assert_eq!(files(&shelf), numbered([3, 4, 5]));
+    assert_eq!(files(&rotation), numbered([3, 4, 5]));
     // Nothing new: no new file, however often the timer asks.
     for _ in 0..4 {
         assert!(backup("3").contains("nothing has changed since"));
     }
-    assert_eq!(files(&shelf), numbered([3, 4, 5]));
+    assert_eq!(files(&rotation), numbered([3, 4, 5]));
     // A list that is suddenly empty takes nobody's place.
     for n in 1..=4 {
         peer.json("DELETE", &format!("/pins/{}", cid_of(n)));
     }
     assert!(peer.pinned_cids().is_empty());
     assert!(backup("1").contains("the peer has no pins"), "an empty list");
-    assert_eq!(files(&shelf), numbered([3, 4, 5]));
+    assert_eq!(files(&rotation), numbered([3, 4, 5]));
     assert_eq!(peer.ctl(&["backup", "--keep", "0"]).status.code(), Some(1));
 }
 

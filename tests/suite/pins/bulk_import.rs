@@ -125,8 +125,8 @@ fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
         let before = (pin(&kept), pin(&ends));
         std::fs::write(&file, &form).expect("a file");
         // Nobody gives an expiry: the list is to be kept.
-        let said = ok(peer.ctl(&["pin", "import", path]));
-        assert_eq!(said, "0 added, 1 changed, 1 already there, 0 rejected\n", "{form}");
+        let message = ok(peer.ctl(&["pin", "import", path]));
+        assert_eq!(message, "0 added, 1 changed, 1 already there, 0 rejected\n", "{form}");
         assert_eq!(pin(&kept), before.0, "{form}");
         let after = pin(&ends);
         assert_eq!(after["expire_at"], "0001-01-01T00:00:00Z", "{form}");
@@ -219,7 +219,7 @@ fn a_dry_run_shows_the_pins_and_makes_none() {
     let path = file.to_str().expect("UTF-8");
     let out = peer.ctl(&["pin", "import", "--dry-run", "--metadata", "k=v", path]);
     assert_eq!(out.status.code(), Some(1), "one line is refused: {out:?}");
-    let said = String::from_utf8_lossy(&out.stdout).into_owned();
+    let message = String::from_utf8_lossy(&out.stdout).into_owned();
     let pin = format!(
         "{} | Meer, Sonne | PIN | Repl. Factor: -1 | Allocations: [everywhere] | Recursive | Metadata: yes",
         cid_of(2)
@@ -232,7 +232,7 @@ fn a_dry_run_shows_the_pins_and_makes_none() {
         "1 added, 1 changed, 0 already there, 1 rejected\n",
         "nothing was pinned\n",
     ] {
-        assert!(said.contains(line), "\"{line}\" is missing:\n{said}");
+        assert!(message.contains(line), "\"{line}\" is missing:\n{message}");
     }
     assert_eq!(peer.pinned_cids(), [cid_of(1)]);
     assert_eq!(peer.json("GET", &format!("/allocations/{}", cid_of(1)))["metadata"]["k"], Value::Null);

@@ -13,7 +13,7 @@ const EXPORT: &str = include_str!("../../golden/state-export.ndjson");
 const LISTED: &str = include_str!("../../golden/pin-ls.json");
 const OLD_PEER: &str = "12D3KooWNUfLafUxLcHFg89f7Zx473UHz1f2tw4AR227DP6ZP2L3";
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
@@ -75,9 +75,17 @@ fn the_forms_of_all_ages_are_read() {
         ("with a byte order mark", with_mark),
     ] {
         let output = import(&peer, text.as_bytes(), &[]);
-        assert!(output.status.success(), "{what}: {}", said(&output));
-        assert!(said(&output).contains("state successfully imported: 2 pins"), "{what}: {}", said(&output));
-        assert!(said(&output).contains("1 holders that are unknown here"), "{what}: {}", said(&output));
+        assert!(output.status.success(), "{what}: {}", output_text(&output));
+        assert!(
+            output_text(&output).contains("state successfully imported: 2 pins"),
+            "{what}: {}",
+            output_text(&output)
+        );
+        assert!(
+            output_text(&output).contains("1 holders that are unknown here"),
+            "{what}: {}",
+            output_text(&output)
+        );
         let pins = export(&peer);
         assert_eq!(pins.len(), 2, "{what}");
         let (first, second) = (pin_of(&pins, &a), pin_of(&pins, &b));
@@ -94,16 +102,16 @@ fn the_forms_of_all_ages_are_read() {
         );
     }
     let output = import(&peer, EXPORT.as_bytes(), &[]);
-    assert!(output.status.success() && export(&peer).len() == 3, "{}", said(&output));
+    assert!(output.status.success() && export(&peer).len() == 3, "{}", output_text(&output));
     // Its own pins carry what ipfs-cluster's Raft mode copied from one to the next, and that is said.
     for word in ["3 pins share their pin_update with pins made at other times", "3 pins share their metadata"]
     {
-        assert!(said(&output).contains(word), "\"{word}\" is missing: {}", said(&output));
+        assert!(output_text(&output).contains(word), "\"{word}\" is missing: {}", output_text(&output));
     }
     assert!(
-        said(&output).contains("is kept in") && said(&output).contains("raft.old.0"),
+        output_text(&output).contains("is kept in") && output_text(&output).contains("raft.old.0"),
         "{}",
-        said(&output)
+        output_text(&output)
     );
 }
 
@@ -121,7 +129,7 @@ fn what_a_running_ipfs_cluster_lists_is_imported_whole() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = one(&tmp);
     let output = import(&peer, LISTED.as_bytes(), &[]);
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
     let pins = export(&peer);
     assert_eq!(pins.len(), listed.len());
     for pin in &listed {
@@ -162,7 +170,7 @@ fn each_bad_line_is_told_by_number_and_nothing_is_imported() {
     ]
     .concat();
     let refused = import(&peer, text.as_bytes(), &[]);
-    assert_eq!(refused.status.code(), Some(2), "{}", said(&refused));
+    assert_eq!(refused.status.code(), Some(2), "{}", output_text(&refused));
     for word in [
         "(line 2) is not a pin: \"hello\" is not a CID",
         "(line 3) is not a pin: missing field `cid`",
@@ -172,18 +180,18 @@ fn each_bad_line_is_told_by_number_and_nothing_is_imported() {
         "5 of 8 objects are not pins, so nothing was imported",
         "--skip-bad",
     ] {
-        assert!(said(&refused).contains(word), "\"{word}\" is missing: {}", said(&refused));
+        assert!(output_text(&refused).contains(word), "\"{word}\" is missing: {}", output_text(&refused));
     }
     assert_eq!(export(&peer), before);
     assert!(!peer.folder.join("raft.importing").exists());
     let skipped = import(&peer, text.as_bytes(), &["--skip-bad"]);
-    assert!(skipped.status.success(), "{}", said(&skipped));
+    assert!(skipped.status.success(), "{}", output_text(&skipped));
     assert_eq!(export(&peer).len(), 3);
     assert_eq!(
-        said(&skipped).matches("the unknown field \"colour\" of 3 pins").count(),
+        output_text(&skipped).matches("the unknown field \"colour\" of 3 pins").count(),
         1,
         "{}",
-        said(&skipped)
+        output_text(&skipped)
     );
 }
 
@@ -214,32 +222,36 @@ fn files_that_are_no_pinset_are_refused_quickly_with_the_reason() {
         ("many bad lines", many.as_bytes(), "and 4900 more like that"),
     ] {
         let refused = import(&peer, text, &[]);
-        assert_eq!(refused.status.code(), Some(2), "{what}: {}", said(&refused));
-        assert!(said(&refused).contains(word), "{what}: \"{word}\" is missing: {:.2000}", said(&refused));
-        assert!(said(&refused).len() < 100_000, "{what}: too many words");
+        assert_eq!(refused.status.code(), Some(2), "{what}: {}", output_text(&refused));
+        assert!(
+            output_text(&refused).contains(word),
+            "{what}: \"{word}\" is missing: {:.2000}",
+            output_text(&refused)
+        );
+        assert!(output_text(&refused).len() < 100_000, "{what}: too many words");
     }
     assert_eq!(export(&peer), before);
     // Nothing at all is what a failed export leaves; a pinset without pins says so.
     let empty = import(&peer, b"\n", &[]);
     assert!(
-        empty.status.code() == Some(2) && said(&empty).contains("the input is empty"),
+        empty.status.code() == Some(2) && output_text(&empty).contains("the input is empty"),
         "{}",
-        said(&empty)
+        output_text(&empty)
     );
     let file = tmp.path().join("pins");
     std::fs::write(&file, "[]").expect("a file");
     let asked = pinfold().args(["-c", peer.path(), "state", "import"]).arg(&file).output().expect("pinfold");
     assert!(
-        asked.status.code() == Some(2) && said(&asked).contains("no terminal to ask on"),
+        asked.status.code() == Some(2) && output_text(&asked).contains("no terminal to ask on"),
         "{}",
-        said(&asked)
+        output_text(&asked)
     );
     assert_eq!(export(&peer), before);
     let none = import(&peer, b"[]", &[]);
     assert!(
-        none.status.success() && said(&none).contains("there was no pin in the input"),
+        none.status.success() && output_text(&none).contains("there was no pin in the input"),
         "{}",
-        said(&none)
+        output_text(&none)
     );
     assert!(export(&peer).is_empty());
 }
@@ -260,8 +272,8 @@ fn a_file_without_a_pin_replaces_nothing() {
         (&format!("{{\"cid\":\"{key}\"}}"), "is an IPNS name, not content"),
     ] {
         let refused = import(&peer, text.as_bytes(), &["--skip-bad"]);
-        assert_eq!(refused.status.code(), Some(2), "{text}: {}", said(&refused));
-        assert!(said(&refused).contains(word), "{text}: {}", said(&refused));
+        assert_eq!(refused.status.code(), Some(2), "{text}: {}", output_text(&refused));
+        assert!(output_text(&refused).contains(word), "{text}: {}", output_text(&refused));
         assert_eq!(export(&peer), before, "{text}");
     }
 }
@@ -286,15 +298,28 @@ fn pins_with_the_expiry_of_another_one_are_named_and_may_stay_for_good() {
     };
     let never = "0001-01-01T00:00:00Z";
     let kept = import(&peer, text.as_bytes(), &[]);
-    assert!(kept.status.success(), "{}", said(&kept));
+    assert!(kept.status.success(), "{}", output_text(&kept));
     for n in 1..=5 {
         let named = format!("{} n{n} expires on 2100-01-01 00:00:00 UTC", cid_of(n));
-        assert_eq!(said(&kept).contains(&named), [1, 2, 4].contains(&n), "{n}: {}", said(&kept));
+        assert_eq!(
+            output_text(&kept).contains(&named),
+            [1, 2, 4].contains(&n),
+            "{n}: {}",
+            output_text(&kept)
+        );
     }
-    assert!(said(&kept).contains("import again with --drop-copied-expiries"), "{}", said(&kept));
+    assert!(
+        output_text(&kept).contains("import again with --drop-copied-expiries"),
+        "{}",
+        output_text(&kept)
+    );
     assert_eq!(expiries(), [copied, copied, own, copied, never]);
     let dropped = import(&peer, text.as_bytes(), &["--drop-copied-expiries"]);
-    assert!(said(&dropped).contains("state successfully imported: 5 pins"), "{}", said(&dropped));
+    assert!(
+        output_text(&dropped).contains("state successfully imported: 5 pins"),
+        "{}",
+        output_text(&dropped)
+    );
     assert_eq!(expiries(), [never, never, own, never, never]);
     assert_eq!(pin_of(&export(&peer), &cid_of(4))["name"], "n4");
 }
@@ -309,17 +334,17 @@ fn holders_of_another_cluster_do_not_leave_the_pins_unheld() {
         peer.id()
     );
     let kept = import(&peer, line.as_bytes(), &[]);
-    assert!(said(&kept).contains("1 holders that are unknown here"), "{}", said(&kept));
+    assert!(output_text(&kept).contains("1 holders that are unknown here"), "{}", output_text(&kept));
     assert_eq!(export(&peer)[0]["allocations"], json!([OLD_PEER, peer.id()]));
     let dropped = import(&peer, line.as_bytes(), &["--reallocate"]);
-    assert!(said(&dropped).contains("1 pins lost holders"), "{}", said(&dropped));
-    assert!(!said(&dropped).contains("unknown here"), "{}", said(&dropped));
+    assert!(output_text(&dropped).contains("1 pins lost holders"), "{}", output_text(&dropped));
+    assert!(!output_text(&dropped).contains("unknown here"), "{}", output_text(&dropped));
     assert_eq!(export(&peer)[0]["allocations"], json!([peer.id()]));
     // Peers that are known from before will be back: they keep what they hold.
     let address = format!("/ip4/10.0.0.1/tcp/9096/p2p/{OLD_PEER}\n");
     std::fs::write(peer.folder.join("peerstore"), address).expect("peerstore");
     let known = import(&peer, line.as_bytes(), &["--reallocate"]);
-    assert!(!said(&known).contains("lost holders"), "{}", said(&known));
+    assert!(!output_text(&known).contains("lost holders"), "{}", output_text(&known));
     assert_eq!(export(&peer)[0]["allocations"], json!([OLD_PEER, peer.id()]));
     // And it runs: alone, it elects itself, and has the pin.
     std::fs::write(peer.folder.join("peerstore"), "").expect("peerstore");
@@ -351,11 +376,11 @@ fn a_backup_of_one_cluster_becomes_another() {
     ok(cluster.peers[0].ctl(&["state", "export", "-f", file]));
     ok(cluster.peers[1].ctl(&["state", "cleanup", "-f"]));
     let imported = cluster.peers[0].ctl(&["state", "import", "-f", file]);
-    assert!(imported.status.success(), "{}", said(&imported));
+    assert!(imported.status.success(), "{}", output_text(&imported));
     assert!(
-        !said(&imported).contains("unknown here"),
+        !output_text(&imported).contains("unknown here"),
         "the other peer is in the peerstore: {}",
-        said(&imported)
+        output_text(&imported)
     );
     cluster.peers[0].spawn_with(&["daemon"], |command| {
         // Until everybody is back, nobody's copies are to be made anew.

@@ -6,13 +6,13 @@ use crate::support;
 use serde_json::{json, Value};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
-use support::fake_kubo::{free_port, FakeKubo, Mood, STEPS};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo, STEPS};
 use support::files::becomes;
-use support::fold::{error_of, listed, status_of, Fold, Node, NEVER};
+use support::node_cluster::{error_of, listed, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
 
 /// A peer over a scripted daemon.
-fn over_fake(mood: Mood, change: impl Fn(&mut Value)) -> (Cluster, FakeKubo) {
+fn over_fake(mood: DaemonBehaviour, change: impl Fn(&mut Value)) -> (Cluster, FakeKubo) {
     let at = free_port();
     let daemon = FakeKubo::start(at, mood);
     let cluster = Cluster::with(1, |_, config| {
@@ -39,7 +39,7 @@ fn counts<const N: usize>(peer: &Peer, statuses: [&str; N]) -> [usize; N] {
 
 #[test]
 fn pins_wait_run_and_come_as_many_at_once_as_are_allowed() {
-    let (cluster, daemon) = over_fake(Mood::Slow, |config| {
+    let (cluster, daemon) = over_fake(DaemonBehaviour::Slow, |config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 2.into();
     });
     let peer = &cluster.peers[0];
@@ -66,14 +66,14 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     // Each step comes within the time, all of them do not.
     let limit = STEPS.1 * 3;
     assert!(STEPS.1 * STEPS.0 > limit * 2);
-    let (cluster, daemon) = over_fake(Mood::Slow, |config| {
+    let (cluster, daemon) = over_fake(DaemonBehaviour::Slow, |config| {
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = format!("{}ms", limit.as_millis()).into();
     });
     let peer = &cluster.peers[0];
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     peer.wait_status(&cid_of(1), "pinned", 1);
     // Signs of life are no progress.
-    daemon.turn(Mood::Searching);
+    daemon.turn(DaemonBehaviour::Searching);
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{}", cid_of(2)));
     let item = peer.wait_status(&cid_of(2), "pin_error", 1);
@@ -88,13 +88,13 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     let text = ok(peer.ctl(&["status", &cid_of(2)]));
     assert!(text.contains("PIN_ERROR") && text.contains("no provider found"), "{text}");
     // It comes as soon as somebody has it, by itself.
-    daemon.turn(Mood::Good);
+    daemon.turn(DaemonBehaviour::Good);
     peer.wait_status(&cid_of(2), "pinned", 1);
 }
 
 /// More pins that nobody has than there are workers, and then one that is there.
 fn stuck_pins_block_nobody(node: Node) {
-    let Some(fold) = Fold::of(2, node, |_, config| {
+    let Some(fold) = NodeCluster::of(2, node, |_, config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 2.into();
         for connector in ["embedded", "ipfshttp"] {
             if let Some(section) = config["ipfs_connector"].get_mut(connector) {
@@ -144,7 +144,7 @@ fn pins_that_nobody_has_block_nobody_in_kubo() {
 
 /// Killed with pins at work, in line and failed; what comes of them.
 fn a_restart_goes_on(node: Node) {
-    let Some(mut fold) = Fold::of(2, node, |_, config| {
+    let Some(mut fold) = NodeCluster::of(2, node, |_, config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
         for connector in ["embedded", "ipfshttp"] {
             if let Some(section) = config["ipfs_connector"].get_mut(connector) {
@@ -178,7 +178,7 @@ fn a_restart_goes_on(node: Node) {
 }
 
 /// The CID of content that is stored nowhere.
-fn only_hash(fold: &Fold, content: &[u8]) -> String {
+fn only_hash(fold: &NodeCluster, content: &[u8]) -> String {
     match fold.kubos.first() {
         Some(kubo) => kubo.add(content, &["--only-hash"]),
         None => {
@@ -201,7 +201,7 @@ fn a_restart_in_the_middle_goes_on_in_kubo() {
 }
 
 /// The peers that the shared list names for a pin, by number; all of them for a pin that is everywhere.
-fn allocated(fold: &Fold, cid: &str) -> Vec<usize> {
+fn allocated(fold: &NodeCluster, cid: &str) -> Vec<usize> {
     let pin = stored(fold.peer(0), cid);
     let named: Vec<&str> =
         pin["allocations"].as_array().expect("a list").iter().filter_map(Value::as_str).collect();
@@ -212,7 +212,7 @@ fn allocated(fold: &Fold, cid: &str) -> Vec<usize> {
 
 /// Copies come and go one by one, and those that stay are those that were there.
 fn factors_move_as_little_as_possible(node: Node) {
-    let Some(fold) = Fold::of(3, node, |_, _| {}) else { return };
+    let Some(fold) = NodeCluster::of(3, node, |_, _| {}) else { return };
     let cid = fold.put(0, b"copied here and there");
     let set = |factors: &str| {
         let answer = fold.peer(1).json("POST", &format!("/pins/{cid}?{factors}"));
@@ -271,7 +271,7 @@ fn factors_move_as_little_as_possible_in_kubo() {
 #[test]
 fn of_several_holders_those_stay_that_really_have_it() {
     let daemons: Vec<_> =
-        (0..2).map(|_| free_port()).map(|at| (at, FakeKubo::start(at, Mood::Good))).collect();
+        (0..2).map(|_| free_port()).map(|at| (at, FakeKubo::start(at, DaemonBehaviour::Good))).collect();
     let cluster = Cluster::with(2, |i, config| {
         config["cluster"]["pin_recover_interval"] = NEVER.into();
         config["ipfs_connector"] = json!({ "ipfshttp": {
@@ -281,7 +281,7 @@ fn of_several_holders_those_stay_that_really_have_it() {
     });
     let cid = cid_of(1);
     for (good, bad) in [(0, 1), (1, 0)] {
-        daemons[bad].1.turn(Mood::TrailerError);
+        daemons[bad].1.turn(DaemonBehaviour::TrailerError);
         let pin = cluster.peers[0].json("POST", &format!("/pins/{cid}?replication=2"));
         assert_eq!(pin["allocations"].as_array().map(Vec::len), Some(2), "{pin}");
         cluster.peers[0].wait_status(&cid, "pinned", 1);
@@ -290,7 +290,7 @@ fn of_several_holders_those_stay_that_really_have_it() {
         assert_eq!(pin["allocations"], json!([cluster.peers[good].id()]));
         cluster.peers[0].wait_status(&cid, "pinned", 1);
         assert!(daemons[good].1.pins().contains(&cid));
-        daemons[bad].1.turn(Mood::Good);
+        daemons[bad].1.turn(DaemonBehaviour::Good);
         cluster.peers[0].json("DELETE", &format!("/pins/{cid}"));
         cluster.peers[0].wait_status(&cid, "unpinned", 2);
     }
@@ -298,7 +298,7 @@ fn of_several_holders_those_stay_that_really_have_it() {
 
 #[test]
 fn a_short_queue_keeps_the_rest_on_disk_and_loses_nothing() {
-    let (cluster, daemon) = over_fake(Mood::Searching, |config| {
+    let (cluster, daemon) = over_fake(DaemonBehaviour::Searching, |config| {
         config["pin_tracker"]["stateless"]["max_pin_queue_size"] = 3.into();
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
         config["informer"]["pinqueue"] = json!({"metric_ttl": "2s", "weight_bucket_size": 1});
@@ -312,7 +312,7 @@ fn a_short_queue_keeps_the_rest_on_disk_and_loses_nothing() {
         [a, b, c] if a + b + c == 20 && a > 0 => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    daemon.turn(Mood::Good);
+    daemon.turn(DaemonBehaviour::Good);
     daemon.hang_up();
     for n in 0..20 {
         peer.wait_status(&cid_of(n), "pinned", 1);
@@ -322,7 +322,7 @@ fn a_short_queue_keeps_the_rest_on_disk_and_loses_nothing() {
 #[test]
 fn what_is_young_and_did_not_fail_often_has_priority() {
     let lone = |age: &'static str, retries: u32| {
-        over_fake(Mood::Searching, move |config| {
+        over_fake(DaemonBehaviour::Searching, move |config| {
             config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
             config["pin_tracker"]["stateless"]["priority_pin_max_age"] = age.into();
             config["pin_tracker"]["stateless"]["priority_pin_max_retries"] = retries.into();
@@ -371,7 +371,7 @@ fn what_is_young_and_did_not_fail_often_has_priority() {
 
 #[test]
 fn unpinning_can_be_refused() {
-    let Some(fold) = Fold::of(1, Node::Kubo, |_, config| {
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, config| {
         config["ipfs_connector"]["ipfshttp"]["unpin_disable"] = true.into();
     }) else {
         return;
@@ -397,7 +397,7 @@ fn as_folder(cid: &str) -> String {
 }
 
 fn errors_tell_their_cause(node: Node) {
-    let Some(fold) = Fold::of(1, node, |_, config| {
+    let Some(fold) = NodeCluster::of(1, node, |_, config| {
         for connector in ["embedded", "ipfshttp"] {
             if let Some(section) = config["ipfs_connector"].get_mut(connector) {
                 // A busy node must have time to read the block that is no folder.
@@ -443,7 +443,7 @@ fn errors_tell_their_cause_in_kubo() {
 #[test]
 fn a_pin_beyond_the_storage_limit_says_so_and_comes_when_there_is_room() {
     const LIMIT: u64 = 10_000_000;
-    let Some(fold) = Fold::of(2, Node::Embedded, |i, config| {
+    let Some(fold) = NodeCluster::of(2, Node::Embedded, |i, config| {
         if i == 1 {
             config["ipfs_connector"]["embedded"]["storage_max"] = "10MB".into();
         }
@@ -507,17 +507,17 @@ fn what_is_not_given_stays_as_it_is() {
     let file = cluster.path("one");
     std::fs::write(&file, "one").expect("file");
     let one = file.to_str().expect("UTF-8");
-    let said = |peer: &Peer, args: &[&str]| {
+    let message = |peer: &Peer, args: &[&str]| {
         let output = peer.ctl(args);
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
         (ok(output).trim().to_owned(), err)
     };
-    let (cid, _) = said(other, &["add", "-Q", "--name", "photos", "--metadata", "a=1", one]);
+    let (cid, _) = message(other, &["add", "-Q", "--name", "photos", "--metadata", "a=1", one]);
     let cid = cid.as_str();
     for peer in [other, leader] {
-        said(peer, &["add", one]);
-        said(peer, &["pin", "add", "-r", "1", "--metadata", "b=2", cid]);
-        said(peer, &["pin", "add", "--expire-in", "24h", cid]);
+        message(peer, &["add", one]);
+        message(peer, &["pin", "add", "-r", "1", "--metadata", "b=2", cid]);
+        message(peer, &["pin", "add", "--expire-in", "24h", cid]);
         let pin = stored(peer, cid);
         assert_eq!((&pin["name"], &pin["replication_factor_max"]), (&json!("photos"), &json!(1)), "{pin}");
         assert_eq!(pin["metadata"], json!({"a": "1", "b": "2"}));
@@ -527,15 +527,15 @@ fn what_is_not_given_stays_as_it_is() {
         assert_ne!(end, json!("0001-01-01T00:00:00Z"));
 
         // An upload never shortens it, and says so.
-        let (_, err) = said(peer, &["add", "--expire-in", "6s", one]);
+        let (_, err) = message(peer, &["add", "--expire-in", "6s", one]);
         assert!(err.contains("was already pinned and stays pinned until"), "{err}");
         assert_eq!(stored(peer, cid)["expire_at"], end);
         // What is given as the default is the default again.
-        said(peer, &["pin", "add", "--expire-in", "0", "-r", "0", cid]);
+        message(peer, &["pin", "add", "--expire-in", "0", "-r", "0", cid]);
         let pin = stored(peer, cid);
         assert_eq!((&pin["expire_at"], &pin["name"]), (&json!("0001-01-01T00:00:00Z"), &json!("photos")));
         assert_eq!(pin["replication_factor_max"], -1, "{pin}");
-        let (_, err) = said(peer, &["add", "--expire-in", "6s", one]);
+        let (_, err) = message(peer, &["add", "--expire-in", "6s", one]);
         assert!(err.contains("stays pinned without end"), "{err}");
         let upload =
             "--f\r\nContent-Disposition: form-data; name=\"file\"; filename=\"one\"\r\n\r\none\r\n--f--\r\n";
@@ -545,7 +545,7 @@ fn what_is_not_given_stays_as_it_is() {
     // A list of CIDs leaves them as they are, too.
     let list = cluster.path("list");
     std::fs::write(&list, format!("{cid}\n")).expect("file");
-    let (done, _) = said(other, &["pin", "import", list.to_str().expect("UTF-8")]);
+    let (done, _) = message(other, &["pin", "import", list.to_str().expect("UTF-8")]);
     assert!(done.contains("1 already there"), "{done}");
     // The REST API means the default, as ipfs-cluster does.
     let pin = other.json("POST", &format!("/pins/{cid}"));
@@ -555,8 +555,8 @@ fn what_is_not_given_stays_as_it_is() {
     for round in 0..5 {
         let (name, note) = (format!("n{round}"), format!("k{round}=v"));
         std::thread::scope(|both| {
-            both.spawn(|| said(leader, &["pin", "add", "--no-status", "--name", &name, cid]));
-            both.spawn(|| said(other, &["pin", "add", "--no-status", "--metadata", &note, cid]));
+            both.spawn(|| message(leader, &["pin", "add", "--no-status", "--name", &name, cid]));
+            both.spawn(|| message(other, &["pin", "add", "--no-status", "--metadata", &note, cid]));
         });
         let pin = stored(other, cid);
         assert_eq!((&pin["name"], &pin["metadata"][&note[..2]]), (&json!(name), &json!("v")), "{pin}");
@@ -564,9 +564,9 @@ fn what_is_not_given_stays_as_it_is() {
     // Without a majority nothing is changed, and the one who is missing is named.
     leader.signal("STOP");
     let refused = other.ctl(&["pin", "add", "--name", "lonely", cid]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let message = String::from_utf8_lossy(&refused.stderr).into_owned();
     leader.signal("CONT");
-    assert!(!refused.status.success() && said.contains("voters are connected, 2 are needed"), "{said}");
+    assert!(!refused.status.success() && message.contains("voters are connected, 2 are needed"), "{message}");
 }
 
 fn upload_by_rest(peer: &Peer, path: &str, form: &str) {

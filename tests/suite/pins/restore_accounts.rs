@@ -211,8 +211,8 @@ fn secrets_are_saved_only_on_a_board_and_only_where_they_are_wanted() {
         let files =
             fs::read_dir(&folder).expect("a backup").map(|file| fs::read(file.unwrap().path()).unwrap());
         assert_eq!(files.filter(|bytes| has_hash(bytes)).count(), with_hash, "{name}");
-        let said = if with_hash == 1 { ".secrets.json (mode 0600)" } else { "left out: users, tokens" };
-        assert!(told.contains(said) && told.contains("left out: the content"), "{name}: {told}");
+        let message = if with_hash == 1 { ".secrets.json (mode 0600)" } else { "left out: users, tokens" };
+        assert!(told.contains(message) && told.contains("left out: the content"), "{name}: {told}");
     }
     peer.refuses(
         &["--host", &host, "backup", "--secrets", &cluster.local("refused", &[])],

@@ -214,9 +214,9 @@ fn whoever_comes_back_need_not_wait_for_the_end_of_a_dead_connection() {
         Err("nothing yet".into())
     });
     assert_eq!(patch(peer, &place, reached, &body[reached..]).status, 204);
-    let mut said = [0; 12];
-    hanging.read_exact(&mut said).expect("an answer");
-    assert_eq!(&said, b"HTTP/1.1 409");
+    let mut message = [0; 12];
+    hanging.read_exact(&mut message).expect("an answer");
+    assert_eq!(&message, b"HTTP/1.1 409");
     assert_eq!(outcome(peer, &place).status, 200);
 }
 

@@ -9,8 +9,8 @@ use std::process::Stdio;
 use std::time::Duration;
 use support::cluster::{cid_of, ok, under_test, Cluster, PATIENCE};
 use support::executable::executable;
-use support::fake_kubo::{free_port, FakeKubo, Mood};
-use support::fold::{error_of, listed, posted, status_of, Fold, Node, NEVER};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
+use support::node_cluster::{error_of, listed, posted, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
 
 /// What an item of a peer says that IPFS lost.
@@ -71,7 +71,7 @@ fn the_shared_list_is_read_from_any_peer_and_the_statuses_from_all() {
 
 #[test]
 fn sync_compares_with_ipfs_now_and_recover_repairs() {
-    let Some(mut fold) = Fold::of(2, Node::Kubo, |_, _| {}) else { return };
+    let Some(mut fold) = NodeCluster::of(2, Node::Kubo, |_, _| {}) else { return };
     fold.cluster.peers[0].restart_past_first_comparison();
     let (peer, other, kubo) = (fold.peer(0), fold.peer(1), &fold.kubos[0]);
     let [one, two, kept] = ["one", "two", "kept"].map(|text| fold.put(0, text.as_bytes()));
@@ -114,12 +114,12 @@ fn sync_compares_with_ipfs_now_and_recover_repairs() {
     let ctl = fold.cluster.path("ipfs-cluster-ctl");
     std::os::unix::fs::symlink(executable(), &ctl).expect("symlink");
     let host = format!("/ip4/127.0.0.1/tcp/{}", peer.url().rsplit(':').next().expect("port"));
-    let said = |args: &[&str]| {
+    let message = |args: &[&str]| {
         let mut command = under_test(Path::new(&ctl));
         ok(command.args(["--host", &host]).args(args).stdin(Stdio::null()).output().expect("starts"))
     };
-    assert_eq!(said(&["sync"]), "");
-    assert!(said(&["sync", "--local", &kept]).contains("PINNED"));
+    assert_eq!(message(&["sync"]), "");
+    assert!(message(&["sync", "--local", &kept]).contains("PINNED"));
     let bad = peer.request("POST", "/pins/no-cid/sync").expect("an answer");
     assert!(bad.0 == 400 && bad.1.contains("error decoding Cid"), "{bad:?}");
     // What is not pinned is unpinned, and what was pinned by hand is nobody's business.
@@ -129,7 +129,7 @@ fn sync_compares_with_ipfs_now_and_recover_repairs() {
 
 #[test]
 fn a_block_of_a_pinned_folder_is_not_taken_for_a_pin_of_its_own() {
-    let Some(fold) = Fold::of(1, Node::Kubo, |_, _| {}) else { return };
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
     let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
     let dir = fold.cluster.path("folder");
     std::fs::create_dir_all(&dir).expect("folder");
@@ -173,7 +173,7 @@ fn each_interval_does_its_part() {
         config["ipfs_connector"] = json!({"ipfshttp": {"node_multiaddress": node}});
     };
     let daemons: Vec<_> =
-        (0..3).map(|_| free_port()).map(|at| (at, FakeKubo::start(at, Mood::Good))).collect();
+        (0..3).map(|_| free_port()).map(|at| (at, FakeKubo::start(at, DaemonBehaviour::Good))).collect();
     let address = |n: usize| Value::from(format!("/ip4/127.0.0.1/tcp/{}", daemons[n].0.port()));
     let lone = |n: usize, key: &str| {
         Cluster::with(1, |_, config| {
@@ -222,7 +222,7 @@ fn each_interval_does_its_part() {
 #[test]
 fn a_daemon_that_tells_another_start_or_identity_is_compared_with_at_once() {
     let at = free_port();
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     daemon.become_other(None, Some("1000.5"), &[]);
     let cluster = Cluster::with(1, |_, config| {
         config["cluster"]["pin_recover_interval"] = NEVER.into();
@@ -263,7 +263,7 @@ fn a_daemon_that_tells_another_start_or_identity_is_compared_with_at_once() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_kubo_that_was_restarted_wiped_or_replaced_is_filled_again() {
-    let Some(mut fold) = Fold::of(2, Node::Kubo, |_, _| {}) else { return };
+    let Some(mut fold) = NodeCluster::of(2, Node::Kubo, |_, _| {}) else { return };
     let content: Vec<u8> = (0..200_000u32).flat_map(u32::to_le_bytes).collect();
     let cid = fold.put(0, &content);
     fold.peer(0).json("POST", &format!("/pins/{cid}"));
@@ -292,7 +292,7 @@ fn a_kubo_that_was_restarted_wiped_or_replaced_is_filled_again() {
 
 #[test]
 fn an_embedded_node_that_lost_its_folder_is_filled_again() {
-    let Some(mut fold) = Fold::of(2, Node::Embedded, |_, _| {}) else { return };
+    let Some(mut fold) = NodeCluster::of(2, Node::Embedded, |_, _| {}) else { return };
     let content: Vec<u8> = (0..200_000u32).flat_map(u32::to_le_bytes).collect();
     let cid = fold.put(0, &content);
     fold.peer(0).json("POST", &format!("/pins/{cid}"));

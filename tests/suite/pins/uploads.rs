@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use support::cluster::{ok, Cluster, Peer, PATIENCE};
-use support::fold::{Fold, Node};
 use support::http::{multipart, send, Answer};
+use support::node_cluster::{Node, NodeCluster};
 use support::wait_for;
 
 /// Bytes of one chunk of a file.
@@ -146,8 +146,8 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
     let mut broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(4, 20)].concat());
     wait_blocks(&cluster.peers, 24);
     broken.rest.fill(b'x');
-    let said = broken.end();
-    assert!(said.contains("multipart") || said.contains("form"), "{said}");
+    let message = broken.end();
+    assert!(message.contains("multipart") || message.contains("form"), "{message}");
     gone("the form was broken", &cluster.peers, &needed);
     // The board that takes the upload is killed.
     let broken = Half::begin(&cluster.peers[2], &[shared, chunks(5, 20)].concat());
@@ -157,8 +157,8 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
     drop(broken);
     cluster.peers[2].start(&["daemon"]);
     // Its own part of the running upload ended with it; the others finish.
-    let said = running.end();
-    assert!(said.contains("\"cid\""), "{said}");
+    let message = running.end();
+    assert!(message.contains("\"cid\""), "{message}");
     let cid = cluster.peers[0].pinned_cids().remove(0);
     cluster.peers[0].wait_status(&cid, "pinned", 3);
     for peer in &cluster.peers {
@@ -187,7 +187,7 @@ fn an_upload_that_the_store_has_no_room_for_takes_none() {
 
 #[test]
 fn a_kubo_is_not_told_to_collect_garbage_while_an_upload_comes_in() {
-    let Some(fold) = Fold::of(1, Node::Kubo, |_, _| {}) else { return };
+    let Some(fold) = NodeCluster::of(1, Node::Kubo, |_, _| {}) else { return };
     let (peer, content) = (fold.peer(0), chunks(1, 40));
     let stored = || fold.kubos[0].ok(&["refs", "local"]).lines().count();
     let before = stored();
@@ -201,8 +201,8 @@ fn a_kubo_is_not_told_to_collect_garbage_while_an_upload_comes_in() {
         answer if answer.contains("an upload to this peer's IPFS daemon is in progress") => Ok(()),
         answer => Err(answer),
     });
-    let said = running.end();
-    assert!(said.contains("\"cid\""), "{said}");
+    let message = running.end();
+    assert!(message.contains("\"cid\""), "{message}");
     collect(peer, false);
     let cid = peer.pinned_cids().remove(0);
     peer.wait_status(&cid, "pinned", 1);
@@ -250,22 +250,22 @@ fn what_a_link_says_of_a_size_is_a_hint() {
         serde_json::from_slice::<Value>(&answer.body).expect("JSON")
     };
     let leaf = put("block/put?cid-codec=raw", content)["Key"].as_str().expect("cid").to_owned();
-    for said in ["", ",\"Tsize\":0", ",\"Tsize\":3", ",\"Tsize\":4000000000"] {
-        let link = format!("{{\"Hash\":{{\"/\":\"{leaf}\"}},\"Name\":\"a\"{said}}}");
+    for message in ["", ",\"Tsize\":0", ",\"Tsize\":3", ",\"Tsize\":4000000000"] {
+        let link = format!("{{\"Hash\":{{\"/\":\"{leaf}\"}},\"Name\":\"a\"{message}}}");
         let folder = format!("{{\"Data\":{{\"/\":{{\"bytes\":\"CAE\"}}}},\"Links\":[{link}]}}");
         let root = put("dag/put?store-codec=dag-pb", folder.as_bytes());
         let root = root["Cid"]["/"].as_str().expect("cid");
         let listed = ok(peer.ctl(&["ls", root]));
-        assert!(listed.contains(&format!(" {} a", content.len())), "{said}: {listed}");
+        assert!(listed.contains(&format!(" {} a", content.len())), "{message}: {listed}");
         let _ = std::fs::remove_dir_all(&at);
         ok(peer.ctl(&["get", root, "-o", at.to_str().expect("UTF-8")]));
-        assert_eq!(std::fs::read(at.join("a")).expect("the file"), content, "{said}");
+        assert_eq!(std::fs::read(at.join("a")).expect("the file"), content, "{message}");
         assert_eq!(ok(peer.ctl(&["cat", &format!("{root}/a")])).as_bytes(), content);
         let range = [("Range".to_owned(), "bytes=5-8".to_owned())];
         let path = format!("/ipfs/{root}/a");
         assert_eq!(send(peer.rest(), "GET", &path, &range, None).expect("an answer").text(), "than");
         let tar =
             send(peer.proxy(), "POST", &format!("/api/v0/get?arg={root}"), &[], None).expect("an answer");
-        assert!(tar.body.windows(content.len()).any(|w| w == content), "{said}");
+        assert!(tar.body.windows(content.len()).any(|w| w == content), "{message}");
     }
 }

@@ -9,8 +9,8 @@ use support::internet::Internet;
 
 fn pins(board: &Peer, what: &str) {
     let output = board.ctl(&["pin", "add", "--public", "--wait", "--wait-timeout", "100s", what]);
-    let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
-    testkit::assert_in_time!(!said.contains(" peers after "), "{said}");
+    let message = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    testkit::assert_in_time!(!message.contains(" peers after "), "{message}");
     ok(output);
 }
 

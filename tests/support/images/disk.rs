@@ -63,7 +63,7 @@ impl Random {
 
 /// What a change of a file does.
 #[derive(Clone)]
-enum What {
+enum ChangeKind {
     Write { at: u64, data: Arc<[u8]> },
     Size(u64),
 }
@@ -82,7 +82,7 @@ enum Hold {
 /// A change of a file, in its place among the others.
 #[derive(Clone)]
 struct Change {
-    what: What,
+    what: ChangeKind,
     hold: Hold,
 }
 
@@ -235,7 +235,7 @@ impl Disk {
             Event::Size { inode, len } => {
                 let file = self.file(*inode)?;
                 file.len = *len;
-                file.changes.push(Change { what: What::Size(*len), hold: Hold::Open });
+                file.changes.push(Change { what: ChangeKind::Size(*len), hold: Hold::Open });
             }
             Event::SyncStart { .. } | Event::Mark(_) => {}
             Event::Sync { inode, ok } => {
@@ -398,13 +398,13 @@ impl File {
         let (first, last) = (at / PAGE as u64, end.div_ceil(PAGE as u64));
         for change in &mut self.changes {
             // What a failed flush left in this page is written with it now.
-            if let (What::Write { at, .. }, Hold::Lost) = (&change.what, change.hold) {
+            if let (ChangeKind::Write { at, .. }, Hold::Lost) = (&change.what, change.hold) {
                 if (first..last).contains(&(at / PAGE as u64)) {
                     change.hold = Hold::Open;
                 }
             }
         }
-        let what = What::Write { at, data: data.clone() };
+        let what = ChangeKind::Write { at, data: data.clone() };
         if durable {
             apply(Arc::make_mut(&mut self.durable), &what, None);
         }
@@ -429,7 +429,7 @@ impl File {
     fn lose(&mut self) {
         let mut pieces = Vec::new();
         for change in std::mem::take(&mut self.changes) {
-            let What::Write { at, data } = &change.what else {
+            let ChangeKind::Write { at, data } = &change.what else {
                 pieces.push(change);
                 continue;
             };
@@ -437,7 +437,7 @@ impl File {
             while from < data.len() {
                 let start = *at as usize + from;
                 let to = (start / PAGE * PAGE + PAGE - *at as usize).min(data.len());
-                let what = What::Write { at: start as u64, data: data[from..to].into() };
+                let what = ChangeKind::Write { at: start as u64, data: data[from..to].into() };
                 let hold = if change.hold == Hold::Open { Hold::Lost } else { change.hold };
                 pieces.push(Change { what, hold });
                 from = to;
@@ -447,10 +447,10 @@ impl File {
     }
 }
 
-fn apply(bytes: &mut Vec<u8>, what: &What, sectors: Option<&dyn Fn(usize) -> bool>) {
+fn apply(bytes: &mut Vec<u8>, what: &ChangeKind, sectors: Option<&dyn Fn(usize) -> bool>) {
     match what {
-        What::Size(len) => bytes.resize(*len as usize, 0),
-        What::Write { at, data } => {
+        ChangeKind::Size(len) => bytes.resize(*len as usize, 0),
+        ChangeKind::Write { at, data } => {
             let at = *at as usize;
             let mut put = |from: usize, to: usize| {
                 if bytes.len() < at + to {
@@ -518,7 +518,7 @@ fn cut(file: &File, chosen: &[bool], free: bool, random: &mut Random, kinds: &mu
         if !happened && *hold != Hold::Certain {
             continue;
         }
-        let large = matches!(what, What::Write { data, .. } if data.len() > SECTOR);
+        let large = matches!(what, ChangeKind::Write { data, .. } if data.len() > SECTOR);
         if free && large && *hold != Hold::Certain && random.one_in(3) {
             kinds.torn = true;
             let unit = if random.one_in(2) { 1 } else { PAGE / SECTOR };
@@ -591,7 +591,7 @@ impl Fingerprint {
 
     fn add(&mut self, changes: &[Change], bytes: &[u8]) {
         for change in changes {
-            if let What::Write { at, data } = &change.what {
+            if let ChangeKind::Write { at, data } = &change.what {
                 let from = (*at as usize).min(bytes.len());
                 self.bytes(&bytes[from..(from + data.len()).min(bytes.len())]);
             }

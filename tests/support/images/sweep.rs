@@ -53,8 +53,8 @@ fn sweep(
             child.order(&format!("!fail {n} {errno} {mode}"));
             let outcome = catch_unwind(AssertUnwindSafe(|| once(&folder)));
             let failed = child.order("!ok") as u64 / 1_000_000;
-            let said = match outcome {
-                Ok(Ok(said)) => said,
+            let message = match outcome {
+                Ok(Ok(message)) => message,
                 Ok(Err(why)) => panic!("{way} at change {n}: {why}"),
                 Err(_) => panic!("{way} at change {n}: a panic"),
             };
@@ -64,7 +64,7 @@ fn sweep(
             }
             swept.runs += 1;
             swept.failed += failed;
-            if let Some(error) = said {
+            if let Some(error) = message {
                 swept.errors += 1;
                 let plain =
                     error.message().len() > 20 && !matches!(error.kind(), Kind::Internal | Kind::Corrupt);

@@ -7,9 +7,9 @@ use crate::support;
 use serde_json::{json, Value};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
-use support::fake_kubo::{free_port, FakeKubo, Mood};
-use support::fold::{error_of, listed, status_of, Fold, Node, NEVER};
+use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::kubo::KuboDaemon;
+use support::node_cluster::{error_of, listed, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
 
 /// Memory that a daemon's nonsense may cost, at most.
@@ -47,7 +47,7 @@ fn memory(peer: &Peer) -> u64 {
     line.trim().trim_end_matches(" kB").trim().parse::<u64>().expect("a number") << 10
 }
 
-fn assert_calm(peer: &Peer, mood: Mood) {
+fn assert_calm(peer: &Peer, mood: DaemonBehaviour) {
     let log = peer.log();
     assert!(!log.contains("panic") && !log.contains("a bug"), "{mood:?}: {log}");
     assert!(log.len() < 1 << 20, "{mood:?}: the log has {} bytes", log.len());
@@ -55,9 +55,9 @@ fn assert_calm(peer: &Peer, mood: Mood) {
 
 /// What is pinned, what is to be pinned and what is to be unpinned while a daemon answers like this; and then it is good
 /// again.
-fn a_mood_passes(mood: Mood, words: &str) {
+fn a_mood_passes(mood: DaemonBehaviour, words: &str) {
     let at = free_port();
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     let cluster = over_fake(at);
     let peer = &cluster.peers[0];
     let [held, gone, new] = [1, 2, 3].map(cid_of);
@@ -72,7 +72,10 @@ fn a_mood_passes(mood: Mood, words: &str) {
     let error = error_of(&peer.wait_status(&new, "pin_error", 1), peer);
     assert!(error.contains(words) && error.len() <= 1_000, "{mood:?}: {error}");
     assert!(!daemon.pins().contains(&new), "{mood:?}");
-    let whole = !matches!(mood, Mood::TrailerError | Mood::EndlessProgress | Mood::DiskFull);
+    let whole = !matches!(
+        mood,
+        DaemonBehaviour::TrailerError | DaemonBehaviour::EndlessProgress | DaemonBehaviour::DiskFull
+    );
     if whole {
         // What it did not confirm was not done; what cannot be compared is not changed.
         until("an unpin that is not believed", || {
@@ -86,7 +89,7 @@ fn a_mood_passes(mood: Mood, words: &str) {
         assert_eq!(status_of(&one, peer), "cluster_error", "{mood:?}: {one}");
     }
     assert!(memory(peer) < before + MOST_MEMORY, "{mood:?}: {before} and then {}", memory(peer));
-    daemon.turn(Mood::Good);
+    daemon.turn(DaemonBehaviour::Good);
     peer.wait_status(&new, "pinned", 1);
     peer.wait_status(&gone, "unpinned", 1);
     until("exactly the list in the daemon", || {
@@ -98,55 +101,55 @@ fn a_mood_passes(mood: Mood, words: &str) {
 
 #[test]
 fn a_page_instead_of_an_answer() {
-    a_mood_passes(Mood::Html, "is this Kubo's RPC API?");
-    a_mood_passes(Mood::HtmlError, "502 Bad Gateway");
+    a_mood_passes(DaemonBehaviour::Html, "is this Kubo's RPC API?");
+    a_mood_passes(DaemonBehaviour::HtmlError, "502 Bad Gateway");
 }
 
 #[test]
 fn somewhere_else() {
-    a_mood_passes(Mood::Redirect, "redirects to http://127.0.0.1:1/login");
+    a_mood_passes(DaemonBehaviour::Redirect, "redirects to http://127.0.0.1:1/login");
 }
 
 #[test]
 fn an_error_in_json() {
-    a_mood_passes(Mood::Broken, "the datastore is on fire");
+    a_mood_passes(DaemonBehaviour::Broken, "the datastore is on fire");
 }
 
 #[test]
 fn half_a_line_and_then_nothing() {
-    a_mood_passes(Mood::Cut, "unexpected answer");
-    a_mood_passes(Mood::HalfLines, "unexpected answer");
+    a_mood_passes(DaemonBehaviour::Cut, "unexpected answer");
+    a_mood_passes(DaemonBehaviour::HalfLines, "unexpected answer");
 }
 
 #[test]
 fn a_line_without_an_end() {
-    a_mood_passes(Mood::EndlessLine, "is this Kubo's RPC API?");
+    a_mood_passes(DaemonBehaviour::EndlessLine, "is this Kubo's RPC API?");
 }
 
 #[test]
 fn progress_without_progress() {
-    a_mood_passes(Mood::EndlessProgress, "does not finish answering");
+    a_mood_passes(DaemonBehaviour::EndlessProgress, "does not finish answering");
 }
 
 #[test]
 fn a_full_disk() {
-    a_mood_passes(Mood::DiskFull, "is full: free some space there");
+    a_mood_passes(DaemonBehaviour::DiskFull, "is full: free some space there");
 }
 
 #[test]
 fn an_error_in_the_trailer() {
-    a_mood_passes(Mood::TrailerError, "pin: the content is gone");
+    a_mood_passes(DaemonBehaviour::TrailerError, "pin: the content is gone");
 }
 
 #[test]
 fn silence() {
-    a_mood_passes(Mood::Silent, "did not answer pin/ls");
+    a_mood_passes(DaemonBehaviour::Silent, "did not answer pin/ls");
 }
 
 #[test]
 fn a_list_that_is_cut_makes_nothing_missing() {
     let at = free_port();
-    let daemon = FakeKubo::start(at, Mood::Good);
+    let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     let cluster = over_fake(at);
     let peer = &cluster.peers[0];
     let cids: Vec<String> = (0..50).map(cid_of).collect();
@@ -157,17 +160,17 @@ fn a_list_that_is_cut_makes_nothing_missing() {
         peer.wait_status(cid, "pinned", 1);
     }
     // Also when the end of what is there looks like the end of the list: each is asked about before it is believed.
-    daemon.turn(Mood::ShortList);
+    daemon.turn(DaemonBehaviour::ShortList);
     // A daemon that is late on a busy machine is an error of its own; what counts is the answer when there is one.
     let answer = wait_for("a comparison", PATIENCE, || match peer.request("POST", "/pins/sync") {
         Ok((200 | 204, body)) => Ok(body),
         other => Err(format!("{other:?}")),
     });
     assert_eq!(answer, "", "nothing is missing");
-    daemon.turn(Mood::Cut);
+    daemon.turn(DaemonBehaviour::Cut);
     assert_eq!(peer.request("POST", "/pins/sync").expect("an answer").0, 500);
     assert_eq!(peer.lines("/pins?filter=unexpectedly_unpinned").len(), 0);
-    daemon.turn(Mood::Good);
+    daemon.turn(DaemonBehaviour::Good);
     until("all of them, without a pin being asked for again", || {
         let pinned = peer.lines("/pins?filter=pinned").len();
         yes(pinned == cids.len(), pinned.to_string())
@@ -176,7 +179,7 @@ fn a_list_that_is_cut_makes_nothing_missing() {
 }
 
 /// Waits until the peer has noticed that its daemon is away.
-fn wait_away(fold: &Fold, n: usize) {
+fn wait_away(fold: &NodeCluster, n: usize) {
     until("the end of the daemon is noticed", || {
         let id = fold.peer(n).json("GET", "/id");
         yes(id["ipfs"]["error"].as_str().is_some_and(|e| !e.is_empty()), id.to_string())
@@ -186,7 +189,7 @@ fn wait_away(fold: &Fold, n: usize) {
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
-    let Some(mut fold) = Fold::of(2, Node::Kubo, |_, config| {
+    let Some(mut fold) = NodeCluster::of(2, Node::Kubo, |_, config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
         config["ipfs_connector"]["ipfshttp"]["pin_timeout"] = "1h".into();
     }) else {
@@ -292,7 +295,7 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
 
 #[test]
 fn a_full_kubo_gets_nothing_new_and_says_why() {
-    let Some(mut fold) = Fold::of(2, Node::Kubo, |_, config| {
+    let Some(mut fold) = NodeCluster::of(2, Node::Kubo, |_, config| {
         config["informer"]["disk"]["metric_ttl"] = "2s".into();
         config["cluster"]["replication_factor_min"] = 1.into();
         config["cluster"]["replication_factor_max"] = 1.into();
@@ -351,7 +354,7 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
 #[test]
 #[ignore = "slow: CPU time"]
 fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
-    let Some(mut fold) = Fold::of(3, Node::Kubo, |_, _| {}) else { return };
+    let Some(mut fold) = NodeCluster::of(3, Node::Kubo, |_, _| {}) else { return };
     let cid = fold.put(0, b"on three of them");
     fold.peer(0).json("POST", &format!("/pins/{cid}"));
     fold.peer(0).wait_status(&cid, "pinned", 3);
@@ -379,8 +382,8 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
             yes(log.contains("has the same identity"), log)
         });
     }
-    let said = ok(fold.peer(0).ctl(&["peers", "ls"]));
-    assert!(said.contains("same identity"), "{said}");
+    let message = ok(fold.peer(0).ctl(&["peers", "ls"]));
+    assert!(message.contains("same identity"), "{message}");
     assert_eq!(fold.peer(0).json("GET", "/id")["ipfs"]["error"], "", "the third is not concerned");
     // The peer whose Kubo was restarted may not have looked for it again yet.
     fold.peer(0).wait_status(&cid, "pinned", 3);

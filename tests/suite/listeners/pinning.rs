@@ -101,25 +101,25 @@ fn it_answers_as_ipfs_cluster_s_own() {
         let status = response["status"].as_str().expect("a status").split(' ').nth(1);
         let status = status.and_then(|status| status.parse().ok()).expect("a number");
         assert_eq!(ours.status, status_wanted(name, status), "{name}: {}", ours.text());
-        let said: Value = serde_json::from_slice(&ours.body).unwrap_or_default();
+        let message: Value = serde_json::from_slice(&ours.body).unwrap_or_default();
         let theirs: Value =
             response["body"].as_str().and_then(|b| serde_json::from_str(b).ok()).unwrap_or_default();
         if ours.status >= 400 {
             assert!(
-                said["error"]["reason"].as_str().is_some_and(|reason| !reason.is_empty()),
-                "{name}: {said}"
+                message["error"]["reason"].as_str().is_some_and(|reason| !reason.is_empty()),
+                "{name}: {message}"
             );
         } else if theirs.get("count").is_some() {
-            assert_eq!(said["count"], theirs["count"], "{name}: {said}");
+            assert_eq!(message["count"], theirs["count"], "{name}: {message}");
         } else if let Some(pin) = theirs.get("pin") {
             assert_eq!(
-                (&said["pin"]["cid"], &said["pin"]["name"]),
+                (&message["pin"]["cid"], &message["pin"]["name"]),
                 (&pin["cid"], &pin["name"]),
-                "{name}: {said}"
+                "{name}: {message}"
             );
         }
         if name == "pinsvc create" {
-            id = said["requestid"].as_str().expect("an id").to_owned();
+            id = message["requestid"].as_str().expect("an id").to_owned();
             wait_for("a pinned request", PATIENCE, || {
                 let now = json_of(peer.pinning(), "GET", &format!("/pins/{id}"), None, 200);
                 if now["status"] == "pinned" {
@@ -131,7 +131,7 @@ fn it_answers_as_ipfs_cluster_s_own() {
         }
         if name == "pinsvc replace" {
             // The recording goes on with the old CID, which it has pinned again by the next request.
-            id = said["requestid"].as_str().expect("an id").to_owned();
+            id = message["requestid"].as_str().expect("an id").to_owned();
         }
     }
 }

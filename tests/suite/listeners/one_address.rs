@@ -15,8 +15,8 @@ const PAGE: &str = "https://pinfold.local:9094";
 
 fn until_says(net: &Boards, board: usize, command: &str, words: &str) {
     wait_for(words, PATIENCE, || {
-        let said = net.ok(board, command);
-        said.contains(words).then_some(()).ok_or(said)
+        let message = net.ok(board, command);
+        message.contains(words).then_some(()).ok_or(message)
     });
 }
 
@@ -28,8 +28,8 @@ fn an_invitation_from_an_open_board_opens_the_page_to_the_local_network_only() {
     let notice =
         |home: &Household, flags: &str| home.net.ok(1, &format!("pinfold invite {flags} 2>&1 >/dev/null"));
     assert!(!notice(&home, "").contains("opens its page"));
-    let said = home.net.ok(1, OPEN);
-    assert_eq!(said.split_whitespace().find(|word| word.starts_with("https://")), Some(PAGE), "{said}");
+    let message = home.net.ok(1, OPEN);
+    assert_eq!(message.split_whitespace().find(|word| word.starts_with("https://")), Some(PAGE), "{message}");
     assert!(notice(&home, "").contains("opens its page"));
     assert!(
         !notice(&home, "--closed").contains("opens its page")
@@ -70,7 +70,7 @@ fn an_invitation_leaves_the_page_closed_where_either_side_has_a_reason() {
     home.start(1, "up");
     home.net.ok(1, OPEN);
     let own_port = "pinfold init --loopback; pinfold config set api.restapi.http_listen_multiaddress=/ip4/127.0.0.1/tcp/7000";
-    for (before, invite, join, said, is_open) in [
+    for (before, invite, join, message, is_open) in [
         ("", "--closed", "", "", false),
         ("", "", "--closed", "", false),
         ("", "", "--witness", "", false),
@@ -82,7 +82,7 @@ fn an_invitation_leaves_the_page_closed_where_either_side_has_a_reason() {
         home.net.ok(2, &format!("rm -rf .pinfold; {before}"));
         let token = home.net.ok(1, &format!("pinfold invite {invite}"));
         home.start(2, &format!("join {join} {token}"));
-        assert!(home.log(2).contains(said), "{case}: {}", home.log(2));
+        assert!(home.log(2).contains(message), "{case}: {}", home.log(2));
         let listening = home.net.ok(2, "ss -Hltn src 0.0.0.0/32");
         assert_eq!(
             listening.contains(":9094") || listening.contains(":7000"),
@@ -260,8 +260,8 @@ fn two_clusters_get_two_names_and_keep_them() {
     let Some(mut home) = Household::new(2) else { return };
     for (board, url) in [(1, PAGE), (2, "https://pinfold-2.local:9094")] {
         home.start(board, "up");
-        let said = home.net.ok(board, OPEN);
-        assert!(said.contains(url), "{said}");
+        let message = home.net.ok(board, OPEN);
+        assert!(message.contains(url), "{message}");
     }
     // After a power cut, the younger cluster starts first.
     home.kill(1);
@@ -275,8 +275,8 @@ fn two_clusters_get_two_names_and_keep_them() {
     for (bad, why) in
         [("board2", "the name of a board"), ("a.b", "letters, digits"), ("<b>", "letters, digits")]
     {
-        let said = home.net.ok(2, &format!("! pinfold open --name '{bad}' 2>&1"));
-        assert!(said.contains(why), "{said}");
+        let message = home.net.ok(2, &format!("! pinfold open --name '{bad}' 2>&1"));
+        assert!(message.contains(why), "{message}");
     }
     // Another cluster has the first of these, and Avahi on the laptop the second.
     for taken in ["pinfold", "laptop"] {

@@ -39,7 +39,7 @@ fn the_page_lists_what_is_served() {
     }
     assert!(
         page == wanted,
-        "docs/reference/metrics.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::prometheus"
+        "docs/reference/metrics.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite listeners::prometheus"
     );
 }
 

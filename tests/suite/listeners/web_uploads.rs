@@ -94,13 +94,13 @@ fn file(folder: &tempfile::TempDir, name: &str, size: usize) -> (String, Vec<u8>
     (path.to_str().expect("UTF-8").to_owned(), content)
 }
 
-const SAID: &str = "document.getElementById('uploads').innerText";
+const UPLOADS_TEXT: &str = "document.getElementById('uploads').innerText";
 
 fn wait_kept(browser: &Browser, peer: &Peer, name: &str, content: &[u8]) {
     browser.wait(&format!(
         "[...document.querySelectorAll('#names .name')].some((n) => n.textContent === '{name}')"
     ));
-    browser.wait(&format!("!{SAID}.includes('{name}')"));
+    browser.wait(&format!("!{UPLOADS_TEXT}.includes('{name}')"));
     assert!(peer.ctl(&["cat", name]).stdout == content, "{name} came whole");
 }
 
@@ -118,7 +118,7 @@ fn an_upload_whose_connection_is_cut_goes_on_where_it_was() {
     wire.allow(30 << 20);
     browser.choose("#files", &path);
     wait_for("the cut", PATIENCE, || if wire.is_cut() { Ok(()) } else { Err("it still goes on".into()) });
-    browser.wait(&format!("{SAID}.includes('Waiting to continue')"));
+    browser.wait(&format!("{UPLOADS_TEXT}.includes('Waiting to continue')"));
     browser.picture("upload-waits");
     wire.allow(i64::MAX);
     // Whoever looks at the page again need not wait.
@@ -140,7 +140,7 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
     browser.wait("document.getElementById('summary').textContent.includes('1 of 1 boards up')");
     wire.allow(20 << 20);
     browser.choose("#files", &path);
-    browser.wait(&format!("{SAID}.includes('Waiting to continue')"));
+    browser.wait(&format!("{UPLOADS_TEXT}.includes('Waiting to continue')"));
     cluster.peers[0].kill();
     cluster.peers[0].start(&["daemon"]);
     wire.allow(i64::MAX);
@@ -151,18 +151,20 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
         let (path, _) = file(&folder, name, 24 << 20);
         wire.allow(20 << 20);
         browser.choose("#files", &path);
-        browser.wait(&format!("{SAID}.includes('Waiting to continue')"));
+        browser.wait(&format!("{UPLOADS_TEXT}.includes('Waiting to continue')"));
         if gone {
             std::fs::remove_file(&path).expect("removed");
             wire.allow(i64::MAX);
-            browser.wait(&format!("{SAID}.includes('third.bin was changed or removed after it was chosen')"));
+            browser.wait(&format!(
+                "{UPLOADS_TEXT}.includes('third.bin was changed or removed after it was chosen')"
+            ));
             browser.picture("upload-gone");
             browser.click("Dismiss");
         } else {
             browser.click("Stop");
             wire.allow(i64::MAX);
         }
-        browser.wait(&format!("{SAID} === ''"));
+        browser.wait(&format!("{UPLOADS_TEXT} === ''"));
     }
     assert_eq!(cluster.peers[0].pinned_cids().len(), 1);
 }

@@ -46,8 +46,8 @@ fn added(answer: &Answer) -> (String, String) {
     assert_eq!(answer.status, 200, "{}", answer.text());
     let last = answer.text().lines().last().map(str::to_owned).expect("a line");
     let last: Value = serde_json::from_str(&last).expect("JSON");
-    let said = |one: &str, other: &str| last[one].as_str().or(last[other].as_str()).expect(one).to_owned();
-    (said("cid", "Hash"), said("name", "Name"))
+    let message = |one: &str, other: &str| last[one].as_str().or(last[other].as_str()).expect(one).to_owned();
+    (message("cid", "Hash"), message("name", "Name"))
 }
 
 #[test]
@@ -129,8 +129,8 @@ fn names_from_old_disks_are_kept_as_they_are() {
     // One file of it, named on the command line by its bytes.
     let mut path = root.clone().into_bytes();
     path.extend_from_slice(b"/Caf\xe9.jpg");
-    let said = pinfold().args(["--host", &peer.url(), "cat"]).arg(OsStr::from_bytes(&path)).output();
-    assert_eq!(ok(said.expect("pinfold")), "a picture");
+    let message = pinfold().args(["--host", &peer.url(), "cat"]).arg(OsStr::from_bytes(&path)).output();
+    assert_eq!(ok(message.expect("pinfold")), "a picture");
 
     // The other way: Kubo's own folder, imported here.
     let archive = kubo.output(&["dag", "export", "--progress=false", &root]).stdout;
@@ -200,8 +200,8 @@ fn archives_of_both_versions_are_taken_and_half_of_one_is_not() {
         assert!(peer.pinned_cids().is_empty());
         let file = cluster.path("a.car");
         fs::write(&file, &car).expect("a file");
-        let said = ok(peer.ctl(&["add", "--format", "car", "--quieter", text(&file)]));
-        assert_eq!(said.trim(), root);
+        let message = ok(peer.ctl(&["add", "--format", "car", "--quieter", text(&file)]));
+        assert_eq!(message.trim(), root);
         peer.wait_status(&root, "pinned", 1);
         assert_eq!(send_cat(peer, &root), content(1 << 20));
     }

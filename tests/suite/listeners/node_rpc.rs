@@ -50,8 +50,8 @@ const OTHERWISE: &[(&str, &str)] = &[
     ("/api/v0/config/show", "another configuration; StorageMax is looked at below"),
     ("/api/v0/repo/stat", "the cluster's, of another size"),
     ("/api/v0/swarm/peers", "nobody is connected here"),
-    ("/api/v0/pin/", "the cluster's: tests/suite/doors/proxy_golden.rs"),
-    ("/api/v0/add", "the cluster's: tests/suite/doors/proxy_golden.rs"),
+    ("/api/v0/pin/", "the cluster's: tests/suite/listeners/proxy_golden.rs"),
+    ("/api/v0/add", "the cluster's: tests/suite/listeners/proxy_golden.rs"),
     ("/api/v0/repo/gc", "the cluster's"),
     ("/api/v0/get", "times in the archive"),
     ("/api/v0/refs/local", "other blocks"),
@@ -59,7 +59,10 @@ const OTHERWISE: &[(&str, &str)] = &[
     ("/api/v0/stats/bw", "other traffic"),
     ("/api/v0/diag/sys", "not offered"),
     ("/api/v0/name/resolve", "refused in words"),
-    ("/api/v0/block/put?cid-codec=raw&pin=true", "pinned by the cluster: tests/suite/doors/proxy_golden.rs"),
+    (
+        "/api/v0/block/put?cid-codec=raw&pin=true",
+        "pinned by the cluster: tests/suite/listeners/proxy_golden.rs",
+    ),
 ];
 
 #[test]
@@ -608,10 +611,10 @@ fn no_noise_is_left_without_an_answer() {
             started.elapsed()
         );
         if answer.status == 500 {
-            let said: Value = serde_json::from_slice(&answer.body)
+            let message: Value = serde_json::from_slice(&answer.body)
                 .unwrap_or_else(|e| panic!("{path}: {e}: {}", answer.text()));
-            assert_eq!(said["Type"], "error", "{path}: {said}");
-            assert!(said["Message"].as_str().is_some_and(|m| !m.is_empty()), "{path}: {said}");
+            assert_eq!(message["Type"], "error", "{path}: {message}");
+            assert!(message["Message"].as_str().is_some_and(|m| !m.is_empty()), "{path}: {message}");
         }
         *statuses.entry(answer.status).or_default() += 1;
     }

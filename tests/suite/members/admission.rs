@@ -36,9 +36,9 @@ fn join(peer: &Peer, token: &str, flags: &[&str]) -> Output {
 }
 
 fn refused(output: &Output, words: &str) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{said}");
-    assert!(said.contains(words), "\"{words}\" is not in: {said}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(3), "{message}");
+    assert!(message.contains(words), "\"{words}\" is not in: {message}");
 }
 
 #[test]
@@ -99,8 +99,8 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
     let written = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let removal = scope.spawn(|| {
-            let said = ok(cluster.peers[0].ctl(&["peers", "rm", "--stolen", &stolen]));
-            assert_eq!(said, "");
+            let message = ok(cluster.peers[0].ctl(&["peers", "rm", "--stolen", &stolen]));
+            assert_eq!(message, "");
             let after = written.load(Ordering::Relaxed);
             wait_for("writes that go on", PATIENCE, || {
                 let now = written.load(Ordering::Relaxed);
@@ -225,12 +225,12 @@ fn a_join_that_fails_on_its_own_machine_leaves_the_invitation_unused() {
     used.json("POST", &format!("/pins/{}", cid_of(1)));
     used.stop();
     let output = join(&used, &token, &[]);
-    let said = String::from_utf8_lossy(&output.stderr);
+    let message = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.code() == Some(5)
-            && said.contains("belongs to another cluster")
-            && said.contains("-c FOLDER"),
-        "{said}"
+            && message.contains("belongs to another cluster")
+            && message.contains("-c FOLDER"),
+        "{message}"
     );
     let blocked = Peer::init(cluster.path("blocked"), "blocked", &other_secret);
     let _taken = std::net::TcpListener::bind(blocked.rest()).expect("its port");
@@ -334,6 +334,6 @@ fn a_token_of_the_time_before_invitations_still_opens() {
     });
     let late = Peer::fresh(cluster.path("late"));
     let output = join(&late, &token, &[]);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("join it with a new token"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && message.contains("join it with a new token"), "{message}");
 }

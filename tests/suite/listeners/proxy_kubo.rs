@@ -192,10 +192,10 @@ fn an_imported_archive_is_pinned_by_the_cluster() {
     let file = file.to_str().expect("UTF-8");
     assert_eq!(ipfs_ok(peer, &["dag", "import", "--pin-roots=false", file]), "");
     assert!(peer.pinned_cids().is_empty(), "who asks for no pin gets none");
-    let said = ipfs_ok(peer, &["dag", "import", "--stats", file]);
-    let lines: Vec<&str> = said.lines().collect();
-    assert_eq!(lines[0], format!("Pinned root\t{root}\tsuccess"), "{said}");
-    assert!(lines.len() == 2 && lines[1].starts_with("Imported "), "{said}");
+    let message = ipfs_ok(peer, &["dag", "import", "--stats", file]);
+    let lines: Vec<&str> = message.lines().collect();
+    assert_eq!(lines[0], format!("Pinned root\t{root}\tsuccess"), "{message}");
+    assert!(lines.len() == 2 && lines[1].starts_with("Imported "), "{message}");
     peer.wait_status(&root, "pinned", 2);
     assert!(kubos.iter().all(|kubo| kubo.has_pinned(&root, "recursive")));
     // Again, the pin stays as it was.
@@ -214,9 +214,9 @@ fn an_imported_archive_is_pinned_by_the_cluster() {
     let file = fold.cluster.path("half.car");
     std::fs::write(&file, archive).expect("archive");
     let output = ipfs(peer, &["dag", "import", file.to_str().expect("UTF-8")]).output().expect("ipfs");
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
-    assert!(said.contains(&half) && said.contains("FAILED"), "{said}");
+    let message = [output.stdout, output.stderr].concat();
+    let message = String::from_utf8_lossy(&message);
+    assert!(message.contains(&half) && message.contains("FAILED"), "{message}");
     assert_eq!(peer.pinned_cids(), [root]);
     // No archive at all is the daemon's to refuse.
     let words = ipfs_fails(peer, &["dag", "import", dir.join("readme.txt").to_str().expect("UTF-8")]);

@@ -21,25 +21,25 @@ fn assert_fails(peer: &mut Peer, args: &[&str], words: &[&str]) -> String {
     let started = Instant::now();
     peer.spawn(args);
     wait_for("its end", PATIENCE, || {
-        let said = peer.log();
-        assert!(!said.contains(" is ready: "), "{args:?} runs:\n{said}");
+        let message = peer.log();
+        assert!(!message.contains(" is ready: "), "{args:?} runs:\n{message}");
         if peer.is_running() {
-            Err(said)
+            Err(message)
         } else {
             Ok(())
         }
     });
     let (status, _) = peer.wait_end();
     let took = started.elapsed();
-    let said = peer.log();
-    assert!(!status.success(), "{args:?} ended well:\n{said}");
-    assert!(status.code().is_some_and(|c| c != 101), "{status}:\n{said}");
-    testkit::assert_in_time!(took < SECONDS, "{args:?} took {took:?}:\n{said}");
-    assert!(!said.contains("panic"), "{said}");
+    let message = peer.log();
+    assert!(!status.success(), "{args:?} ended well:\n{message}");
+    assert!(status.code().is_some_and(|c| c != 101), "{status}:\n{message}");
+    testkit::assert_in_time!(took < SECONDS, "{args:?} took {took:?}:\n{message}");
+    assert!(!message.contains("panic"), "{message}");
     for word in words {
-        assert!(said.contains(word), "\"{word}\" is missing:\n{said}");
+        assert!(message.contains(word), "\"{word}\" is missing:\n{message}");
     }
-    said
+    message
 }
 
 /// Every file of a folder with its bytes, but the lock's.
@@ -108,9 +108,9 @@ fn a_damaged_configuration_is_refused_and_left_alone() {
         });
         let before = contents(&peer.folder);
         let key = pointer[1..].replace('/', ".");
-        let said = assert_fails(&mut peer, &["daemon"], &["service.json", &key]);
+        let message = assert_fails(&mut peer, &["daemon"], &["service.json", &key]);
         // A secret is in no message, not even a wrong one.
-        assert!(key != "cluster.secret" || !said.contains("not hex"), "{said}");
+        assert!(key != "cluster.secret" || !message.contains("not hex"), "{message}");
         assert!(contents(&peer.folder) == before, "something was changed ({key})");
     }
     // Something that is no file at all.
@@ -152,8 +152,8 @@ fn a_damaged_or_foreign_identity_is_refused_and_never_replaced() {
         std::fs::write(&file, &text).expect("written");
         let word = if word == "private_key" && text == "{}" { "\"id\"" } else { word };
         for command in [&["daemon"][..], &["up"]] {
-            let said = assert_fails(&mut peer, command, &["identity.json", word]);
-            assert!(!said.contains(&key[8..key.len() / 2]), "the key is shown:\n{said}");
+            let message = assert_fails(&mut peer, command, &["identity.json", word]);
+            assert!(!message.contains(&key[8..key.len() / 2]), "the key is shown:\n{message}");
             assert_eq!(std::fs::read_to_string(&file).expect("identity.json"), text);
         }
     }
@@ -201,8 +201,8 @@ fn a_folder_that_cannot_be_written_is_named() {
     let mut inside = Peer::fresh(peer.folder.join("new"));
     // Its log lies beside it, where nothing can be written.
     let output = pinfold().args(["-c", inside.path(), "up"]).output().expect("starts");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("Read-only file system"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && message.contains("Read-only file system"), "{message}");
     assert!(!inside.is_running());
     drop(disk);
     peer.start(&["daemon"]);
@@ -217,9 +217,9 @@ fn two_daemons_never_share_a_folder() {
         [&["daemon"][..], &["up"], &["state", "cleanup", "-f"], &["state", "export"], &["init", "-f"]]
     {
         let output = pinfold().args(["-c", &folder]).args(command).output().expect("starts");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(5), "{command:?}: {said}");
-        assert!(said.contains("in use") && said.contains(&holder), "{command:?}: {said}");
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(5), "{command:?}: {message}");
+        assert!(message.contains("in use") && message.contains(&holder), "{command:?}: {message}");
     }
     cluster.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
     // The lock dies with its holder, however it dies.
@@ -293,12 +293,12 @@ fn another_secret_another_peer_and_none_at_all_end_the_joining_with_the_reason()
     let mut lost = Peer::init(cluster.path("lost"), "lost", SECRET);
     let place = address.rsplit_once("/p2p/").expect("a peer id").0;
     let nobody = PeerId::random();
-    let said = assert_fails(
+    let message = assert_fails(
         &mut lost,
         &["daemon", "--bootstrap", &format!("{place}/p2p/{nobody}")],
         &["could not join"],
     );
-    assert!(said.contains(&nobody.to_string()) && said.contains(&cluster.peers[0].id()), "{said}");
+    assert!(message.contains(&nobody.to_string()) && message.contains(&cluster.peers[0].id()), "{message}");
     assert_fails(&mut lost, &["daemon", "--bootstrap", place], &["/p2p/"]);
     // Nothing half-done: both can still join, or found.
     lost.start(&["daemon", "--bootstrap", &address]);
@@ -358,11 +358,11 @@ fn a_joiner_waits_for_a_cluster_that_is_not_up_yet() {
     let (mut first, mut second) = (one(&tmp), Peer::init(tmp.path().join("q"), "q", SECRET));
     second.spawn(&["daemon", "--bootstrap", &first.address()]);
     wait_for("the reason why it waits", PATIENCE, || {
-        let said = second.log();
-        if said.contains("could not join yet") && said.contains("refused") {
+        let message = second.log();
+        if message.contains("could not join yet") && message.contains("refused") {
             Ok(())
         } else {
-            Err(said)
+            Err(message)
         }
     });
     first.start(&["daemon"]);

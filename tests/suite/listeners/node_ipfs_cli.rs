@@ -39,8 +39,8 @@ impl Sides {
 
     /// Runs a command on both sides; standard output and success must be the same. Its output.
     fn same(&self, args: &[&str]) -> String {
-        let ours = said(&ipfs(self.peer(), args).output().expect("ipfs"));
-        let kubo = said(&self.kubo.output(args));
+        let ours = output_text(&ipfs(self.peer(), args).output().expect("ipfs"));
+        let kubo = output_text(&self.kubo.output(args));
         assert_eq!(ours, kubo, "ipfs {args:?}: ours, Kubo's");
         ours.1
     }
@@ -48,7 +48,7 @@ impl Sides {
     /// The same where the order of lines means nothing.
     fn same_lines(&self, args: &[&str]) -> Vec<String> {
         let sorted = |output: Output| {
-            let (ok, text) = said(&output);
+            let (ok, text) = output_text(&output);
             let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
             lines.sort();
             (ok, lines)
@@ -76,7 +76,7 @@ impl Sides {
     }
 }
 
-fn said(output: &Output) -> (bool, String) {
+fn output_text(output: &Output) -> (bool, String) {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     (output.status.success(), text)
 }
@@ -274,9 +274,9 @@ fn archives_go_from_kubo_to_pinfold_and_back() {
     let car = sides.kubo.output(&["dag", "export", "--progress=false", &root]);
     let file = sides.path("folder.car");
     std::fs::write(&file, &car.stdout).expect("file");
-    let said = ipfs_ok(sides.peer(), &["dag", "import", "--stats", &file]);
+    let message = ipfs_ok(sides.peer(), &["dag", "import", "--stats", &file]);
     let again = sides.kubo.ok(&["dag", "import", "--stats", &file]);
-    assert_eq!(said.trim(), again, "ours, Kubo's");
+    assert_eq!(message.trim(), again, "ours, Kubo's");
     // The root is a pin of the cluster, and comes true.
     sides.wait_pinned(&root);
     assert!(ipfs_ok(sides.peer(), &["pin", "ls", "-q"]).contains(&root));
@@ -334,8 +334,8 @@ fn nodes_connect_and_exchange_through_the_command_line() {
     // Two clusters of one secret are one private network of IPFS nodes.
     let address = ipfs_ok(other, &["swarm", "addrs", "local", "--id"]);
     let address = address.lines().next().expect("an address").to_owned();
-    let said = ipfs_ok(one, &["swarm", "connect", &address]);
-    assert!(said.contains("success"), "{said}");
+    let message = ipfs_ok(one, &["swarm", "connect", &address]);
+    assert!(message.contains("success"), "{message}");
     let peers = ipfs_ok(one, &["swarm", "peers"]);
     assert_eq!(peers.trim(), address, "as one address");
     let id = address.rsplit('/').next().expect("id");

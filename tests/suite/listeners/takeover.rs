@@ -41,14 +41,14 @@ fn shared(home: &Household, boards: &[usize], old: &str) -> (String, String) {
 fn one_certificate_outlasts_joins_and_addresses_but_not_its_authority() {
     let Some(mut home) = Household::new(3).filter(|_| has("openssl")) else { return };
     home.start(1, "up");
-    let said = home.net.ok(1, OPEN);
+    let message = home.net.ok(1, OPEN);
     let (first, _) = shared(&home, &[1], "");
     let own = shown(&home, "10.77.0.1", None);
     assert_eq!(own, shown(&home, "10.77.0.1", Some("board1.local")));
     for pair in
         [format!("{first}\n        at {PAGE}\n"), format!("{own}\n        at https://board1.local:9094 or")]
     {
-        assert!(own != first && said.contains(&pair), "{said}");
+        assert!(own != first && message.contains(&pair), "{message}");
     }
     home.join(&[2, 3]);
     home.net.ok(1, "ip addr add 10.77.0.101/24 dev eth0");
@@ -267,11 +267,11 @@ fn a_board_with_a_new_address_can_write_again_at_once() {
 fn the_name_can_be_typed_and_discovered_and_a_board_of_that_name_takes_an_alias() {
     let Some(mut home) = Household::new(2) else { return };
     home.start_as(1, "pinfold", "pinfold up");
-    let said = home.net.ok(1, &format!("{OPEN} 2>&1"));
-    assert!(said.contains(&format!("{PAGE}\n or https://pinfold-files.local:9094\n")), "{said}");
+    let message = home.net.ok(1, &format!("{OPEN} 2>&1"));
+    assert!(message.contains(&format!("{PAGE}\n or https://pinfold-files.local:9094\n")), "{message}");
     assert!(
-        said.contains("gateway: https://pinfold-files.local:8080") && said.contains("redirect_port=0"),
-        "{said}"
+        message.contains("gateway: https://pinfold-files.local:8080") && message.contains("redirect_port=0"),
+        "{message}"
     );
     home.join(&[2]);
     home.until_answered("pinfold-files.local", &[1]);

@@ -135,7 +135,7 @@ fn the_page_lists_doors_and_routes() {
     }
     assert!(
         page == wanted,
-        "docs/reference/api.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::routes::"
+        "docs/reference/api.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite listeners::routes::"
     );
 }
 
@@ -163,21 +163,21 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
     let rest = rows(&page, "REST API");
 
     let mut wrong = Vec::new();
-    let doors = [
+    let listeners = [
         (peer.rest(), rest, true),
         // There `*` was never meant for pinfold.
         (peer.pinning(), rows(&page, "Pinning service API"), false),
     ];
-    for (door, rows, star) in &doors {
+    for (listener, rows, star) in &listeners {
         for row in rows {
             for caller in CALLERS {
-                let answered = status(*door, &row.method, &example(&row.path), &caller.headers());
+                let answered = status(*listener, &row.method, &example(&row.path), &caller.headers());
                 let is_right = match refusal(row, caller, *star) {
                     Some(refusal) => answered == refusal,
                     None => ![401, 403].contains(&answered),
                 };
                 if !is_right {
-                    wrong.push(format!("{door} {} {}: {caller:?} got {answered}", row.method, row.path));
+                    wrong.push(format!("{listener} {} {}: {caller:?} got {answered}", row.method, row.path));
                 }
             }
         }
@@ -191,10 +191,10 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
     }
     assert_eq!(at("GET", "/%6Eames", Caller::AnyPage), 403);
     // The other doors only read, but for the proxy.
-    for (door, path) in
+    for (listener, path) in
         [(peer.gateway(), "/ipfs/x"), (peer.figures(), "/metrics"), (peer.proxy(), "/api/v0/version")]
     {
-        let answered = |caller: Caller| status(door, "POST", path, &caller.headers());
+        let answered = |caller: Caller| status(listener, "POST", path, &caller.headers());
         assert_eq!(answered(Caller::Stranger), 401, "{path}");
         for caller in [Caller::Reader, Caller::Owner] {
             assert!(![401, 403].contains(&answered(caller)), "{path}");
@@ -209,11 +209,12 @@ fn no_door_without_a_password_goes_by_the_name_of_a_web_page() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
     peer.start(&["daemon"]);
-    let asked =
-        |door: SocketAddr, path: &str, host: &str| status(door, "GET", path, &format!("Host: {host}\r\n"));
-    for (door, path) in [(peer.rest(), "/id"), (peer.pinning(), "/pins"), (peer.figures(), "/metrics")] {
-        assert_eq!(asked(door, path, "evil.example"), 403, "{path}");
-        assert_eq!(asked(door, path, "localhost"), 200, "{path}");
+    let asked = |listener: SocketAddr, path: &str, host: &str| {
+        status(listener, "GET", path, &format!("Host: {host}\r\n"))
+    };
+    for (listener, path) in [(peer.rest(), "/id"), (peer.pinning(), "/pins"), (peer.figures(), "/metrics")] {
+        assert_eq!(asked(listener, path, "evil.example"), 403, "{path}");
+        assert_eq!(asked(listener, path, "localhost"), 200, "{path}");
     }
     assert_eq!(asked(peer.proxy(), "/api/v0/version", "evil.example"), 403);
     let mut stream = std::net::TcpStream::connect(peer.figures()).expect("a connection");

@@ -238,8 +238,8 @@ fn a_token_is_shown_to_who_may_read_the_secret() {
 #[test]
 fn a_board_that_nobody_reaches_invites_nobody() {
     let cluster = Cluster::of(1);
-    let (status, said) = cluster.peers[0].request("POST", "/invitations?token=true").expect("an answer");
-    assert!(status == 500 && said.contains("only listens on its own machine"), "{status} {said}");
+    let (status, message) = cluster.peers[0].request("POST", "/invitations?token=true").expect("an answer");
+    assert!(status == 500 && message.contains("only listens on its own machine"), "{status} {message}");
 }
 
 #[test]

@@ -16,16 +16,16 @@ pub enum Node {
 }
 
 /// Peers with a node each.
-pub struct Fold {
+pub struct NodeCluster {
     // First, so that the peers stop before their daemons.
     pub cluster: Cluster,
     /// None with embedded nodes.
     pub kubos: Vec<KuboDaemon>,
 }
 
-impl Fold {
+impl NodeCluster {
     /// `n` of them, comparing with IPFS only when they are asked to or have a reason to; `None` where there is no Kubo.
-    pub fn of(n: usize, node: Node, change: impl Fn(usize, &mut Value)) -> Option<Fold> {
+    pub fn of(n: usize, node: Node, change: impl Fn(usize, &mut Value)) -> Option<NodeCluster> {
         let kubos = match node {
             Node::Embedded => Vec::new(),
             Node::Kubo => (0..n).map(|_| KuboDaemon::start(None)).collect::<Option<Vec<_>>>()?,
@@ -45,7 +45,7 @@ impl Fold {
             }
             change(i, config);
         });
-        Some(Fold { cluster, kubos })
+        Some(NodeCluster { cluster, kubos })
     }
 
     pub fn peer(&self, n: usize) -> &Peer {

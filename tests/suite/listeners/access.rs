@@ -17,7 +17,7 @@ fn matrix() -> impl Iterator<Item = Vec<&'static str>> {
     lines.map(|line| line.split_whitespace().collect())
 }
 
-fn door(peer: &Peer, name: &str) -> SocketAddr {
+fn listener(peer: &Peer, name: &str) -> SocketAddr {
     match name {
         "rest" => peer.rest(),
         "pinning" => peer.pinning(),
@@ -31,16 +31,16 @@ fn door(peer: &Peer, name: &str) -> SocketAddr {
 #[test]
 fn every_route_and_door_has_a_row() {
     let page = pinfold_api::documentation();
-    for (door, heading) in [("rest", "REST API"), ("pinning", "Pinning service API")] {
+    for (listener, heading) in [("rest", "REST API"), ("pinning", "Pinning service API")] {
         let routes: BTreeSet<String> =
             rows(&page, heading).iter().map(|row| format!("{} {}", row.method, row.path)).collect();
-        let decided = matrix().filter(|row| row[0] == door).map(|row| row[1..3].join(" ")).collect();
-        assert_eq!(&routes ^ &decided, BTreeSet::new(), "access.txt and the routes of {door} differ");
+        let decided = matrix().filter(|row| row[0] == listener).map(|row| row[1..3].join(" ")).collect();
+        assert_eq!(&routes ^ &decided, BTreeSet::new(), "access.txt and the routes of {listener} differ");
     }
-    let doors = LISTENERS
+    let listeners = LISTENERS
         .iter()
-        .filter(|door| !matches!(door.admits, AdmissionRule::Boards | AdmissionRule::Strangers));
-    assert_eq!(matrix().map(|row| row[0]).collect::<BTreeSet<_>>().len(), doors.count());
+        .filter(|listener| !matches!(listener.admits, AdmissionRule::Boards | AdmissionRule::Strangers));
+    assert_eq!(matrix().map(|row| row[0]).collect::<BTreeSet<_>>().len(), listeners.count());
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn everybody_gets_what_the_matrix_says() {
     for row in rows {
         let mut request = None;
         let got = callers.map(|(peer, login)| {
-            let at = door(peer, row[0]);
+            let at = listener(peer, row[0]);
             if TcpStream::connect(at).is_err() {
                 return "off".to_owned();
             }

@@ -118,10 +118,10 @@ fn play(to: SocketAddr, exchange: &Value) -> Vec<String> {
     let recorded = Answer { headers: pairs(&want["headers"]), ..Answer::default() };
     let mut wrong = Vec::new();
     for header in HEADERS {
-        let (said, ours) = (recorded.header(header), got.header(header));
+        let (message, ours) = (recorded.header(header), got.header(header));
         // More than Kubo says is no fault.
-        if said.is_some() && said != ours && !differs(header, want, status, &got) {
-            wrong.push(format!("header {header}: {ours:?}, not {said:?}"));
+        if message.is_some() && message != ours && !differs(header, want, status, &got) {
+            wrong.push(format!("header {header}: {ours:?}, not {message:?}"));
         }
     }
     let tar = got.header("Content-Type").is_some_and(|kind| kind == "application/x-tar");
@@ -310,9 +310,9 @@ fn strangers_pages_and_names_do_no_harm() {
         assert!(plain.status == 404 && plain.text().starts_with("failed to resolve"), "{}", plain.text());
     }
     // What nobody has is said within seconds, by the REST API as well.
-    for door in [cluster.peers[1].gateway(), cluster.peers[1].rest()] {
+    for listener in [cluster.peers[1].gateway(), cluster.peers[1].rest()] {
         let started = Instant::now();
-        let nobody = ask(door, "GET", &format!("/ipfs/{}", cid_of(7)), &[]);
+        let nobody = ask(listener, "GET", &format!("/ipfs/{}", cid_of(7)), &[]);
         assert_eq!(nobody.status, 504, "{}", nobody.text());
         testkit::assert_in_time!(started.elapsed() < Duration::from_secs(25), "{:?}", started.elapsed());
     }

@@ -22,15 +22,15 @@ const SOON: &str = "2s";
 const NEVER: &str = "24h";
 
 /// Peers with a Kubo each.
-struct Fold {
+struct KuboCluster {
     // First, so that the peers stop before their daemons.
     cluster: Cluster,
     kubos: Vec<KuboDaemon>,
 }
 
-impl Fold {
+impl KuboCluster {
     /// `n` of them; `None` where there is no Kubo.
-    fn of(n: usize, recover: &str) -> Option<Fold> {
+    fn of(n: usize, recover: &str) -> Option<KuboCluster> {
         let kubos = (0..n).map(|_| KuboDaemon::start(None)).collect::<Option<Vec<_>>>()?;
         let cluster = Cluster::with(n, |i, config| {
             config["cluster"]["pin_recover_interval"] = recover.into();
@@ -40,7 +40,7 @@ impl Fold {
                 "pin_timeout": "20s",
             }});
         });
-        Some(Fold { cluster, kubos })
+        Some(KuboCluster { cluster, kubos })
     }
 
     fn peer(&self, n: usize) -> &Peer {
@@ -68,7 +68,7 @@ fn holiday(at: &Path) -> PathBuf {
 
 #[test]
 fn three_peers_keep_content_in_three_kubos() {
-    let Some(fold) = Fold::of(3, NEVER) else { return };
+    let Some(fold) = KuboCluster::of(3, NEVER) else { return };
     let (peers, kubos) = (&fold.cluster.peers, &fold.kubos);
 
     // What is added through pinfold is in every Kubo, pinned, and can be read there without the others.
@@ -144,7 +144,7 @@ fn three_peers_keep_content_in_three_kubos() {
 
 #[test]
 fn a_kubo_whose_pin_stalls_is_connected_anew() {
-    let Some(fold) = Fold::of(2, NEVER) else { return };
+    let Some(fold) = KuboCluster::of(2, NEVER) else { return };
     let (peer, kubos) = (fold.peer(0), &fold.kubos);
     peer.json("POST", &format!("/pins/{}?replication=1&user-allocations={}", cid_of(1), peer.id()));
     let words = format!("reconnecting the IPFS daemon to {}", kubos[1].id());
@@ -156,7 +156,7 @@ fn a_kubo_whose_pin_stalls_is_connected_anew() {
 
 #[test]
 fn what_others_do_in_kubo_is_noticed_or_left_alone() {
-    let Some(mut fold) = Fold::of(1, NEVER) else { return };
+    let Some(mut fold) = KuboCluster::of(1, NEVER) else { return };
     fold.cluster.peers[0].restart_past_first_comparison();
     let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
     peer.wait_candidates(1);
@@ -238,7 +238,7 @@ fn a_comparison_every_now_and_then_repairs_what_others_undid() {
 
 /// The same for the interval of each kind of comparison.
 fn repairs_what_others_undid(key: &str) {
-    let Some(mut fold) = Fold::of(1, NEVER) else { return };
+    let Some(mut fold) = KuboCluster::of(1, NEVER) else { return };
     fold.cluster.peers[0].stop();
     fold.peer(0).edit(|config| config["cluster"][key] = SOON.into());
     fold.cluster.peers[0].start(&["daemon"]);
@@ -249,7 +249,7 @@ fn repairs_what_others_undid(key: &str) {
         fold.peer(0).wait_status(&cid, "pinned", 1);
         cids.push((cid, mode));
     }
-    let all_are_back = |fold: &Fold| {
+    let all_are_back = |fold: &KuboCluster| {
         wait_for("the pins in Kubo again", PATIENCE, || {
             match cids.iter().find(|(cid, mode)| !fold.kubos[0].has_pinned(cid, mode)) {
                 None => Ok(()),
@@ -276,7 +276,7 @@ fn repairs_what_others_undid(key: &str) {
 
 #[test]
 fn a_kubo_that_dies_and_comes_back_is_caught_up_with() {
-    let Some(mut fold) = Fold::of(2, NEVER) else { return };
+    let Some(mut fold) = KuboCluster::of(2, NEVER) else { return };
     let cid = fold.kubos[0].add(b"while the other is away", &["--pin=false"]);
     let gone = fold.kubos[0].add(b"unpinned while the other is away", &["--pin=false"]);
     fold.peer(0).json("POST", &format!("/pins/{gone}"));
@@ -433,7 +433,7 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
     });
     let folder = home.path().join(".ipfs-cluster");
     let at = folder.display();
-    let said = |program: &Path, args: &[&str], code: i32| -> String {
+    let message = |program: &Path, args: &[&str], code: i32| -> String {
         let ran = at_home(program, home.path(), args);
         assert_eq!(ran.status.code(), Some(code), "{args:?}: {ran:?}");
         format!("{}{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr))
@@ -442,16 +442,16 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
         parts.iter().for_each(|part| assert!(text.contains(part.as_str()), "{part} is missing: {text}"));
     };
     let fresh = ["`ipfs-cluster-service init`".to_owned(), format!("`pinfold -c {at} up`")];
-    has(said(&service, &["daemon"], 1), &fresh);
-    has(said(&service, &["-c", "/x", "daemon"], 1), &["`ipfs-cluster-service -c /x init`".into()]);
+    has(message(&service, &["daemon"], 1), &fresh);
+    has(message(&service, &["-c", "/x", "daemon"], 1), &["`ipfs-cluster-service -c /x init`".into()]);
     // Without a configuration there is nothing to start: the help, as later versions show it.
-    has(said(&service, &[], 1), &["COMMANDS:".into()]);
+    has(message(&service, &[], 1), &["COMMANDS:".into()]);
 
-    said(&service, &["init", "--ipfs", "embedded", "--randomports"], 0);
+    message(&service, &["init", "--ipfs", "embedded", "--randomports"], 0);
     for words in [&["state", "recover"][..], &["doctor"], &["config", "check"]] {
-        has(said(&service, words, 1), &[format!("pinfold -c {at} {}", words.join(" "))]);
+        has(message(&service, words, 1), &[format!("pinfold -c {at} {}", words.join(" "))]);
     }
-    has(said(&ctl, &["drain", "x"], 3), &["No help topic for 'drain'".into(), ": pinfold drain".into()]);
+    has(message(&ctl, &["drain", "x"], 3), &["No help topic for 'drain'".into(), ": pinfold drain".into()]);
 
     // Pins of the Go program: every command says so, and what it advises works.
     std::fs::create_dir(folder.join("raft")).expect("folder");
@@ -459,10 +459,10 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
     for words in [&["state", "upgrade"][..], &["daemon"], &[]] {
         let advised =
             ["`ipfs-cluster-service state import pins.json`", "`ipfs-cluster-service state cleanup`"];
-        has(said(&service, words, 1), &advised.map(String::from));
+        has(message(&service, words, 1), &advised.map(String::from));
     }
-    said(&service, &["state", "cleanup", "-f"], 0);
-    has(said(&service, &["state", "upgrade"], 0), &["nothing to upgrade".into()]);
+    message(&service, &["state", "cleanup", "-f"], 0);
+    has(message(&service, &["state", "upgrade"], 0), &["nothing to upgrade".into()]);
 
     // As 0.3 was started: by its name alone, with or without the daemon's flags.
     let mut peer = Peer::fresh(folder.clone());

@@ -39,10 +39,10 @@ fn ask(to: SocketAddr, authorization: &str, method: &str, path: &str, body: &str
 /// The same, refused in a sentence that names user and key.
 fn refused(to: SocketAddr, authorization: &str, method: &str, path: &str) {
     let answer = ask(to, authorization, method, path, "");
-    let said = answer.text();
+    let message = answer.text();
     assert!(
-        answer.status == 403 && said.contains("ada") && said.contains(KEY),
-        "{method} {path}: {answer:?} {said}"
+        answer.status == 403 && message.contains("ada") && message.contains(KEY),
+        "{method} {path}: {answer:?} {message}"
     );
 }
 
@@ -145,8 +145,8 @@ fn a_reader_sees_everything_and_changes_nothing() {
         &["pin", "add", &cid_of(1)],
     ] {
         let output = command(&peer, READER, args);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains(KEY), "{args:?}: {output:?}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && message.contains(KEY), "{args:?}: {output:?}");
     }
 
     // The same credentials at the other doors.
@@ -201,8 +201,11 @@ fn a_name_without_a_password_is_refused() {
     assert_eq!(peer.config()["api"]["restapi"]["read_only_users"], json!(["bob"]));
     let is_refused = |name: &str| {
         let output = peer.ctl(&["config", "set", &format!("{KEY}={name}")]);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains(KEY) && said.contains("has no password"), "{said}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && message.contains(KEY) && message.contains("has no password"),
+            "{message}"
+        );
     };
     is_refused("adda");
     // Where nobody is asked for a password, nobody is kept from anything.

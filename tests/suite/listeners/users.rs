@@ -19,8 +19,8 @@ fn boards(count: usize) -> Cluster {
 }
 
 fn refused(output: &Output, words: &str) {
-    let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
-    assert!(!output.status.success() && said.contains(words), "{words:?} is not in: {said}");
+    let message = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    assert!(!output.status.success() && message.contains(words), "{words:?} is not in: {message}");
 }
 
 fn wait_status(login: &Login, at: &Peer, wanted: u16) {
@@ -324,8 +324,8 @@ fn users_of_service_json_move_to_the_cluster_with_their_tokens() {
     ok(here.ctl(&["config", "upgrade", "--users", "--dry-run"]));
     assert_eq!(ok(here.ctl(&["user", "ls"])), "");
 
-    let said = ok(here.ctl(&["config", "upgrade", "--users"]));
-    assert!(said.contains("moved    \"ann\"") && said.contains("kept     \"prometheus\""), "{said}");
+    let message = ok(here.ctl(&["config", "upgrade", "--users"]));
+    assert!(message.contains("moved    \"ann\"") && message.contains("kept     \"prometheus\""), "{message}");
     assert_eq!(here.config()["api"]["pinsvcapi"]["basic_auth_credentials"], Value::Null);
     assert!(!Login::default().gets_in(here), "it still asks programs on its own machine");
     assert_eq!(passwords.each_ref().map(|login| login.status(there.rest(), "GET /links")), [200, 403]);

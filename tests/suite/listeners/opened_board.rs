@@ -36,9 +36,12 @@ fn one_command_opens_a_board_to_its_users_and_another_closes_it() {
         || boards.ok(BOARD, "ss -Hltn src 0.0.0.0/32 | grep -o '0:[0-9][0-9]*' | cut -c 3- | sort | xargs");
     boards.ok(BOARD, "pinfold open");
     assert_eq!(listening(), "4001 9096");
-    let said = boards.ok(BOARD, OPEN);
+    let message = boards.ok(BOARD, OPEN);
     assert_eq!(listening(), "4001 80 8080 9094 9096 9097");
-    assert!(said.contains("https://attic.local:9094") && said.contains(PAGE) && said.contains('▀'), "{said}");
+    assert!(
+        message.contains("https://attic.local:9094") && message.contains(PAGE) && message.contains('▀'),
+        "{message}"
+    );
     boards.ok(LAPTOP, TRUST);
     let fingerprint = |source: &str| {
         boards.ok(LAPTOP, &format!("{source} | openssl x509 -noout -fingerprint -sha256 | cut -d = -f 2"))
@@ -46,8 +49,8 @@ fn one_command_opens_a_board_to_its_users_and_another_closes_it() {
     let served = || fingerprint("openssl s_client -connect 10.77.0.1:9094 2>/dev/null");
     let first = served();
     assert!(
-        first.len() == 95 && said.contains(&first) && said.contains(&fingerprint("cat pinfold-ca.crt")),
-        "{said}"
+        first.len() == 95 && message.contains(&first) && message.contains(&fingerprint("cat pinfold-ca.crt")),
+        "{message}"
     );
     let found = boards.inside(LAPTOP, || {
         let mdns = mdns_sd::ServiceDaemon::new().expect("multicast DNS");
@@ -122,8 +125,8 @@ fn on_a_terminal_it_asks_first() {
     let typed =
         |lines: &str| boards.ok(BOARD, &format!("printf '{lines}' | script -qec 'pinfold open' /dev/null"));
     assert!(typed(r"n\n").contains("can already reach this peer"));
-    let said = typed(r"y\nann\nsun and sea\nsun and tea\nsun and sea\nsun and sea\n");
-    assert!(said.contains("the passwords differ") && said.contains(PAGE), "{said}");
+    let message = typed(r"y\nann\nsun and sea\nsun and tea\nsun and sea\nsun and sea\n");
+    assert!(message.contains("the passwords differ") && message.contains(PAGE), "{message}");
     assert_eq!(curl(&boards, BOARD, &format!("-k -u 'ann:sun and sea' {PAGE}/id")), "200");
 }
 

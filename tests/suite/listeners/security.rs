@@ -186,8 +186,8 @@ fn a_certificate_out_of_its_time_is_told_by_daemon_and_client() {
     assert_eq!(asked.status.code(), Some(1));
     let day = &certificates::days_from_now(-2)[..8];
     let day = format!("{}-{}-{}", &day[..4], &day[4..6], &day[6..]);
-    let said = text(&asked);
-    assert!(said.contains(&format!("the server's certificate expired on {day}")), "{said}");
+    let message = text(&asked);
+    assert!(message.contains(&format!("the server's certificate expired on {day}")), "{message}");
     ok(https(port, &expired.certificate, |c| {
         c.arg("--no-check-certificate");
     }));
@@ -215,11 +215,11 @@ fn a_certificate_out_of_its_time_is_told_by_daemon_and_client() {
 
     install(&peer, &early);
     wait_for("the early certificate", PATIENCE, || {
-        let said = text(&https(port, &early.certificate, |_| {}));
-        if said.contains("the server's certificate is not valid before") {
+        let message = text(&https(port, &early.certificate, |_| {}));
+        if message.contains("the server's certificate is not valid before") {
             Ok(())
         } else {
-            Err(said)
+            Err(message)
         }
     });
     assert!(peer.log().contains("but this machine's clock says"), "{}", peer.log());
@@ -235,20 +235,23 @@ fn tls_files_that_cannot_serve_end_the_start_with_a_sentence() {
     let file = |name: &str| peer.folder.join("tls").join(name);
     let (cert, key) = (file("cert.pem"), file("key.pem"));
     std::fs::copy(&other.key, &key).expect("copied");
-    let said = refused(&mut peer, &["daemon"]);
-    assert!(said.contains("is not the private key of the certificate"), "{said}");
+    let message = refused(&mut peer, &["daemon"]);
+    assert!(message.contains("is not the private key of the certificate"), "{message}");
     std::fs::copy(&one_pair.certificate, &key).expect("copied");
-    let said = refused(&mut peer, &["daemon"]);
-    assert!(said.contains("contains no usable private key in PEM format"), "{said}");
+    let message = refused(&mut peer, &["daemon"]);
+    assert!(message.contains("contains no usable private key in PEM format"), "{message}");
     std::fs::remove_file(&cert).expect("removed");
-    let said = refused(&mut peer, &["daemon"]);
-    assert!(said.contains("error loading TLS certificate/key") && said.contains("cert.pem"), "{said}");
-    for words in [&said, &text(&peer.ctl(&["doctor"]))] {
+    let message = refused(&mut peer, &["daemon"]);
+    assert!(
+        message.contains("error loading TLS certificate/key") && message.contains("cert.pem"),
+        "{message}"
+    );
+    for words in [&message, &text(&peer.ctl(&["doctor"]))] {
         assert!(!words.contains("BEGIN"), "{words}");
     }
     peer.edit(|config| config["api"]["restapi"]["ssl_key_file"] = "".into());
-    let said = refused(&mut peer, &["daemon"]);
-    assert!(said.contains("TLS needs both"), "{said}");
+    let message = refused(&mut peer, &["daemon"]);
+    assert!(message.contains("TLS needs both"), "{message}");
 }
 
 /// What `pinfold hash-password` prints.
@@ -317,8 +320,8 @@ fn hashed_passwords_and_their_tokens_let_in_and_keep_out() {
     peer.edit(|config| {
         config["api"]["restapi"]["basic_auth_credentials"]["ann"] = json!("$pbkdf2-sha256$i=1$x")
     });
-    let said = refused(&mut peer, &["daemon"]);
-    assert!(said.contains("the user \"ann\": the hashed password is damaged"), "{said}");
+    let message = refused(&mut peer, &["daemon"]);
+    assert!(message.contains("the user \"ann\": the hashed password is damaged"), "{message}");
 }
 
 #[test]
@@ -363,13 +366,13 @@ fn what_listens_beyond_this_machine_asks_for_a_password_or_says_that_it_does_not
     };
     for (section, key) in [("restapi", "http_listen_multiaddress"), ("ipfsproxy", "listen_multiaddress")] {
         set(&peer, &|config| config["api"][section][key] = wide.as_str().into());
-        let said = refused(&mut peer, &["daemon"]);
+        let message = refused(&mut peer, &["daemon"]);
         for words in [
             format!("api.{section}.{key}"),
             "basic_auth_credentials".into(),
             "\"open_to_network\": true".into(),
         ] {
-            assert!(said.contains(&words), "{words}:\n{said}");
+            assert!(message.contains(&words), "{words}:\n{message}");
         }
         let ways: [(&str, Value); 2] =
             [("open_to_network", json!(true)), ("basic_auth_credentials", json!({"ann": "secret"}))];
@@ -388,8 +391,11 @@ fn what_listens_beyond_this_machine_asks_for_a_password_or_says_that_it_does_not
         config["cluster"]["secret"] = "".into();
         config["cluster"]["listen_multiaddress"] = format!("/ip4/0.0.0.0/tcp/{}", free_port()).into();
     });
-    let said = refused(&mut peer, &["daemon"]);
-    assert!(said.contains("cluster.secret is empty") && said.contains("--insecure-no-secret"), "{said}");
+    let message = refused(&mut peer, &["daemon"]);
+    assert!(
+        message.contains("cluster.secret is empty") && message.contains("--insecure-no-secret"),
+        "{message}"
+    );
     peer.start(&["daemon", "--insecure-no-secret"]);
     assert!(peer.stop().0.success());
 }
@@ -820,10 +826,10 @@ fn the_client_shows_each_request_when_it_is_asked_to() {
     assert!(listing.contains(&peer.id()), "{listing}");
     let wrong = err(&["--debug", "--basic-auth", "ann:nope", "--force-http", "id"]);
     assert!(wrong.contains("401 "), "{wrong}");
-    for said in [one, listing, wrong] {
+    for message in [one, listing, wrong] {
         assert!(
-            !said.contains("correcthorse") && !said.contains("nope") && !said.contains("Basic "),
-            "{said}"
+            !message.contains("correcthorse") && !message.contains("nope") && !message.contains("Basic "),
+            "{message}"
         );
     }
     assert_eq!(err(&["id"]), "", "quiet otherwise");
