@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What files and pins cost a card: flushes, and bytes that reach the device.
 
-usage: benches/wear.py [--files 100000] [--delay MS] [pins] [single] [many]
+usage: benches/wear.py [--files 100000] [--delay MS] [pins] [single] [many] [garbage]
 Each board has an ext4 of its own on a loop device, whose counters give the bytes, journal included. slow_flush.c counts the
 flushes, so $PINFOLD must be linked dynamically. A row ends when the lazy commits have been made, and shows the board that
 did most. Needs root.
@@ -25,6 +25,7 @@ import flushes
 # Longer than any lazy commit waits on an idle board, seconds.
 QUIET = 8
 SECTOR = 512
+TINY_BLOCK = 64
 
 
 def run(*command: str | Path) -> str:
@@ -158,26 +159,45 @@ def many(boards: Boards, files: int) -> None:
     flushed, written = boards.cost(release)
     row("`removed --empty` releases them", f"{flushed:,} flushes, {written / 1e6:,.0f} MB")
     row("`raft/` afterwards", boards.raft_size())
+    collect(boards, "two boards")
+
+
+def garbage(boards: Boards, blocks: int) -> None:
+    """Half of the blocks are pinned, so that the collection has to remember them."""
+    file = boards.work / "blocks"
+    for flags in (["--wait"], ["--no-pin"]):
+        file.write_bytes(os.urandom(blocks // 2 * TINY_BLOCK))
+        boards.command("add", f"--chunker=size-{TINY_BLOCK}", *flags, str(file))
+    boards.peers.restart(0)
+    collect(boards, f"a board with {blocks:,}")
+
+
+def collect(boards: Boards, where: str) -> None:
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         collection, peak = pool.submit(boards.command, "ipfs", "gc"), 0.0
         while not collection.done():
-            peak = max(peak, fleet.memory(peers.pid(0))[1])
+            peak = max(peak, fleet.memory(boards.peers.pid(0))[1])
             time.sleep(0.01)
-    row(f"anonymous memory during `ipfs gc` of {collection.result().count(' - '):,} blocks on two boards", f"{peak:.0f} MB")
+    row(f"anonymous memory during `ipfs gc` of {collection.result().count(' - '):,} blocks on {where}", f"{peak:.0f} MB")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--files", type=int, default=100_000)
     parser.add_argument("--delay", type=float, default=0, help="milliseconds added to each flush")
-    parser.add_argument("parts", nargs="*", default=["pins", "single", "many"])
+    parser.add_argument("parts", nargs="*", default=["pins", "single", "many", "garbage"])
     options = parser.parse_args()
-    parts: dict[str, Callable[[Boards], None]] = {"pins": pins, "single": single, "many": lambda on: many(on, options.files)}
+    parts: dict[str, Callable[[Boards], None]] = {
+        "pins": pins,
+        "single": single,
+        "many": lambda on: many(on, options.files),
+        "garbage": lambda on: garbage(on, 10 * options.files),
+    }
     print("| per board | result |\n|---|---|")
     for part in options.parts:
         with contextlib.ExitStack() as stack:
             boards = Boards(stack, part != "pins", options.delay)
-            for _ in range(1 if part == "many" else 3):
+            for _ in range(1 if part in ("many", "garbage") else 3):
                 boards.add()
             parts[part](boards)
 
