@@ -429,7 +429,7 @@ mod tests {
     use crate::{keys, EmbeddedSection};
 
     #[test]
-    fn a_door_has_its_port_where_nothing_is_said() {
+    fn a_listener_has_its_port_where_nothing_is_said() {
         let mut config = Config {
             gateway: Some(GatewayConfig::default()),
             ipfs: IpfsSection::Embedded(EmbeddedSection {

@@ -502,7 +502,7 @@ fn no_value_of_any_kind_panics() {
 }
 
 #[test]
-fn open_doors_are_refused_unless_they_are_meant() {
+fn open_listeners_are_refused_unless_they_are_meant() {
     let (config, _) = Config::parse("service.json", &golden(), &Env::empty()).expect("load");
     config.check_exposure(false).expect("all on loopback, with a secret");
 

@@ -251,7 +251,7 @@ pub(super) async fn speak(
     }
 }
 
-/// The driver's outlet in the daemon.
+/// The driver's output in the daemon.
 struct ChannelOutput {
     inner: Weak<Inner>,
     shared: Arc<Shared>,

@@ -1,9 +1,9 @@
 //! What a turn of the driver does, in the order in which it does it, and what of it the disk has finished.
 //!
 //! A turn is one call; on a real machine it is a while, because it waits for its disk in the middle. So the driver works
-//! on stores ([`SlowLog`], [`SlowState`]) and an outlet ([`Recorder`]) that write down on one [`EffectLog`] what it asked
+//! on stores ([`SlowLog`], [`SlowState`]) and an output ([`Recorder`]) that write down on one [`EffectLog`] what it asked
 //! for: a frame, an append, more frames, the answer to a caller … The simulator then gives each append and install the
-//! time that the disk takes, and lets what comes after it on the tape happen after it. A crash in between finds the
+//! time that the disk takes, and lets what comes after it in that log happen after it. A crash in between finds the
 //! frames before the append sent, those after it never sent, and of the append itself either all or nothing.
 //!
 //! Answers to callers are found by looking: before each append and at the end of the turn. So an answer that left
@@ -58,7 +58,7 @@ pub(super) struct EffectLog {
     pub(super) waiting: Vec<PendingCall>,
 }
 
-/// The tape as its writers share it; they are all in one thread, the stores' traits do not know it.
+/// The effect log as its writers share it; they are all in one thread, the stores' traits do not know it.
 #[derive(Clone, Default)]
 pub(super) struct SharedEffects(Arc<Mutex<EffectLog>>);
 
@@ -204,7 +204,7 @@ impl StateStore for SlowState {
     }
 }
 
-/// The driver's outlet: everything goes onto the tape.
+/// The driver's output: everything goes into the effect log.
 pub(super) struct Recorder {
     pub(super) shared: SharedEffects,
 }

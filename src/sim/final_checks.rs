@@ -1,4 +1,4 @@
-//! What must be true when a cluster's bad days are over.
+//! What must be true once the faults of a run have ended.
 //!
 //! All is repaired; then, within a bounded time, a change is accepted again and all peers agree, everybody who lost a
 //! disk or was removed is back as a new member, and what the callers saw from first to last can be put into one

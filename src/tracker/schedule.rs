@@ -1,4 +1,4 @@
-//! When the tracker compares: the calendar of the scans.
+//! When the tracker compares: the schedule of the scans.
 //!
 //! Three clocks and one signal. Every `state_sync_interval` state and records are compared ([`StateComparison`]). Every
 //! `ipfs_sync_interval` the records are compared with IPFS, and what others have changed there is put right; every

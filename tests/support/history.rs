@@ -35,7 +35,7 @@ const IN_USE: usize = 4;
 const OPERATIONS: usize = 60;
 /// How long a client waits for an answer; longer than a peer may take to give one (`CONSENSUS` in `nemesis.rs`).
 pub const PATIENCE: Duration = Duration::from_secs(6);
-/// Between two tries of a client whose peer does not answer the door.
+/// Between two tries of a client whose peer does not answer.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Between two CIDs of a keeper.
 const KEEPER: Duration = Duration::from_millis(5);

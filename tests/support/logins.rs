@@ -116,7 +116,7 @@ pub fn opened() -> Cluster {
     Cluster::with(1, |_, config| open_to_users(config))
 }
 
-/// Opens every door to users, on the loopback addresses that it has.
+/// Opens every listener to users, on the loopback addresses that it has.
 pub fn open_to_users(config: &mut Value) {
     for section in
         ["/api/restapi", "/api/pinsvcapi", "/api/gateway", "/api/ipfsproxy", "/observations/metrics"]

@@ -12,7 +12,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.health().id().await);
         GET "/version" Guest IpfsCluster AllPeers "The version of this peer.",
             |api, _| answer(&api.cluster.local().version());
-        GET "/overview" Reader Pinfold AllPeers "Boards, content and what wants attention, as `pinfold overview` shows them.",
+        GET "/overview" Reader Pinfold AllPeers "Boards, content and what needs attention, as `pinfold overview` shows them.",
             |api, call| api.overview(&call).await;
         GET "/events" Guest Pinfold Holders "Changes of pins and messages, as they happen; `files=true` adds changes of files.",
             |api, call| api.events(&call).await;

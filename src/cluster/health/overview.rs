@@ -1,4 +1,4 @@
-//! The whole cluster on one screen: boards, content, and what wants attention, each with the command that helps.
+//! The whole cluster on one screen: boards, content, and what needs attention, each with the command that helps.
 
 use super::HealthService;
 use crate::{ContentHealth, Principal};
@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// A store that is fuller than this wants attention, in percent.
+/// A store that is fuller than this needs attention, in percent.
 const FULL: u64 = 90;
 
-/// What kind of thing wants attention.
+/// What kind of thing needs attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ProblemKind {

@@ -1,7 +1,7 @@
 //! Names that one content has at a time, and the versions before it.
 //!
 //! Names are not unique: who pins chooses one, and ipfs-cluster's clients give the same to many pins. Who *replaces* what has
-//! a name says with it what he took for that, so that of two who do so at the same time one is told (`state/machine/names.rs`). The
+//! a name says with it what he took for that, so that of two who do so at the same time one is told (`state/names.rs`). The
 //! older versions stay pinned, and the leader gives them up when there are too many or they are too old, and the present one
 //! has its copies.
 

@@ -47,7 +47,7 @@ impl PublishingService {
         Ok(self.network.public_status())
     }
 
-    /// Opens, reopens or closes the public node, as the wish and the node require.
+    /// Opens, reopens or closes the public node, as the settings and the node require.
     fn settle_node<'a>(self: &'a Arc<Self>) -> futures::future::BoxFuture<'a, Result<()>> {
         Box::pin(async {
             let network = &self.network;

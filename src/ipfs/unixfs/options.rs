@@ -133,7 +133,7 @@ impl ImportSettings {
         }
     }
 
-    /// This wish, and the other's where it says nothing.
+    /// These settings, with the gaps filled from the others.
     #[must_use]
     pub fn or(self, other: ImportSettings) -> ImportSettings {
         ImportSettings {

@@ -1,6 +1,6 @@
-//! `overview`: the boards, what they keep, and what wants attention, on one screen.
+//! `overview`: the boards, what they keep, and what needs attention, on one screen.
 //!
-//! It says less than `doctor`, in the order in which it matters, and for everything that wants attention the command that helps.
+//! It says less than `doctor`, in the order in which it matters, and for everything that needs attention the command that helps.
 
 use super::ctl::Ctl;
 use super::failure::Outcome;
@@ -83,7 +83,7 @@ fn text(all: &Overview) -> String {
         _ => format!("\n{kept}, {short} of them still missing copies: {}\n", own("ls")),
     });
     if !attention.is_empty() {
-        out.push_str("\nWhat wants attention:\n");
+        out.push_str("\nWhat needs attention:\n");
         for Problem { what, command, .. } in attention {
             out.push_str(&format!("  {}\n    {}\n", plain(what), plain(&answer(command))));
         }
@@ -148,7 +148,7 @@ mod tests {
             attic   silent since 2023-11-14 22:13:20  ?                     0.7.0\n\
             shed    up, takes no new files            10 GB of 10 GB free   0.7.0\n\
             \n7 things, 1 of them still missing copies: pinfold ls\n\
-            \nWhat wants attention:\n";
+            \nWhat needs attention:\n";
         assert!(message.starts_with(wanted), "{message}");
         for command in ["peers rm attic", "ls --at-risk", "pinfold ls"] {
             assert!(message.contains(command), "{message}");

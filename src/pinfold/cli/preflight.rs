@@ -1,4 +1,4 @@
-//! The look at what is to be added, before anything is sent.
+//! Checks what is to be added, before anything is sent.
 //!
 //! An upload that breaks off in its middle has cost its time and added nothing. So every path is walked and opened
 //! first, and what could not be added is told by name: what may not be read, what is no file (reading a pipe might never

@@ -2,7 +2,7 @@
 //!
 //! A thread of its own walks the paths in the order of their names, reads, and hands pieces of bounded
 //! size to the connection: memory does not grow with what is added. What can be added was looked at before
-//! (`look.rs`); what has gone or changed since then ends the upload with an error that names it, or is left out and
+//! (`preflight.rs`); what has gone or changed since then ends the upload with an error that names it, or is left out and
 //! told, as the rules say.
 
 use super::client;

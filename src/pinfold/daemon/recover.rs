@@ -25,7 +25,7 @@ use std::time::{Duration, SystemTime};
 
 /// How long an address of another member may take to answer. A board in the same house takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Most addresses that are knocked at, all of them at the same time.
+/// Most addresses that are probed, all of them at the same time.
 const MAX_PROBES: usize = 128;
 
 #[derive(Clone, Debug)]
@@ -179,7 +179,7 @@ fn run(held: &LockedFolder, look: &SurvivorReport) -> Result<RecoveryOutcome> {
 }
 
 /// The other members at whose addresses something answers. Voters only matter for a majority, but a learner may be the
-/// better survivor, so all are knocked at.
+/// better survivor, so all are probed.
 fn who_answers(look: &SurvivorReport) -> Vec<(PeerId, SocketAddr)> {
     let own: Vec<&Multiaddr> =
         look.survivor.members.iter().filter(|m| m.peer_id == look.peer).flat_map(|m| &m.addresses).collect();

@@ -1,4 +1,4 @@
-//! The pulse of a running peer, for systemd: the watchdog's food, and one line about how it is.
+//! What a running peer tells systemd: watchdog pings, and a status line.
 //!
 //! The watchdog is fed only while the peer can do its work, which is two things. The consensus driver comes on: it counts
 //! its steps, however many one turn has, and one that hangs (in a write that the disk does not take) counts no more. And the disk of

@@ -285,7 +285,7 @@ guides! {
     #[ignore = "slow: long waits"]
     composite: "guides/composite.md" on 2;
     lost_majority: "operations/lost-majority.md" on 3;
-    hard_days: "operations/hard-days.md" on 4;
+    board_failures: "operations/board-failures.md" on 4;
     external_disk: "guides/external-disk.md" on 1;
     vpn: "guides/vpn.md" on 2;
     small_boards: "guides/small-boards.md" on 1;

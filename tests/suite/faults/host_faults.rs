@@ -1,4 +1,4 @@
-//! Bad days of one machine: files that are damaged, ports that are taken, a folder that
+//! Faults of one machine: files that are damaged, ports that are taken, a folder that
 //! cannot be written, a clock in 1970, a cluster that does not let one in. What cannot run ends within seconds with a sentence and an exit code; what runs keeps its word.
 
 use crate::support;

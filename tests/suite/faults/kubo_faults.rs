@@ -1,4 +1,4 @@
-//! The bad days of an IPFS daemon: it dies in every phase of a pin and returns, it answers everything but what it
+//! Faults of an IPFS daemon: it dies in every phase of a pin and returns, it answers everything but what it
 //! should, and two of them have one identity. Nothing is believed that was not said, nothing grows without limit, and
 //! everything ends pinned without anybody's help.
 

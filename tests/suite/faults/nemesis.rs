@@ -1,7 +1,7 @@
 //! Real peers under load while they are killed, put to sleep, cut off, filled up and restarted: nothing acknowledged is
 //! lost, nothing removed comes back, strong reads are linearizable, and everything ends up the same everywhere.
 //!
-//! The faults and the clients' wishes follow from a printed seed; what the machine makes of them does not, so a seed
+//! The faults and the clients' calls follow from a printed seed; what the machine makes of them does not, so a seed
 //! repeats the plan and not the run. `PINFOLD_KILLS=300` asks for that many kills in all instead of the usual number.
 //! A run in which too little happened has shown nothing and fails.
 

@@ -1,4 +1,4 @@
-//! Whose folder is whose, at every door.
+//! Whose folder is whose, at every listener.
 
 use crate::support;
 

@@ -1,4 +1,4 @@
-//! The matrix in access.txt: every route of every door, asked by every kind of caller.
+//! The matrix in access.txt: every route of every listener, asked by every kind of caller.
 
 use super::routes::rows;
 use super::targets::Targets;
@@ -11,7 +11,7 @@ use support::cluster::{ok, Cluster, Peer, PATIENCE};
 use support::logins::{open_to_users, Login, PASSWORD};
 use support::wait_for;
 
-/// Door, method, path, and a result for each caller.
+/// Listener, method, path, and a result for each caller.
 fn matrix() -> impl Iterator<Item = Vec<&'static str>> {
     let lines = include_str!("access.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split_whitespace().collect())
@@ -29,7 +29,7 @@ fn listener(peer: &Peer, name: &str) -> SocketAddr {
 }
 
 #[test]
-fn every_route_and_door_has_a_row() {
+fn every_route_and_listener_has_a_row() {
     let page = pinfold_api::documentation();
     for (listener, heading) in [("rest", "REST API"), ("pinning", "Pinning service API")] {
         let routes: BTreeSet<String> =

@@ -149,7 +149,7 @@ fn a_reader_sees_everything_and_changes_nothing() {
         assert!(!output.status.success() && message.contains(KEY), "{args:?}: {output:?}");
     }
 
-    // The same credentials at the other doors.
+    // The same credentials at the other listeners.
     for who in &tokens {
         let pins = "/pins?status=queued,pinning,pinned,failed";
         let listed = ask(peer.pinning(), who, "GET", pins, "");

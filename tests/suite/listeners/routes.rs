@@ -1,4 +1,4 @@
-//! Who may do what: every row of docs/reference/api.md, asked by the users of service.json and by web pages, at each door of a
+//! Who may do what: every row of docs/reference/api.md, asked by the users of service.json and by web pages, at each listener of a
 //! running peer. `access` has the cluster's users, and the record of what was decided.
 
 use crate::support;
@@ -124,7 +124,7 @@ fn refusal(row: &Row, caller: Caller, star: bool) -> Option<u16> {
 }
 
 #[test]
-fn the_page_lists_doors_and_routes() {
+fn the_page_lists_listeners_and_routes() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/api.md");
     let page = std::fs::read_to_string(&path).expect("docs/reference/api.md");
     let (introduction, _) = page.split_once("\n| port |").unwrap_or((&page, ""));
@@ -190,7 +190,7 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
         assert_eq!(at("PUT", "/nowhere", caller), answered, "{caller:?}");
     }
     assert_eq!(at("GET", "/%6Eames", Caller::AnyPage), 403);
-    // The other doors only read, but for the proxy.
+    // The other listeners only read, but for the proxy.
     for (listener, path) in
         [(peer.gateway(), "/ipfs/x"), (peer.figures(), "/metrics"), (peer.proxy(), "/api/v0/version")]
     {
@@ -205,7 +205,7 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
 }
 
 #[test]
-fn no_door_without_a_password_goes_by_the_name_of_a_web_page() {
+fn no_listener_without_a_password_goes_by_the_name_of_a_web_page() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
     peer.start(&["daemon"]);

@@ -260,7 +260,7 @@ mod tests {
     #[test]
     fn who_was_right_once_passes_without_a_check() {
         runtime::block_on(async {
-            let throttle = LoginThrottle::new().expect("door");
+            let throttle = LoginThrottle::new().expect("a throttle");
             assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, ThrottleVerdict::Wrong);
             assert_eq!(
                 throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await,
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn an_unknown_user_is_never_right_and_never_remembered() {
         runtime::block_on(async {
-            let throttle = LoginThrottle::new().expect("door");
+            let throttle = LoginThrottle::new().expect("a throttle");
             assert_eq!(throttle.ask(HERE, "", None, "secret", is_secret).await, ThrottleVerdict::Wrong);
             assert!(throttle.known.lock().is_empty());
         });
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn a_flood_from_one_address_delays_the_others_by_one_turn() {
-        let throttle = LoginThrottle::new().expect("door");
+        let throttle = LoginThrottle::new().expect("a throttle");
         crowd(&throttle, at(1), 3 * PER_ADDRESS);
         crowd(&throttle, at(2), 1);
         let mut line = throttle.line.lock();
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn who_guesses_makes_room_for_who_does_not() {
         runtime::block_on(async {
-            let throttle = LoginThrottle::new().expect("door");
+            let throttle = LoginThrottle::new().expect("a throttle");
             for n in 0..MAX_ADDRESSES as u8 {
                 crowd(&throttle, at(n), 1);
             }
@@ -315,7 +315,7 @@ mod tests {
                 ThrottleVerdict::Busy,
                 "all are alike"
             );
-            let throttle = LoginThrottle::new().expect("door");
+            let throttle = LoginThrottle::new().expect("a throttle");
             for n in 0..MAX_ADDRESSES as u8 {
                 throttle.line.lock().judged(at(n), false);
                 crowd(&throttle, at(n), 1);

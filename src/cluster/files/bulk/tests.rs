@@ -30,7 +30,7 @@ fn pin(n: u64, copies: i32, holders: &[PeerId]) -> Pin {
     pin
 }
 
-/// What is decided about a wish: its holders, and of which kind the decision is.
+/// What is decided about a requested pin: its holders, and of which kind the decision is.
 fn decide(requested: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Result<(&'static str, Pin)> {
     let ready = ReadyPin { line: 1, pin: requested, new: existing.is_none() };
     let settled = settle(ready, existing.cloned(), open, &PinOptions::default(), &candidates(all))?;

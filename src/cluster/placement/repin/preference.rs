@@ -1,6 +1,6 @@
 //! Who should keep a pin whose number of copies is lowered: those that the user has named, or was told.
 //!
-//! The pin's record has no place for that wish, so the leader is told, and remembers it until it has trimmed the pin. A wish
+//! The pin's record has no place for that preference, so the leader is told, and remembers it until it has trimmed the pin. A preference
 //! that is lost with the leader costs no copy: those with the most free space stay instead.
 
 use crate::placement::PlacementService;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Since 0.12.
 const PREFER: Method<PreferredHolders, ()> = Method::of_holders("cluster.prefer", Duration::from_secs(3));
 const FORMAT: u8 = 1;
-/// Most wishes that are remembered.
+/// Most preferences that are remembered.
 const MAX_PREFERENCES: usize = 4_096;
 
 #[derive(Serialize, Deserialize)]
