@@ -25,6 +25,7 @@
 //! One for each listener and each connection, and one for each resumable upload.
 
 mod certificate;
+mod control;
 mod dav;
 pub mod gateway;
 pub mod http;
@@ -43,7 +44,8 @@ pub mod redirect;
 pub mod rest;
 mod serving;
 
-pub use listeners::{Listeners, TestAlert};
+pub use control::PeerControl;
+pub use listeners::Listeners;
 
 use hyper::StatusCode;
 use listeners::Backend;

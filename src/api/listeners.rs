@@ -3,7 +3,7 @@
 
 use super::certificate::{BoardCertificate, CertificateSet};
 use super::rest::{Rest, Uploads};
-use super::{gateway, metrics, pinning, proxy, redirect};
+use super::{gateway, metrics, pinning, proxy, redirect, PeerControl};
 use crate::http::access_control::AccessControl;
 use crate::http::auth::{LoginState, ReadOnly};
 use crate::http::encryption::Encryption;
@@ -30,13 +30,10 @@ use std::time::Duration;
 /// How long running requests may take to finish when their listener closes.
 const DRAIN_LIMIT: Duration = Duration::from_millis(500);
 
-/// Sends a test alert with this message. It blocks.
-pub type TestAlert = Arc<dyn Fn(String) -> Result<()> + Send + Sync>;
-
 pub struct Listeners {
     folder: PeerFolder,
     cluster: Cluster,
-    pub(super) test_alert: TestAlert,
+    pub(super) control: Arc<dyn PeerControl>,
     logins: Arc<LoginState>,
     certificate: Arc<BoardCertificate>,
     uploads: Uploads,
@@ -54,7 +51,7 @@ struct RunningListener {
     issued_tls: bool,
     /// These last as long as the page is open.
     redirect: Option<Server>,
-    _page: Option<OpenPage>,
+    page: Option<OpenPage>,
 }
 
 impl RunningListener {
@@ -101,7 +98,7 @@ impl Listeners {
         config: &Config,
         folder: &PeerFolder,
         cluster: &Cluster,
-        test_alert: TestAlert,
+        control: Arc<dyn PeerControl>,
     ) -> Result<Arc<Listeners>> {
         if config.restapi.is_none() {
             log::warn!(
@@ -113,8 +110,7 @@ impl Listeners {
         let listeners = Arc::new(Listeners {
             folder: folder.clone(),
             cluster: cluster.clone(),
-
-            test_alert,
+            control,
             logins: LoginState::new(cluster.local().accounts().clone(), cluster.local().keys())?,
             certificate: Arc::new(BoardCertificate::new(cluster.clone(), folder, &config.cluster.peername)),
             uploads: Uploads::new(config.restapi.clone().unwrap_or_default().upload_idle_timeout),
@@ -124,6 +120,12 @@ impl Listeners {
         });
         listeners.change(config, &*listeners.config.lock().await).await?;
         Ok(listeners)
+    }
+
+    /// From now on only admins get in, for what they do in person, and the cluster's name is left to other boards.
+    pub fn suspend(&self) {
+        self.logins.suspend();
+        self.open.lock().iter_mut().for_each(|open| open.page = None);
     }
 
     /// Reopens the listeners whose sections have changed in service.json. If that fails, all stay as they were.
@@ -213,7 +215,7 @@ impl Listeners {
         });
         Ok(RunningListener {
             listener: http.listener,
-            _page: page,
+            page,
             server,
             scheme: http.scheme(),
             issued_tls: http.issued_tls(),

@@ -11,6 +11,10 @@
 //!
 //! This module must never fail or block for long: a line that stderr does not take is lost.
 
+mod recent;
+
+pub use recent::recent;
+
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use ::log::{Level, LevelFilter, Log, Metadata, Record};
@@ -387,6 +391,7 @@ impl Log for Logger {
         };
         let time = Timestamp::now();
         for (level, facility, message) in due {
+            recent::keep(time, level, facility, &message);
             // One write for a line, so that lines of several threads do not mix. Nobody can be told of an error.
             let _ = std::io::stderr()
                 .write_all(format_line(self.style, time, level, facility, &message).as_bytes());

@@ -8,6 +8,7 @@
 //! | [`LocalPeer`] | this peer's parts and settings; local reads |
 //! | [`MetricsService`] | the members' last metrics |
 //! | [`NameService`] | this board's page, and its turn at answering the cluster's name |
+//! | [`RecoveryService`] | the members that a recovery has given up |
 //! | `SecretService` | secrets on their way into the vaults |
 //! | [`PublicNetwork`] | this board's public node, and cached names |
 //! | [`PlacementService`] | failover, drain, rebalance, the guard and the scrub |
@@ -48,6 +49,7 @@ mod pins;
 mod placement;
 mod principal;
 mod publishing;
+mod recovery;
 mod rpc;
 mod settings;
 #[cfg(test)]
@@ -87,6 +89,7 @@ pub use placement::scrub::{BoardScrub, ScrubStatus};
 pub use placement::PlacementService;
 pub use principal::Principal;
 pub use publishing::{PublicNetwork, PublishingService, ResolvedPath};
+pub use recovery::{FormerMembers, RecoveryService, RecoveryStatus};
 pub use settings::ClusterSettings;
 
 use accounts::secrets::SecretService;
@@ -134,6 +137,7 @@ struct Services {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
     naming: Arc<NameService>,
+    recovery: Arc<RecoveryService>,
     network: Arc<PublicNetwork>,
     placement: Arc<PlacementService>,
     #[cfg(test)]
@@ -154,6 +158,7 @@ impl Cluster {
         let local = LocalPeer::new(parts);
         let metrics = MetricsService::new(&local);
         let naming = NameService::new(&local, &metrics);
+        let recovery = RecoveryService::new(&local, &naming);
         let secrets = SecretService::new(&local);
         let network = PublicNetwork::new(&local, &metrics);
         let placement = PlacementService::new(&local, &metrics);
@@ -161,13 +166,15 @@ impl Cluster {
         let files = FileService::new(&local, &metrics, &network, &placement, &pins);
         let accounts = AccountService::new(&local, &secrets, &files);
         let membership = MembershipService::new(&local, &metrics, &placement, &accounts);
-        let health = HealthService::new(&local, &metrics, &network, &placement, &pins, &files, &naming);
+        let health =
+            HealthService::new(&local, &metrics, &network, &placement, &pins, &files, &naming, &recovery);
         let publishing = PublishingService::new(&local, &metrics, &secrets, &network, &pins, &files, &health);
         let backups = BackupService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files);
         let events = EventService::new(&local);
 
         local.start();
         naming.start();
+        recovery.start();
         network.start();
         pins.start();
         let tasks = [
@@ -185,6 +192,7 @@ impl Cluster {
             local,
             metrics,
             naming,
+            recovery,
             network,
             placement,
             #[cfg(test)]
@@ -220,6 +228,10 @@ impl Cluster {
 
     pub fn naming(&self) -> &Arc<NameService> {
         &self.0.naming
+    }
+
+    pub fn recovery(&self) -> &Arc<RecoveryService> {
+        &self.0.recovery
     }
 
     pub fn network(&self) -> &Arc<PublicNetwork> {

@@ -46,6 +46,8 @@ pub(super) const FORMAT_10: u8 = 10;
 pub(super) const FORMAT_11: u8 = 11;
 /// Format of what came with cluster version 13.
 pub(super) const FORMAT_12: u8 = 12;
+/// Format of what came with cluster version 14.
+pub(super) const FORMAT_13: u8 = 13;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

@@ -9,6 +9,7 @@
 //! an older release cannot read is a new format, and [`Command::needs`] tells from which [cluster version](super::version) on it
 //! may be proposed.
 
+use super::alert_secret::AlertSecret;
 use super::audit_log::AuditAppend;
 use super::cluster_name::ClusterName;
 use super::draft::{ApplyResult, Transaction};
@@ -284,4 +285,6 @@ families! {
     Name(ClusterName),
     /// Change the floating address, or the certificate that all boards show.
     Address(AddressChange),
+    /// Change where alerts go.
+    Alerts(AlertSecret),
 }

@@ -15,6 +15,7 @@
 //! # Tasks
 //! None: whoever applies or reads does so on their own thread.
 
+mod alert_secret;
 pub mod audit_log;
 mod claims;
 mod cluster_name;
@@ -47,6 +48,7 @@ mod types;
 pub mod version;
 
 pub use crate::store::{Applied, RaftId};
+pub use alert_secret::AlertSecret;
 pub use claims::{mark_in, ClaimShare, ClaimShares};
 pub use cluster_name::ClusterName;
 pub use family::{Command, Models, ReferenceModel};

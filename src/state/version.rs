@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 13;
+pub const SPOKEN: u16 = 14;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -57,10 +57,12 @@ pub const ROLES: u16 = 11;
 pub const CLAIM_CHECKS: u16 = 12;
 /// From this version on the boards share a certificate for the cluster's name, and know its floating address.
 pub const SHARED_ADDRESS: u16 = 13;
+/// From this version on the cluster has its own settings for alerts.
+pub const ALERTS: u16 = 14;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 13] = [
+const RELEASES: [((u64, u64), u16); 14] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -74,6 +76,7 @@ const RELEASES: [((u64, u64), u16); 13] = [
     ((0, 13), ROLES),
     ((0, 14), CLAIM_CHECKS),
     ((0, 15), SHARED_ADDRESS),
+    ((0, 17), ALERTS),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -210,8 +213,10 @@ mod tests {
             ("0.13.0", 11),
             ("0.14.0", 12),
             ("0.15.0", 13),
-            ("0.99.0+git", 13),
-            ("7.0.0", 13),
+            ("0.16.0", 13),
+            ("0.17.0", 14),
+            ("0.99.0+git", 14),
+            ("7.0.0", 14),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

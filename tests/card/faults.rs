@@ -124,7 +124,7 @@ fn content_moves_to_a_disk_and_outlasts_a_reset_but_not_erasing() {
     board.power_on();
     assert_eq!(board.await_new()["kept"], true);
     board.read("reset.txt").expect_err("the file is gone");
-    board.api("/health", &[]).expect_err("nothing else is reachable");
+    eventually("the peer, which keeps serving", || board.api("/health", &[]));
     browser.visit(&format!("http://{}", board.address));
     shows(&browser, "Go on with the files on this board");
     browser.picture("card-after-reset");
@@ -141,4 +141,38 @@ fn content_moves_to_a_disk_and_outlasts_a_reset_but_not_erasing() {
     agree(&browser, "card-reset", "Reset");
     shows(&browser, "Start a new cluster");
     assert_eq!(board.ssh("find /var/lib/pinfold /srv/blocks -type f"), "");
+}
+
+#[test]
+fn a_reset_keeps_the_files_readable_and_can_continue_without_a_dead_board() {
+    let lan = Lan::with_router();
+    let [mut first, mut second] = [1, 2].map(|number| Machine::new(&lan, Kind::Pc, number));
+    first.power_on();
+    first.set_up();
+    second.put("pinfold.txt", format!("name = attic\ntoken = {}", first.invitation()));
+    second.power_on();
+    second.await_ready();
+    for board in [&first, &second] {
+        eventually("a reset", || board.api("/machine/reset", &["--data", r#"{"erase": false}"#]));
+        board.await_new();
+    }
+    first.write("holiday.txt", "sun and sea").expect("both still vote");
+    second.cut_power();
+    first.await_file("holiday.txt", "sun and sea");
+
+    let browser = browser();
+    browser.visit(&format!("http://{}", first.address));
+    shows(&browser, "attic does not answer");
+    browser.picture("card-continue");
+    for (field, text) in [
+        ("name", USER),
+        ("password", crate::owner::PASSWORD),
+        ("again", crate::owner::PASSWORD),
+        ("lost", "attic\n"),
+    ] {
+        browser.choose(&format!("#start [name={field}]"), text);
+    }
+    first.await_ready();
+    first.write("later.txt", "rain").expect("written alone");
+    first.await_file("holiday.txt", "sun and sea");
 }

@@ -18,9 +18,11 @@ mod access {
 mod commands {
     mod cli_client;
     mod cli_golden;
+    mod cluster_alerts;
     mod config_effects;
     mod config_old;
     mod config_set;
+    mod diagnostics;
     mod doctor;
     mod guides;
     mod habits;
@@ -123,6 +125,8 @@ mod members {
     mod membership;
     mod own_cluster;
     mod recover;
+    mod repair;
+    mod repair_page;
     mod two_clusters;
     mod witness;
 }

@@ -117,6 +117,10 @@ impl Browser {
         self.devtools("Network.emulateNetworkConditions", line);
     }
 
+    pub fn ignore_certificates(&self) {
+        self.devtools("Security.setIgnoreCertificateErrors", json!({ "ignore": true }));
+    }
+
     pub fn save_downloads_in(&self, folder: &str) {
         self.devtools("Page.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": folder }));
     }

@@ -61,9 +61,9 @@ impl Household {
         self.on_laptop("curl -fsSkO https://10.77.0.1:9094/pinfold-ca.crt");
     }
 
-    /// Waits until all boards vote, know each other's pages, and have the vault.
+    /// Waits until all running boards vote, know each other's pages, and have the vault.
     pub fn until_voting(&self) {
-        let boards = self.peers.len();
+        let boards = self.peers.iter().flatten().count();
         for board in 1..=boards {
             let script = format!(
                 "curl -s http://127.0.0.1:9094/health/consensus | grep -o '\"votes\":true' | wc -l

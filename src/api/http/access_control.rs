@@ -136,6 +136,12 @@ impl AccessControl {
             }
             pages.map_or(Ok(()), |pages| pages.judge(method, headers))?;
         }
+        if self.auth.as_ref().is_some_and(Auth::is_suspended)
+            && !matches!(who, RouteAccess::Anyone | RouteAccess::Admin)
+        {
+            let refusal = "this board has stopped, because the others have continued without it: use one of them, or let it join again on its page";
+            return Err(Error::unavailable(refusal).into());
+        }
         // Browsers send no credentials with a preflight.
         if who <= RouteAccess::Linked || *method == Method::OPTIONS {
             return Ok(None);

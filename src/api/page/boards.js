@@ -1,10 +1,12 @@
 // The boards, what wants attention, and how boards are emptied and removed.
 
 import { ask, at, bytes, make, moment, reasonOf, renewLines } from "./common.js";
-import { agreed, choice, command, menu, sentence, showForm } from "./controls.js";
+import { agreed, choice, command, menu, sentence, showError, showForm } from "./controls.js";
 import { scrubLine, showFilesAtRisk } from "./damage.js";
 import { pageOf } from "./failover.js";
 import { named, plain } from "./names.js";
+import { showProblems } from "./problems.js";
+import { beginReplacement, showReplacement } from "./replacement.js";
 
 /** What is done to boards just now, by their peer ids: `{ text, moved, total, failed }`. */
 const jobs = new Map();
@@ -30,14 +32,12 @@ export async function showOverview() {
     at("summary").textContent = `The board does not answer: ${error.message}`;
     return null;
   }
-  const { attention } = last;
   document.body.classList.toggle("looks-only", last.read_only === true);
   showSafety(last);
   const serving = last.boards.find(({ peer }) => peer === own);
   at("machine-title").replaceChildren("This board", ...(serving ? [": ", named(label(serving))] : []));
-  at("attention").hidden = attention.length === 0;
-  renewLines(at("attention").querySelector("ul"), attention, ({ concern, peer }) => `${concern} ${peer}`, (one) =>
-    make("li", {}, named(one.what), " ", make("code", {}, named(one.command))));
+  showProblems(last, { replace, remove: (peer) => remove(boardOf(peer)) });
+  showReplacement(last, showOverview, ({ peer }) => remove(boardOf(peer)));
   showBoards();
   showFilesAtRisk(last.content);
   return last;
@@ -57,6 +57,12 @@ function showSafety({ leader, boards, content, attention }) {
 }
 
 const label = (board) => board.peername || board.peer;
+
+/** @param {string} peer */
+const boardOf = (peer) => ({ ...last.boards.find((board) => board.peer === peer), isOwn: peer === own });
+
+/** @param {string} peer */
+const replace = (peer) => beginReplacement(boardOf(peer), last, showOverview);
 
 function showBoards() {
   const { leader, boards, content } = last;
@@ -110,7 +116,7 @@ function choices(board) {
     if (board.isOwn) all.push({ text: "Public network …", run: () => chooseScope(board) });
     if (board.drained) all.push({ text: "Let it take files again", run: () => move(board, true) });
   }
-  if (!runs && hasMajority) all.push({ text: "Remove it …", run: () => remove(board) });
+  if (!runs && hasMajority) all.push({ text: "Replace this board", run: () => replace(board.peer) }, { text: "Remove it …", run: () => remove(board) });
   all.push({ text: "It was stolen …", run: () => stolen(board) });
   return all;
 }
@@ -138,23 +144,34 @@ async function drain(board) {
   if (yes) await move(board, false);
 }
 
+/**
+ * Shows the progress of a call beside its board.
+ * @param {{ peer: string }} board
+ * @param {string} method
+ * @param {string} path
+ * @returns {Promise<{ done: boolean, message: string } | null>} Its last line.
+ */
+async function follow(board, method, path) {
+  let soFar = null;
+  const answer = await fetch(path, { method });
+  if (!answer.ok) throw await reasonOf(answer);
+  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let left = ""; ;) {
+    const { value, done } = await reader.read();
+    if (done) return soFar;
+    const lines = (left + value).split("\n");
+    left = lines.pop();
+    if (!lines.length) continue;
+    soFar = JSON.parse(lines[lines.length - 1]);
+    tell(board, { text: soFar.message, moved: soFar.moved, total: soFar.total, ended: soFar.done, failed: soFar.done && soFar.moved < soFar.total });
+  }
+}
+
 /** Empties a board, or ends that, and tells how far it is. */
 async function move(board, undo) {
   tell(board, { text: undo ? "It is told …" : "It begins …" });
-  let soFar = null;
   try {
-    const answer = await fetch(`peers/${board.peer}/drain?undo=${undo}`, { method: "POST" });
-    if (!answer.ok) throw await reasonOf(answer);
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let left = ""; ;) {
-      const { value, done } = await reader.read();
-      if (done) break;
-      const lines = (left + value).split("\n");
-      left = lines.pop();
-      if (!lines.length) continue;
-      soFar = JSON.parse(lines[lines.length - 1]);
-      tell(board, { text: soFar.message, moved: soFar.moved, total: soFar.total, ended: soFar.done, failed: soFar.done && soFar.moved < soFar.total });
-    }
+    const soFar = await follow(board, "POST", `peers/${board.peer}/drain?undo=${undo}`);
     // Why is said behind the answer, where no page can read it.
     if (!soFar?.done) throw new Error("This board could not follow it to its end; its log says why. Empty it further to see how far it is.");
   } catch (error) {
@@ -165,14 +182,17 @@ async function move(board, undo) {
 
 async function remove(board) {
   const words = [board.connected
-    ? "Its copies move to other boards first, for up to a minute. If it keeps much, empty it before: that takes its time, and shows how far it is."
+    ? "Its copies move to other boards first, and are verified there."
     : "It is silent. What it kept is copied anew from the boards that have it; what only it had is gone with it."];
   if (board.isOwn) words.push("This page comes from this very board and ends with it: go on at the page of another one.");
   words.push("To come back it needs an invitation.");
   if (!await agreed(["Remove ", named(label(board)), " from the cluster?"], "Remove it", ...words)) return;
   tell(board, { text: "Its copies move, then it goes …" });
   try {
-    await ask(`peers/${board.peer}`, "DELETE");
+    const soFar = await follow(board, "DELETE", `peers/${board.peer}?progress=true`);
+    // Only the plain call can say why it has failed.
+    if (!soFar?.done) await ask(`peers/${board.peer}`, "DELETE");
+    else if (soFar.message) showError(new Error(soFar.message));
     tell(board, null);
     isRemoved = board.isOwn;
     if (isRemoved) at("summary").textContent = "This board is no member of the cluster any more: go on at the page of another one.";
@@ -182,10 +202,12 @@ async function remove(board) {
   await showOverview();
 }
 
-function stolen(board) {
-  return agreed([named(label(board)), " is in wrong hands"], "",
-    board.isOwn ? "Run this on another board, not on this one:" : "Run this on a board that you still have:",
-    command(`pinfold peers rm --stolen ${board.peer}`),
-    "It removes the board at once and gives the cluster another secret, so that it cannot come back or read what is new. "
-    + "Put sudo in front where pinfold runs as a service.");
+async function stolen(board) {
+  const title = [named(label(board)), " is in wrong hands"];
+  if (board.isOwn) return agreed(title, "", "Do this on the page of another board, not on this one.");
+  const effect = "This removes the board at once and gives the cluster another secret, so that it cannot come back or read what is new. "
+    + "Browsers warn about the new certificate, and everybody should choose a new password.";
+  if (last.leader === null) return agreed(title, "", "Continue without it first. Then lock it out with this command:", command("sudo pinfold change-secret"));
+  if (!await agreed(title, "Lock it out", effect)) return;
+  await ask(`peers/${board.peer}?stolen=true`, "DELETE").then(() => location.reload(), showError);
 }

@@ -2,6 +2,7 @@
 
 import { at } from "./common.js";
 import { prepareAddress, showAddress } from "./address.js";
+import { prepareAlerts, showAlerts } from "./alerts.js";
 import { showOverview } from "./boards.js";
 import { dismissError } from "./controls.js";
 import { prepareScrub } from "./damage.js";
@@ -14,6 +15,7 @@ import { prepareMachine } from "./machine.js";
 import { preparePeople, showPeople, showTokens } from "./people.js";
 import { offerPins, preparePins, renewPins } from "./pins.js";
 import { here, openPlace } from "./places.js";
+import { watchRecovery } from "./recovery.js";
 import { prepareRemoved, showRemoved } from "./removed.js";
 import { applyRole, isLimited } from "./roles.js";
 import { enter } from "./session.js";
@@ -25,7 +27,7 @@ const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); } };
+const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); showAlerts(); } };
 const showPlace = () => PLACES[here().place]();
 
 let overview = null;
@@ -77,6 +79,9 @@ if (visitor) {
   prepareMachine(visitor);
   prepareWelcome(visitor);
   prepareAddress();
+  prepareAlerts();
+  at("diagnostics").hidden = !visitor.admin;
+  if (visitor.admin) watchRecovery();
   document.addEventListener("visibilitychange", () => { listen(); renew(); });
   setInterval(() => {
     // A browser does not try again where it was refused.

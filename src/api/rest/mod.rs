@@ -7,6 +7,7 @@
 //! anything that is [`Cluster`]'s to decide.
 
 pub mod add;
+mod alerts;
 mod at_risk;
 mod backup;
 mod bulk;
@@ -25,6 +26,7 @@ mod pins;
 mod public;
 mod reach;
 mod removed;
+mod repair;
 mod routes;
 mod session;
 mod shared;
@@ -54,7 +56,6 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONNECTION, CONTENT_TYPE
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::boolean;
-use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
 use pinfold_cluster::{Cluster, Overview, ProblemKind};
 use serde::{de::DeserializeOwned, Serialize};
@@ -96,13 +97,6 @@ impl Rest {
         self.cluster.audit().record(&call.principal, action).await;
     }
 
-    async fn test_alert(&self, call: &RestCall) -> Result<Response> {
-        let message = call.query.get("message").unwrap_or_default().to_owned();
-        let send = self.listeners()?.test_alert.clone();
-        runtime::unblock(move || send(message)).await?;
-        Ok(no_content())
-    }
-
     async fn drive(&self, method: &str, call: RestCall) -> Result<Response> {
         Ok(super::dav::answer(method, self.files(&call), call).await)
     }
@@ -120,6 +114,7 @@ impl Rest {
                         | ProblemKind::Colocated
                         | ProblemKind::Page
                         | ProblemKind::Name
+                        | ProblemKind::Separated
                 )
             };
             overview.attention.retain(|item| !is_new(item.concern));

@@ -25,6 +25,14 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.peer_remove(call.word(1), &call).await;
         POST "/peers/ID/drain" Owner Pinfold Holders "Moves a member's copies to the others; `undo=true` stops that.",
             |api, call| api.drain(call.word(1), &call).await;
+        GET "/recovery" Admin Pinfold Holders "The boards that this one could continue without, and those that a recovery has separated from it.",
+            |api, _| answer(&api.cluster.recovery().status().await?);
+        POST "/peers/ID/continue" Admin Pinfold Holders "Restarts this board, whose id is ID, as a cluster of one; JSON with your `password` and the name of each missing `board`.",
+            |api, call| api.on_this_board(call, |call| api.continue_alone(call)).await;
+        POST "/peers/ID/rejoin" Admin Pinfold Holders "Sets this board's data aside and joins a separated `board`; the same JSON.",
+            |api, call| api.on_this_board(call, |call| api.rejoin(call)).await;
+        GET "/diagnostics" Admin Pinfold Holders "The overview, and this board's `doctor` and recent log, without secrets or private names.",
+            |api, call| api.diagnostics(&call).await;
         POST "/rebalance" Owner Pinfold Holders "Moves copies to members that hold few; `dry-run=true` only lists them.",
             |api, call| api.rebalance(&call).await;
         GET "/scrub" Reader Pinfold Holders "When each member last verified its blocks, and what it repaired.",
@@ -217,7 +225,11 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.health().graph().await?);
         GET "/health/alerts" Reader IpfsCluster AllPeers "Members that stopped responding, newest first.",
             |api, _| answer(&api.cluster.metrics().alerts());
-        POST "/alerts/test" Owner Pinfold AllPeers "Sends a test alert as `notifications` of service.json says: `message`.",
+        GET "/alerts" Admin Pinfold Holders "Where the cluster's alerts go, with `…` in place of secrets.",
+            |api, call| answer(&api.cluster.accounts().masked_alert_settings(&call.principal)?);
+        PUT "/alerts" Admin Pinfold Holders "Replaces that; JSON with `ntfy`, `webhook`, `mail_to`, `mail_server`, `mail_user`, `mail_password`. A value as `GET` shows it stays.",
+            |api, call| api.set_alerts(call).await;
+        POST "/alerts/test" Owner Pinfold AllPeers "Sends a test alert there, and as `notifications` of service.json says: `message`.",
             |api, call| api.test_alert(&call).await;
         GET "/health/bandwidth" Reader IpfsCluster AllPeers "Traffic with the other members.",
             |api, _| answer(&api.cluster.metrics().bandwidth());

@@ -54,7 +54,7 @@ pub struct TlsTransport {
 
 impl std::fmt::Debug for TlsTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Sealed").field(&self.stream.sock.inner()).finish()
+        f.debug_tuple("TlsTransport").field(&self.stream.sock.inner()).finish()
     }
 }
 

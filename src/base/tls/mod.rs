@@ -38,7 +38,7 @@ const BUNDLES: [&str; 5] = [
 ];
 
 /// The certificates this machine trusts; `None` when it keeps none.
-pub(crate) fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
+pub fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
     let named = std::env::var_os("SSL_CERT_FILE").map(std::path::PathBuf::from);
     let file = named.into_iter().chain(BUNDLES.iter().map(Into::into)).find(|f| f.is_file())?;
     let bytes = std::fs::read(file).ok()?;

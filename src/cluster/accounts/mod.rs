@@ -9,12 +9,14 @@
 //! | `named_tokens` | creating, listing and revoking tokens |
 //! | `vault` | the secrets, in a file of the peer's folder |
 //! | `tokens` | what a named token looks like, and when each was last used |
+//! | `alert_settings` | where the cluster's alerts go |
 //! | `failures` | failed logins |
 //! | `authority` | the certificate authority, and the certificates that it issues |
 //! | `shared_certificate` | the one certificate for the cluster's name |
 //!
 //! It must never log a secret, or admit anyone whose secret is missing.
 
+pub mod alert_settings;
 pub mod authority;
 mod failures;
 pub(crate) mod named_tokens;

@@ -16,7 +16,7 @@ use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::roster::{Fingerprint, RosterChange};
-use pinfold_state::{Command, Event, SharedAddress};
+use pinfold_state::{AlertSecret, Command, Event, SharedAddress};
 use smol::Task;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl SecretService {
         self.commit_and_spread(Command::Roster(change)).await
     }
 
-    async fn commit_and_spread(&self, command: Command) -> Result<()> {
+    pub(super) async fn commit_and_spread(&self, command: Command) -> Result<()> {
         self.local.consensus().propose(command).await?;
         let told = self.other_holders().map(|peer| async move {
             if let Err(error) = self.local.rpc.ask(peer, &REFRESH, &()).await {
@@ -146,7 +146,14 @@ impl SecretService {
         let keys = self.local.publicity()?.keys.into_values().map(|key| key.secret);
         let roster = self.local.accounts().roster()?;
         let certificate = SharedAddress::read(&*self.local.state)?.certificate_by(roster.authority);
-        Ok(roster.secrets().chain(keys).chain(certificate).filter(|_| !self.local.is_witness()).collect())
+        let alerts = AlertSecret::read(&*self.local.state)?;
+        Ok(roster
+            .secrets()
+            .chain(keys)
+            .chain(certificate)
+            .chain(alerts)
+            .filter(|_| !self.local.is_witness())
+            .collect())
     }
 
     /// Fetches the secrets that are missing here, and forgets those that nothing refers to.

@@ -1,5 +1,5 @@
-//! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links, public marks and the
-//! cluster's address.
+//! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links, public marks, and the
+//! cluster's address and alert settings.
 
 use super::format::{PublicEntry, SavedSecrets, SavedSharing};
 use super::BackupService;
@@ -10,7 +10,7 @@ use pinfold_base::input::path::TreePath;
 use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
 use pinfold_state::tree::{EntryId, Lookup as _, StoredCid};
-use pinfold_state::{version, AddressChange, ClusterName, Command, SharedAddress};
+use pinfold_state::{version, AddressChange, AlertSecret, ClusterName, Command, SharedAddress};
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /restore/accounts`.
@@ -63,6 +63,7 @@ impl BackupService {
         self.restore_marks(sharing, &mut report).await?;
         self.restore_followed(&sharing.followed, &mut report).await?;
         self.restore_address(sharing, &mut report).await?;
+        self.restore_alerts(secrets, &mut report).await?;
         for (name, key) in &secrets.keys {
             self.restore_key(name, key, secrets, &mut report).await?;
         }
@@ -146,6 +147,24 @@ impl BackupService {
             } else if report.lacks(&what) {
                 report.check(&what, self.local.consensus.propose(change).await.map(drop))?;
             }
+        }
+        Ok(())
+    }
+
+    async fn restore_alerts(&self, secrets: &SavedSecrets, report: &mut AccountsReport) -> Result<()> {
+        const WHAT: &str = "the alert settings";
+        let own = AlertSecret::read(&*self.local.state)?;
+        let Some(saved) = secrets.alerts.filter(|saved| own != Some(*saved)) else { return Ok(()) };
+        if own.is_some() {
+            report.notes.push(format!("{WHAT} are not restored, because this cluster has its own"));
+        } else if self.local.cluster_version() < version::ALERTS {
+            report.missing.push(format!(
+                "{WHAT}: install pinfold {} on all boards",
+                version::first_release(version::ALERTS)
+            ));
+        } else if report.lacks(WHAT) {
+            let command = Command::Alerts(AlertSecret(Some(saved)));
+            report.check(WHAT, self.secrets.commit_secret(secret(secrets, &saved)?, command).await)?;
         }
         Ok(())
     }

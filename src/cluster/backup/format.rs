@@ -97,7 +97,9 @@ pub struct SavedSecrets {
     pub roster: Roster,
     /// Of IPNS names.
     pub keys: BTreeMap<String, NameKey>,
-    /// What the fingerprints in both refer to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<pinfold_state::roster::Fingerprint>,
+    /// What the fingerprints above refer to.
     pub vault: Vec<String>,
     /// By the id of the link. The cluster's own secret is never in a backup.
     pub addresses: BTreeMap<u64, LinkProof>,

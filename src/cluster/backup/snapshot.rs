@@ -17,7 +17,7 @@ use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::LINKED;
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer};
-use pinfold_state::{ClusterName, SharedAddress};
+use pinfold_state::{AlertSecret, ClusterName, SharedAddress};
 use smol::lock::Semaphore;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +85,7 @@ impl BackupService {
         let mut secrets = SavedSecrets {
             roster: Roster::decode(Roster::row(&*tree.0)?.as_deref())?,
             keys: PublicSettings::read(&*tree.0)?.keys,
+            alerts: AlertSecret::read(&*tree.0)?,
             vault: Vec::new(),
             addresses: self.files.link_proofs(&*tree.0, snapshot.sharing.links.iter().map(|link| link.id))?,
         };
@@ -160,5 +161,6 @@ fn fill_vault(secrets: &mut SavedSecrets, vault: &Vault) -> Vec<String> {
         .retain(|id, password| copy(password, format!("the password of the link {id:016x}")));
     roster.authority = roster.authority.filter(|key| copy(key, "the certificate authority".to_owned()));
     secrets.keys.retain(|name, key| copy(&key.secret, format!("the IPNS key {name:?}")));
+    secrets.alerts = secrets.alerts.filter(|alerts| copy(alerts, "the alert settings".to_owned()));
     dropped
 }

@@ -22,6 +22,7 @@ use crate::naming::NameService;
 use crate::pins::PinService;
 use crate::placement::PlacementService;
 use crate::publishing::PublicNetwork;
+use crate::recovery::RecoveryService;
 use smol::Task;
 use std::sync::Arc;
 
@@ -34,10 +35,12 @@ pub struct HealthService {
     pins: Arc<PinService>,
     files: Arc<FileService>,
     naming: Arc<NameService>,
+    recovery: Arc<RecoveryService>,
     last_look: smol::lock::Mutex<Option<recent::CachedSurvey>>,
 }
 
 impl HealthService {
+    #[allow(clippy::too_many_arguments, reason = "a service is given each service that it uses")]
     pub(crate) fn new(
         local: &Arc<LocalPeer>,
         metrics: &Arc<MetricsService>,
@@ -46,6 +49,7 @@ impl HealthService {
         pins: &Arc<PinService>,
         files: &Arc<FileService>,
         naming: &Arc<NameService>,
+        recovery: &Arc<RecoveryService>,
     ) -> Arc<Self> {
         Arc::new(HealthService {
             local: local.clone(),
@@ -55,6 +59,7 @@ impl HealthService {
             pins: pins.clone(),
             files: files.clone(),
             naming: naming.clone(),
+            recovery: recovery.clone(),
             last_look: Default::default(),
         })
     }

@@ -1,6 +1,7 @@
 //! The whole cluster on one screen: boards, content, and what needs attention, each with the command that helps.
 
 use super::HealthService;
+use crate::recovery::{SeparatedBoard, Separation};
 use crate::{ContentHealth, Principal};
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
@@ -50,6 +51,8 @@ pub enum ProblemKind {
     Page,
     /// Another device answers the cluster's name.
     Name,
+    /// A recovery has separated a running board from this one.
+    Separated,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -95,9 +98,14 @@ impl Overview {
 impl HealthService {
     /// See the module.
     pub async fn overview(&self, by: &Principal) -> Result<Overview> {
-        let (content, wrong_clocks) =
-            futures::future::join(self.content_health_for(by), self.local.wrong_clocks()).await;
-        let mut overview = Overview::of(self.consensus_health(), content?);
+        let (content, wrong_clocks, health, separated) = futures::join!(
+            self.content_health_for(by),
+            self.local.wrong_clocks(),
+            self.probed_health(),
+            self.recovery.separated()
+        );
+        let mut overview = Overview::of(health, content?);
+        overview.attention.splice(..0, separated?.into_iter().map(separation));
         for (peer, its, others) in wrong_clocks {
             let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
             let what = format!(
@@ -115,6 +123,17 @@ impl HealthService {
         }
         overview.attention.extend(self.address_concerns(&overview.boards));
         Ok(overview)
+    }
+
+    /// Without a leader, a board counts as up only if it answers now.
+    async fn probed_health(&self) -> ConsensusHealth {
+        let mut health = self.consensus_health();
+        if health.leader.is_none() {
+            let answering = self.recovery.answering().await.into_iter().map(|member| member.peer_id);
+            let up = Vec::from_iter(answering.chain([self.local.me]).map(|peer| peer.to_string()));
+            health.members.iter_mut().for_each(|member| member.connected = up.contains(&member.peer));
+        }
+        health
     }
 
     /// What would keep people from finding the cluster when a board fails.
@@ -144,6 +163,15 @@ impl HealthService {
         }
         all
     }
+}
+
+fn separation(SeparatedBoard { peer, peername, state, .. }: SeparatedBoard) -> Problem {
+    let what = match state {
+        Separation::Waiting => format!("{peername} is back, and has stopped: its page offers to join again"),
+        Separation::Continued => format!("{peername} has continued without this board, which has stopped: its page offers to join again"),
+        Separation::Diverged => format!("{peername} and this board have continued separately: save what only one of them has, then let it join the other"),
+    };
+    Problem { concern: ProblemKind::Separated, peer, what, command: own("state cleanup --help") }
 }
 
 #[must_use]

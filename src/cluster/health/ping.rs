@@ -2,7 +2,7 @@
 
 use super::HealthService;
 use crate::metrics::SHORTEST_PAUSE;
-use crate::monitor::{MetricReading, Ping, PING};
+use crate::monitor::{MetricReading, Ping, MAX_VALUE, PING};
 use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -27,13 +27,15 @@ impl HealthService {
     /// Who we are and who our IPFS node is, as far as it says so soon enough; else as it said the last time.
     async fn ping(&self) -> MetricReading {
         let settings = &self.local.settings;
+        let [told, told_for_cluster] = self.metrics.told.lock().clone();
         let mut ping = Ping {
             peer_name: self.local.name.clone(),
             version: pinfold_base::VERSION.into(),
             speaks: version::SPOKEN,
             machine: self.metrics.own_machine(),
             verifying: self.placement.verifying(&self.local.me),
-            told: self.metrics.told.lock().clone(),
+            told,
+            told_for_cluster,
             certificate_ends: *self.metrics.certificate_ends.lock(),
             failed_logins: self.local.accounts().failures.alarm(),
             undelivered: self.metrics.undelivered.lock().clone(),
@@ -54,7 +56,12 @@ impl HealthService {
                 }
             }
         }
-        let value = serde_json::to_string(&ping).unwrap_or_default();
+        let mut value = serde_json::to_string(&ping).unwrap_or_default();
+        if value.len() > MAX_VALUE {
+            // An alert that is sent twice is better than a ping that is refused.
+            ping.told_for_cluster.iter_mut().for_each(|told| told.clear());
+            value = serde_json::to_string(&ping).unwrap_or_default();
+        }
         let ttl_ms = (settings.ping_interval * 2).as_millis() as u64;
         MetricReading { name: PING.into(), value, weight: 0, partitionable: false, ttl_ms }
     }

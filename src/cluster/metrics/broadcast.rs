@@ -6,7 +6,7 @@
 //! it has heard it. One task for each of them at most; it ends when the connection does, for a new one starts it anew.
 
 use super::MetricsService;
-use crate::monitor::{MetricReading, Monitor, SentAlerts, PING};
+use crate::monitor::{AlertGroup, MetricReading, Monitor, SentAlerts, PING};
 use crate::rpc::Handlers;
 use async_channel::Receiver;
 use async_trait::async_trait;
@@ -155,8 +155,8 @@ impl MetricsService {
     }
 
     /// What this peer's notices have told people goes along with its pings, for the members that would go on with it.
-    pub fn share_told(&self, told: SentAlerts) {
-        *self.told.lock() = Some(told);
+    pub fn share_told(&self, group: AlertGroup, told: Option<SentAlerts>) {
+        self.told.lock()[group as usize] = told;
     }
 
     /// When a certificate of our HTTP APIs ends goes along with our pings; `None`: not soon.
@@ -187,12 +187,19 @@ impl MetricsService {
     }
 
     /// The other members that run and send notices, with what those have told.
-    pub fn tellers(&self) -> Vec<(PeerId, SentAlerts)> {
+    pub fn tellers(&self, group: AlertGroup) -> Vec<(PeerId, SentAlerts)> {
         let readings = &self.readings;
         let monitor = readings.lock();
         let now = readings.now_ms();
         let alive = |peer: &PeerId| *peer != self.local.me && monitor.reading(PING, peer, now).is_some();
-        let told = |peer: PeerId| Some((peer, monitor.last_ping(&peer)?.told?));
+        let told = |peer: PeerId| {
+            let ping = monitor.last_ping(&peer)?;
+            let told = match group {
+                AlertGroup::Board => ping.told,
+                AlertGroup::Cluster => ping.told_for_cluster,
+            };
+            Some((peer, told?))
+        };
         self.local.member_ids().into_iter().filter(alive).filter_map(told).collect()
     }
 

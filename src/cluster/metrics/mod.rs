@@ -65,8 +65,8 @@ pub struct MetricsService {
     metrics_calls: Mutex<BTreeMap<PeerId, pinfold_net::rpc::Call>>,
     /// Signalled when a member told of an IPFS node that is new to us: it need not wait for the next round.
     new_node: Notify,
-    /// What people know from our notices.
-    pub(crate) told: Mutex<Option<SentAlerts>>,
+    /// What people know from our notices, by [`AlertGroup`](crate::monitor::AlertGroup).
+    pub(crate) told: Mutex<[Option<SentAlerts>; 2]>,
     /// When a certificate of our HTTP APIs ends, if that is soon; Unix time.
     pub(crate) certificate_ends: Mutex<Option<i64>>,
     pub(crate) undelivered: Mutex<String>,

@@ -49,6 +49,13 @@ pub struct MetricReading {
 /// What people were told of troubles, by the name of each.
 pub type SentAlerts = BTreeMap<String, SentAlert>;
 
+/// Whose settings name the recipients of alerts.
+#[derive(Clone, Copy, Debug)]
+pub enum AlertGroup {
+    Board,
+    Cluster,
+}
+
 /// What people were told of one trouble. Ages are seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentAlert {
@@ -74,6 +81,9 @@ pub struct Ping {
     /// What people know from its notices; absent when it sends none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<SentAlerts>,
+    /// The same for the recipients of the cluster's own settings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub told_for_cluster: Option<SentAlerts>,
     /// When a certificate of its HTTP APIs ends, Unix time; only told when that is soon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<i64>,

@@ -49,6 +49,12 @@ impl Drop for OpenPage {
     }
 }
 
+/// Whether what another board calls its page may become a link on ours.
+pub(crate) fn is_page_url(url: &str) -> bool {
+    url.split_once("://")
+        .is_some_and(|(scheme, at)| matches!(scheme, "http" | "https") && at.parse::<SocketAddr>().is_ok())
+}
+
 fn stored_label(state: &dyn StateStore) -> Result<String> {
     Ok(ClusterName::read(state)?.map_or_else(|| DEFAULT_LABEL.to_owned(), |name| name.label))
 }
@@ -217,13 +223,7 @@ impl NameService {
         if *peer == self.local.me {
             return self.own_page();
         }
-        // It becomes a link on this board's page.
-        let is_url = |url: &String| {
-            url.split_once("://").is_some_and(|(scheme, at)| {
-                matches!(scheme, "http" | "https") && at.parse::<SocketAddr>().is_ok()
-            })
-        };
-        self.metrics.readings.lock().last_ping(peer)?.page.filter(is_url)
+        self.metrics.readings.lock().last_ping(peer)?.page.filter(|url| is_page_url(url))
     }
 
     pub(crate) fn own_page(&self) -> Option<String> {

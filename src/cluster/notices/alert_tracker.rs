@@ -104,6 +104,7 @@ fn is_told(concern: ProblemKind) -> bool {
         | ProblemKind::Versions
         | ProblemKind::Page
         | ProblemKind::Name
+        | ProblemKind::Separated
         | ProblemKind::Other => false,
     }
 }
@@ -168,6 +169,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | ProblemKind::Versions
         | ProblemKind::Page
         | ProblemKind::Name
+        | ProblemKind::Separated
         | ProblemKind::Other => return None,
     };
     Some(Notice::new(concern, NoticeState::Over, board, what, own("overview")))

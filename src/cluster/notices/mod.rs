@@ -1,6 +1,7 @@
 //! Being told: what is wrong with the cluster, and that it is well again, reaches people who look at no screen.
 //!
-//! Each member whose configuration has a section `notifications` can tell. Of those that run, the one with the lowest peer id
+//! There are two groups of [recipients]: those of the cluster's own settings, whom every board with content can tell, and
+//! those of the section `notifications`. Of the running members that can tell a group, the one with the lowest peer id
 //! does it. No leader is needed for that, as the lack of one is among the things to tell. What people know already goes
 //! along with the pings and into a file: whoever takes over, or starts again, does not tell it twice. Only a board that dies
 //! in the moment between telling and saying so leaves that to chance: twice is better than never.
@@ -10,127 +11,111 @@
 mod alert_tracker;
 mod ledger;
 mod programs;
+mod recipients;
 mod sending;
+mod smtp;
 mod webhook;
 
 pub use programs::deliver;
-use sending::{send, Notice};
+use recipients::Recipients;
+use sending::{Destinations, Notice};
 
+use crate::monitor::AlertGroup;
 use crate::{Cluster, ContentHealth, ExpiredPins, Overview};
 use alert_tracker::AlertTracker;
+use async_channel::Receiver;
 use async_trait::async_trait;
 use pinfold_base::advice::{command, of};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::{self, Backoff};
-use pinfold_base::worker::{Round, Worker};
+use pinfold_base::runtime;
+use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_config::{Config, Env, NotificationsSection, PeerFolder};
+use pinfold_state::Event;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// The file with what people know, in the folder of the peer.
-pub const FILE: &str = "notices.json";
 /// Longest time between two looks.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// Shortest time between two looks.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
-/// A notice that nobody took is sent again after this time, which doubles up to …
-const FIRST_AGAIN: Duration = Duration::from_secs(30);
-/// … this.
-const LAST_AGAIN: Duration = Duration::from_secs(1_800);
 
-/// Sends a test alert as service.json says now, which may be more than a running peer has read. Blocks.
-pub fn try_out(folder: &PeerFolder, message: String) -> Result<()> {
+/// Sends a test alert to the recipients of a running `cluster`, and as service.json says now, which may be more than its peer
+/// has read. Blocks.
+pub fn try_out(folder: &PeerFolder, cluster: Option<&Cluster>, message: String) -> Result<()> {
     let (config, _) = Config::load(folder, &Env::process())?;
-    let how = config.notifications.filter(NotificationsSection::reaches_somebody).ok_or_else(|| {
-        Error::invalid(format!(
+    let own = config.notifications.filter(NotificationsSection::reaches_somebody).map(Destinations::Board);
+    let shared = cluster.map(|cluster| cluster.accounts().alert_settings()).transpose()?.flatten();
+    if own.is_none() && shared.is_none() {
+        return Err(        Error::invalid(format!(
             "{}, or set notifications.command=PROGRAM, or `echo notifications.webhook=https://ntfy.sh/TOPIC | {}`",
             of(
                 folder.path(),
                 "no notifications are configured: run `pinfold config set notifications.mail_to=ADDRESS`"
             ),
             command(folder.path(), "config set --stdin")
-        ))
-    })?;
+)));
+    }
     let message =
         if message.is_empty() { format!("{} can reach you", config.cluster.peername) } else { message };
-    send(&how, &Notice::test(message)).into_result()
+    let notice = Notice::test(message);
+    let failed = shared.map(|shared| Destinations::Cluster(shared).send(&notice).failed).unwrap_or_default();
+    own.map_or(Ok(()), |own| own.send(&notice).into_result())?;
+    failed.is_empty().then_some(()).ok_or_else(|| Error::unavailable(failed.join("; ")))
 }
 
 /// Watches the cluster, and tells people and the subscribers of its events. Without either it sleeps.
 pub struct Notifier {
     cluster: Cluster,
-    how: NotificationsSection,
-    people: Option<AlertTracker>,
+    folder: PathBuf,
+    delay: Duration,
+    of_board: Option<Recipients>,
+    of_cluster: Option<Recipients>,
+    changes: Receiver<Event>,
     subscribers: Option<AlertTracker>,
     /// The last complete check.
     content: ContentHealth,
     started: Instant,
-    again: Backoff,
-    /// Why the last alert was not delivered, and the time since the start before which no other is sent.
-    undelivered: Option<(Error, Duration)>,
 }
 
 impl Notifier {
-    /// `file` keeps what people know.
-    pub fn new(cluster: Cluster, how: NotificationsSection, file: PathBuf) -> Notifier {
+    pub fn new(cluster: Cluster, how: NotificationsSection, folder: PathBuf) -> Notifier {
         Notifier {
+            delay: how.delay,
+            of_board: how
+                .reaches_somebody()
+                .then(|| Recipients::new(&cluster, Destinations::Board(how), &folder)),
+            of_cluster: None,
+            changes: cluster.local().consensus().member_events(),
             cluster,
-            people: how.reaches_somebody().then(|| AlertTracker::remembered(file)),
-            how,
+            folder,
             subscribers: None,
             content: ContentHealth::default(),
             started: Instant::now(),
-            again: Backoff::new(FIRST_AGAIN, LAST_AGAIN),
-            undelivered: None,
         }
+    }
+
+    /// Fails while new settings are on their way to this board; the old ones apply until then.
+    fn follow_settings(&mut self) -> Result<()> {
+        while self.changes.try_recv().is_ok() {}
+        let wanted = self.cluster.accounts().alert_settings()?.map(Destinations::Cluster);
+        if wanted.as_ref() != self.of_cluster.as_ref().map(|group| &group.destinations) {
+            self.of_cluster = wanted.map(|wanted| Recipients::new(&self.cluster, wanted, &self.folder));
+            self.cluster.metrics().share_told(AlertGroup::Cluster, None);
+        }
+        Ok(())
+    }
+
+    fn groups(&mut self) -> impl Iterator<Item = &mut Recipients> {
+        self.of_board.iter_mut().chain(&mut self.of_cluster)
     }
 
     fn tell_subscribers(&mut self, now: &Overview, expired: &ExpiredPins) {
         let Some(subscribers) = &mut self.subscribers else { return };
-        for (change, notice) in subscribers.news(now, expired, self.started.elapsed(), self.how.delay) {
+        for (change, notice) in subscribers.news(now, expired, self.started.elapsed(), self.delay) {
             let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
             self.cluster.events().tell_subscribers(change.name(), change.lasts(), notice);
             subscribers.told_of(&change, expired, self.started.elapsed());
         }
-    }
-
-    /// Fails if an alert is left undelivered.
-    async fn tell_people(&mut self, now: &Overview, expired: &ExpiredPins) -> Result<()> {
-        let Some(people) = &mut self.people else { return Ok(()) };
-        let mut outcome = Ok(());
-        for (change, notice) in people.news(now, expired, self.started.elapsed(), self.how.delay) {
-            if let Some(notice) = notice {
-                if let Err(error) = self.deliver(notice).await {
-                    outcome = Err(error);
-                    continue;
-                }
-            }
-            if let Some(people) = &mut self.people {
-                people.told_of(&change, expired, self.started.elapsed());
-                self.cluster.metrics().share_told(people.told(self.started.elapsed()));
-            }
-            // At once: who takes over a moment later must not tell it again.
-            self.cluster.health().ping_all().await;
-        }
-        outcome
-    }
-
-    async fn deliver(&mut self, notice: Notice) -> Result<()> {
-        if let Some((error, _)) =
-            self.undelivered.as_ref().filter(|(_, until)| self.started.elapsed() < *until)
-        {
-            return Err(error.clone());
-        }
-        let how = self.how.clone();
-        let delivery = runtime::unblock(move || send(&how, &notice)).await;
-        self.cluster.metrics().share_undelivered(&delivery.failed.join("; "));
-        let pause = self.again.pause().max(delivery.wait.unwrap_or_default());
-        let delivered = delivery.into_result();
-        self.again.note(delivered.is_ok());
-        delivered.inspect_err(|error| {
-            log::warn!(target: "notices", "an alert could not be delivered, next attempt in {pause:?}: {error}");
-            self.undelivered = Some((error.clone(), self.started.elapsed() + pause));
-        })
     }
 }
 
@@ -141,23 +126,26 @@ impl Worker for Notifier {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        match &self.people {
-            Some(people) => self.cluster.metrics().share_told(people.told(self.started.elapsed())),
-            None => self.cluster.events().until_subscribed().await,
+        let is_settled = self.follow_settings().is_ok();
+        self.groups().for_each(|group| group.share());
+        let failed = Vec::from_iter(self.groups().flat_map(|group| group.failed.clone()));
+        self.cluster.metrics().share_undelivered(&failed.join("; "));
+        if is_settled && self.groups().next().is_none() {
+            let changed = async { drop(next_event(&self.changes).await) };
+            smol::future::or(self.cluster.events().until_subscribed(), changed).await;
         }
-        runtime::sleep((self.how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+        runtime::sleep((self.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
     }
 
     async fn work(&mut self) -> Result<()> {
-        let cluster = self.cluster.clone();
-        let tells =
-            self.people.as_mut().is_some_and(|people| is_on_us(&cluster, people, self.started.elapsed()));
+        let (cluster, delay) = (self.cluster.clone(), self.delay);
+        let turns = Vec::from_iter(self.groups().map(Recipients::is_our_turn));
         if !cluster.events().has_subscribers() {
             self.subscribers = None;
         } else if self.subscribers.is_none() {
             self.subscribers = Some(AlertTracker::from_now(&cluster.events().expired()));
         }
-        if !tells && self.subscribers.is_none() {
+        if !turns.contains(&true) && self.subscribers.is_none() {
             return Ok(());
         }
         match cluster.health().content_health().await {
@@ -169,16 +157,12 @@ impl Worker for Notifier {
         let now = Overview::of(cluster.health().consensus_health(), self.content.clone());
         let expired = cluster.events().expired();
         self.tell_subscribers(&now, &expired);
-        if tells {
-            self.tell_people(&now, &expired).await?;
+        let mut outcome = Ok(());
+        for (group, is_our_turn) in self.groups().zip(turns) {
+            if is_our_turn {
+                outcome = outcome.and(group.tell(&now, &expired, delay).await);
+            }
         }
-        Ok(())
+        outcome
     }
-}
-
-/// Hears what the other members have told people, and says whether it is on us to tell them more.
-fn is_on_us(cluster: &Cluster, people: &mut AlertTracker, now: Duration) -> bool {
-    let others = cluster.metrics().tellers();
-    others.iter().for_each(|(_, told)| people.hear(told, &cluster.events().expired(), now));
-    !others.iter().any(|(peer, _)| *peer < cluster.local().me())
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// Names the socket of the unit that starts programs for this one.
 const NOTIFIER: &str = "PINFOLD_NOTIFIER";
 /// Largest notice that is handed over, bytes.
-const MAX_ERRAND: u64 = 1 << 20;
+const MAX_REQUEST: u64 = 1 << 20;
 /// Between two looks at whether a program has ended.
 const LOOK: Duration = Duration::from_millis(20);
 /// Where `sendmail` is: on the `$PATH`, which has no `sbin` for many, or else there.
@@ -72,13 +72,13 @@ fn hand_over(socket: &Path, request: &DeliveryRequest) -> Result<DeliveryResults
     stream.write_all(&request).map_err(failed)?;
     stream.shutdown(Shutdown::Write).map_err(failed)?;
     let mut answer = Vec::new();
-    stream.take(MAX_ERRAND).read_to_end(&mut answer).map_err(failed)?;
+    stream.take(MAX_REQUEST).read_to_end(&mut answer).map_err(failed)?;
     serde_json::from_slice(&answer).map_err(|_| Error::unavailable("it ended without an answer"))
 }
 
 /// Does what a peer hands over: reads it, and answers what became of it.
 pub fn deliver(from: impl Read, mut to: impl Write) -> Result<()> {
-    let request: DeliveryRequest = serde_json::from_reader(from.take(MAX_ERRAND))
+    let request: DeliveryRequest = serde_json::from_reader(from.take(MAX_REQUEST))
         .map_err(|e| Error::invalid(format!("this is for pinfold's own units: no notice came ({e})")))?;
     let outcomes = run_all(&request).into_iter();
     let answer: DeliveryResults =
@@ -133,11 +133,14 @@ fn mail(to: &str, notice: &Notice) -> Result<()> {
 
 /// A mail with its head.
 fn letter(to: &str, notice: &Notice) -> String {
+    head(to, notice, "8bit") + &notice.text()
+}
+
+pub(super) fn head(to: &str, notice: &Notice, encoding: &str) -> String {
     let subject = data_encoding::BASE64.encode(format!("pinfold: {}", subject(&notice.message)).as_bytes());
     format!(
         "To: {to}\nSubject: =?UTF-8?B?{subject}?=\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
-         Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\n\n{}",
-        notice.text()
+         Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: {encoding}\n\n"
     )
 }
 

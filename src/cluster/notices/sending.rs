@@ -1,11 +1,12 @@
 //! The ways that a notice takes: a program, the machine's mail, a web address. All of them end, and none sees a shell.
 
-use super::{programs, webhook};
+use super::{programs, smtp, webhook};
+use crate::accounts::alert_settings::AlertSettings;
 use crate::ProblemKind;
 use pinfold_base::advice::own;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_config::NotificationsSection;
+use pinfold_config::{NotificationsSection, WebhookFormat};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -84,6 +85,14 @@ impl Delivery {
         }
     }
 
+    fn post(&mut self, key: &str, url: &str, format: WebhookFormat, notice: &Notice) {
+        if !url.is_empty() {
+            let (way, wait) = webhook::post(url, format, notice);
+            self.note(key, way);
+            self.wait = self.wait.max(wait);
+        }
+    }
+
     /// Nobody took it: the error says why for each way. One that failed where another did not is only logged.
     pub fn into_result(self) -> Result<()> {
         let failed = self.failed.join("; ");
@@ -97,18 +106,40 @@ impl Delivery {
     }
 }
 
-/// Sends it in every way that is configured. Blocks.
-#[must_use]
-pub fn send(how: &NotificationsSection, notice: &Notice) -> Delivery {
-    let mut delivery = Delivery::default();
-    for (key, way) in programs::tell(how, notice) {
-        delivery.note(&key, way);
+/// Where notices go.
+#[derive(Clone, PartialEq)]
+pub(super) enum Destinations {
+    /// Those of this board's service.json.
+    Board(NotificationsSection),
+    Cluster(AlertSettings),
+}
+
+impl Destinations {
+    /// Sends it in every way that is configured. Blocks.
+    pub(super) fn send(&self, notice: &Notice) -> Delivery {
+        let mut delivery = Delivery::default();
+        match self {
+            Destinations::Board(how) => {
+                for (key, way) in programs::tell(how, notice) {
+                    delivery.note(&key, way);
+                }
+                // Last, for it may take its time.
+                delivery.post("notifications.webhook", &how.webhook.0, how.webhook_format, notice);
+            }
+            Destinations::Cluster(settings) => {
+                if settings.mail_server.is_empty() {
+                    let how =
+                        NotificationsSection { mail_to: settings.mail_to.clone(), ..Default::default() };
+                    for (_, way) in programs::tell(&how, notice) {
+                        delivery.note("e-mail without a mail server", way);
+                    }
+                } else {
+                    delivery.note("e-mail", smtp::mail(settings, notice));
+                }
+                delivery.post("ntfy", &settings.ntfy, WebhookFormat::Ntfy, notice);
+                delivery.post("webhook", &settings.webhook, WebhookFormat::Json, notice);
+            }
+        }
+        delivery
     }
-    // Last, for it may take its time.
-    if !how.webhook.0.is_empty() {
-        let (way, wait) = webhook::post(&how.webhook.0, how.webhook_format, notice);
-        delivery.note("notifications.webhook", way);
-        delivery.wait = wait;
-    }
-    delivery
 }

@@ -17,7 +17,7 @@ pub fn run(places: &CardPaths) -> Result<()> {
         .map_err(std::io::Error::from)
         .context("setting the name");
     let steps = [named, write_settings(places, &settings, id), reset(places)];
-    if SetupStage::load(places) == SetupStage::Ready {
+    if SetupStage::load(places).runs_peer() {
         peer::allow(places)?;
     }
     steps.into_iter().collect()

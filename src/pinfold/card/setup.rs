@@ -9,13 +9,16 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::percent;
 use pinfold_base::types::{ConsensusHealth, IdResponse, UserInfo};
+use pinfold_cluster::RecoveryStatus;
 use serde_json::{json, Value};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often a join that nobody watches is tried, at two minutes each: after a power cut, the other boards start too.
 const UNATTENDED_ATTEMPTS: usize = 5;
 const LOOK: Duration = Duration::from_secs(2);
+/// How long the peer may take to continue without the other boards.
+const RECOVERY: Duration = Duration::from_secs(600);
 const JOINING: &str = "Joining the cluster";
 const ERASING: &str = "Erasing everything";
 
@@ -75,12 +78,24 @@ pub fn must_be_new(places: &CardPaths) -> Result<()> {
     }
 }
 
-/// `now` is the time by the clock of whoever asks: certificates made in 1970 would be of no use.
-pub fn begin_cluster(board: &Arc<Board>, name: &str, password: &str, now: Option<i64>) -> Result<()> {
+/// `now` is the time by the clock of whoever asks: certificates made in 1970 would be of no use. After a reset, `lost`
+/// may name boards to continue without.
+pub fn begin_cluster(
+    board: &Arc<Board>,
+    name: &str,
+    password: &str,
+    lost: String,
+    now: Option<i64>,
+) -> Result<()> {
     must_be_new(&board.places)?;
     let (name, password) = (login::name(name)?, login::password(password)?);
     begin_once(board, "Starting pinfold", now, move |board| {
-        open(board, |places| set_user(places, &name, &password).map(|()| name))
+        open(board, |places| {
+            if SetupStage::load(places).has_kept_files() {
+                need_majority(board, &lost)?;
+            }
+            set_user(places, &name, &password).map(|()| name)
+        })
     })
 }
 
@@ -102,7 +117,7 @@ fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Resu
         programs::run(peer::command(places).arg("open").arg(format!("--user={user}")))?;
         SetupStage::Ready.save(places)
     });
-    if opened.is_err() && matches!(SetupStage::load(places), SetupStage::New { .. }) {
+    if opened.is_err() && SetupStage::load(places) == (SetupStage::New { kept: false }) {
         peer::stop(places)?;
     }
     opened.map(|()| None)
@@ -110,6 +125,33 @@ fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Resu
 
 fn is_alone(places: &CardPaths) -> Result<bool> {
     Ok(peer::get::<ConsensusHealth>(places, "/health/consensus")?.members.len() < 2)
+}
+
+/// A new password is a change, which a board cannot make without the others unless it gives them up.
+fn need_majority(board: &Board, lost: &str) -> Result<()> {
+    let places = &board.places;
+    let status = || peer::get::<RecoveryStatus>(places, "/recovery");
+    let RecoveryStatus { peer: id, missing, .. } = status()?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let missing = missing.join(", ");
+    if lost.trim().is_empty() {
+        return Err(Error::unavailable(format!("no password can be changed while {missing} does not answer: switch it on, or type its name below if it is gone for good")));
+    }
+    board.tell(&format!("Continuing without {missing}"));
+    peer::ask::<Value>(places, Method::POST, &format!("/peers/{id}/continue"), &json!({ "board": lost }))?;
+    let until = Instant::now() + RECOVERY;
+    while Instant::now() < until {
+        std::thread::sleep(LOOK);
+        if is_alone(places) == Ok(true) {
+            return Ok(());
+        }
+        if let Some(failure) = status().ok().and_then(|status| status.failure) {
+            return Err(Error::conflict(failure));
+        }
+    }
+    Err(Error::timeout(format!("pinfold has not come back ({}): restart the board", peer::last_words())))
 }
 
 /// After a reset the user may exist, with a forgotten password.
@@ -171,7 +213,7 @@ pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
     board.say_farewell(if erase_files { ERASING } else { "Resetting" });
     match erase_files {
         true => erase(board),
-        false => peer::stop(&board.places).map(|()| None),
+        false => Ok(None),
     }
 }
 

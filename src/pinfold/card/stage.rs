@@ -46,6 +46,11 @@ impl SetupStage {
         matches!(self, SetupStage::New { kept: true } | SetupStage::Joining { kept: true, .. })
     }
 
+    /// A reset that keeps the files leaves the peer running: people still read them, and other boards count on its vote.
+    pub fn runs_peer(&self) -> bool {
+        *self == SetupStage::Ready || self.has_kept_files()
+    }
+
     pub fn after_reset(self, erase: bool) -> SetupStage {
         match self {
             SetupStage::Leaving | SetupStage::Erasing => self,
@@ -75,6 +80,10 @@ mod tests {
     fn a_reset_keeps_the_files_unless_it_is_told_to_erase_them() {
         assert_eq!(SetupStage::Ready.after_reset(false), SetupStage::New { kept: true });
         assert_eq!(SetupStage::New { kept: true }.after_reset(false), SetupStage::New { kept: true });
+        assert_eq!(
+            [false, true].map(|erase| SetupStage::Ready.after_reset(erase).runs_peer()),
+            [true, false]
+        );
         assert_eq!(SetupStage::Ready.after_reset(true), SetupStage::Leaving);
         assert_eq!(SetupStage::Erasing.after_reset(false), SetupStage::Erasing, "half a folder is of no use");
     }

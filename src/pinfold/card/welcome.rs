@@ -13,6 +13,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{CertificateFingerprints, PageAddresses};
 use pinfold_cluster::accounts::authority::is_nearby;
+use pinfold_cluster::RecoveryStatus;
 use pinfold_config::reach::PAGE_PORT;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
@@ -34,6 +35,9 @@ pub struct SetupState {
     pub set_up: bool,
     /// Files from before a reset are on the board.
     kept: bool,
+    /// With those files: the boards that it lacks for a majority, and where its users can still read.
+    missing: Vec<String>,
+    kept_page: Option<String>,
     /// There is no data partition, so it cannot be set up.
     unusable: bool,
     pub job: Option<Job>,
@@ -54,7 +58,10 @@ impl SetupState {
         let stage = SetupStage::load(places);
         if stage != SetupStage::Ready {
             let (kept, unusable) = (stage.has_kept_files(), places.storage_failure().is_some());
+            let recovery = kept.then(|| peer::get::<RecoveryStatus>(places, "/recovery").ok()).flatten();
             return SetupState {
+                kept_page: recovery.is_some().then(|| format!("https://{host}:{PAGE_PORT}/")),
+                missing: recovery.map(|recovery| recovery.missing).unwrap_or_default(),
                 name,
                 kept,
                 unusable,
@@ -85,6 +92,8 @@ impl SetupState {
 struct StartForm {
     name: String,
     password: String,
+    #[serde(default)]
+    lost: String,
     now: Option<i64>,
 }
 
@@ -162,8 +171,8 @@ impl SetupApi {
         }
         match (request.method().as_str(), request.uri().path()) {
             ("POST", "/start") => {
-                let StartForm { name, password, now } = web::form(request).await?;
-                setup::begin_cluster(board, &name, &password, now)?;
+                let StartForm { name, password, lost, now } = web::form(request).await?;
+                setup::begin_cluster(board, &name, &password, lost, now)?;
             }
             ("POST", "/join") => {
                 let JoinForm { token, now } = web::form(request).await?;

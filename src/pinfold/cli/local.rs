@@ -19,6 +19,7 @@ use libp2p::Multiaddr;
 use pinfold_api::own::OwnApi;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::percent;
+use pinfold_cluster::accounts::alert_settings::AlertSettings;
 use pinfold_cluster::notices;
 use pinfold_config::init::{self, InitOptions, PortChoice};
 use pinfold_config::{self as config, Config, Env, NotificationsSection, PeerFolder, Secret, SwarmKey};
@@ -133,7 +134,10 @@ fn notify(folder: &PeerFolder, message: Option<String>, encoding: Encoding) -> O
     let message = message.unwrap_or_default();
     let (config, _) = Config::load(folder, &Env::process())?;
     let path = format!("/alerts/test?message={}", percent::encode(message.as_bytes()));
-    let is_wanted = config.notifications.as_ref().is_some_and(NotificationsSection::reaches_somebody);
+    let of_cluster =
+        || OwnApi::by_socket(folder, &config, ALERT_LIMIT)?.typed::<AlertSettings>(&Method::GET, "/alerts");
+    let is_wanted = config.notifications.as_ref().is_some_and(NotificationsSection::reaches_somebody)
+        || of_cluster().is_ok_and(|settings| settings != AlertSettings::default());
     let asked =
         OwnApi::of(folder, &config, ALERT_LIMIT).and_then(|api| api.send_if_known(&Method::POST, &path));
     match asked {
@@ -142,7 +146,7 @@ fn notify(folder: &PeerFolder, message: Option<String>, encoding: Encoding) -> O
         }
         Ok(Some(_)) => {}
         // It is an older one, or it does not run.
-        Ok(None) | Err(_) => notices::try_out(folder, message)?,
+        Ok(None) | Err(_) => notices::try_out(folder, None, message)?,
     }
     writeln!(encoding.text_out(), "sent")?;
     encoding.print_json(&json!({ "sent": true }))

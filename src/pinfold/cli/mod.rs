@@ -27,7 +27,7 @@ pub mod humanize;
 pub mod manual;
 pub mod normalise;
 pub mod output;
-mod overview;
+pub(crate) mod overview;
 pub mod program_name;
 pub mod progress;
 pub mod table;

@@ -21,7 +21,7 @@ pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
     }
 }
 
-fn text(all: &Overview) -> String {
+pub(crate) fn text(all: &Overview) -> String {
     let Overview { leader, boards, content, attention, .. } = all;
     let room = |member: &MemberHealth| match content.stores.iter().find(|store| store.peer == member.peer) {
         _ if member.role == "witness" => "votes only".to_owned(),

@@ -8,8 +8,9 @@
 
 mod build;
 mod certificates;
+mod control;
+mod diagnostics;
 mod enter;
-
 mod fresh;
 mod import;
 mod intents;
@@ -27,6 +28,7 @@ mod offline;
 mod process;
 mod reconnect;
 mod recover;
+mod restart;
 pub(crate) mod run;
 mod scrub;
 mod signals;

@@ -12,7 +12,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_cluster::founding;
+use pinfold_cluster::{founding, FormerMembers};
 use pinfold_config::{Config, Env, FolderLock, Identity, PeerFolder};
 use pinfold_raft::recover::{self, Recovered, Survivor};
 use pinfold_state::store::recover::{settle, size, StagedData};
@@ -134,7 +134,7 @@ pub fn state_recover(
 ) -> Result<Option<RecoveryOutcome>> {
     let held = hold(folder)?;
     let look = look_at(&held)?;
-    let alive = who_answers(&look);
+    let alive = who_answers(look.peer, &look.survivor.members);
     if !alive.is_empty() && !force {
         let all: Vec<String> = alive.iter().map(|(peer, at)| format!("{peer} at {at}")).collect();
         return Err(Error::conflict(format!(
@@ -149,10 +149,34 @@ pub fn state_recover(
     if !agree(&offer)? {
         return Ok(None);
     }
-    run(&held, &offer.look).map(Some)
+    run(&held, &offer.look, false).map(Some)
 }
 
-fn run(held: &LockedFolder, look: &SurvivorReport) -> Result<RecoveryOutcome> {
+/// The same for an admin who has agreed on the page of this cluster.
+pub(super) fn continue_alone(folder: &PeerFolder, cluster_id: u64) -> Result<()> {
+    let held = hold(folder)?;
+    let look = look_at(&held)?;
+    if look.survivor.cluster_id != cluster_id {
+        return Err(Error::conflict(
+            "this board has moved to another cluster meanwhile: load the page again",
+        ));
+    }
+    check_silent(look.peer, &look.survivor.members)?;
+    let RecoveryOutcome { recovered, backup } = run(&held, &look, true)?;
+    log::warn!(target: "service", "continuing alone as the cluster {:016x}; the data from before is in {}", recovered.into, backup.display());
+    Ok(())
+}
+
+/// Fails if anything answers at the address of another member. Blocks.
+pub(super) fn check_silent(me: PeerId, members: &[Member]) -> Result<()> {
+    who_answers(me, members).first().map_or(Ok(()), |(_, at)| {
+        Err(Error::conflict(format!(
+            "a board answers at {at}, the address of the missing one: wait a moment, or switch it off first"
+        )))
+    })
+}
+
+fn run(held: &LockedFolder, look: &SurvivorReport, must_wait: bool) -> Result<RecoveryOutcome> {
     let (data, us) = (&held.data, held.identity.peer_id());
     let mut random = [0; 8];
     getrandom::fill(&mut random)
@@ -169,6 +193,7 @@ fn run(held: &LockedFolder, look: &SurvivorReport) -> Result<RecoveryOutcome> {
     let recovered = recover::recover(&look.survivor, &log, &state, &mut fresh, us, name, into)
         .and_then(|recovered| {
             founding::renew_record(draft.path(), store::LogStore::incarnation(&fresh).raft_id)?;
+            FormerMembers::new(look.others(), must_wait).save(draft.path())?;
             Ok(recovered)
         })
         .context(given_up())?;
@@ -180,11 +205,11 @@ fn run(held: &LockedFolder, look: &SurvivorReport) -> Result<RecoveryOutcome> {
 
 /// The other members at whose addresses something answers. Voters only matter for a majority, but a learner may be the
 /// better survivor, so all are probed.
-fn who_answers(look: &SurvivorReport) -> Vec<(PeerId, SocketAddr)> {
+fn who_answers(me: PeerId, members: &[Member]) -> Vec<(PeerId, SocketAddr)> {
     let own: Vec<&Multiaddr> =
-        look.survivor.members.iter().filter(|m| m.peer_id == look.peer).flat_map(|m| &m.addresses).collect();
+        members.iter().filter(|m| m.peer_id == me).flat_map(|m| &m.addresses).collect();
     let mut listeners: Vec<(PeerId, Vec<SocketAddr>)> = Vec::new();
-    for member in look.others() {
+    for member in members.iter().filter(|m| m.peer_id != me) {
         let mut sockets: Vec<SocketAddr> =
             member.addresses.iter().filter(|a| !own.contains(a)).flat_map(sockets).collect();
         // Loopback is this machine. It means the other one only where nothing else is known of it.

@@ -4,7 +4,9 @@
 #[path = "../../../tests/fuzz/targets/whole_peer.rs"]
 pub(crate) mod fuzz;
 
+use super::control::DaemonControl;
 use super::enter::{self, StartContext, StartDecision};
+use super::restart::{restart, RecoveryOrder};
 use super::signals::StopSignals;
 use super::upgrade::{self, UpgradeOutcome};
 use super::{
@@ -12,14 +14,14 @@ use super::{
     scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
-use libp2p::PeerId;
+use libp2p::{Multiaddr, PeerId};
 use pinfold_api::{human, Listeners};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
 use pinfold_base::types::PublicScope;
-use pinfold_base::worker::Workers;
+use pinfold_base::worker::{next_event, Workers};
 use pinfold_cluster::accounts::Accounts;
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_cluster::notices;
@@ -60,12 +62,15 @@ const ENTER_LIMIT: Duration = Duration::from_secs(600);
 const EXPORT_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// Why a running daemon stops.
-enum StopReason {
+pub(super) enum StopReason {
     Signal(String),
     Removed,
     /// The cluster was recovered without this peer, under this id, and has all that this peer knows.
     Superseded(u64),
     Failed(Error),
+    ContinueAlone(RecoveryOrder),
+    /// To join through these addresses, with its own data set aside.
+    Rejoin(Vec<Multiaddr>),
 }
 
 /// Runs a peer until it is told to stop.
@@ -84,7 +89,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
         });
         let Some(peer) = peer.await else { return Ok(()) };
         let mut peer = peer?;
-        let ending = match &options.mode {
+        let mut ending = match &options.mode {
             // To leave at this stop would undo what it was started for.
             RunMode::Join(join) if join.once => {
                 peer.config.cluster.leave_on_shutdown = false;
@@ -92,12 +97,24 @@ pub fn run(options: DaemonOptions) -> Result<()> {
             }
             _ => peer.wait(&mut stop).await,
         };
-        notify::notify("STOPPING=1");
+        if matches!(ending, StopReason::Superseded(_)) && peer.cluster.recovery().must_wait().await {
+            ending = Box::pin(peer.stand_by(&mut stop)).await;
+        }
+        let restarts = matches!(ending, StopReason::ContinueAlone(_) | StopReason::Rejoin(_));
+        notify::notify(if restarts { "WATCHDOG=1" } else { "STOPPING=1" });
         peer.tasks.clear();
         let insist = runtime::spawn(stop.insist());
         let result = Box::pin(peer.stop(&ending, options.leave)).await;
         insist.cancel().await;
-        result
+        match ending {
+            // Also if the export has failed: a full disk must not leave the only board switched off.
+            StopReason::ContinueAlone(order) => Err(restart(&options, Some(&order))),
+            StopReason::Rejoin(_) => {
+                result.unwrap_or_else(|error| log::error!(target: "service", "cannot join again: {error}"));
+                Err(restart(&options, None))
+            }
+            _ => result,
+        }
     })
 }
 
@@ -113,10 +130,13 @@ struct RunningPeer {
     listeners: Arc<Listeners>,
     damage: scrub::DamageSignal,
     mounted: mounts::MountIdentity,
+    /// What admins ask for on the page.
+    requests: async_channel::Receiver<StopReason>,
     _lock: FolderLock,
     /// What watches the peer, and tells systemd and people how it is. It ends first.
     tasks: Vec<smol::Task<()>>,
-    /// These keep the members within reach, so they run until the peer has left or handed over.
+    /// These keep the members within reach, so they run until the peer has left or handed over. Empty once the services
+    /// have stopped.
     network_workers: Vec<smol::Task<()>>,
 }
 
@@ -157,6 +177,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         RunMode::Up => "up",
         RunMode::Join(_) => "join",
     };
+    let recovered = RecoveryOrder::carry_out(&folder).await;
     let lock = lock(&folder, what).await?;
     let mounted = mounts::MountIdentity::of(&folder);
     let secret_is_new = options.mode == RunMode::Up && nearby::secret_is_new(&folder, &env);
@@ -305,9 +326,12 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     ];
     let damage = scrub::DamageSignal::default();
     let state_check = workers.start(scrub::StateCheck { state: state.clone(), damage: damage.clone() });
-    let place = folder.clone();
-    let test_alert = Arc::new(move |message| notices::try_out(&place, message));
-    let listeners = Listeners::open(&config, &folder, &cluster, test_alert).await?;
+    if let Some(Err(error)) = &recovered {
+        cluster.recovery().report_failure(error);
+    }
+    let (stop, requests) = async_channel::bounded(1);
+    let control = DaemonControl { folder: folder.clone(), cluster: cluster.clone(), stop };
+    let listeners = Listeners::open(&config, &folder, &cluster, Arc::new(control)).await?;
     // A peer of a cluster without a majority serves reads and waits; only a joiner must be let in first.
     let patience = config.consensus.wait_for_leader_timeout;
     // Many may join at once, and each is sent the whole state.
@@ -325,14 +349,16 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
             log::warn!(target: "cluster", "no leader yet, so reads work and writes will wait: {error}")
         }
     }
+    if let Some(Ok(order)) = recovered {
+        order.audit(&cluster).await;
+    }
     let gone = damage.clone();
     let watch = mounted.clone().watch(move |error| gone.set(error));
     let gone = damage.clone();
     let disk = watchdog::DiskProbe::of(&data.join("log").join("data.mdb"))?;
     let watchdog = watchdog::feed(consensus.clone(), state.clone(), disk, move |error| gone.set(error));
     let how = config.notifications.clone().unwrap_or_default();
-    let telling =
-        workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().join(notices::FILE)));
+    let telling = workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().to_owned()));
     let certificates = certificates::watch(&cluster, &config, &folder);
     let mut peer = RunningPeer {
         folder,
@@ -346,6 +372,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         listeners,
         damage,
         mounted,
+        requests,
         _lock: lock,
         network_workers,
         tasks: watchdog
@@ -485,7 +512,34 @@ impl RunningPeer {
             }
         };
         let watch = smol::future::or(watch, async { StopReason::Failed(self.damage.found().await) });
-        smol::future::or(async { StopReason::Signal(stop.wait().await) }, watch).await
+        smol::future::or(self.until_asked(stop), watch).await
+    }
+
+    async fn until_asked(&self, stop: &mut StopSignals) -> StopReason {
+        smol::future::or(async { StopReason::Signal(stop.wait().await) }, next_event(&self.requests)).await
+    }
+
+    /// Stops all but the page, which offers to join the boards that have continued without this one.
+    async fn stand_by(&mut self, stop: &mut StopSignals) -> StopReason {
+        const WHY: &str = "the other boards have continued without this one, so it has stopped: its page offers to join again";
+        log::warn!(target: "service", "{WHY}");
+        self.tasks = watchdog::feed_while_stopped().into_iter().collect();
+        notify::notify(&format!("READY=1\nSTATUS={WHY}"));
+        self.cluster.recovery().mark_stopped();
+        self.listeners.suspend();
+        self.stop_services().await;
+        self.until_asked(stop).await
+    }
+
+    async fn stop_services(&mut self) {
+        if std::mem::take(&mut self.network_workers).is_empty() {
+            return;
+        }
+        self.tracker.stop().await;
+        self.cluster.stop().await;
+        self.cluster.placement().save_scrub().await;
+        self.consensus.stop().await;
+        self.ipfs.close().await;
     }
 
     async fn stop(mut self, ending: &StopReason, leave: bool) -> Result<()> {
@@ -498,9 +552,16 @@ impl RunningPeer {
                 log::warn!(target: "service", "the cluster was recovered without this peer, as {into:016x}: stopping")
             }
             StopReason::Failed(reason) => log::error!(target: "service", "stopping: {reason}"),
+            StopReason::ContinueAlone(_) => {
+                log::warn!(target: "service", "restarting, to continue without the other boards")
+            }
+            StopReason::Rejoin(_) => {
+                log::warn!(target: "service", "restarting, to join the other boards again")
+            }
         }
-        let alive = matches!(ending, StopReason::Signal(_));
-        let mut left = matches!(ending, StopReason::Removed | StopReason::Superseded(_));
+        let alive = matches!(ending, StopReason::Signal(_)) && !self.cluster.recovery().is_stopped();
+        let mut left =
+            matches!(ending, StopReason::Removed | StopReason::Superseded(_) | StopReason::Rejoin(_));
         let stage =
             notify::LongOperation::begin("stopping: leaving or handing over", LEAVE_LIMIT + STOP_LIMIT * 2);
         if alive && (leave || self.config.cluster.leave_on_shutdown) {
@@ -525,12 +586,7 @@ impl RunningPeer {
                     log::debug!(target: "service", "could not hand over leadership: {error}");
                 }
             }
-            self.network_workers.clear();
-            self.tracker.stop().await;
-            self.cluster.stop().await;
-            self.cluster.placement().save_scrub().await;
-            self.consensus.stop().await;
-            self.ipfs.close().await;
+            self.stop_services().await;
             self.host.close().await;
             Ok(())
         };
@@ -539,6 +595,9 @@ impl RunningPeer {
         }
         if matches!(ending, StopReason::Removed) {
             enter::note_removal(&self.folder, self.consensus.status().cluster_id);
+        } else if let StopReason::Rejoin(through) = ending {
+            // Without it, the peer would found an empty cluster.
+            self.folder.write_peerstore(through)?;
         } else if !self.consensus.members().is_empty() && self.mounted.is_there() {
             if let Err(error) = self.folder.write_peerstore(&addresses) {
                 log::warn!(target: "service", "{error}");
@@ -559,7 +618,11 @@ impl RunningPeer {
         let data = self.config.resolve(&self.folder, &self.config.consensus.data_folder);
         let keep = self.config.consensus.backups_rotate as usize;
         // Nobody asked for the removal of this data: at least one copy of it is kept.
-        let keep = if matches!(ending, StopReason::Superseded(_)) { keep.max(1) } else { keep };
+        let keep = if matches!(ending, StopReason::Superseded(_) | StopReason::Rejoin(_)) {
+            keep.max(1)
+        } else {
+            keep
+        };
         let state = self.state.clone();
         // Handlers of calls still hold the environments, which is no harm: nothing writes any more, and moving their
         // folder aside leaves what is open in it alone.

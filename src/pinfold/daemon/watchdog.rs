@@ -89,6 +89,17 @@ pub(super) fn feed(
     Some(runtime::spawn(watch(interval, move || consensus.beats(), ask, trouble, || notify("WATCHDOG=1"))))
 }
 
+/// The same for a peer whose consensus has stopped on purpose.
+pub(super) fn feed_while_stopped() -> Option<smol::Task<()>> {
+    let interval = watchdog_interval()?;
+    Some(runtime::spawn(async move {
+        loop {
+            notify("WATCHDOG=1");
+            runtime::sleep(interval).await;
+        }
+    }))
+}
+
 /// The watch itself: `eat` is called at once, and then after each interval in which the driver turned and the disk
 /// answered.
 async fn watch(

@@ -166,8 +166,8 @@ impl ContentSim {
         self.verifications.observe_leaving(self.leaving());
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };
-            let snapshot_sender = self.flights.get(&content).copied();
-            if snapshot_sender.is_none() {
+            let giver = self.flights.get(&content).copied();
+            if giver.is_none() {
                 let state = |peer: &PeerId| self.holder_state_for(peer, self.report_of(peer, content));
                 if !pin.subject().needs_attention(&state, true) {
                     continue;
@@ -185,14 +185,14 @@ impl ContentSim {
                 continue;
             }
             let mut open = std::mem::replace(&mut self.verifications, Verifications::new(0));
-            let agreed = self.consult(&mut open, &pin, |state, evidence, keeping| match snapshot_sender {
-                Some(snapshot_sender) => Some(repin::exchange(snapshot_sender, &pin.holders, state)),
+            let agreed = self.consult(&mut open, &pin, |state, evidence, keeping| match giver {
+                Some(giver) => Some(repin::exchange(giver, &pin.holders, state)),
                 None => repin::settle(&pin.subject(), state, &pool, evidence, keeping),
             });
             self.verifications = open;
             if let Some(release) = agreed {
                 self.report.releases += 1;
-                self.report.rebalanced += u64::from(snapshot_sender.is_some());
+                self.report.rebalanced += u64::from(giver.is_some());
                 self.move_to(&pin, release.remaining(&pin.holders))?;
             }
         }

@@ -107,6 +107,8 @@ impl<'p> Targets<'p> {
             (_, "/api/v0/block/put") => with(plain, &is_form, &form),
             ("POST", "/peers") => with(plain, &[], &json!({ "peer_id": board.id() })),
             (_, "/peers/ID/drain") => format!("/peers/{}/drain?undo=true", board.id()),
+            (_, "/peers/ID/continue" | "/peers/ID/rejoin") => route.replace("ID", &board.id()),
+            ("PUT", "/alerts") => with(plain, &[], &json!({})),
             (_, "/invitations/ID") => format!("/invitations/{}", id("POST", "/invitations")),
             (_, "/add") => with("/add?into=Shared".into(), &is_form, &form),
             ("POST", "/uploads/") => with("/uploads?into=Shared".into(), &[("Upload-Length", "0")], &""),

@@ -35,6 +35,7 @@ use pinfold_state::roster;
 pub use read_only::ReadOnly;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 use subtle::ConstantTimeEq as _;
@@ -133,11 +134,23 @@ pub struct LoginState {
     throttle: LoginThrottle,
     /// Random for each start.
     run: u64,
+    /// The cluster has continued without this board, so what it knows of rights may be outdated.
+    is_suspended: AtomicBool,
 }
 
 impl LoginState {
     pub fn new(accounts: Arc<Accounts>, keys: HostKeys) -> Result<Arc<LoginState>> {
-        Ok(Arc::new(LoginState { accounts, keys, throttle: LoginThrottle::new()?, run: random::id()? }))
+        Ok(Arc::new(LoginState {
+            accounts,
+            keys,
+            throttle: LoginThrottle::new()?,
+            run: random::id()?,
+            is_suspended: false.into(),
+        }))
+    }
+
+    pub fn suspend(&self) {
+        self.is_suspended.store(true, Ordering::Relaxed);
     }
 
     fn secret(&self) -> Option<Key> {
@@ -187,6 +200,10 @@ impl Auth {
     /// `users` have their passwords as the configuration has them.
     pub fn new(users: BTreeMap<String, String>, logins: Arc<LoginState>) -> Result<Self> {
         Ok(Auth { configured: ConfiguredUsers::parse(users)?, logins })
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        self.logins.is_suspended.load(Ordering::Relaxed)
     }
 
     /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a Kubo behind the

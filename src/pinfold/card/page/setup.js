@@ -34,6 +34,9 @@ async function renew() {
   at("choices").hidden = state.set_up || state.unusable || runs;
   at("start-title").textContent = kept ? "Go on with the files on this board" : "Start a new cluster";
   for (const part of document.querySelectorAll("[data-kept]")) part.hidden = part.dataset.kept !== String(kept);
+  at("lost").hidden = !state.missing?.length;
+  at("lost").querySelector("b").textContent = state.missing?.join(", ");
+  Object.assign(at("kept-page"), { hidden: !state.kept_page, href: state.kept_page });
   at("ready").hidden = !page;
   if (page) {
     at("ready").querySelector("a").href = page;
@@ -73,9 +76,9 @@ async function tokenIn(file) {
   throw failure;
 }
 
-onSubmit(start, ({ name, password, again }) => {
+onSubmit(start, ({ name, password, again, lost }) => {
   if (password !== again) throw new Error("The two passwords differ: type them again.");
-  return send("start", { name, password });
+  return send("start", { name, password, lost });
 });
 onSubmit(join, ({ token }) => send("join", { token }));
 at("photo").addEventListener("change", async ({ target }) => {

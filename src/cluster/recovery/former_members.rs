@@ -1,0 +1,42 @@
+//! The members that a recovery has given up. The file lies among the recovered data, and goes with it.
+
+use libp2p::{Multiaddr, PeerId};
+use pinfold_base::durable::write_private;
+use pinfold_base::error::Result;
+use pinfold_base::types::json;
+use pinfold_state::Member;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+pub(super) const FILE: &str = "former-members.json";
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct FormerMembers {
+    /// Whether they wait for their owner when they come back, instead of joining by themselves.
+    pub(super) must_wait: bool,
+    addresses: Vec<(String, Vec<String>)>,
+}
+
+impl FormerMembers {
+    pub fn new<'m>(members: impl Iterator<Item = &'m Member>, must_wait: bool) -> FormerMembers {
+        let entry = |member: &Member| {
+            (member.peer_id.to_string(), member.addresses.iter().map(ToString::to_string).collect())
+        };
+        FormerMembers { must_wait, addresses: members.map(entry).collect() }
+    }
+
+    pub fn save(&self, data: &Path) -> Result<()> {
+        write_private(&data.join(FILE), &json::to_vec(self)?)
+    }
+
+    /// A damaged file counts as none: it only serves to find boards again.
+    pub(super) fn read(file: &Path) -> FormerMembers {
+        std::fs::read(file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = (PeerId, Vec<Multiaddr>)> + '_ {
+        self.addresses.iter().filter_map(|(peer, addresses)| {
+            Some((peer.parse().ok()?, addresses.iter().filter_map(|address| address.parse().ok()).collect()))
+        })
+    }
+}

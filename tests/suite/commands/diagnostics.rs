@@ -1,0 +1,32 @@
+//! The diagnostics file can be given to a stranger.
+
+use crate::support::cluster::{cid_of, SECRET};
+use crate::support::files::becomes;
+use crate::support::logins::{opened, Login};
+
+#[test]
+fn it_has_the_checks_and_the_log_but_no_secrets_or_private_names() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let admin = peer.add_user("hushuser", &[]);
+    let token = peer.does(&["token", "add", "hushtoken"]);
+    let local = cluster.local("hushfolder", &[("my hushfile", "text")]);
+    let cid = peer.does(&["add", "-Q", "--replace", "a \"hushed\" hushname", &local]);
+    peer.put("hushletter", "text");
+    let link = peer.does(&["share", "hushletter"]);
+    peer.does(&["mv", "hushletter", "hushmoved"]);
+    peer.does(&["rm", "hushmoved"]);
+    assert_eq!(admin.ask(peer, "PUT /alerts", r#"{"ntfy": "http://127.0.0.1/hushtopic"}"#).0, 204);
+    assert!(!Login::basic("hushguess", "hushword").gets_in(peer));
+    peer.does(&["pin", "add", "--no-status", "--name", "hushpin", "--expire-in", "2s", &cid_of(1)]);
+    becomes(true, || peer.log().contains("it expired"));
+
+    let (status, text) = admin.ask(peer, "GET /diagnostics", "");
+    assert_eq!(status, 200, "{text}");
+    for wanted in ["only one board holds everything", "OK    clock", "failed login from", "it expired"] {
+        assert!(text.contains(wanted), "{wanted}: {text}");
+    }
+    for private in ["hush", SECRET, &token, &cid, &cid_of(1), link.rsplit('/').next().expect("a key")] {
+        assert!(!text.contains(private), "{private}: {text}");
+    }
+}
