@@ -17,7 +17,7 @@ _pinfold_at() {
         flags='--ipfs --swarm-key --witness --closed --once --force -f --stats --config -c --loglevel -l --debug -d --help -h' ;;
     'invite')
         arguments='words ls rm'
-        flags='--boards -n --for --witness --closed --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
+        flags='--boards -n --for --witness --zone --no-vote --closed --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'open')
         flags='--user --password-stdin --name --floating --new-authority --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'close')
@@ -69,7 +69,7 @@ _pinfold_at() {
     'id')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'peers')
-        children='ls add rm'
+        children='ls add rm zone vote limit'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'peers ls')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -78,6 +78,14 @@ _pinfold_at() {
     'peers rm')
         arguments='peer'
         flags='--stolen --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'peers zone')
+        arguments='peer'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'peers vote')
+        arguments='peer'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'peers limit')
+        flags='--except --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'change-secret')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'drain')
@@ -294,6 +302,12 @@ _pinfold_value() {
     'peers add:c' | \
     'peers rm:config' | \
     'peers rm:c' | \
+    'peers zone:config' | \
+    'peers zone:c' | \
+    'peers vote:config' | \
+    'peers vote:c' | \
+    'peers limit:config' | \
+    'peers limit:c' | \
     'change-secret:config' | \
     'change-secret:c' | \
     'drain:config' | \
@@ -486,6 +500,7 @@ _pinfold_value() {
     'invite:boards' | \
     'invite:n' | \
     'invite:for' | \
+    'invite:zone' | \
     'open:user' | \
     'open:name' | \
     'open:floating' | \
@@ -529,6 +544,22 @@ _pinfold_value() {
     'peers rm:timeout' | \
     'peers rm:t' | \
     'peers rm:basic-auth' | \
+    'peers zone:host' | \
+    'peers zone:l' | \
+    'peers zone:timeout' | \
+    'peers zone:t' | \
+    'peers zone:basic-auth' | \
+    'peers vote:host' | \
+    'peers vote:l' | \
+    'peers vote:timeout' | \
+    'peers vote:t' | \
+    'peers vote:basic-auth' | \
+    'peers limit:except' | \
+    'peers limit:host' | \
+    'peers limit:l' | \
+    'peers limit:timeout' | \
+    'peers limit:t' | \
+    'peers limit:basic-auth' | \
     'change-secret:host' | \
     'change-secret:l' | \
     'change-secret:timeout' | \
@@ -938,6 +969,12 @@ _pinfold_value() {
     'peers add:enc' | \
     'peers rm:encoding' | \
     'peers rm:enc' | \
+    'peers zone:encoding' | \
+    'peers zone:enc' | \
+    'peers vote:encoding' | \
+    'peers vote:enc' | \
+    'peers limit:encoding' | \
+    'peers limit:enc' | \
     'change-secret:encoding' | \
     'change-secret:enc' | \
     'drain:encoding' | \

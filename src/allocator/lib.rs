@@ -3,7 +3,7 @@
 //! The rules are ipfs-cluster's: holders that are alive stay, user allocations come first,
 //! the rest is spread by the `allocate_by` metrics: a partitionable metric (a tag) groups the
 //! candidates and the next copy goes to the group that has fewest; any other metric orders by weight, best first.
-//! Before all metrics, copies go to different machines where that is possible.
+//! Before all metrics, copies go to different zones and machines ([`domain`]) where that is possible.
 //! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves for evenness' sake,
 //! and [`guard`] whether a copy may be given up.
 //!
@@ -11,6 +11,7 @@
 //! It has no tasks, and reads no clock, no network and no state: whoever proposes a pin gathers the
 //! [`Candidate`]s and commits the answer, so that every peer stores the same allocations.
 
+pub mod domain;
 pub mod guard;
 pub mod rebalance;
 pub mod repin;
@@ -18,9 +19,10 @@ pub mod repin;
 mod scripts;
 pub mod verification;
 
+use domain::FailureDomain;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// One metric of a candidate, in the order of `allocate_by`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +39,7 @@ pub struct WeightedMetric {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub peer: PeerId,
-    /// Equal for peers on one machine.
-    pub machine: u64,
+    pub domain: FailureDomain,
     /// Its metrics, one per `allocate_by` name.
     pub metrics: Vec<WeightedMetric>,
 }
@@ -129,18 +130,19 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
     Ok(chosen)
 }
 
-/// Candidates in the order in which further copies should be placed, where `held` have one already: on the machines
-/// with the fewest copies, there by the first metric, and among what it calls equal (or of one group) by the next.
+/// Candidates in the order in which further copies should be placed, where `held` have one already: in new zones, on the
+/// machines with the fewest copies, there by the first metric, and among what it calls equal (or of one group) by the next.
 pub fn rank(candidates: &[&Candidate], held: &[&Candidate]) -> Vec<PeerId> {
-    let machines: BTreeSet<u64> = candidates.iter().chain(held).map(|c| c.machine).collect();
-    if machines.len() == 1 || machines.len() == candidates.len() + held.len() {
+    let domains = || candidates.iter().chain(held).map(|c| c.domain);
+    let machines = domain::machines(domains());
+    if machines == 1 || machines == candidates.len() + held.len() && domain::zones(domains()) == 1 {
         return balanced(candidates, held, 0);
     }
     let mut rest = candidates.to_vec();
     let mut held = held.to_vec();
     let mut order = Vec::with_capacity(rest.len());
     loop {
-        let copies = |c: &Candidate| held.iter().filter(|h| h.machine == c.machine).count();
+        let copies = |c: &Candidate| c.domain.overlap(&held);
         let fewest = rest.iter().map(|c| copies(c)).min();
         let open: Vec<&Candidate> = rest.iter().copied().filter(|c| Some(copies(c)) == fewest).collect();
         let best = balanced(&open, &held, 0).first().copied();

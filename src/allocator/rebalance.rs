@@ -2,7 +2,7 @@
 //!
 //! Allocation looks forward only: a board that joins later gets new pins and none of the old ones. The
 //! [`RebalancePlanner`] walks over all pins once and says, one pin at a time, which copy should go from where to where, so
-//! that in the end allocation is about as if it had been made anew: copies of one pin lie in as many groups (machines, tags) as
+//! that in the end allocation is about as if it had been made anew: copies of one pin lie in as many groups (zones, machines, tags) as
 //! they can, and within that every peer holds copies in proportion to its capacity. It goes by the number of copies,
 //! which the replicated state tells exactly, and not by measured space, which lags behind (what was
 //! unpinned is there until garbage is collected); so a second run has nothing left to do.
@@ -12,9 +12,9 @@
 //! be reached (a pin has one copy at a peer at most, and tags tie copies to places) a second round evens out between
 //! pairs of peers what is left. Memory: one row per peer.
 
+use super::domain::Spread;
 use super::Candidate;
 use libp2p::PeerId;
-use std::collections::BTreeSet;
 
 /// A peer that takes part.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ impl RebalancePlanner {
         let givers: Vec<usize> = self.indices(|s| holders.contains(&s.candidate.peer));
         let takers: Vec<usize> = self.indices(|s| !holders.contains(&s.candidate.peer));
         let now = self.spread(givers.iter().copied());
-        let mut best: Option<(Vec<usize>, usize, usize)> = None;
+        let mut best: Option<(Spread, usize, usize)> = None;
         for giver in &givers {
             for taker in &takers {
                 let after = givers.iter().map(|g| if g == giver { *taker } else { *g });
@@ -95,21 +95,8 @@ impl RebalancePlanner {
         found
     }
 
-    /// Over how many groups these peers are spread: by machine, by the first tag, by the first two together, and so on.
-    fn spread(&self, peers: impl Iterator<Item = usize> + Clone) -> Vec<usize> {
-        let tags = |i: usize| -> Vec<&str> {
-            let metrics = &self.slots[i].candidate.metrics;
-            metrics.iter().filter(|m| m.partitionable).map(|m| m.value.as_str()).collect()
-        };
-        let levels =
-            self.slots.first().map_or(0, |s| s.candidate.metrics.iter().filter(|m| m.partitionable).count());
-        let machines: BTreeSet<u64> = peers.clone().map(|i| self.slots[i].candidate.machine).collect();
-        let by_tags = (1..=levels).map(|level| {
-            let groups: BTreeSet<Vec<&str>> =
-                peers.clone().map(|i| tags(i).into_iter().take(level).collect()).collect();
-            groups.len()
-        });
-        std::iter::once(machines.len()).chain(by_tags).collect()
+    fn spread(&self, peers: impl Iterator<Item = usize> + Clone) -> Spread {
+        Spread::of(peers.map(|i| &self.slots[i].candidate))
     }
 
     /// Whether the giver has more than its share and the taker less; or, in the second round, whether the giver, one

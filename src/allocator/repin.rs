@@ -3,14 +3,15 @@
 //! Every change of holders has two phases, and each is a function of the allocations and of who is there, not
 //! of what was done before: whoever decides next (another leader, after any crash) goes on from what it finds.
 //!
-//! * [`grow`] adds the holders that are missing. The dead and the leaving stay listed beside them.
+//! * [`grow`] adds the holders that are missing, or one that spreads the copies wider. The dead and the leaving stay listed beside them.
 //! * [`settle`] chooses who is too many; they go once the [guard](super::guard) agrees.
 //!
 //! So a dead holder that comes back before its replacement is ready simply goes on, at no cost, and what only it had
 //! is not lost; a holder that is emptied keeps its copy until others have one. A pin whose live holders are at
-//! least its minimum is left alone. Neither function takes the last holder away, and when no one can be added
+//! least its minimum and well spread is left alone. Neither function takes the last holder away, and when no one can be added
 //! nothing is taken away either.
 
+use super::domain::{self, widened};
 use super::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
 use super::{rank, Candidate};
 use libp2p::PeerId;
@@ -89,12 +90,67 @@ pub struct CandidatePool {
     costs: Vec<i64>,
     /// How many copies each peer has been chosen to give up.
     released: BTreeMap<PeerId, i64>,
+    /// Live peers that take no more copies. Those that they have still count towards the spread.
+    closed: Vec<Candidate>,
+    has_zones: bool,
+    /// Peers that are back from an outage. Tags move copies only to these, because a user may have chosen the holders.
+    returned: Vec<PeerId>,
 }
 
 impl CandidatePool {
     /// `costs`: by how much one copy lowers each metric, in the order of the candidates' metrics.
     pub fn new(candidates: Vec<Candidate>, costs: Vec<i64>) -> Self {
-        CandidatePool { candidates, costs, released: BTreeMap::new() }
+        let has_zones = domain::zones(candidates.iter().map(|c| c.domain)) > 1;
+        CandidatePool { candidates, costs, has_zones, ..CandidatePool::default() }
+    }
+
+    /// Their tags are not known, so they count only where there are zones.
+    #[must_use]
+    pub fn with_closed(self, closed: Vec<Candidate>) -> Self {
+        let has_zones = domain::zones(self.candidates.iter().chain(&closed).map(|c| c.domain)) > 1;
+        CandidatePool { closed: if has_zones { closed } else { Vec::new() }, has_zones, ..self }
+    }
+
+    fn known(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates.iter().chain(&self.closed)
+    }
+
+    #[must_use]
+    pub fn with_returned(self, returned: Vec<PeerId>) -> Self {
+        CandidatePool { returned, ..self }
+    }
+
+    /// Whether [`CandidatePool::can_widen`] may be true of any pin.
+    pub fn widens(&self) -> bool {
+        self.has_zones || !self.returned.is_empty()
+    }
+
+    /// Whether another holder would spread this pin wider.
+    pub fn can_widen(&self, pin: &PinPlacement<'_>) -> bool {
+        !self.widening(pin).is_empty()
+    }
+
+    /// The candidates that would.
+    fn widening(&self, pin: &PinPlacement<'_>) -> Vec<PeerId> {
+        let held = (self.widens() && !pin.is_miscounted()).then(|| self.all_of(pin.holders)).flatten();
+        let Some(held) = held else { return Vec::new() };
+        let helps =
+            |new: &&Candidate| widened(&held, new, pin.max, self.returned.contains(&new.peer)).is_some();
+        self.candidates.iter().filter(helps).map(|c| c.peer).collect()
+    }
+
+    /// `None` if one of them is not live.
+    fn all_of(&self, peers: &[PeerId]) -> Option<Vec<&Candidate>> {
+        peers.iter().map(|peer| self.known().find(|c| c.peer == *peer)).collect()
+    }
+
+    /// `kept`, with some exchanged for `others` where that spreads them wider.
+    fn widest(&self, kept: &[PeerId], others: &[PeerId], by_tags: bool) -> Vec<PeerId> {
+        let Some(mut held) = self.all_of(kept) else { return kept.to_vec() };
+        for new in self.known().filter(|c| others.contains(&c.peer)) {
+            held = widened(&held, new, kept.len(), by_tags).unwrap_or(held);
+        }
+        held.iter().map(|c| c.peer).collect()
     }
 
     /// By how much one copy lowers each metric; empty while nobody has said.
@@ -102,10 +158,10 @@ impl CandidatePool {
         &self.costs
     }
 
-    /// Hands out at most `count` peers that are not holders, the best first.
-    fn take(&mut self, count: usize, holders: &[PeerId], staying: &[PeerId]) -> Vec<PeerId> {
+    /// Hands out at most `count` of the peers that `may_take` a copy, the best first.
+    fn take(&mut self, count: usize, may_take: impl Fn(&PeerId) -> bool, staying: &[PeerId]) -> Vec<PeerId> {
         let is = |list: &[PeerId], c: &Candidate| list.contains(&c.peer);
-        let free: Vec<&Candidate> = self.candidates.iter().filter(|c| !is(holders, c)).collect();
+        let free: Vec<&Candidate> = self.candidates.iter().filter(|c| may_take(&c.peer)).collect();
         let held: Vec<&Candidate> = self.candidates.iter().filter(|c| is(staying, c)).collect();
         let mut chosen = rank(&free, &held);
         chosen.truncate(count);
@@ -182,7 +238,7 @@ fn sort(holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> Holder
 }
 
 /// Adds holders where the minimum has risen, where live ones are fewer than the minimum (only with `repin`), or where
-/// some are to be emptied.
+/// some are to be emptied. Otherwise it adds one that [widens](CandidatePool::can_widen) the pin.
 pub fn grow(
     pin: &PinPlacement<'_>,
     state_of: &dyn Fn(&PeerId) -> HolderState,
@@ -201,7 +257,12 @@ pub fn grow(
     } else {
         staying.len()
     };
-    let added = pool.take(wanted - staying.len(), pin.holders, &staying);
+    let added = match pool.widening(pin) {
+        wider if wider.is_empty() || wanted > staying.len() => {
+            pool.take(wanted - staying.len(), |peer| !pin.holders.contains(peer), &staying)
+        }
+        wider => pool.take(1, |peer| wider.contains(peer), &staying),
+    };
     let have = staying.len() + added.len();
     let mut to = pin.holders.to_vec();
     to.extend(&added);
@@ -230,7 +291,19 @@ pub fn settle(
         CopyRelease { giving_up, keeping, fewest: pin.max }
     };
     if complete.len() >= pin.max {
-        let release = all_but(pool.best(pin.max, &complete, preferred), pin.holders);
+        let by_tags = preferred.is_empty();
+        let kept = pool.widest(&pool.best(pin.max, &complete, preferred), &complete, by_tags);
+        // A copy that is on its way to another zone or group is worth waiting for.
+        let coming = Vec::from_iter(
+            pool.candidates
+                .iter()
+                .map(|c| c.peer)
+                .filter(|peer| staying.contains(peer) && !complete.contains(peer)),
+        );
+        if leaving.is_empty() && pool.widest(&kept, &coming, by_tags) != kept {
+            return None;
+        }
+        let release = all_but(kept, pin.holders);
         return (!release.giving_up.is_empty()).then_some(release);
     }
     let surplus = pin.holders.len().saturating_sub(pin.max);

@@ -75,6 +75,7 @@ pub use local::{LocalPeer, TreeTotals};
 pub use membership::joining::{join, JoinReply, JoinRequest};
 pub use membership::trust::{GuestReply, GuestRequest, JoinHandler};
 pub use membership::witness::join as join_as_witness;
+pub use membership::zones::parse_zone;
 pub use membership::{content_key, founding, MembershipService};
 pub use metrics::{Informer, MetricSource, MetricsService, NotReady};
 pub use naming::{NameService, OpenPage, PageEndpoint};

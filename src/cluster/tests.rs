@@ -76,8 +76,14 @@ fn a_new_user_gets_a_folder_that_others_do_not_see() {
 fn an_invitation_is_open_until_it_is_ended() {
     let Fixture { cluster, .. } = &Fixture::start();
     let membership = cluster.membership();
-    let invitation =
-        block_on(membership.invite(&Principal::board(), 1, Duration::from_secs(3_600), false)).unwrap();
+    let invitation = block_on(membership.invite(
+        &Principal::board(),
+        1,
+        Duration::from_secs(3_600),
+        false,
+        &Default::default(),
+    ))
+    .unwrap();
     let open = || membership.invitations().unwrap().iter().filter(|known| known.open).count();
     assert_eq!(open(), 1);
     block_on(membership.end_invitation(u64::from_str_radix(&invitation.id, 16).unwrap())).unwrap();

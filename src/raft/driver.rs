@@ -47,6 +47,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_state::store::{LogBatch, StateStore};
+use pinfold_state::topology::BoardPlace;
 use pinfold_state::{Applied, Command, Event, Member, Outcome, RaftId, StateMachine};
 use raft::eraftpb::{ConfState, Entry, EntryType};
 use raft::{ProgressState, RawNode, StateRole};
@@ -136,6 +137,7 @@ pub struct Driver {
     journal: Arc<Journal>,
     members: BTreeMap<RaftId, Member>,
     unknown_peers: UnknownPeers,
+    places: BTreeMap<RaftId, BoardPlace>,
     now: u64,
     batch: Vec<(u64, Vec<u8>)>,
     proposals: Proposals,
@@ -194,6 +196,7 @@ impl Driver {
             history,
             journal: Arc::new(Journal::new(applied.index)),
             members: BTreeMap::new(),
+            places: BTreeMap::new(),
             unknown_peers: UnknownPeers::default(),
             now: 0,
             batch: Vec::new(),
@@ -216,7 +219,7 @@ impl Driver {
             flush_after: 0,
         };
         driver.note_conf(applied.index, &conf);
-        driver.note_members();
+        driver.note_members()?;
         driver.roll();
         if conf.voters == [driver.settings.raft_id] {
             // Alone there is nobody to wait for.
@@ -511,7 +514,7 @@ impl Driver {
             self.keep_leading();
             self.repeat_commits();
             self.hand_over();
-            self.promote();
+            self.adjust_voters();
             self.stop_leading();
             let (start, install) = (self.settings.start_ticks, self.settings.install_ticks);
             let progress = self.node.raft.prs();

@@ -2,11 +2,13 @@
 //!
 //! Rules:
 //! - A new member enters as a learner. The leader promotes it when it has caught up and there are fewer voters
-//!   than the limit. Nobody is demoted: a voter too many costs nothing, a voter too few costs the
+//!   than the limit. Nobody is demoted unasked: a voter too many costs nothing, a voter too few costs the
 //!   majority's margin, so a lowered limit only stops further promotions.
 //! - A witness is promoted before others, whatever it lacks compared with them: to vote is all that it is there for,
 //!   and a place among the voters that it does not get is a tie that nobody breaks. It leads only while nobody who
 //!   holds content can: it is the smallest board, or the one at the end of the longest line.
+//! - A member that was told not to vote is not promoted, and is demoted once the other voters can do without it.
+//! - The leader is in the zone with the most voters, so that a commit need not cross a slow line.
 //! - An even number of voters is not avoided. It survives no more deaths than one voter fewer, and no fewer either,
 //!   but every entry is on one disk more, and going from three to five voters leads over four anyway. Only the
 //!   limit should be odd.
@@ -200,6 +202,10 @@ pub struct MemberProgress {
     pub raft_id: RaftId,
     pub voter: bool,
     pub witness: bool,
+    /// Whether it was told not to vote.
+    pub no_vote: bool,
+    /// The greater, the better its zone is for a leader.
+    pub zone_rank: usize,
     /// The last index it has for sure.
     pub matched: u64,
     /// Whether it was heard of lately.
@@ -208,20 +214,34 @@ pub struct MemberProgress {
     pub streaming: bool,
 }
 
+impl MemberProgress {
+    /// The greatest should lead.
+    pub fn fitness(&self) -> impl Ord {
+        (!self.witness, !self.no_vote, self.zone_rank)
+    }
+
+    fn is_caught_up(&self, last_index: u64) -> bool {
+        self.active && self.streaming && self.matched + CAUGHT_UP_WITHIN >= last_index
+    }
+}
+
+/// The voter to demote now, if any. The others must have a majority that answers, and a leader that holds content.
+pub fn next_demotion(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
+    let voters = || reach.iter().filter(|r| r.voter);
+    voters().find(|r| r.raft_id == leader && !r.witness && !r.no_vote)?;
+    let unwanted = voters().filter(|r| r.no_vote).min_by_key(|r| r.active)?;
+    let others = || voters().filter(|r| r.raft_id != unwanted.raft_id);
+    (2 * others().filter(|r| r.active).count() > others().count()).then_some(unwanted.raft_id)
+}
+
 /// The learner to promote now, if any: caught up, heard of, witnesses before others, the furthest first.
 pub fn next_promotion(reach: &[MemberProgress], last_index: u64, max_voters: usize) -> Option<RaftId> {
-    if reach.iter().filter(|r| r.voter).count() >= max_voters {
+    if reach.iter().filter(|r| r.voter && !r.no_vote).count() >= max_voters {
         return None;
     }
     reach
         .iter()
-        .filter(|r| {
-            !r.voter
-                && r.active
-                && r.streaming
-                && has_answered(r)
-                && r.matched + CAUGHT_UP_WITHIN >= last_index
-        })
+        .filter(|r| !r.voter && !r.no_vote && has_answered(r) && r.is_caught_up(last_index))
         .max_by_key(|r| (r.witness, r.matched, std::cmp::Reverse(r.raft_id)))
         .map(|r| r.raft_id)
 }
@@ -232,26 +252,23 @@ fn has_answered(reach: &MemberProgress) -> bool {
     reach.matched > 0
 }
 
-/// The voter that should lead next, if any is within reach: one that is no witness before one that is.
+/// The voter that should lead next, if any is within reach: the fittest, then the furthest.
 pub fn best_successor(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
     reach
         .iter()
         .filter(|r| r.voter && r.active && r.raft_id != leader)
-        .max_by_key(|r| (!r.witness, r.matched, std::cmp::Reverse(r.raft_id)))
+        .max_by_key(|r| (r.fitness(), r.matched, std::cmp::Reverse(r.raft_id)))
         .map(|r| r.raft_id)
 }
 
-/// To whom a leader that is a witness transfers leadership, if it should: a voter that holds content, is heard of and has
-/// caught up, so that the cluster is without a leader for one message only.
-pub fn instead_of_witness(reach: &[MemberProgress], leader: RaftId, last_index: u64) -> Option<RaftId> {
-    if !reach.iter().any(|r| r.raft_id == leader && r.witness) {
-        return None;
-    }
+/// To whom a leader transfers leadership, if it should: a fitter voter that is heard of and has caught up, so that the cluster
+/// is without a leader for one message only.
+pub fn fitter_leader(reach: &[MemberProgress], leader: RaftId, last_index: u64) -> Option<RaftId> {
+    let own = reach.iter().find(|r| r.raft_id == leader)?.fitness();
     reach
         .iter()
-        .filter(|r| r.voter && r.active && r.streaming && !r.witness)
-        .filter(|r| r.matched + CAUGHT_UP_WITHIN >= last_index)
-        .max_by_key(|r| (r.matched, std::cmp::Reverse(r.raft_id)))
+        .filter(|r| r.voter && r.fitness() > own && r.is_caught_up(last_index))
+        .max_by_key(|r| (r.fitness(), r.matched, std::cmp::Reverse(r.raft_id)))
         .map(|r| r.raft_id)
 }
 
@@ -403,6 +420,8 @@ mod tests {
             matched,
             active,
             streaming: true,
+            no_vote: false,
+            zone_rank: 0,
         };
         let mut all = vec![reach(1, true, 1_000, true), reach(2, false, 1_000 - CAUGHT_UP_WITHIN, true)];
         assert_eq!(next_promotion(&all, 1_000, 7), Some(2));
@@ -426,6 +445,8 @@ mod tests {
             matched,
             active: true,
             streaming: true,
+            no_vote: false,
+            zone_rank: 0,
         };
         let mut all =
             vec![reach(1, true, false, 900), reach(2, false, false, 900), reach(3, false, true, 800)];
@@ -435,10 +456,10 @@ mod tests {
         all[2].matched = 900;
         all[1].matched = 850;
         assert_eq!(best_successor(&all, 1), Some(2), "not the witness, although it is ahead");
-        assert_eq!(instead_of_witness(&all, 1, 900), None, "the leader holds content");
-        assert_eq!(instead_of_witness(&all, 3, 900), Some(1));
+        assert_eq!(fitter_leader(&all, 1, 900), None, "the leader holds content");
+        assert_eq!(fitter_leader(&all, 3, 900), Some(1));
         all[0].active = false;
-        assert_eq!(instead_of_witness(&all, 3, 850 + CAUGHT_UP_WITHIN + 1), None, "nobody has caught up");
+        assert_eq!(fitter_leader(&all, 3, 850 + CAUGHT_UP_WITHIN + 1), None, "nobody has caught up");
         all[1].active = false;
         assert_eq!(best_successor(&all, 1), Some(3), "better than nobody");
     }

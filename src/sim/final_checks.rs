@@ -170,7 +170,7 @@ impl ChaosRun {
         self.sim.open_requests() == 0
             && self.outside.is_empty()
             && ids.iter().eq(members.keys())
-            && voters >= self.knobs.peers.min(self.knobs.max_voters as u64)
+            && voters >= (self.knobs.peers - self.sim.without_vote()).min(self.knobs.max_voters as u64)
             && self.sim.is_settled()
             && !self.sim.is_led_by_witness()
     }

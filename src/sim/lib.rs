@@ -41,6 +41,7 @@ pub mod schedule;
 pub mod shrink;
 mod transfer;
 mod turns;
+mod zones;
 
 pub use chaos::{run, run_events};
 pub use check::Violation;

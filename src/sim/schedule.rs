@@ -153,6 +153,7 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
         }
     }
     events.extend(super::files::draw(&mut rng, knobs));
+    events.extend(super::zones::draw(&mut rng, knobs));
     events.sort_by_key(|event| event.at);
     events
 }

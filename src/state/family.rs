@@ -20,6 +20,7 @@ use super::public::PublicChange;
 use super::requests::RequestChange;
 use super::roster::RosterChange;
 use super::shared_address::AddressChange;
+use super::topology::TopologyChange;
 use super::tree::TreeChange;
 use super::trust::TrustChange;
 use super::types::{Event, Outcome};
@@ -287,4 +288,6 @@ families! {
     Address(AddressChange),
     /// Change where alerts go.
     Alerts(AlertSecret),
+    /// Change zones, votes, or the limit between zones.
+    Topology(TopologyChange),
 }

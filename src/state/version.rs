@@ -59,6 +59,8 @@ pub const CLAIM_CHECKS: u16 = 12;
 pub const SHARED_ADDRESS: u16 = 13;
 /// From this version on the cluster has its own settings for alerts.
 pub const ALERTS: u16 = 14;
+/// From this version on boards have zones, and may have no vote.
+pub const ZONES: u16 = 14;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.

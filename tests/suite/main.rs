@@ -129,6 +129,7 @@ mod members {
     mod repair_page;
     mod two_clusters;
     mod witness;
+    mod zones;
 }
 
 mod pins {

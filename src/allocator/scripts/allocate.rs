@@ -1,7 +1,7 @@
 //! Golden scripts of the allocator: `scripts/allocate/*`, each named after what it shows.
 //! `UPDATE_GOLDENFILES=1 cargo test` writes them anew; the diff is the change of behaviour.
 
-use super::machine_id;
+use super::{machine_id, own_machine};
 use crate::{allocate, AllocationRequest, Candidate, WeightedMetric};
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
@@ -58,14 +58,14 @@ impl Runner for Script {
                     let group =
                         group.map(|g| WeightedMetric { weight: 0, value: g.into(), partitionable: true });
                     let metrics = group.into_iter().chain([free]).collect();
-                    let machine = machine_id(name.as_bytes());
-                    self.candidates.insert(name, Candidate { peer, machine, metrics });
+                    let domain = own_machine(&name);
+                    self.candidates.insert(name, Candidate { peer, domain, metrics });
                 }
             }
             "machine" => {
                 let names: Vec<_> = args.rest_pos().iter().map(|arg| arg.value.clone()).collect();
                 for name in &names {
-                    self.candidates.get_mut(name).ok_or("no such peer")?.machine =
+                    self.candidates.get_mut(name).ok_or("no such peer")?.domain.machine =
                         machine_id(names[0].as_bytes());
                 }
             }

@@ -4,6 +4,8 @@
 //! ```text
 //! peers a=100 b="50@attic"            candidates by weight, and tag; told again, the weight is the new one
 //! machine a b                         these share a machine
+//! zone a b                            these are in a zone of their own
+//! returned a                          is back from an outage
 //! costs 10                            by how much a copy lowers the weight (default 0)
 //! live|silent|leaving|gone|expelled PEER…
 //! blind PEER…                         lives, but has no metrics: may hold, may not get
@@ -18,7 +20,7 @@
 //! rebalance                           one run over all pins
 //! ```
 
-use super::machine_id;
+use super::{machine_id, own_machine};
 use crate::guard::{judge, CopyEvidence, GuardVerdict};
 use crate::rebalance::{PeerCapacity, RebalancePlanner};
 use crate::repin::{grow, settle, CandidatePool, GrownAllocation, HolderState, PinPlacement};
@@ -35,6 +37,7 @@ struct Script {
     ids: BTreeMap<String, PeerId>,
     candidates: BTreeMap<String, Candidate>,
     cost: i64,
+    returned: Vec<PeerId>,
     state: BTreeMap<PeerId, HolderState>,
     slots: Vec<(String, u64)>,
     pins: Vec<Vec<PeerId>>,
@@ -71,7 +74,7 @@ impl Script {
         let tags = tags.map(|g| WeightedMetric { weight: 0, value: g.into(), partitionable: true });
         Ok(Candidate {
             peer: self.id(name),
-            machine: machine_id(name.as_bytes()),
+            domain: own_machine(name),
             metrics: tags.chain([free]).collect(),
         })
     }
@@ -82,7 +85,7 @@ impl Script {
         let costs = candidates.first().map_or(Vec::new(), |c| {
             c.metrics.iter().map(|m| if m.partitionable { 0 } else { self.cost }).collect()
         });
-        CandidatePool::new(candidates, costs)
+        CandidatePool::new(candidates, costs).with_returned(self.returned.clone())
     }
 
     fn tell(&self, growth: &GrownAllocation) -> String {
@@ -118,9 +121,21 @@ impl Runner for Script {
             "machine" => {
                 let names: Vec<_> = args.rest_pos().iter().map(|arg| arg.value.clone()).collect();
                 for name in &names {
-                    self.candidates.get_mut(name).ok_or("no such peer")?.machine =
+                    self.candidates.get_mut(name).ok_or("no such peer")?.domain.machine =
                         machine_id(names[0].as_bytes());
                 }
+                Ok(String::new())
+            }
+            "zone" => {
+                let names = args.rest_pos();
+                for name in &names {
+                    self.candidates.get_mut(&name.value).ok_or("no such peer")?.domain.zone =
+                        machine_id(names[0].value.as_bytes());
+                }
+                Ok(String::new())
+            }
+            "returned" => {
+                self.returned = args.rest_pos().iter().map(|arg| self.id(&arg.value)).collect();
                 Ok(String::new())
             }
             "costs" => {

@@ -7,6 +7,7 @@ import { pageOf } from "./failover.js";
 import { named, plain } from "./names.js";
 import { showProblems } from "./problems.js";
 import { beginReplacement, showReplacement } from "./replacement.js";
+import { chooseLimit, chooseZone } from "./zones.js";
 
 /** What is done to boards just now, by their peer ids: `{ text, moved, total, failed }`. */
 const jobs = new Map();
@@ -46,9 +47,9 @@ export async function showOverview() {
 /** One sentence on how safe everything is; a link to the boards if there is something to do. */
 function showSafety({ leader, boards, content, attention }) {
   const up = `${boards.filter((board) => board.connected).length} of ${boards.length} boards up`;
-  const needsHelp = attention.some(({ concern }) => !["few", "colocated", "page"].includes(concern));
+  const needsHelp = attention.some(({ concern }) => !["few", "colocated", "page", "backlog", "votes"].includes(concern));
   const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
-  const state =  needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count ? "Copies are being made"
+  const state =  needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count || content.zone_backlog ? "Copies are being made"
     : isAlone ? "No second copy yet" : content.colocated.count ? "Some copies share a machine"
     : content.complete ? "All copies in place" : "No copies found missing";
   // Without a leader the count may be stale: the connection to an unplugged board lingers.
@@ -81,7 +82,7 @@ function showBoards() {
 function row(board) {
   const { store, job } = board;
   const state = board.connected ? "up" : board.silent_since ? `silent since ${moment(board.silent_since)}` : "silent";
-  const more = [board.isOwn && "this one", board.leads && "leads", board.drained && "takes no new files"];
+  const more = [board.isOwn && "this one", board.leads && "leads", board.drained && "takes no new files", board.zone && `zone ${board.zone}`, board.no_vote && "no vote"];
   const room = make("span", { className: "quiet room" });
   if (board.role === "witness") {
     room.textContent = "votes only";
@@ -116,6 +117,8 @@ function choices(board) {
     if (board.isOwn) all.push({ text: "Public network …", run: () => chooseScope(board) });
     if (board.drained) all.push({ text: "Let it take files again", run: () => move(board, true) });
   }
+  if (hasMajority) all.push({ text: "Zone and vote …", run: () => chooseZone(board, showOverview) });
+  if (hasMajority && board.zone) all.push({ text: "Traffic between zones …", run: () => chooseLimit().catch(showError) });
   if (!runs && hasMajority) all.push({ text: "Replace this board", run: () => replace(board.peer) }, { text: "Remove it …", run: () => remove(board) });
   all.push({ text: "It was stolen …", run: () => stolen(board) });
   return all;

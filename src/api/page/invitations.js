@@ -1,7 +1,7 @@
 // Inviting boards, and the invitations that are open.
 
 import { ask, at, make, moment, renewLines } from "./common.js";
-import { command, sentence } from "./controls.js";
+import { command, report, sentence } from "./controls.js";
 import { plain } from "./names.js";
 
 const boards = (count, witness) => (witness ? (count === 1 ? "1 witness" : `${count} witnesses`) : count === 1 ? "1 board" : `${count} boards`);
@@ -31,7 +31,7 @@ function show(invited) {
   const steps = make("ol", {},
     make("li", {}, "Install pinfold on the new board, in the same network. If it runs the card image, give what follows to its set-up page."),
     make("li", {}, "Run this there; without sudo, where it is no service:", command(invited.command)));
-  const shown = [steps];
+  const shown = [...(invited.warning ? [report(invited.warning)] : []), steps];
   if (invited.qr) {
     shown.push(make("img", { className: "qr", alt: "The same command as a QR code", src: `data:image/svg+xml,${encodeURIComponent(invited.qr)}` }));
   }
@@ -53,7 +53,8 @@ export function prepareInviting() {
   at("inviting").addEventListener("close", () => at("invited").replaceChildren());
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const query = new URLSearchParams({ boards: form.boards.value, for: form.life.value, witness: form.witness.checked, token: true });
+    const query = new URLSearchParams({ boards: form.boards.value, for: form.life.value, witness: form.witness.checked, token: true,
+      zone: form.zone.value.trim() || "home", "no-vote": form.voteless.checked });
     form.inert = true;
     try {
       const invited = await ask(`invitations?${query}`, "POST");

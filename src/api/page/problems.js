@@ -21,13 +21,13 @@ function remedies({ concern, peer }, { replace, remove }) {
   switch (concern) {
     case "silent": return [["Replace this board", () => replace(peer)], ["Remove this board …", () => remove(peer)]];
     case "disk": return [["Replace this board", () => replace(peer)], ["Check all files", press("scrub")]];
-    case "few": case "colocated": return [["Add a board", press("invite")]];
+    case "few": case "colocated": case "votes": return [["Add a board", press("invite")]];
     case "full": return [["Open Removed", () => location.assign("#/removed")], ["Add a board", press("invite")]];
     case "failed": return [["Open Pins", () => location.assign("#/pins")]];
     case "logins": return [["Open People", () => location.assign("#/people")]];
     case "undelivered": return [["Change the alerts", changeAlerts]];
     case "name": return [["Change the name", press("change-address")]];
-    case "leaderless": case "separated": case "lost": case "short": case "versions": return [];
+    case "leaderless": case "separated": case "lost": case "short": case "versions": case "backlog": return [];
     default: return undefined;
   }
 }

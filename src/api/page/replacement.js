@@ -4,7 +4,7 @@ import { ask, at, button, make, number, renewLines } from "./common.js";
 import { command, report, sentence, showError, toast } from "./controls.js";
 import { named } from "./names.js";
 
-/** @typedef {{ peer: string, peername: string, role: string, connected: boolean }} Board */
+/** @typedef {{ peer: string, peername: string, role: string, connected: boolean, zone?: string, no_vote?: boolean }} Board */
 /** @typedef {{ boards: Board[], content: { pins: number, complete: boolean } & Record<"copying" | "lost", { count: number }> }} Overview */
 /** @typedef {{ old: Board, known: string[], invitation: string }} Replacement */
 
@@ -40,7 +40,7 @@ function end() {
  */
 export async function beginReplacement(old, { boards }, renew) {
   try {
-    const query = new URLSearchParams({ token: "true", witness: String(old.role === "witness") });
+    const query = new URLSearchParams({ token: "true", witness: String(old.role === "witness"), zone: old.zone ?? "home", "no-vote": String(old.no_vote === true) });
     const made = await ask(`invitations?${query}`, "POST");
     end();
     invited = made;

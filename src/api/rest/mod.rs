@@ -37,6 +37,7 @@ mod uploads;
 mod users;
 mod versions;
 mod visitors;
+mod zones;
 
 pub use content::KIND;
 
@@ -115,6 +116,9 @@ impl Rest {
                         | ProblemKind::Page
                         | ProblemKind::Name
                         | ProblemKind::Separated
+                        | ProblemKind::Backlog
+                        | ProblemKind::Ungrouped
+                        | ProblemKind::Votes
                 )
             };
             overview.attention.retain(|item| !is_new(item.concern));

@@ -25,6 +25,12 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.peer_remove(call.word(1), &call).await;
         POST "/peers/ID/drain" Owner Pinfold Holders "Moves a member's copies to the others; `undo=true` stops that.",
             |api, call| api.drain(call.word(1), &call).await;
+        POST "/peers/ID/zone" Owner Pinfold Holders "Sets a member's `zone`, its `vote` or both; JSON. The answer may have a `warning`.",
+            |api, call| api.place_board(call).await;
+        GET "/zones/limit" Reader Pinfold Holders "The limit between zones: `bytes_per_second`, and `except` from and until which minute of the day (UTC).",
+            |api, _| answer(&api.cluster.membership().zone_limit());
+        PUT "/zones/limit" Owner Pinfold Holders "Replaces it; `{}` lifts it.",
+            |api, call| api.set_zone_limit(call).await;
         GET "/recovery" Admin Pinfold Holders "The boards that this one could continue without, and those that a recovery has separated from it.",
             |api, _| answer(&api.cluster.recovery().status().await?);
         POST "/peers/ID/continue" Admin Pinfold Holders "Restarts this board, whose id is ID, as a cluster of one; JSON with your `password` and the name of each missing `board`.",
@@ -41,7 +47,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.placement().start_scrub().await);
         GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
             |api, _| answer(&api.cluster.membership().invitations()?);
-        POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well, and with `closed=true` that opens no page.",
+        POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`, `zone`, `no-vote`; `token=true` returns the token as well, and with `closed=true` that opens no page.",
             |api, call| api.invite(&call).await;
         DELETE "/invitations/ID" Owner Pinfold Holders "Withdraws an invitation.",
             |api, call| api.withdraw(&call).await;

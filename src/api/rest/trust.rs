@@ -6,6 +6,8 @@ use super::{answer, no_content, switch, Rest, RestCall};
 use crate::http::Response;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::duration;
+use pinfold_cluster::parse_zone;
+use pinfold_state::topology::BoardPlace;
 use std::time::Duration;
 
 /// How long an invitation is open, unless it is said.
@@ -18,13 +20,17 @@ impl Rest {
         });
         let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"));
         let (boards, life, witness) = (boards?, life?, switch(call, "witness")?);
+        let zone = call.query.get("zone").map(parse_zone).transpose()?.unwrap_or_default();
+        let place = BoardPlace { zone, no_vote: switch(call, "no-vote")? };
         if !switch(call, "token")? {
-            return answer(&self.cluster.membership().invite(&call.principal, boards, life, witness).await?);
+            return answer(
+                &self.cluster.membership().invite(&call.principal, boards, life, witness, &place).await?,
+            );
         }
         // Before there is an invitation that nobody could use.
         let hosts = self.may_show_token(call).await?;
         answer(&self.with_token(
-            self.cluster.membership().invite(&call.principal, boards, life, witness).await?,
+            self.cluster.membership().invite(&call.principal, boards, life, witness, &place).await?,
             hosts,
         )?)
     }

@@ -13,6 +13,7 @@ mod pin;
 mod public;
 mod status;
 mod worker;
+mod zones;
 
 pub use accounts::{
     AuditRecord, BoardPage, CertificateFingerprints, FailedLogins, OpenListener, PageAddresses, Role,
@@ -32,6 +33,7 @@ pub use pin::{type_name, PinJson, PinMode, PinRequestJson, PinType, PIN_TYPES};
 pub use public::{PublicBoard, PublicScope, PublicStatus, FOLLOW_KEY, PUBLIC_KEY};
 pub use status::{GlobalPinInfo, PinInfo, StatusFilter, TrackerStatus};
 pub use worker::{WorkerState, WorkerStatus};
+pub use zones::{has_local_majority, ZoneLimit, HOME_ZONE};
 
 use serde::{Deserialize, Serialize};
 

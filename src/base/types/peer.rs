@@ -118,6 +118,12 @@ pub struct MemberHealth {
     /// Whether it votes by now; a witness begins as one that does not, like everybody.
     #[serde(default)]
     pub votes: bool,
+    /// Whether it was told not to vote.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_vote: bool,
+    /// Empty while all boards are in the zone `home`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub zone: String,
     /// Whether it answers this peer.
     pub connected: bool,
     /// When it last did; not there while it does, or when it never did since this peer started.
@@ -200,6 +206,14 @@ pub struct InvitationInfo {
     /// Who created it, if they had logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The zone of the boards that come; empty for `home`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_vote: bool,
+    /// When it is made: what these boards will mean for the majority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! `GET /health/content` puts the copies of all pins together, and tells how full the stores are that hold them. The look
 //! over the pins ends after a while, and the answer says so: it is for a person who waits.
 
+use super::zones::{SpreadCheck, ZoneBacklog};
 use super::HealthService;
 use crate::placement::copies::{CopyCounts, CopyVerdict, StoreOf};
 use crate::{BoardScrub, Principal};
@@ -9,7 +10,7 @@ use futures::StreamExt;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
-use pinfold_state::{Member, Pin};
+use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -72,6 +73,12 @@ pub struct ContentHealth {
     /// Those with several copies on one machine.
     #[serde(default)]
     pub colocated: PinTally,
+    /// What has a copy, but not yet in all the zones that it can be in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone_backlog: Option<ZoneBacklog>,
+    /// In a cluster whose tags differ and that has no zones: how many pins are in fewer groups than they can be.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ungrouped: Option<u64>,
     /// Those that nobody has, although all holders have tried for a day; they are among the lost or the awaited, too.
     #[serde(default)]
     pub failed: NamedPinTally,
@@ -97,12 +104,6 @@ impl ContentHealth {
             CopyVerdict::Lost => self.lost.add(cid),
         }
     }
-}
-
-/// Whether two holders of a pin run on one machine.
-fn is_colocated(pin: &Pin, machines: &[(u64, Member)]) -> bool {
-    let used = machines.iter().filter(|(_, member)| member.is_to_hold(pin)).map(|(machine, _)| machine);
-    used.clone().enumerate().any(|(n, machine)| used.clone().take(n).any(|earlier| earlier == machine))
 }
 
 /// Whether a pin that no holder has will hardly ever be had, as far as its holders have tried.
@@ -153,10 +154,9 @@ impl HealthService {
     /// Counts the pins that lack copies; whether that came to its end.
     async fn look_at_copies(&self, health: &mut ContentHealth) -> Result<bool> {
         let until = Instant::now() + LOOK;
-        let members = self.local.consensus.members().into_iter();
-        let machines: Arc<[(u64, Member)]> =
-            members.map(|member| (self.metrics.machine_of(&member.peer_id), member)).collect();
-        let facts = move |pin: &Pin| Some((pin.cid, pin.timestamp, is_colocated(pin, &machines)));
+        let check = Arc::new(SpreadCheck::new(self));
+        health.ungrouped = check.goes_by_tags().then_some(0);
+        let facts = move |pin: &Pin| Some((pin.cid, pin.timestamp, check.of(pin)));
         let mut pages = self.pins.pins_with_copies(facts).await?;
         loop {
             let rest = until.saturating_duration_since(Instant::now());
@@ -167,8 +167,14 @@ impl HealthService {
             let Some(page) = page.transpose()? else { return Ok(true) };
             let awaited = page.iter().filter(|(_, copies)| copies.judge() == CopyVerdict::Awaited);
             let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
-            for ((cid, made, colocated), copies) in page {
-                if colocated {
+            let behind = page
+                .iter()
+                .filter(|((.., spread), copies)| copies.there > 0 && copies.zones < spread.possible_zones);
+            self.add_to_backlog(&mut health.zone_backlog, behind.map(|((cid, ..), _)| *cid).collect())
+                .await?;
+            for ((cid, made, spread), copies) in page {
+                health.ungrouped = health.ungrouped.map(|count| count + u64::from(spread.is_ungrouped));
+                if spread.is_colocated {
                     health.colocated.add(&cid);
                 }
                 let age = u64::try_from(Timestamp::now().secs - made.secs).unwrap_or(0);

@@ -5,6 +5,7 @@
 //! | `ping`, `alerts` | this peer's sign of life; members that have fallen silent |
 //! | `peers` | who the members are, and who is connected to whom |
 //! | `content`, `recent`, `at_risk` | whether content has its copies; which files lack some |
+//! | `zones` | whether the copies are spread, and how long that will take |
 //! | `overview` | all of that, in sentences |
 
 mod alerts;
@@ -14,6 +15,7 @@ pub(crate) mod overview;
 pub(crate) mod peers;
 mod ping;
 mod recent;
+mod zones;
 
 use crate::files::FileService;
 use crate::local::LocalPeer;
@@ -37,6 +39,7 @@ pub struct HealthService {
     naming: Arc<NameService>,
     recovery: Arc<RecoveryService>,
     last_look: smol::lock::Mutex<Option<recent::CachedSurvey>>,
+    store_sample: parking_lot::Mutex<Option<zones::StoreSample>>,
 }
 
 impl HealthService {
@@ -61,6 +64,7 @@ impl HealthService {
             naming: naming.clone(),
             recovery: recovery.clone(),
             last_look: Default::default(),
+            store_sample: Default::default(),
         })
     }
 

@@ -6,7 +6,7 @@ use crate::{ContentHealth, Principal};
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::types::{ConsensusHealth, MemberHealth};
+use pinfold_base::types::{has_local_majority, ConsensusHealth, MemberHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -53,6 +53,12 @@ pub enum ProblemKind {
     Name,
     /// A recovery has separated a running board from this one.
     Separated,
+    /// Content that is not in all zones yet.
+    Backlog,
+    /// Content in fewer groups than its boards' tags allow.
+    Ungrouped,
+    /// No zone has a majority of its own.
+    Votes,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -104,7 +110,12 @@ impl HealthService {
             self.probed_health(),
             self.recovery.separated()
         );
-        let mut overview = Overview::of(health, content?);
+        let mut content = content?;
+        match &mut content.zone_backlog {
+            Some(backlog) => backlog.seconds_left = self.seconds_for(backlog.bytes).await,
+            None => *self.store_sample.lock() = None,
+        }
+        let mut overview = Overview::of(health, content);
         overview.attention.splice(..0, separated?.into_iter().map(separation));
         for (peer, its, others) in wrong_clocks {
             let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
@@ -315,6 +326,31 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         );
         add(ProblemKind::Logins, &member.peer, what, "doctor");
     }
+    if let Some(backlog) = &content.zone_backlog {
+        let holders = health.members.iter().filter(|member| member.role != "witness");
+        add(
+            ProblemKind::Backlog,
+            "",
+            backlog.sentence(BTreeSet::from_iter(holders.map(|member| &member.zone)).len()),
+            "peers limit",
+        );
+    }
+    if let Some(count @ 1..) = content.ungrouped {
+        add(
+            ProblemKind::Ungrouped,
+            "",
+            format!("{} with several copies in one group of boards, and none in another", things(count)),
+            "rebalance",
+        );
+    }
+    let voters = Vec::from_iter(
+        health.members.iter().filter(|member| member.votes).map(|member| member.zone.as_str()),
+    );
+    if !has_local_majority(&voters) {
+        let what = "no zone has more than half of the votes, so changes wait for the line and stop while it is down: \
+            take the vote from a far board, or add a board at home";
+        add(ProblemKind::Votes, "", what.into(), "peers vote BOARD off");
+    }
     match health.members.len() {
         1 => add(
             ProblemKind::Few,
@@ -322,7 +358,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
             "only one board holds everything: a second one would keep a copy".into(),
             "invite",
         ),
-        2 => {
+        _ if health.members.iter().filter(|member| !member.no_vote).count() == 2 => {
             let what = "with two boards, nothing can be added while one is off: add a third, even one that only votes";
             add(ProblemKind::Few, "", what.into(), "invite --witness");
         }

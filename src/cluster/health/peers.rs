@@ -124,7 +124,11 @@ impl HealthService {
     pub fn consensus_health(&self) -> ConsensusHealth {
         let status = self.local.consensus.status();
         let consensus = &self.local.consensus;
+        let topology = self.local.topology();
+        let has_zones = self.local.member_ids().iter().any(|peer| !topology.of(peer).zone.is_empty());
         let member = |m: Member| MemberHealth {
+            zone: if has_zones { topology.of(&m.peer_id).zone_name().into() } else { String::new() },
+            no_vote: topology.of(&m.peer_id).no_vote,
             connected: consensus.answers(&m),
             silent_since: consensus.silent_since(&m),
             certificate_ends: self.metrics.certificate_ends(&m.peer_id),

@@ -19,6 +19,7 @@ use pinfold_net::rpc::Rpc;
 use pinfold_net::{HostKeys, Key};
 use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
+use pinfold_state::topology::Topology;
 use pinfold_state::{came_as_witness, invitations, version, Member};
 use pinfold_tracker::Tracker;
 use std::sync::Arc;
@@ -80,6 +81,11 @@ impl LocalPeer {
 
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
+    }
+
+    /// A state that cannot be read stops the peer, so that counts as having no zones here.
+    pub(crate) fn topology(&self) -> Topology {
+        Topology::read(&*self.state).unwrap_or_default()
     }
 
     pub(crate) fn member_ids(&self) -> Vec<PeerId> {

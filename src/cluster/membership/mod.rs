@@ -6,6 +6,7 @@
 //! | `trust`, `content_key` | invitations, the cluster's secret, and the key that witnesses do not get |
 //! | `leave`, `removal` | the ways out, once the peer's copies are handed over |
 //! | `addresses`, `address_lookup` | where the members are |
+//! | `zones` | their zones and votes |
 //! | `version` | negotiating the cluster version |
 
 mod address_lookup;
@@ -18,6 +19,7 @@ mod removal;
 pub(crate) mod trust;
 mod version;
 pub(crate) mod witness;
+pub(crate) mod zones;
 
 use crate::accounts::users::AccountService;
 use crate::local::LocalPeer;

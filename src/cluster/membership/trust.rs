@@ -20,6 +20,7 @@ use pinfold_raft::{Consensus, WeakConsensus};
 use pinfold_state::codec::cut;
 use pinfold_state::roster::{Author, RosterChange};
 use pinfold_state::store::StateStore;
+use pinfold_state::topology::{BoardPlace, PlaceOf, Topology, TopologyChange};
 use pinfold_state::{
     invitations, membership_key, version, AdmittedGuest, Command, Invitation, Member, TrustChange,
 };
@@ -74,6 +75,17 @@ impl JoinHandler {
         let name = cut(&asks.name, Member::MAX_NAME);
         let came = AdmittedGuest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
         consensus.propose(Command::Trust(TrustChange::Admit(invitation, came))).await?;
+        let topology = Topology::read(&*self.state)?;
+        let place = topology.place(&PlaceOf::Invitation(invitation));
+        // A member that comes again for a new secret stays where it is.
+        if topology.of(&guest) != place && !self.is_member(&guest) {
+            consensus
+                .propose(Command::Topology(TopologyChange::place(
+                    PlaceOf::Board(guest.to_bytes()),
+                    place.clone(),
+                )))
+                .await?;
+        }
         log::info!(target: "cluster", "{name} ({guest}) joins with invitation {invitation:016x}");
         Ok(GuestReply { cluster_id: consensus.status().cluster_id, secret })
     }
@@ -116,12 +128,14 @@ impl MembershipService {
         boards: u32,
         life: Duration,
         witness: bool,
+        place: &BoardPlace,
     ) -> Result<types::InvitationInfo> {
         let secret = self.local.secret()?;
         by.check_admin("invite boards")?;
         if life.is_zero() || life > MAX_LIFE {
             return Err(Error::invalid("an invitation must be valid for between a second and a year"));
         }
+        self.check_guests(place, witness)?;
         let made = Timestamp::now().trunc();
         let new = Invitation {
             id: random::id()?,
@@ -132,12 +146,14 @@ impl MembershipService {
             guests: Vec::new(),
         };
         self.local.consensus.propose(Command::Trust(TrustChange::Invite(new.clone()))).await?;
+        self.place_guests(&new, place).await?;
         log::info!(target: "cluster", "invitation {:016x} is open for {boards} board(s)", new.id);
         if self.local.has_roles() {
             self.note_inviter(by, new.id).await?;
         }
         AuditLog(&self.local).record(by, &format!("created the invitation {:016x}", new.id)).await;
-        Ok(self.shown(&new, &secret))
+        let warning = self.majority_warning(place, boards as usize).map(String::from);
+        Ok(types::InvitationInfo { warning, ..self.shown(&new, &secret) })
     }
 
     async fn note_inviter(&self, by: &Principal, invitation: u64) -> Result<()> {
@@ -168,7 +184,12 @@ impl MembershipService {
     }
 
     fn shown(&self, known: &Invitation, secret: &Key) -> types::InvitationInfo {
+        let BoardPlace { zone, no_vote } =
+            self.local.topology().place(&PlaceOf::Invitation(known.id)).clone();
         types::InvitationInfo {
+            zone,
+            no_vote,
+            warning: None,
             id: format!("{:016x}", known.id),
             cluster: format!("{:016x}", self.local.consensus.status().cluster_id),
             made: known.made,

@@ -1,13 +1,15 @@
-//! What placement knows about a member besides its metrics: which machine it runs on, and whether it is full.
+//! What placement knows about a member besides its metrics: its failure domain, and whether it is full.
 //!
 //! A machine is identified by the kernel's boot id. Unlike /etc/machine-id, it differs between cards written from one
 //! image, and containers share it with their host. Where it is wrong, as for virtual machines on one host, the tag
 //! `machine` in `informer.tags` takes its place.
 
 use super::MetricsService;
-use crate::monitor::machine_id;
+use crate::monitor::{machine_id, Monitor};
 use crate::MetricSource;
 use libp2p::PeerId;
+use pinfold_allocator::domain::FailureDomain;
+use pinfold_state::topology::Topology;
 use std::sync::LazyLock;
 
 const MACHINE_TAG: &str = "machine";
@@ -15,11 +17,27 @@ const MACHINE_TAG: &str = "machine";
 static BOOT_ID: LazyLock<Option<String>> =
     LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok());
 
+pub(super) fn domain_of(monitor: &Monitor, topology: &Topology, peer: &PeerId) -> FailureDomain {
+    let zone = &topology.of(peer).zone;
+    FailureDomain {
+        zone: if zone.is_empty() { 0 } else { machine_id(zone.as_bytes()) },
+        machine: monitor.machine(peer),
+    }
+}
+
 impl MetricsService {
-    /// A number that is equal for peers on one machine. A peer that has not reported its machine, such as one before
-    /// 0.12, counts as a machine of its own. It may change when the machine restarts, so it is not to be stored.
-    pub fn machine_of(&self, peer: &PeerId) -> u64 {
-        self.readings.lock().machine(peer)
+    /// Tells where peers run. One that has not reported its machine, such as one before 0.12, counts as a machine of its
+    /// own. That may change when the machine restarts, so it is not to be stored.
+    pub(crate) fn domains(&self) -> impl Fn(&PeerId) -> FailureDomain + '_ {
+        let topology = self.local.topology();
+        move |peer| domain_of(&self.readings.lock(), &topology, peer)
+    }
+
+    /// The holders in zones of which no board is alive.
+    pub(crate) fn cut_off(&self) -> Vec<PeerId> {
+        let domain = self.domains();
+        let live = Vec::from_iter(self.alive().iter().map(&domain));
+        self.local.holder_ids().into_iter().filter(|peer| domain(peer).is_cut_off(&live)).collect()
     }
 
     /// Whether a member last reported that it has no free space.

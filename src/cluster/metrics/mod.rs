@@ -15,6 +15,7 @@ mod informers;
 mod machines;
 mod readiness;
 mod swarm;
+mod zone_map;
 
 pub(crate) use informers::SHORTEST_PAUSE;
 pub use informers::{Informer, MetricSource};
@@ -96,6 +97,7 @@ impl MetricsService {
             workers.start(broadcast::InitialSender::new(self)),
             workers.start(duplicate_ids::DuplicateCheck::new(self)),
             workers.start(readiness::FullLeaderCheck(self.clone())),
+            workers.start(zone_map::ZoneMapUpdater::new(self)),
         ];
         for informer in &settings.informers {
             tasks.push(workers.start(informers::MetricReporter::new(self, informer.clone())));

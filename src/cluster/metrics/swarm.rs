@@ -103,6 +103,8 @@ impl Worker for SwarmConnector {
     }
 
     async fn work(&mut self) -> Result<()> {
+        // Before a new node is asked for anything.
+        self.service.update_zone_map();
         let connected = self.service.connect_swarm().await;
         let all = connected == Ok(true);
         self.pause = if all { SWARM_CALM } else { self.backoff.pause() };

@@ -36,6 +36,12 @@ impl Liveness {
         Liveness { ping_ttl: ms(ping_ttl), grace: ms(grace), stall: ms(stall), began: None, looked: 0 }
     }
 
+    /// The same watch with at least this much grace.
+    #[must_use]
+    pub fn with_grace(&self, grace: Duration) -> Liveness {
+        Liveness { grace: self.grace.max(grace.as_millis() as u64), ..self.clone() }
+    }
+
     /// The watch ends: somebody else leads.
     pub fn rest(&mut self) {
         self.began = None;

@@ -105,6 +105,9 @@ fn is_told(concern: ProblemKind) -> bool {
         | ProblemKind::Page
         | ProblemKind::Name
         | ProblemKind::Separated
+        | ProblemKind::Backlog
+        | ProblemKind::Ungrouped
+        | ProblemKind::Votes
         | ProblemKind::Other => false,
     }
 }
@@ -170,6 +173,9 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | ProblemKind::Page
         | ProblemKind::Name
         | ProblemKind::Separated
+        | ProblemKind::Backlog
+        | ProblemKind::Ungrouped
+        | ProblemKind::Votes
         | ProblemKind::Other => return None,
     };
     Some(Notice::new(concern, NoticeState::Over, board, what, own("overview")))

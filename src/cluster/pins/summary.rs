@@ -8,9 +8,12 @@ use super::PinService;
 use crate::placement::copies::{CopyCounts, CopyVerdict};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
+use pinfold_allocator::domain::{self, FailureDomain};
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_state::{Member, Pin};
+use pinfold_tracker::TrackerStatus;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -64,8 +67,15 @@ struct UnresolvedPin<T> {
     key: Vec<u8>,
     made: T,
     fewest: i32,
+    pinned_at: Timestamp,
     /// Their places in the list of all members.
     holders: Vec<usize>,
+}
+
+struct HolderSite {
+    domain: FailureDomain,
+    /// In seconds since 1970. A silent holder cannot have what was pinned later.
+    last_heard: i64,
 }
 
 impl PinService {
@@ -90,34 +100,61 @@ impl PinService {
     ) -> Result<BoxStream<'static, Result<Vec<(T, CopyCounts)>>>> {
         let peers = self.rows_of_each().await?;
         let members: Arc<[Member]> = peers.iter().map(|rows| rows.member.clone()).collect();
+        let domain = self.metrics.domains();
+        let started = Timestamp::now().secs - (self.metrics.readings.now_ms() / 1_000) as i64;
+        let sites = Vec::from_iter(members.iter().map(|member| HolderSite {
+            domain: domain(&member.peer_id),
+            last_heard: match self.local.consensus.silent_since(member) {
+                Some(since) => since.secs,
+                None if self.local.consensus.answers(member) => Timestamp::now().secs,
+                None => started,
+            },
+        }));
         let pages = self.local.pages_of_pins(PAGE, move |pins| {
             let open = |pin: &Pin| {
                 let made = make(pin)?;
                 let holders = members.iter().enumerate().filter(|(_, member)| member.is_to_hold(pin));
                 let holders = holders.map(|(place, _)| place).collect();
-                Some(UnresolvedPin { key: pin.cid.to_bytes(), made, fewest: pin.replication_min, holders })
+                Some(UnresolvedPin {
+                    key: pin.cid.to_bytes(),
+                    made,
+                    fewest: pin.replication_min,
+                    pinned_at: pin.timestamp,
+                    holders,
+                })
             };
             pins.iter().filter_map(open).collect::<Vec<_>>()
         });
-        let counted = stream::unfold((pages, peers), |(mut pages, mut peers)| async move {
+        let counted = stream::unfold((pages, peers, sites), |(mut pages, mut peers, sites)| async move {
             let page = match pages.next().await? {
-                Ok(page) => Ok(count(page, &mut peers).await),
+                Ok(page) => Ok(count(page, &mut peers, &sites).await),
                 Err(error) => Err(error),
             };
-            Some((page, (pages, peers)))
+            Some((page, (pages, peers, sites)))
         });
         Ok(counted.boxed())
     }
 }
 
-async fn count<T>(page: Vec<UnresolvedPin<T>>, peers: &mut [PeerRows]) -> Vec<(T, CopyCounts)> {
+async fn count<T>(
+    page: Vec<UnresolvedPin<T>>,
+    peers: &mut [PeerRows],
+    sites: &[HolderSite],
+) -> Vec<(T, CopyCounts)> {
     let mut counted = Vec::with_capacity(page.len());
     for pin in page {
         let mut reported = Vec::with_capacity(pin.holders.len());
-        for place in pin.holders {
-            reported.push(peers[place].status_of(&pin.key).await);
+        for place in &pin.holders {
+            reported.push(peers[*place].status_of(&pin.key).await);
         }
-        counted.push((pin.made, CopyCounts::of(pin.fewest, reported)));
+        let may_have = pin.holders.iter().zip(&reported).filter(|(place, holder)| match holder.status {
+            TrackerStatus::ClusterError => pin.pinned_at.secs < sites[**place].last_heard,
+            status => matches!(status, TrackerStatus::Pinned | TrackerStatus::Sharded),
+        });
+        let zones = domain::zones(may_have.map(|(place, _)| sites[*place].domain));
+        let mut copies = CopyCounts::of(pin.fewest, reported);
+        copies.zones = zones;
+        counted.push((pin.made, copies));
     }
     counted
 }
@@ -126,7 +163,6 @@ async fn count<T>(page: Vec<UnresolvedPin<T>>, peers: &mut [PeerRows]) -> Vec<(T
 mod tests {
     use super::*;
     use crate::placement::copies::HolderStatus;
-    use pinfold_tracker::TrackerStatus;
 
     #[test]
     fn a_pin_stands_as_its_copies_do() {

@@ -57,6 +57,8 @@ pub(crate) struct CopyCounts {
     pub(crate) silent: usize,
     /// Those that have tried so often that people should know.
     pub(crate) given_up: usize,
+    /// In how many zones holders have it, or may have fetched it before they fell silent. Only a survey of all pins counts them.
+    pub(crate) zones: usize,
     /// How many it should have at least; `None`: one on every peer.
     pub(crate) fewest: Option<usize>,
 }

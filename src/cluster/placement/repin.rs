@@ -17,7 +17,7 @@
 //! ```
 //!
 //! A pass runs when something has changed (a peer is gone, back, leaving, full, no member any more; a pin has too many
-//! or too few holders), while copies are on their way or being verified, and now and then while something is amiss; with everybody there it does not run at all. Memory
+//! or too few holders), while copies are on their way or being verified, and now and then while something is amiss; with everybody there and one zone it does not run at all. Memory
 //! is one page of pins. It must never: propose a move that changes nothing, move a pin that is everywhere, take away
 //! the last holder, or decide by a wall clock.
 
@@ -50,8 +50,9 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 pub(crate) use pass::PassWalk;
 use pass::{MovablePin, PassReport, PassScheduler};
+use pinfold_allocator::domain::Spread;
 use pinfold_allocator::guard::CopyEvidence;
-use pinfold_allocator::repin::HolderState;
+use pinfold_allocator::repin::{CandidatePool, HolderState};
 use pinfold_allocator::verification::Verifications;
 use pinfold_allocator::Candidate;
 use pinfold_base::error::Result;
@@ -71,6 +72,8 @@ const LONGEST_TICK: Duration = Duration::from_secs(1);
 const SHORTEST_TICK: Duration = Duration::from_millis(50);
 /// A leader that has not looked for this long (or a ping's interval, if that is longer) was not watching.
 const STALL: Duration = Duration::from_secs(3);
+/// How long a whole zone may be away before its copies are made elsewhere.
+const ZONE_GRACE: Duration = Duration::from_secs(12 * 3_600);
 /// A peer with less free space than this cannot be expected to store the next block.
 const NO_ROOM: u64 = 1 << 20;
 /// The leader looks at changed pins at most this often, so that a busy writer does not wake it for each.
@@ -123,6 +126,8 @@ pub(crate) struct RepinState {
     verifier: verifier::Verifier,
     view: Mutex<Option<ClusterView>>,
     gone: Mutex<FormerMembers>,
+    /// Peers that were gone, until they have their share of the spread again.
+    returning: Mutex<BTreeSet<PeerId>>,
     /// Whether this peer is drained, and where that is remembered.
     drained: AtomicBool,
     drained_file: PathBuf,
@@ -147,6 +152,7 @@ impl RepinState {
             verifier: verifier::Verifier::default(),
             view: Mutex::default(),
             gone: Mutex::default(),
+            returning: Mutex::default(),
             drained: AtomicBool::new(drained_file.exists()),
             drained_file,
         }
@@ -209,11 +215,21 @@ struct ClusterView {
     /// Whether the dead are replaced.
     repin: bool,
     candidates: Vec<Candidate>,
+    /// The live peers that are no candidates.
+    closed: Vec<Candidate>,
+    /// The candidates that were gone, where tags differ.
+    returned: Vec<PeerId>,
     /// The live peers that have [`NO_ROOM`].
     full: Vec<PeerId>,
 }
 
 impl ClusterView {
+    fn pool(&self, costs: Vec<i64>) -> CandidatePool {
+        CandidatePool::new(self.candidates.clone(), costs)
+            .with_closed(self.closed.clone())
+            .with_returned(self.returned.clone())
+    }
+
     fn of(&self, peer: &PeerId) -> HolderState {
         self.holder_state.get(peer).copied().unwrap_or(self.stranger)
     }
@@ -272,12 +288,15 @@ impl PlacementService {
         let now = readings.now_ms();
         let mut state = BTreeMap::new();
         let mut full = Vec::new();
+        let cut_off = self.metrics.cut_off();
         {
             let monitor = readings.lock();
             // A witness is none here: what is allocated to it (by an older wish) is to be somewhere else.
             for peer in self.local.holder_ids() {
                 let presence = if peer == self.local.me {
                     Presence::Live
+                } else if cut_off.contains(&peer) {
+                    liveness.with_grace(ZONE_GRACE).presence(monitor.valid_until(PING, &peer))
                 } else {
                     liveness.presence(monitor.valid_until(PING, &peer))
                 };
@@ -312,10 +331,15 @@ impl PlacementService {
             }
         }
         let live = |c: &Candidate| state.get(&c.peer) == Some(&HolderState::Live);
-        let candidates = self.metrics.candidates().into_iter().filter(live).collect();
+        let candidates = Vec::from_iter(self.metrics.candidates().into_iter().filter(live));
+        let is_candidate = |peer: &PeerId| candidates.iter().any(|c| c.peer == *peer);
+        let closed = state.iter().filter(|(peer, is)| **is == HolderState::Live && !is_candidate(peer));
+        let closed = self.metrics.without_metrics(closed.map(|(peer, _)| *peer).collect());
         let repin = settings.repin;
+        let mut returned = Vec::from_iter(self.repin.returning.lock().iter().copied().filter(is_candidate));
+        returned.retain(|_| repin && Spread::of(candidates.iter()).has_groups());
         let stranger = if repin { HolderState::Expelled } else { HolderState::Gone };
-        ClusterView { holder_state: Arc::new(state), stranger, repin, candidates, full }
+        ClusterView { holder_state: Arc::new(state), stranger, repin, candidates, closed, returned, full }
     }
 }
 
@@ -323,6 +347,12 @@ impl PlacementService {
 const CALL: Duration = crate::PEER_TIMEOUT;
 
 impl RepinState {
+    fn note_outages(&self, view: &ClusterView) {
+        let mut returning = self.returning.lock();
+        returning.retain(|peer| view.holder_state.contains_key(peer));
+        returning.extend(view.holder_state.keys().filter(|peer| view.of(peer) == HolderState::Gone));
+    }
+
     fn begin_pass(&self) -> u64 {
         self.begun.fetch_add(1, Ordering::SeqCst) + 1
     }
@@ -402,6 +432,7 @@ impl Worker for Repinner {
         let anew = self.liveness.look(metrics.readings.now_ms());
         let view = service.view(&self.liveness);
         *shared.view.lock() = Some(view.clone());
+        shared.note_outages(&view);
         shared.verifications.lock().observe_leaving(view.leaving());
         let is_miscounted = shared.miscounted.load(Ordering::SeqCst) && self.passes.has_rested();
         let is_urgent = anew || self.is_asked || is_miscounted;

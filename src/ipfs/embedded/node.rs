@@ -53,6 +53,10 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn session(&self) -> Box<dyn FetchSession>;
     /// These blocks are here now.
     fn notify(&self, cids: &[Cid]);
+    /// Whether a fetch may just be waiting for its turn on a slow line.
+    fn is_backlogged(&self) -> bool {
+        false
+    }
 }
 
 /// A group of fetches. Waits until the block comes; the caller sets the limit; dropping a fetch cancels it.
@@ -68,6 +72,10 @@ pub trait FetchSession: Send + Sync {
 }
 
 impl Exchange for bitswap::Bitswap {
+    fn is_backlogged(&self) -> bool {
+        bitswap::Bitswap::is_backlogged(self)
+    }
+
     fn session(&self) -> Box<dyn FetchSession> {
         Box::new(bitswap::Bitswap::session(self))
     }
@@ -289,6 +297,7 @@ impl Node {
             match next {
                 Ok(None) => return Ok(()),
                 Ok(Some(block)) => arrived.push(block?),
+                Err(_) if self.exchange.is_backlogged() => continue,
                 Err(_) => return Err(self.nobody_has(session, &root, wanted.iter().next().unwrap_or(&root))),
             }
             while let Some(Some(block)) = fetching.next().now_or_never() {

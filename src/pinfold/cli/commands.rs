@@ -211,6 +211,8 @@ commands! {
         boards: Option<u32> = Flag::value("boards", &["n"], "N", "how many boards may join").or("1"),
         life: Option<String> = Flag::value("for", &[], "TIME", "how long the token is valid: 1h, 7d").or("24h"),
         witness: bool = Flag::switch("witness", &[], "for witnesses only"),
+        zone: Option<String> = Flag::value("zone", &[], "NAME", "the boards are in another house, of this name").or("home"),
+        no_vote: bool = Flag::switch("no-vote", &[], "the boards keep copies and never vote"),
         closed: bool = Flag::switch("closed", &[], "the boards that join keep their pages closed"),
         [what: Vec<String>]
     }
@@ -500,6 +502,33 @@ commands! {
         stolen: bool = Flag::switch("stolen", &[], "it was stolen: remove it immediately and change the cluster's \
             secret"),
         [what: Option<String>]
+    }
+
+    PeersZone = command("zone", Programs::P, CommandSide::Client, "Says which house a board is in")
+        .args("<board> <zone>", 2, 2)
+        .completed_by(Values::Peer)
+        .details(
+            "Boards are in the zone `home` unless they are given another. Copies go to as many zones as possible, an \
+             upload waits only for its own zone, and the leader is in the zone with the most voters.",
+        ) => {
+        [words: Vec<String>]
+    }
+
+    PeersVote = command("vote", Programs::P, CommandSide::Client, "Gives a board a vote, or takes it away")
+        .args("<board> <on|off>", 2, 2)
+        .completed_by(Values::Peer)
+        .details(
+            "A board without a vote keeps its copies, but no change waits for it. So the others keep working while it \
+             is out of reach, and it cannot stand in for one of them.",
+        ) => {
+        [words: Vec<String>]
+    }
+
+    PeersLimit = command("limit", Programs::P, CommandSide::Client, "Shows or limits how fast content moves between zones")
+        .args("[RATE | off]", 0, 1)
+        .details("The rate is per second, such as 2Mbit or 250kB. It applies to boards with the embedded IPFS node.") => {
+        except: Option<String> = Flag::value("except", &[], "HOURS", "no limit during these hours of your time zone: 22:00-06:00"),
+        [rate: Option<String>]
     }
 
     ChangeSecret = command("change-secret", Programs::P, CommandSide::Client, "Changes the cluster's secret while it runs")

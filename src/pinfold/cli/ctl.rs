@@ -9,7 +9,7 @@ use super::failure::{Failure, Outcome};
 use super::output::{Encoding, Output};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, WaitOptions};
-use super::{add, at_risk, dot, get, import, moves, overview, restore, scrub, share, text, versions};
+use super::{add, at_risk, dot, get, import, moves, overview, restore, scrub, share, text, versions, zones};
 use hyper::Method;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::clock::Timestamp;
@@ -59,6 +59,9 @@ impl Ctl<'_> {
             Parsed::ChangeSecret(_) => {
                 self.change_keys(|| self.client.call(&Method::POST, "/secret").map(drop))
             }
+            Parsed::PeersZone(args) => zones::zone(self, &args.words),
+            Parsed::PeersVote(args) => zones::vote(self, &args.words),
+            Parsed::PeersLimit(args) => zones::limit(self, &args),
             Parsed::Drain(args) => moves::drain(self, &args),
             Parsed::Rebalance(args) => moves::rebalance(self, &args),
             Parsed::Scrub(args) => scrub::run(self, &args),

@@ -21,6 +21,8 @@ pub(super) fn run(folder: &PeerFolder, args: &commands::Invite, encoding: Encodi
                 life: args.life.clone(),
                 witness: args.witness,
                 closed: args.closed,
+                zone: args.zone.clone(),
+                no_vote: args.no_vote,
             };
             let invited = daemon::invite(folder, &wanted)?;
             writeln!(out, "{}", invited.token)?;
@@ -48,9 +50,11 @@ fn text(known: &InvitationInfo) -> String {
     let (free, until) =
         (known.boards as usize - known.guests.len().min(known.boards as usize), known.until.plain());
     let kind = if known.witness { "witness(es)" } else { "board(s)" };
+    let zone = if known.zone.is_empty() { String::new() } else { format!(" in {}", plain(&known.zone)) };
+    let vote = if known.no_vote { " without a vote" } else { "" };
     let by = author(known.by.as_deref());
     let mut words = match known.open {
-        true => format!("{} | open for {free} {kind} until {until}{by}\n", plain(&known.id)),
+        true => format!("{} | open for {free} {kind}{zone}{vote} until {until}{by}\n", plain(&known.id)),
         false => format!("{} | ended{by}\n", plain(&known.id)),
     };
     for guest in &known.guests {
@@ -80,6 +84,9 @@ mod tests {
             witness: false,
             guests: vec![guest],
             by: None,
+            zone: String::new(),
+            no_vote: false,
+            warning: None,
             check: String::new(),
         };
         let words = text(&open);

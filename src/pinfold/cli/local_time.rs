@@ -6,7 +6,7 @@ use time::{OffsetDateTime, UtcOffset};
 const DAY: i64 = 86_400;
 
 /// Seconds ahead of UTC at a Unix time.
-fn offset(at: i64) -> i64 {
+pub(super) fn offset(at: i64) -> i64 {
     let offset =
         OffsetDateTime::from_unix_timestamp(at).ok().and_then(|at| UtcOffset::local_offset_at(at).ok());
     offset.map_or(0, |offset| offset.whole_seconds().into())

@@ -33,6 +33,7 @@ pub mod progress;
 pub mod table;
 pub mod text;
 pub mod wait;
+mod zones;
 
 mod add;
 mod archives;

@@ -43,12 +43,17 @@ pub(crate) fn text(all: &Overview) -> String {
         (false, Some(since)) => format!("silent since {}", since.plain()),
         (false, None) => "silent".to_owned(),
     };
+    let place = |member: &MemberHealth| {
+        let zone =
+            if member.zone.is_empty() { String::new() } else { format!(", zone {}", plain(&member.zone)) };
+        zone + if member.no_vote { ", no vote" } else { "" }
+    };
     let rows: Vec<[String; 4]> = boards
         .iter()
         .map(|member| {
             [
                 plain(member.label()).into_owned(),
-                state(member),
+                state(member) + &place(member),
                 room(member),
                 plain(&member.version).into_owned(),
             ]
@@ -79,6 +84,9 @@ pub(crate) fn text(all: &Overview) -> String {
     let kept = things(content.pins);
     out.push_str(&match (content.pins, short) {
         (0, _) => format!("\nNothing is kept yet: {}\n", own("add FILE")),
+        (_, 0) if content.zone_backlog.is_some() => {
+            format!("\n{kept}, not all of them in every zone yet: {}\n", own("ls"))
+        }
         (_, 0) => format!("\n{kept}, each with all its copies: {}\n", own("ls")),
         _ => format!("\n{kept}, {short} of them still missing copies: {}\n", own("ls")),
     });
@@ -100,6 +108,8 @@ mod tests {
 
     fn member(name: &str, connected: bool) -> MemberHealth {
         MemberHealth {
+            zone: String::new(),
+            no_vote: false,
             peer: format!("id-{name}"),
             peername: name.into(),
             raft_id: String::new(),

@@ -10,6 +10,10 @@ use pinfold_config::init::{self, InitOptions, PortChoice};
 use pinfold_config::{check_ports, Config, Env, InviteToken, JoinCredential, PeerFolder};
 use pinfold_state::store::recover::cluster_of;
 use pinfold_state::Invitation;
+use std::time::Duration;
+
+/// How long a peer that already has the secret tries to present its invitation.
+const PRESENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A folder that is ready to run.
 #[derive(Default)]
@@ -135,14 +139,26 @@ async fn destination(
         JoinCredential::Invitation { id, key } => (*id, key),
     };
     let own = known.map(|config| &config.cluster.secret);
-    // A service may be started with the token that it once came with.
-    if let Some(own) = own.filter(|own| own.psk().is_some_and(|own| Invitation::key(id, &own) == *key)) {
-        return Ok(to(own.clone()));
-    }
     let new = Config::default();
     let name = &known.unwrap_or(&new).cluster.peername;
     let member = known.filter(|config| is_of(folder, config, invite));
     let witness = fresh.witness || member.is_some_and(|config| config.consensus.witness);
+    // A service may be started with the token that it once came with.
+    if let Some(own) = own.filter(|own| own.psk().is_some_and(|own| Invitation::key(id, &own) == *key)) {
+        if member.is_none() {
+            // The secret lets it in, but only the invitation gives it a zone and a vote.
+            let identity = init::identity(folder, env)?.identity;
+            let witness = witness || known.is_some_and(|config| config.consensus.witness);
+            let presented = invite::come(invite, &identity, name, witness);
+            if let Err(error) =
+                pinfold_base::runtime::timeout(PRESENT_TIMEOUT, "an answer to the invitation", presented)
+                    .await
+            {
+                log::info!(target: "cluster", "{error}; joining with this peer's own secret, so the invitation's zone and vote do not apply");
+            }
+        }
+        return Ok(to(own.clone()));
+    }
     // Asking uses up the invitation, so whatever can fail on this machine must fail first.
     match known {
         Some(_) if member.is_some() => {}

@@ -38,6 +38,8 @@ pub struct InviteOptions {
     pub witness: bool,
     /// The boards that join keep their pages closed.
     pub closed: bool,
+    pub zone: Option<String>,
+    pub no_vote: bool,
 }
 
 /// A token, and what its owner should know of it.
@@ -72,6 +74,12 @@ pub fn invite(folder: &PeerFolder, wanted: &InviteOptions) -> Result<IssuedToken
     let health = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON);
     // A daemon from before an upgrade runs until it is started anew.
     let speaks = health.map_or(version::FIRST, |health| health.cluster_version);
+    if speaks < version::ZONES && (wanted.zone.is_some() || wanted.no_vote) {
+        return Err(Error::version(format!(
+            "--zone and --no-vote need pinfold {} on every board: upgrade them",
+            version::first_release(version::ZONES)
+        )));
+    }
     let secret = config.cluster.secret.psk();
     let (opener, cluster_id, mut notice) = match secret.filter(|_| speaks >= version::TRUST) {
         Some(secret) => open(folder, &config, wanted, &secret)?,
@@ -117,6 +125,12 @@ fn open(
         // As a number of seconds: what a person wrote may have blanks in it.
         query.push_str(&format!("&for={}s", duration(life)?.as_secs()));
     }
+    if let Some(zone) = &wanted.zone {
+        query.push_str(&format!("&zone={}", pinfold_base::input::percent::encode(zone.as_bytes())));
+    }
+    if wanted.no_vote {
+        query.push_str("&no-vote=true");
+    }
     let made: types::InvitationInfo = own::tell(folder, config, Method::POST, &query, ASK_DAEMON)?;
     let number = |text: &str| {
         let odd =
@@ -138,11 +152,12 @@ fn open(
         (many, true) => format!("{many} witnesses"),
         (many, false) => format!("{many} boards"),
     };
-    let notice = format!(
+    let mut notice = format!(
         "valid for {who} until {}; `{}` revokes it",
         made.until.plain(),
         command(folder.path(), &format!("invite rm {}", made.id))
     );
+    notice.extend(made.warning.map(|warning| format!("\n{warning}")));
     Ok((JoinCredential::Invitation { id, key }, cluster_id, notice))
 }
 

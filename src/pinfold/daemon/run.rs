@@ -485,7 +485,7 @@ impl RunningPeer {
         }
         let next = match (members.len(), self.state.count(Table::Pins)) {
             (1, 0) => "`pinfold add FILE` keeps a file, `pinfold invite` adds another board",
-            (2, _) => {
+(2, _) if self.cluster.health().consensus_health().members.iter().all(|member| !member.no_vote) => {
                 "with two boards, nothing can be added while one is off; a third helps, even one that only votes: \
                  `pinfold invite --witness`"
             }

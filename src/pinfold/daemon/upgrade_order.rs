@@ -115,6 +115,8 @@ mod tests {
     fn cluster(count: usize, away: &[&str]) -> ConsensusHealth {
         let names = ["a", "b", "c", "d", "e"];
         let member = |name: &&str| MemberHealth {
+            zone: String::new(),
+            no_vote: false,
             peer: (*name).into(),
             peername: format!("board {name}"),
             raft_id: String::new(),

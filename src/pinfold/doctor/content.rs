@@ -31,8 +31,29 @@ pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Find
         let graph = api.get("/health/graph").ok().and_then(|graph| serde_json::from_value(graph).ok());
         findings.extend(graph.as_ref().and_then(apart));
     }
+    findings.extend(zones(&health, at));
     findings.extend(health.scrubs.iter().filter_map(|board| disk(board, at)));
     findings.extend(health.stores.iter().filter_map(|store| room(store, at, &config.ipfs)));
+}
+
+fn zones(health: &ContentHealth, at: &str) -> Option<Finding> {
+    if let Some(backlog) = &health.zone_backlog {
+        let what = format!("{} file(s) are not in every zone yet", backlog.files);
+        return Some(Finding::warn("zones", what, format!("nothing, while that number falls; otherwise check the other zone's line and space: {at} overview")));
+    }
+    let what = match health.ungrouped? {
+        0 => "the boards' tags differ, but they are all in one zone".to_owned(),
+        count => format!(
+            "the boards' tags differ but their zones do not, and {count} pin(s) are not spread over the tags"
+        ),
+    };
+    Some(Finding::warn(
+        "zones",
+        what,
+        format!(
+            "if a board is in another house, keep it from slowing uploads down: {at} peers zone BOARD NAME"
+        ),
+    ))
 }
 
 /// Two boards whose IPFS nodes do not see each other.

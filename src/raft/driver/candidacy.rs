@@ -49,8 +49,10 @@ impl Driver {
         self.node.raft.become_follower(term, raft::INVALID_ID);
         let voters =
             self.members.iter().filter(|(id, member)| **id != leader && member.role == RaftRole::Voter);
-        // Whoever holds content leads before a witness.
-        let mut order: Vec<(bool, RaftId)> = voters.map(|(id, member)| (member.witness, *id)).collect();
+        // Whoever holds content leads before a witness, and a larger zone before a smaller one.
+        let mut order: Vec<(_, RaftId)> = voters
+            .map(|(id, member)| ((member.witness, std::cmp::Reverse(self.zone_rank(*id))), *id))
+            .collect();
         order.sort_unstable();
         let place = order.iter().position(|(_, id)| *id == us);
         let ticks = |places: usize| (places * self.settings.heartbeat_ticks) as u64;

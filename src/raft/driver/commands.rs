@@ -6,6 +6,7 @@ use crate::message::FrameBody;
 use crate::proposals::{id_of, Reply};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
+use pinfold_state::topology::Topology;
 use pinfold_state::{Applied, Event, MemberChange};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 
@@ -79,7 +80,7 @@ impl Driver {
         }
         self.applied_at = self.now;
         if events.contains(&Event::MembersChanged) {
-            self.note_members();
+            self.note_members()?;
             out.show_members(&self.members);
         }
         let later = self.applied_waiters.split_off(&(self.applied.index + 1));
@@ -128,7 +129,7 @@ impl Driver {
                     }
                 }
                 let events = self.machine.apply_members(at, &[change], &conf)?;
-                self.note_members();
+                self.note_members()?;
                 out.show_members(&self.members);
                 (Ok(self.settings.cluster_id), events)
             }
@@ -144,9 +145,13 @@ impl Driver {
         Ok(events)
     }
 
-    pub(super) fn note_members(&mut self) {
+    pub(super) fn note_members(&mut self) -> Result<()> {
         self.members = self.machine.members().into_iter().map(|m| (m.raft_id, m)).collect();
         self.unknown_peers.forget(&self.members);
+        let topology = Topology::read(&*self.state)?;
+        self.places =
+            self.members.iter().map(|(id, member)| (*id, topology.of(&member.peer_id).clone())).collect();
+        Ok(())
     }
 
     pub(super) fn note_conf(&self, index: u64, conf: &ConfState) {

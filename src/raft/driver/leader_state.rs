@@ -34,7 +34,7 @@ pub(super) struct LeaderState {
     /// It is to be removed as soon as another member votes.
     pub(super) leaving: bool,
 
-    /// When it last asked a peer that holds content to lead in place of this witness.
+    /// When it last asked a fitter peer to lead.
     pub(super) yielded: Option<u64>,
 
     since: u64,

@@ -5,14 +5,15 @@ use crate::membership::{self, MemberProgress, MembershipStep, RemovalStep};
 use crate::proposals::Reply;
 use crate::waiter::Waiter;
 use libp2p::PeerId;
+use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_state::store::LogBatch;
-use pinfold_state::{Member, MemberChange, RaftRole};
+use pinfold_state::{Member, MemberChange, RaftId, RaftRole};
 use raft::eraftpb::{Entry, EntryType};
 use raft::ProgressState;
 
-/// Election timeouts that a witness goes on leading when the peer it chose did not take over. Such a transfer ends after
+/// Election timeouts that a leader goes on leading when the peer it chose did not take over. Such a transfer ends after
 /// one, and until then nothing new is proposed.
 const YIELD_AGAIN: u64 = 5;
 
@@ -47,6 +48,9 @@ impl Driver {
                 self.transfer();
                 Error::not_leader("the leader hands over leadership before it is removed")
             }
+Ok(RemovalStep::PromoteFirst) if self.places.iter().all(|(id, place)| *id == self.settings.raft_id || place.no_vote) => {
+Error::conflict(here("this is the only board that may vote: give another one a vote first, with `pinfold peers vote BOARD on`"))
+}
             Ok(RemovalStep::PromoteFirst) => {
                 self.leader_state.iter_mut().for_each(|leader_state| leader_state.leaving = true);
                 Error::not_leader("the leader waits for another member to be promoted before it is removed")
@@ -171,6 +175,8 @@ impl Driver {
                 raft_id: *id,
                 voter: self.members.get(id).is_some_and(|m| m.role == RaftRole::Voter),
                 witness: self.members.get(id).is_some_and(|m| m.witness),
+                no_vote: self.places.get(id).is_some_and(|place| place.no_vote),
+                zone_rank: self.zone_rank(*id),
                 matched: p.matched,
                 active: *id == us || answers(*id),
                 streaming: p.state != ProgressState::Snapshot,
@@ -180,7 +186,16 @@ impl Driver {
         reach
     }
 
-    pub(super) fn promote(&mut self) {
+    /// By the voters in a member's zone. The home zone wins a tie.
+    pub(super) fn zone_rank(&self, member: RaftId) -> usize {
+        let Some(own) = self.places.get(&member) else { return 0 };
+        let votes = |id| self.members.get(id).is_some_and(|m| m.role == RaftRole::Voter);
+        let voters =
+            self.places.iter().filter(|(id, place)| place.zone == own.zone && !place.no_vote && votes(*id));
+        2 * voters.count() + usize::from(own.zone.is_empty())
+    }
+
+    pub(super) fn adjust_voters(&mut self) {
         let Some(leader_state) =
             self.leader_state.as_ref().filter(|leader_state| !leader_state.queue.is_busy())
         else {
@@ -191,12 +206,14 @@ impl Driver {
         }
         let limit = self.settings.max_voters.max(if leader_state.leaving { 2 } else { 1 });
         let last = self.node.raft.raft_log.last_index();
-        if let Some(id) = membership::next_promotion(&self.reach(), last, limit) {
+        let reach = self.reach();
+        let promotion = membership::next_promotion(&reach, last, limit).map(|id| (id, RaftRole::Voter));
+        let demotion =
+            || membership::next_demotion(&reach, self.settings.raft_id).map(|id| (id, RaftRole::Learner));
+        if let Some((id, role)) = promotion.or_else(demotion) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
             if let Some(leader_state) = &mut self.leader_state {
-                leader_state
-                    .queue
-                    .push(MembershipStep { change: MemberChange::SetRole(id, RaftRole::Voter), waiter });
+                leader_state.queue.push(MembershipStep { change: MemberChange::SetRole(id, role), waiter });
             }
         }
     }
@@ -207,22 +224,25 @@ impl Driver {
         }
     }
 
-    /// A witness that leads transfers leadership to a voter that holds content, as soon as one has caught up. One that does not
+    /// A leader transfers leadership to a [fitter](MemberProgress::fitness) voter, as soon as one has caught up. One that does not
     /// take it (its messages are lost, it is stopped) is asked again only after a while, so that writes are not kept waiting.
     pub(super) fn stop_leading(&mut self) {
         let (us, now) = (self.settings.raft_id, self.now);
         let pause = YIELD_AGAIN * self.settings.election_ticks as u64;
         let asked = self.leader_state.as_ref().and_then(|leader_state| leader_state.yielded);
-        if !self.members.get(&us).is_some_and(|m| m.witness) || asked.is_some_and(|at| now - at < pause) {
+        if asked.is_some_and(|at| now - at < pause) {
             return;
         }
         if !self.may_transfer() || self.node.raft.has_pending_conf() {
             return;
         }
         let last = self.node.raft.raft_log.last_index();
-        if let Some(next) = membership::instead_of_witness(&self.reach(), us, last) {
-            log::info!(target: crate::LOG, "this peer is a witness: handing leadership to a peer that \
-                holds content");
+        if let Some(next) = membership::fitter_leader(&self.reach(), us, last) {
+            if self.members.get(&us).is_some_and(|m| m.witness) {
+                log::info!(target: crate::LOG, "this peer is a witness: handing leadership to a peer that holds content");
+            } else {
+                log::info!(target: crate::LOG, "handing leadership to a voter in the zone with the most voters");
+            }
             self.leader_state.iter_mut().for_each(|leader_state| leader_state.yielded = Some(now));
             self.node.transfer_leader(next);
         }

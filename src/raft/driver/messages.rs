@@ -226,7 +226,7 @@ impl Driver {
         self.node.raft.mut_store().set_applied(applied);
         (self.applied, self.durable) = (applied, applied);
         self.proposals.reset_log(applied.index);
-        self.note_members();
+        self.note_members()?;
         out.show_members(&self.members);
         self.journal.replaced(applied.index);
         out.emit(vec![Event::Replaced]);

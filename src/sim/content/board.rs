@@ -2,6 +2,7 @@
 
 use super::{blocks, contents, BlockId, Content, ContentSim};
 use libp2p::PeerId;
+use pinfold_allocator::domain::FailureDomain;
 use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::{Candidate, WeightedMetric};
@@ -13,10 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Seconds for which a dead board is only silent.
 const GRACE: u64 = 3;
+/// The same while its whole zone is away.
+const ZONE_GRACE: u64 = 20;
 
 pub(super) struct Board {
     pub peer: PeerId,
-    pub machine: u64,
+    pub domain: FailureDomain,
     pub is_member: bool,
     pub died_at: Option<u64>,
     pub is_drained: bool,
@@ -37,10 +40,11 @@ impl Board {
         self.is_live() && !self.is_drained && !self.is_full
     }
 
-    pub(super) fn holder_state(&self, now: u64) -> HolderState {
+    pub(super) fn holder_state(&self, now: u64, live: &[FailureDomain]) -> HolderState {
+        let grace = if self.domain.is_cut_off(live) { ZONE_GRACE } else { GRACE };
         match self.died_at {
             _ if !self.is_member => HolderState::Expelled,
-            Some(at) if now < at + GRACE => HolderState::Silent,
+            Some(at) if now < at + grace => HolderState::Silent,
             Some(_) => HolderState::Gone,
             None if self.is_drained => HolderState::Leaving,
             None => HolderState::Live,
@@ -53,7 +57,7 @@ impl Board {
             value: String::new(),
             partitionable: false,
         };
-        Candidate { peer: self.peer, machine: self.machine, metrics: vec![free] }
+        Candidate { peer: self.peer, domain: self.domain, metrics: vec![free] }
     }
 
     pub(super) fn has_good(&self, block: &BlockId) -> bool {

@@ -80,6 +80,14 @@ impl ContentSim {
             if copies < wanted {
                 return Err(format!("pin {content} has {copies} good copies instead of {wanted}"));
             }
+            let zones_of =
+                |boards: Vec<&Board>| BTreeSet::from_iter(boards.iter().map(|board| board.domain.zone)).len();
+            let open = zones_of(self.boards.iter().filter(|board| board.takes_copies()).collect());
+            let possible = usize::try_from(pin.replication_max).map_or(open, |max| max.min(open));
+            let zones = zones_of(self.good_copies(*content).collect());
+            if zones < possible {
+                return Err(format!("pin {content} is in {zones} zones instead of {possible}"));
+            }
             let Some(max) = usize::try_from(pin.replication_max).ok().filter(|max| *max <= boards) else {
                 continue;
             };

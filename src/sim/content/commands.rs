@@ -5,6 +5,7 @@ use super::claims::Claim;
 use super::leader::{Removal, Split};
 use super::{contents, raft_id, CheckResult, Content, ContentSim, FOLDER, IN_FOLDER};
 use libp2p::PeerId;
+use pinfold_allocator::domain::FailureDomain;
 use pinfold_allocator::rebalance::{PeerCapacity, RebalancePlanner};
 use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::verification::Verifications;
@@ -48,6 +49,13 @@ impl ContentSim {
             62..65 => return self.rebalance(),
             65..68 => return self.begin_split(),
             68..70 => self.change_leader(),
+            70..72 if self.zones > 1 => {
+                let zone = self.boards[at].domain.zone;
+                for board in self.boards.iter_mut().filter(|board| board.domain.zone == zone) {
+                    board.died_at.get_or_insert(self.now);
+                }
+            }
+            72 => self.boards[at].domain.zone = self.now % self.zones,
             _ => {}
         }
         Ok(())
@@ -68,7 +76,10 @@ impl ContentSim {
         }))?;
         self.boards.push(Board {
             peer,
-            machine: self.rng.below(MACHINES),
+            domain: FailureDomain {
+                zone: self.boards.len() as u64 % self.zones,
+                machine: self.rng.below(MACHINES),
+            },
             is_member: true,
             died_at: None,
             is_drained: false,

@@ -57,7 +57,9 @@ impl ContentSim {
     }
 
     pub(super) fn holder_state(&self, peer: &PeerId) -> HolderState {
-        self.board(peer).map_or(HolderState::Expelled, |board| board.holder_state(self.now))
+        let live =
+            Vec::from_iter(self.boards.iter().filter(|board| board.is_live()).map(|board| board.domain));
+        self.board(peer).map_or(HolderState::Expelled, |board| board.holder_state(self.now, &live))
     }
 
     fn holder_state_for(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
@@ -162,14 +164,16 @@ impl ContentSim {
     }
 
     pub(super) fn pass(&mut self) -> CheckResult {
-        let mut pool = CandidatePool::new(self.candidates(), vec![1]);
+        let full = self.boards.iter().filter(|board| board.is_live() && !board.is_drained && board.is_full);
+        let mut pool = CandidatePool::new(self.candidates(), vec![1])
+            .with_closed(full.map(|board| board.candidate()).collect());
         self.verifications.observe_leaving(self.leaving());
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };
             let giver = self.flights.get(&content).copied();
             if giver.is_none() {
                 let state = |peer: &PeerId| self.holder_state_for(peer, self.report_of(peer, content));
-                if !pin.subject().needs_attention(&state, true) {
+                if !pin.subject().needs_attention(&state, true) && !pool.can_widen(&pin.subject()) {
                     continue;
                 }
                 let growth = repin::grow(&pin.subject(), &state, &mut pool, true);

@@ -5,7 +5,7 @@
 //! which a peer does, and `board` stands in for disks and IPFS.
 //!
 //! What must hold: content that is claimed, and has a good copy on a live board, never ends with none, and returns to its
-//! number of copies. The one exception is a fault that strikes the remaining copies after the action was asked for.
+//! number of copies, in as many zones as possible. The one exception is a fault that strikes the remaining copies after the action was asked for.
 
 mod board;
 mod check;
@@ -91,6 +91,8 @@ struct ContentSim {
     /// What has been asked for.
     claims: BTreeMap<(Content, Claim), ReplicationFactors>,
     boards: Vec<Board>,
+    /// How many zones the boards are dealt into.
+    zones: u64,
     /// The leader's, for its passes and its rebalance.
     verifications: Verifications,
     /// Pins that a rebalance is moving, and who gives up its copy.
@@ -125,6 +127,7 @@ impl ContentSim {
             records: BTreeMap::new(),
             claims: BTreeMap::new(),
             boards: Vec::new(),
+            zones: 1 + seed % 3,
             verifications: Verifications::new(rng.draw()),
             flights: BTreeMap::new(),
             removals: Vec::new(),

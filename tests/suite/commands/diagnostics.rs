@@ -1,12 +1,15 @@
 //! The diagnostics file can be given to a stranger.
 
-use crate::support::cluster::{cid_of, SECRET};
+use crate::support::cluster::{cid_of, Cluster, SECRET};
 use crate::support::files::becomes;
-use crate::support::logins::{opened, Login};
+use crate::support::logins::{open_to_users, Login};
 
 #[test]
 fn it_has_the_checks_and_the_log_but_no_secrets_or_private_names() {
-    let cluster = opened();
+    let cluster = Cluster::with(1, |_, config| {
+        open_to_users(config);
+        config["cluster"]["state_sync_interval"] = "1s".into();
+    });
     let peer = &cluster.peers[0];
     let admin = peer.add_user("hushuser", &[]);
     let token = peer.does(&["token", "add", "hushtoken"]);

@@ -321,7 +321,8 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
     let fix = found(&findings, "cluster", "FAIL", "no leader: 1 of 2 voters answer but 2 must");
     assert!(fix.contains(&recover), "{fix}");
     found(&findings, "cluster", "FAIL", "missing: p1 (silent since 2");
-    let fix = found(&findings, "peers", "FAIL", &format!("{id} does not answer the daemon"));
+    let fix = found(&findings, "peers", "FAIL", "p1 does not answer the daemon");
+    found(&findings, "peers", "FAIL", &format!("cannot reach peer {id}"));
     assert!(fix.contains(&recover) && !fix.contains("peers rm"), "{fix}");
     found(&findings, "content", "WARN", "has too few copies");
     // Without the daemon they are dialled: alive, refused, another secret, another peer at the address.

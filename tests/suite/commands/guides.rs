@@ -287,6 +287,7 @@ guides! {
     lost_majority: "operations/lost-majority.md" on 3;
     board_failures: "operations/board-failures.md" on 4;
     external_disk: "guides/external-disk.md" on 1;
+    another_house: "guides/another-house.md" on 2;
     vpn: "guides/vpn.md" on 2;
     small_boards: "guides/small-boards.md" on 1;
     stolen_board: "operations/stolen-board.md" on 4;

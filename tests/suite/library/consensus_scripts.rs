@@ -6,6 +6,7 @@
 //!
 //! - `cluster N…`: the first one founds, the others join; waits until all vote.
 //! - `witness N`: it votes and holds no content, whenever it becomes a member.
+//! - `zone N name`, `vote N on|off`: where a member is, and whether it may vote.
 //! - `found N`, `join N`, `add N at=M`: empty disks that found; that wait; a peer that becomes a member.
 //! - `crash N`, `restart N`, `disk N fails`: power cut, start again on the same disks, broken disks.
 //! - `damage N I…`: the disk of N gives back other bytes for these entries of the log than were written.
@@ -25,6 +26,7 @@
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_sim::{NetworkFaults, Request, RunState, Sim};
+use pinfold_state::topology::{PlaceOf, TopologyChange};
 use pinfold_state::{Command, LinkChange, RaftRole, ShareLink};
 use std::error::Error;
 use std::fmt::Write as _;
@@ -41,6 +43,12 @@ type Fallible<T> = Result<T, Box<dyn Error>>;
 impl Runner {
     fn request(&mut self, at: u64, request: Request) -> Fallible<u64> {
         Ok(self.sim.ask_and_wait(at, request, LIMIT)?.result?)
+    }
+
+    fn place(&mut self, peer: u64, zone: Option<String>, no_vote: Option<bool>) -> Fallible<()> {
+        let of = PlaceOf::Board(self.sim.member(peer).ok_or("there is no such peer")?.peer_id.to_bytes());
+        self.request(peer, Request::Change(Command::Topology(TopologyChange::Place { of, zone, no_vote })))
+            .map(drop)
     }
 
     fn settle(&mut self) -> Fallible<()> {
@@ -136,6 +144,8 @@ impl goldenscript::Runner for Runner {
                 self.all_vote(numbers.len())?;
             }
             "witness" => self.sim.make_witness(number(0)?),
+            "zone" => self.place(number(0)?, words.get(1).cloned(), None)?,
+            "vote" => self.place(number(0)?, None, words.get(1).map(|word| word == "off"))?,
             "max-voters" => {
                 let most = number(0)? as usize;
                 self.sim.configure(|c| c.max_voters = most);

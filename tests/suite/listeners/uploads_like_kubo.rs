@@ -100,11 +100,11 @@ fn every_option_of_an_upload_gives_kubo_s_cid() {
     let (one, other) = (cluster.path("by-pinfold"), cluster.path("by-ipfs"));
     ok(peer.ctl(&["get", "-o", text(&one), &last]));
     ipfs_ok(peer, &["get", "-o", text(&other), &last]);
-    for back in [one, other] {
+    for (back, nanoseconds) in [(one, 5), (other, 0)] {
         let about = |name: &str| fs::metadata(back.join(name)).expect("a file");
         assert_eq!(about("sub/tool").permissions().mode() & 0o777, 0o750, "{}", back.display());
         let time = about("sub/some").modified().expect("a time");
-        assert_eq!(time, UNIX_EPOCH + Duration::from_secs(1_234_567_890), "{}", back.display());
+        assert_eq!(time, UNIX_EPOCH + Duration::new(1_234_567_890, nanoseconds), "{}", back.display());
     }
 }
 

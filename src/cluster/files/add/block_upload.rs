@@ -1,6 +1,6 @@
 //! The way of all new content into the cluster: choose its holders, send them the blocks, and wait until enough have them.
 
-use super::fanout::{AckPolicy, BlockFanout, Board, Holder, SpareHolder};
+use super::fanout::{AckPolicy, BlockFanout, Board, FarHolder, Holder, SpareHolder};
 use super::holder::{store_locally, store_remotely, PendingCommit};
 use super::AddOptions;
 use crate::files::FileService;
@@ -139,23 +139,36 @@ impl FileService {
                 candidates.iter().partition(|candidate| holders.contains(&candidate.peer));
             spares = allocator::rank(&free, &held);
         }
-        let board = |peer: &PeerId| Board { peer: *peer, machine: self.metrics.machine_of(peer) };
+        let domain = self.metrics.domains();
+        let board = |peer: &PeerId| Board { peer: *peer, domain: domain(peer) };
         needs.check(&holders.iter().chain(&spares).map(board).collect::<Vec<_>>())?;
         let spare = |board: Board| -> SpareHolder {
             let service = self.clone();
-            Box::new(move || service.holder(board))
+            Box::new(move || service.holder(board, false))
         };
-        let holders = holders.iter().map(|peer| self.holder(board(peer))).collect();
-        Ok(BlockFanout::new(needs, holders, spares.iter().map(board).map(spare).collect()))
+        let distant = |board: Board| -> FarHolder {
+            let service = self.clone();
+            Box::new(move |fetches| service.holder(board, fetches))
+        };
+        let zone = domain(&self.local.me).zone;
+        let by_zone = |peers: &[PeerId]| -> (Vec<_>, Vec<_>) {
+            peers.iter().map(board).partition(|board| board.domain.zone == zone)
+        };
+        let ((mut near, far), (near_spares, far_spares)) = (by_zone(holders), by_zone(&spares));
+        // A full board fails only in the middle of an upload, when it is too late to turn to another zone.
+        near.retain(|board| far.is_empty() || !self.metrics.is_full(&board.peer));
+        let near = near.into_iter().map(|board| self.holder(board, false)).collect();
+        let fanout = BlockFanout::new(needs, near, near_spares.into_iter().map(spare).collect());
+        Ok(fanout.with_far(far.iter().copied().chain(far_spares).map(distant).collect(), far.len()))
     }
 
-    fn holder(self: &Arc<Self>, board: Board) -> Holder {
+    fn holder(self: &Arc<Self>, board: Board, fetches: bool) -> Holder {
         let service = self.clone();
         // This peer is not asked by a call: that would copy every byte of an upload twice more.
         if board.peer == self.local.me {
             return Holder::start(board, |batches, accept| store_locally(service, batches, accept));
         }
-        Holder::start(board, |batches, accept| store_remotely(service, board.peer, batches, accept))
+        Holder::start(board, |batches, accept| store_remotely(service, board.peer, fetches, batches, accept))
     }
 
     fn needs(&self, options: &PinOptions) -> AckPolicy {

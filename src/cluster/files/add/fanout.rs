@@ -4,18 +4,20 @@
 //! The other holders are left behind once they would slow it down, and fetch the content afterwards. A holder that refuses the
 //! upload, or does not answer in time, is replaced if the upload needs it; where nobody can replace it, fewer are enough. Memory
 //! is bounded by [`BATCH_BYTES`] × [`BATCHES_AHEAD`] per holder.
+//!
+//! Boards in other zones take part only if none in this zone can, or if the folder demands more than there are.
 
 use super::holder::HolderGuard;
 use super::STORE_TIMEOUT;
 use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
+use pinfold_allocator::domain::{self, FailureDomain};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::Shortfall;
 use pinfold_ipfs::unixfs::BlockSink;
 use pinfold_ipfs::Block;
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,7 +43,7 @@ pub(super) type AcceptSignal = async_channel::Sender<()>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Board {
     pub(super) peer: PeerId,
-    pub(super) machine: u64,
+    pub(super) domain: FailureDomain,
 }
 
 /// One holder: batches go in; what keeps them until they are pinned comes out.
@@ -54,6 +56,9 @@ pub(super) struct Holder {
 
 /// Starts a holder that takes the place of another one.
 pub(super) type SpareHolder = Box<dyn FnOnce() -> Holder + Send + Sync>;
+
+/// Starts a holder in another zone. It is told whether it can fetch the blocks from a holder that is sent them.
+pub(super) type FarHolder = Box<dyn FnOnce(bool) -> Holder + Send + Sync>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AckPolicy {
@@ -80,6 +85,7 @@ pub(super) struct BlockFanout {
     needs: Option<AckPolicy>,
     holders: Vec<Holder>,
     spares: Vec<SpareHolder>,
+    far: Vec<FarHolder>,
     batch: Vec<Block>,
     bytes: usize,
     last: [Option<cid::Cid>; 2],
@@ -94,7 +100,7 @@ pub(super) struct BlockFanout {
 }
 
 fn machines(boards: &[Board]) -> usize {
-    boards.iter().map(|board| board.machine).collect::<BTreeSet<_>>().len()
+    domain::machines(boards.iter().map(|board| board.domain))
 }
 
 impl AckPolicy {
@@ -136,10 +142,13 @@ impl Holder {
 impl StoredUpload {
     /// Puts the boards that stood in for others among the holders of a pin.
     pub(super) fn correct(&self, allocations: &mut Vec<PeerId>) {
-        for lost in self.lost.iter().take(self.spares.len()) {
+        let added = Vec::from_iter(
+            self.spares.iter().filter(|spare| !allocations.is_empty() && !allocations.contains(spare)),
+        );
+        for lost in self.lost.iter().take(added.len()) {
             allocations.retain(|peer| peer != lost);
         }
-        allocations.extend(&self.spares);
+        allocations.extend(added);
     }
 }
 
@@ -166,11 +175,17 @@ impl BlockFanout {
         BlockFanout { needs: Some(needs), holders, spares, ..BlockFanout::nowhere() }
     }
 
+    /// The first `holding` of them fetch the content afterwards, unless the upload needs them.
+    pub(super) fn with_far(self, far: Vec<FarHolder>, holding: usize) -> BlockFanout {
+        BlockFanout { far, behind: holding, ..self }
+    }
+
     pub(super) fn nowhere() -> BlockFanout {
         BlockFanout {
             needs: None,
             holders: Vec::new(),
             spares: Vec::new(),
+            far: Vec::new(),
             batch: Vec::new(),
             bytes: 0,
             last: [None, None],
@@ -189,6 +204,7 @@ impl BlockFanout {
     /// Waits until enough holders have accepted the upload, and replaces those that do not.
     async fn gather(&mut self, needs: AckPolicy) -> Result<()> {
         let mut spares = std::mem::take(&mut self.spares).into_iter();
+        let mut far = std::mem::take(&mut self.far).into_iter();
         let mut ready = Vec::new();
         loop {
             let mut all = self.boards();
@@ -200,7 +216,7 @@ impl BlockFanout {
             let until = Instant::now() + ANSWER;
             while !needs.is_met(&ready, &all) {
                 // An upload that cannot do without a holder waits for as long as that takes.
-                let can_do_without = machines(&ready) >= needs.min || spares.len() > 0;
+                let can_do_without = machines(&ready) >= needs.min || spares.len() + far.len() > 0;
                 let is_optional = !ready.is_empty() && !needs.all && can_do_without;
                 let limit =
                     if is_optional { until.saturating_duration_since(Instant::now()) } else { STORE_TIMEOUT };
@@ -225,8 +241,15 @@ impl BlockFanout {
                 }
             }
             let is_enough = ready.len() >= needs.boards() && machines(&ready) >= needs.min;
-            let Some(spare) = spares.next().filter(|_| !is_enough) else { return self.check(needs) };
-            let holder = spare();
+            let needs_far = ready.is_empty() || machines(&ready) < needs.min;
+            let holder = if let Some(spare) = spares.next().filter(|_| !is_enough) {
+                spare()
+            } else if let Some(start) = far.next().filter(|_| needs_far) {
+                self.behind = self.behind.saturating_sub(1);
+                start(!ready.is_empty())
+            } else {
+                return self.check(needs);
+            };
             self.stored.spares.push(holder.board.peer);
             self.holders.push(holder);
         }
@@ -364,11 +387,14 @@ mod tests {
     use super::*;
 
     fn holder(machine: u64, accepts_after: Duration) -> Holder {
-        Holder::start(Board { peer: PeerId::random(), machine }, move |_, accept| async move {
-            runtime::sleep(accepts_after).await;
-            let _ = accept.send(()).await;
-            std::future::pending().await
-        })
+        Holder::start(
+            Board { peer: PeerId::random(), domain: FailureDomain { zone: 0, machine } },
+            move |_, accept| async move {
+                runtime::sleep(accepts_after).await;
+                let _ = accept.send(()).await;
+                std::future::pending().await
+            },
+        )
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::STORE_TIMEOUT;
 use crate::files::FileService;
 use crate::rpc::{self, cid_of, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
@@ -42,6 +43,9 @@ const UNTOLD: Duration = Duration::from_secs(600);
 /// Between two attempts to hear from a majority, at first and at most.
 const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 
+/// Most blocks of one [`UploadMessage::Fetch`], which are all held in memory.
+const MAX_FETCHED: usize = 32;
+
 /// What an importer says.
 #[derive(Serialize, Deserialize)]
 enum UploadMessage {
@@ -51,6 +55,8 @@ enum UploadMessage {
     Count,
     /// What was to be pinned is, as of this index of the log.
     Pinned(u64),
+    /// Get these from IPFS and store them. It is for other zones, where blocks must not hold up Raft on this connection.
+    Fetch(Vec<Vec<u8>>),
 }
 
 /// What keeps an upload's blocks from garbage collections at a holder.
@@ -177,10 +183,11 @@ pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &GcGuard, batches: Batches)
     Ok(())
 }
 
-/// Has another peer store an upload's blocks.
+/// Has another peer store an upload's blocks. One that `fetches` is sent only their CIDs.
 pub(super) async fn store_remotely(
     service: Arc<FileService>,
     peer: PeerId,
+    fetches: bool,
     batches: Batches,
     accept: AcceptSignal,
 ) -> Result<HolderGuard> {
@@ -200,6 +207,17 @@ pub(super) async fn store_remotely(
     loop {
         // The client may take its time between two blocks: the holder must not take us for dead.
         let (batch, beat) = match rpc::next_or_beat(&batches).await {
+            NextItem::Item(batch) if fetches => {
+                for blocks in batch.chunks(MAX_FETCHED) {
+                    call.send(&UploadMessage::Fetch(
+                        blocks.iter().map(|block| block.cid.to_bytes()).collect(),
+                    ))
+                    .await?;
+                    call.send(&UploadMessage::Count).await?;
+                    let _stored: u64 = call.need().await?;
+                }
+                continue;
+            }
             NextItem::Item(batch) => (
                 BlockBatch(batch.iter().map(|b| (b.cid.to_bytes(), BlockData(b.data.clone()))).collect()),
                 false,
@@ -292,6 +310,16 @@ async fn serve(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
                 Some(hold) => stored += take(service, hold, batch).await?,
                 None => return Err(Error::invalid("an upload continues after its end")),
             },
+            UploadMessage::Fetch(cids) => match &receiving.hold {
+                Some(hold) if cids.len() <= MAX_FETCHED => {
+                    stored += take(service, hold, fetch(service, cids).await?).await?
+                }
+                _ => {
+                    return Err(Error::invalid(
+                        "an upload asks for too many blocks, or continues after its end",
+                    ))
+                }
+            },
             UploadMessage::Count => {
                 call.send(&stored).await?;
                 call.flush().await?;
@@ -319,6 +347,16 @@ async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> 
     })
     .detach();
     call.send(&stored).await
+}
+
+async fn fetch(service: &FileService, cids: Vec<Vec<u8>>) -> Result<BlockBatch> {
+    let blocks = stream::iter(cids).map(|cid| async move {
+        let data = service.local.ipfs.get_block(&cid_of(&cid)?, true).await?;
+        Ok((cid, BlockData(data)))
+    });
+    runtime::timeout(STORE_TIMEOUT, "the blocks of an upload", blocks.buffered(MAX_FETCHED).try_collect())
+        .await
+        .map(BlockBatch)
 }
 
 /// Stores a batch; how many blocks it had.

@@ -24,7 +24,8 @@ fn fanout(holders: Vec<Holder>) -> BlockFanout {
 
 /// A board on a machine of its own.
 fn board() -> Board {
-    Board { peer: PeerId::random(), machine: pinfold_base::random::id().expect("an id") }
+    let machine = pinfold_base::random::id().expect("an id");
+    Board { peer: PeerId::random(), domain: pinfold_allocator::domain::FailureDomain { zone: 0, machine } }
 }
 
 fn stores_on(board: Board, node: &ScriptedNode) -> Holder {

@@ -20,7 +20,10 @@ fn peers(n: usize) -> Vec<PeerId> {
 }
 
 fn candidates(peers: &[PeerId]) -> Vec<Candidate> {
-    peers.iter().map(|peer| Candidate { peer: *peer, machine: 0, metrics: Vec::new() }).collect()
+    peers
+        .iter()
+        .map(|peer| Candidate { peer: *peer, domain: Default::default(), metrics: Vec::new() })
+        .collect()
 }
 
 fn pin(n: u64, copies: i32, holders: &[PeerId]) -> Pin {

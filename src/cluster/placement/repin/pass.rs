@@ -107,9 +107,12 @@ pub(super) struct PassScheduler {
 
 struct LastPass {
     troubles: Vec<(PeerId, Option<HolderState>)>,
-    candidates: Vec<PeerId>,
+    /// With their zones.
+    candidates: Vec<(PeerId, u64)>,
     full: Vec<PeerId>,
     short: bool,
+    /// Whether it looked for pins to spread wider. A zone that leaves is then noted, so that its return is news.
+    widened: bool,
     at: Instant,
     /// Before this, pins that have changed are no reason for a pass.
     rested: Instant,
@@ -130,13 +133,13 @@ impl PassScheduler {
 
     pub(super) fn is_due(&self, view: &ClusterView, asked: bool, now_and_then: Duration) -> bool {
         let Some(last) = &self.last else { return true };
+        let may_grow = last.short || last.widened || view.pool(Vec::new()).widens();
         asked
             || last.troubles != view.troubles()
             || view.full.iter().any(|peer| !last.full.contains(peer))
-            || last.short && last.candidates != names(view)
+            || may_grow && last.candidates != names(view)
             || last.again.is_some_and(|at| at <= Instant::now())
-            || (last.short || view.is_troubled() || !view.full.is_empty())
-                && last.at.elapsed() >= now_and_then
+            || (may_grow || view.is_troubled() || !view.full.is_empty()) && last.at.elapsed() >= now_and_then
     }
 
     /// Moves have to wait; it is said once.
@@ -148,6 +151,7 @@ impl PassScheduler {
 
     fn ended(&mut self, view: &ClusterView, report: &PassReport, began: Instant) {
         let moved = report.grown + report.settled > 0;
+        let widened = view.pool(Vec::new()).widens();
         // A new reason to wait begins with short pauses, whatever came before it.
         let was_calm = self.last.as_ref().is_none_or(|last| last.again.is_none());
         self.pause.0.note(moved || was_calm);
@@ -161,9 +165,10 @@ impl PassScheduler {
             candidates: names(view),
             full: view.full.clone(),
             short: report.short > 0,
+            widened,
             at: Instant::now(),
             rested: Instant::now() + began.elapsed() * REST_BUSY,
-            again: (report.unsettled > 0).then(|| Instant::now() + rest),
+            again: (report.unsettled > 0 || moved && widened).then(|| Instant::now() + rest),
         });
     }
 
@@ -176,6 +181,7 @@ impl PassScheduler {
             candidates: names(view),
             full: view.full.clone(),
             short,
+            widened: false,
             at: now,
             rested: now + self.pause.0.pause(),
             again: Some(now + self.pause.0.pause()),
@@ -183,8 +189,8 @@ impl PassScheduler {
     }
 }
 
-fn names(view: &ClusterView) -> Vec<PeerId> {
-    view.candidates.iter().map(|c| c.peer).collect()
+fn names(view: &ClusterView) -> Vec<(PeerId, u64)> {
+    view.candidates.iter().map(|c| (c.peer, c.domain.zone)).collect()
 }
 
 /// A pin that may have to move.
@@ -284,6 +290,9 @@ impl PlacementService {
                     left.moved = *sum;
                 }
                 drop(moved);
+                if report.grown + report.settled + report.unsettled == 0 {
+                    self.repin.returning.lock().retain(|peer| !view.returned.contains(peer));
+                }
                 passes.ended(view, &report, began);
                 self.say(passes, view, &report);
                 self.repin.publish(report);
@@ -345,22 +354,24 @@ impl PlacementService {
                 report.left.insert(*peer, RemainingPins::default());
             }
         }
-        let mut pool = CandidatePool::new(first.candidates.clone(), Vec::new());
+        let mut pool = first.pool(Vec::new());
         let mut walk = PassWalk::new(self);
         let mut view = first.clone();
         loop {
             if !self.local.leads() {
                 return Err(Error::not_leader("another peer is now the leader"));
             }
-            let filter = view.clone();
+            let (filter, places) = (view.clone(), pool.clone());
+            let is_concerned =
+                move |pin: &MovablePin| concerns(&filter, pin) || places.can_widen(&pin.subject());
             let page = async {
-                let Some(mut page) = walk.page(PAGE, move |pin| concerns(&filter, pin)).await? else {
+                let Some(mut page) = walk.page(PAGE, is_concerned).await? else {
                     return Ok(false);
                 };
                 if !page.is_empty() {
                     if pool.costs().is_empty() {
                         let costs = self.costs(passes).await;
-                        pool = CandidatePool::new(first.candidates.clone(), costs);
+                        pool = first.pool(costs);
                     }
                     let busy = self.repin.busy.lock().clone();
                     page.retain(|pin| !busy.contains(&pin.cid));

@@ -15,10 +15,14 @@
 //! 4. Nobody has it: the want stays on the peers' ledgers and is told to every new peer, until a block comes
 //!    or the last waiter goes. A want never fails here; whoever waits sets the limit.
 //!
+//! Peers in other zones are asked only once all in this zone have said "don't have". Of several that want a block, one
+//! [holds that answer back](Client::fetches_for) and gives them the block later, so that it crosses the line once.
+//!
 //! It never asks two peers for the same block at the same time (but after a stall), and it never keeps a
 //! block: data goes to the waiters and is forgotten.
 
 use super::wire::{WantKind, WantlistEntry};
+use super::ZoneMap;
 use bytes::Bytes;
 use cid::Cid;
 use futures::channel::oneshot;
@@ -28,6 +32,8 @@ use std::time::{Duration, Instant};
 
 /// A peer that was asked for blocks and has sent none for this long is passed over for another one.
 pub const STALL: Duration = Duration::from_secs(8);
+/// The same where a block has to cross the line to another zone.
+const FAR_STALL: Duration = Duration::from_secs(45);
 /// Every peer is told its full want-list again after this long: repairs what it dropped at its limits.
 pub const REFRESH: Duration = Duration::from_secs(60);
 /// Blocks that a peer may send beyond one for each want we told it (cancels cross blocks on the way).
@@ -55,6 +61,8 @@ struct Want {
     without: HashSet<PeerId>,
     /// Peers whose view holds an entry for this want.
     told: Vec<PeerId>,
+    /// Since when it waits for the answers of this zone; `None` once other zones may be asked.
+    near_only: Option<Instant>,
 }
 
 /// What one peer knows, and is to know, of one want.
@@ -145,9 +153,32 @@ pub struct Client {
     sessions: HashMap<SessionId, HashMap<PeerId, i32>>,
     /// Peers whose outbox has news since [`Client::woken`].
     woken: Vec<PeerId>,
+    zones: ZoneMap,
+    /// When the last wanted block came.
+    progress: Option<Instant>,
 }
 
 impl Client {
+    pub fn zones(&self) -> &ZoneMap {
+        &self.zones
+    }
+
+    pub fn set_zones(&mut self, zones: ZoneMap) {
+        self.zones = zones;
+    }
+
+    /// Whether there is another zone, and blocks keep coming.
+    pub fn is_backlogged(&self, now: Instant) -> bool {
+        !self.zones.far.is_empty() && self.progress.is_some_and(|at| now.duration_since(at) < FAR_STALL)
+    }
+
+    /// Whether this node, `us`, is the one to bring a block into the zone that `peer` asks for. It is if `peer` has already
+    /// left that to it, or if both ask at once and it has the lower id.
+    pub fn fetches_for(&self, us: &PeerId, peer: &PeerId, cid: &Cid) -> bool {
+        self.zones.near.contains(peer)
+            && self.wants.get(cid).is_some_and(|want| want.without.contains(peer) || us < peer)
+    }
+
     /// Whether nothing is wanted.
     pub fn is_idle(&self) -> bool {
         self.wants.is_empty()
@@ -194,6 +225,7 @@ impl Client {
             holders: Vec::new(),
             without: HashSet::new(),
             told: Vec::new(),
+            near_only: Some(now).filter(|_| !self.zones.near.is_empty()),
         };
         self.wants.insert(cid, want);
         self.advance(&cid, now);
@@ -223,8 +255,13 @@ impl Client {
         }
         self.peers.insert(peer, PeerView::new(now));
         // Wants that some peer is just serving need no one else.
-        let searching: Vec<Cid> =
-            self.wants.iter().filter(|(_, w)| w.asked.is_none()).map(|(cid, _)| *cid).collect();
+        let is_far = self.zones.far.contains(&peer);
+        let searching: Vec<Cid> = self
+            .wants
+            .iter()
+            .filter(|(_, w)| w.asked.is_none() && !(is_far && w.near_only.is_some()))
+            .map(|(cid, _)| *cid)
+            .collect();
         for cid in searching {
             self.tell(&cid, peer, WantKind::Have);
         }
@@ -258,7 +295,7 @@ impl Client {
         let Some(view) = self.peers.get_mut(peer) else { return true };
         view.received += blocks;
         if any_wanted {
-            (view.progress, view.has_stalled) = (now, false);
+            (view.progress, view.has_stalled, self.progress) = (now, false, Some(now));
         }
         view.received <= view.allowed
     }
@@ -317,6 +354,8 @@ impl Client {
         if want.asked == Some(*peer) {
             self.unask(cid);
             self.advance(cid, now);
+        } else if want.near_only.is_some() {
+            self.advance(cid, now);
         }
     }
 
@@ -325,7 +364,11 @@ impl Client {
         let stalled: Vec<PeerId> = self
             .peers
             .iter()
-            .filter(|(_, v)| v.loading > 0 && now.duration_since(v.progress) >= STALL)
+            .filter(|(p, v)| {
+                v.loading > 0
+                    && now.duration_since(v.progress)
+                        >= if self.zones.far.contains(p) { FAR_STALL } else { STALL }
+            })
             .map(|(p, _)| *p)
             .collect();
         for peer in stalled {
@@ -341,6 +384,10 @@ impl Client {
                 self.advance(&cid, now);
             }
             self.repeat(&peer, now);
+        }
+        let deferred = self.wants.iter().filter(|(_, want)| want.near_only.is_some()).map(|(cid, _)| *cid);
+        for cid in Vec::from_iter(deferred) {
+            self.advance(&cid, now);
         }
         let old: Vec<PeerId> = self
             .peers
@@ -396,16 +443,23 @@ impl Client {
 
     /// Makes sure that someone is asked for the block, or that everyone is asked who has it.
     fn advance(&mut self, cid: &Cid, now: Instant) {
+        let is_backlogged = self.is_backlogged(now);
         let Some(want) = self.wants.get_mut(cid) else { return };
         if want.asked.is_some() {
             return;
         }
-        let peers = &self.peers;
-        let load = |p: &PeerId| peers.get(p).map_or(usize::MAX, |v| v.loading);
+        let (peers, zones) = (&self.peers, &self.zones);
+        want.near_only = want.near_only.filter(|since| {
+            let is_awaited = |p| peers.contains_key(p) && !want.without.contains(p);
+            zones.near.iter().any(is_awaited) && (is_backlogged || now.duration_since(*since) < STALL)
+        });
+        let may_cross = want.near_only.is_none();
+        let may_ask = |p: &PeerId| may_cross || !zones.far.contains(p);
+        let load = |p: &PeerId| (zones.far.contains(p), peers.get(p).map_or(usize::MAX, |v| v.loading));
         let holder = want.holders.iter().filter(|p| peers.contains_key(p)).min_by_key(|p| load(p)).copied();
         let chosen = holder.or_else(|| {
             let session = self.sessions.get(&want.session);
-            let usable = |p: &&PeerId| peers.contains_key(p) && !want.without.contains(p);
+            let usable = |p: &&PeerId| peers.contains_key(p) && may_ask(p) && !want.without.contains(p);
             let of_session = session.into_iter().flatten().map(|(p, _)| p);
             of_session.filter(usable).min_by_key(|p| load(p)).copied()
         });
@@ -413,6 +467,11 @@ impl Client {
             1 => peers.keys().find(|p| !want.without.contains(p)).copied(),
             _ => None,
         });
+        // A small block is sent in place of "have", so far peers are asked one after the other.
+        let is_untried =
+            |p: &&PeerId| peers.get(p).is_some_and(|view| !view.has_stalled) && !want.told.contains(p);
+        let chosen =
+            chosen.or_else(|| zones.far.iter().filter(|_| may_cross).filter(is_untried).min().copied());
         match chosen {
             Some(peer) => {
                 want.holders.retain(|p| *p != peer);
@@ -427,7 +486,7 @@ impl Client {
             }
             None => {
                 let unasked: Vec<PeerId> =
-                    self.peers.keys().filter(|p| !want.told.contains(p)).copied().collect();
+                    self.peers.keys().filter(|p| may_ask(p) && !want.told.contains(p)).copied().collect();
                 for peer in unasked {
                     self.tell(cid, peer, WantKind::Have);
                 }
@@ -518,6 +577,39 @@ mod tests {
 
     fn peers() -> [PeerId; 3] {
         [PeerId::random(), PeerId::random(), PeerId::random()]
+    }
+
+    fn in_zones(near: PeerId, far: PeerId) -> Bench {
+        let mut bench = Bench::new(&[near, far]);
+        bench.client.set_zones(ZoneMap { near: [near].into(), far: [far].into(), bytes_per_second: None });
+        bench
+    }
+
+    #[test]
+    fn another_zone_is_asked_only_when_this_one_lacks_the_block_or_is_silent() {
+        let ([near, far, _], [first, second]) = (peers(), [b"1", b"2"].map(|data| raw_cid(data)));
+        let mut bench = in_zones(near, far);
+        let _waiters = [first, second].map(|cid| bench.want(cid));
+        assert_eq!((bench.told(&near).len(), bench.told(&far)), (2, vec![]));
+        bench.client.dont_have(&near, &first, bench.now);
+        assert_eq!(bench.told(&far), [(first, Some(Block))]);
+        bench.client.tick(bench.now + STALL);
+        assert_eq!(bench.told(&far), [(second, Some(Block))]);
+    }
+
+    #[test]
+    fn of_two_nodes_in_a_zone_one_fetches_a_block_for_both() {
+        let (mut ids, cid) = (peers(), raw_cid(b"1"));
+        ids.sort_unstable();
+        let [low, high, far] = ids;
+        let (mut at_low, mut at_high) = (in_zones(high, far), in_zones(low, far));
+        assert!(!at_low.client.fetches_for(&low, &high, &cid), "it does not want it");
+        let _waiters = [at_low.want(cid), at_high.want(cid)];
+        assert!(
+            at_low.client.fetches_for(&low, &high, &cid) && !at_high.client.fetches_for(&high, &low, &cid)
+        );
+        at_high.client.dont_have(&low, &cid, at_high.now);
+        assert!(at_high.client.fetches_for(&high, &low, &cid), "it was first");
     }
 
     #[test]

@@ -11,6 +11,7 @@
 use super::client::{Client, SessionId, WaiterId};
 use super::ledger::{Ledger, LedgerTask as Job};
 use super::wire::{self, Encoder, Message, WantKind};
+use super::zones::{Pacer, ZoneMap};
 use super::{verify, BlockSource, PeerStats, Stats, MAX_ACTIVE, PROTOCOL};
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
@@ -35,6 +36,8 @@ pub const MAX_PEERS: usize = 256;
 pub const MAX_STREAMS: usize = 256;
 /// Bytes of blocks at which a message is closed and sent. One block more may start before that.
 pub const MESSAGE_TARGET: usize = 1 << 20;
+/// The same for a peer in another zone, which should see progress on a slow line.
+const FAR_MESSAGE_TARGET: usize = 64 << 10;
 /// Largest block that we send; larger ones (none should exist) are answered "don't have".
 pub const MAX_BLOCK: usize = 2 << 20;
 /// Lookups per message.
@@ -90,6 +93,8 @@ struct State {
     stats: Stats,
     tasks: Vec<Task<()>>,
     closed: bool,
+    to_far: Pacer,
+    from_far: Pacer,
 }
 
 /// Everything that Bitswap's tasks share.
@@ -266,6 +271,25 @@ impl Shared {
                 Err(error) => log::warn!(target: "bitswap", "cannot read the new block {cid}: {error}"),
             }
         }
+    }
+
+    pub(super) fn set_zones(&self, zones: ZoneMap) {
+        self.state.lock().client.set_zones(zones);
+    }
+
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.state.lock().client.is_backlogged(Instant::now())
+    }
+
+    /// Keeps messages to or from another zone within its limit.
+    async fn pace(&self, peer: &PeerId, bytes: usize, direction: fn(&mut State) -> &mut Pacer) {
+        let delay = {
+            let mut state = self.state.lock();
+            let zones = state.client.zones();
+            let Some(rate) = zones.bytes_per_second.filter(|_| zones.far.contains(peer)) else { return };
+            direction(&mut state).delay(bytes, rate, Instant::now())
+        };
+        runtime::sleep(delay).await;
     }
 
     pub(super) fn stats(&self) -> Stats {
@@ -456,6 +480,7 @@ impl Shared {
         if let Some(backlog) = self.host.backlog() {
             backlog.credit(&peer, frame.len());
         }
+        self.pace(&peer, frame.len(), |state| &mut state.from_far).await;
         // Hashing a large one takes as long as sending it: not where others wait for their turn.
         let (message, blocks) = match frame.len() > LARGE_MESSAGE {
             true => runtime::unblock(move || open(frame)).await?,
@@ -541,6 +566,7 @@ impl Shared {
         stream: &mut Option<Stream>,
         ready: EncodedMessage<'_>,
     ) -> Result<()> {
+        self.pace(&peer, ready.bytes.len(), |state| &mut state.to_far).await;
         let send = async {
             if let Some(old) = stream.as_mut() {
                 match push(old, &ready.bytes).await {
@@ -599,13 +625,20 @@ impl Shared {
     /// The next message for a peer, `None` when there is nothing to say now.
     async fn prepare(&self, peer: PeerId) -> Option<EncodedMessage<'_>> {
         loop {
-            let (list, jobs, refused) = {
+            let (list, jobs, refused, target) = {
                 let mut state = self.state.lock();
                 let list = state.client.take(&peer, ENTRIES, Instant::now());
-                let ledger = &mut state.peers.get_mut(&peer)?.ledger;
+                let State { client, peers, .. } = &mut *state;
+                let ledger = &mut peers.get_mut(&peer)?.ledger;
                 // Wants stay in the ledger until it is certain that their peer still belongs to the network.
-                let jobs = if self.host.keys().is_confirmed() { ledger.take(LOOKUPS) } else { Vec::new() };
-                (list, jobs, ledger.take_refused(wire::MAX_ENTRIES))
+                let mut jobs =
+                    if self.host.keys().is_confirmed() { ledger.take(LOOKUPS) } else { Vec::new() };
+                for job in &mut jobs {
+                    job.send_dont_have &= !client.fetches_for(&self.host.peer_id(), &peer, &job.cid);
+                }
+                let target =
+                    if client.zones().far.contains(&peer) { FAR_MESSAGE_TARGET } else { MESSAGE_TARGET };
+                (list, jobs, ledger.take_refused(wire::MAX_ENTRIES), target)
             };
             if list.is_none() && jobs.is_empty() && refused.is_empty() {
                 return None;
@@ -623,7 +656,7 @@ impl Shared {
                 let _turn = self.strangers_turn().await;
                 let store = self.store.clone();
                 let (written, found, rest) = runtime::unblock(move || {
-                    let (found, rest, bytes) = look_up(&*store, jobs);
+                    let (found, rest, bytes) = look_up(&*store, jobs, target);
                     out.reserve(bytes + found.len() * 64);
                     found.iter().for_each(|one| one.write(&mut out));
                     (out, found, rest)
@@ -697,11 +730,11 @@ async fn push(stream: &mut Stream, bytes: &[u8]) -> Result<()> {
 }
 
 /// Looks tasks up until a message is full: what was found, what was not looked at, and bytes of blocks.
-fn look_up(store: &dyn BlockSource, jobs: Vec<Job>) -> (Vec<WantResponse>, Vec<Job>, usize) {
+fn look_up(store: &dyn BlockSource, jobs: Vec<Job>, target: usize) -> (Vec<WantResponse>, Vec<Job>, usize) {
     let mut found = Vec::with_capacity(jobs.len());
     let mut bytes = 0;
     let mut jobs = jobs.into_iter();
-    while bytes < MESSAGE_TARGET {
+    while bytes < target {
         let Some(job) = jobs.next() else { break };
         let answer = answer(store, job).unwrap_or_else(|error| {
             log::warn!(target: "bitswap", "cannot read {}: {error}", job.cid);

@@ -1,11 +1,12 @@
 //! Bitswap 1.2: blocks from and for other IPFS nodes, over the streams of a [`Host`].
 //!
-//! Three pure parts and two with input and output:
+//! Only `link` does input and output:
 //!
 //! ```text
 //! wire    messages to bytes and back, bounded        verify   does this data belong to this CID?
 //! client  what we want and whom we ask (pure)        ledger   what one peer wants from us (pure)
 //! link    the streams: one reader per incoming stream, one sender per peer
+//! zones   which peers are beyond a slow line, and the pace for them (pure)
 //! ```
 //!
 //! As Kubo does it, what we say goes over a stream that *we* opened and keep open, what a peer says comes
@@ -25,6 +26,9 @@ mod ledger;
 mod link;
 pub mod verify;
 pub mod wire;
+mod zones;
+
+pub use zones::ZoneMap;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -140,6 +144,15 @@ impl Bitswap {
     /// still wait for them.
     pub fn notify(&self, cids: &[Cid]) {
         self.handle.shared.arrived(cids);
+    }
+
+    pub fn set_zones(&self, zones: ZoneMap) {
+        self.handle.shared.set_zones(zones);
+    }
+
+    /// Whether a fetch may just be queued behind others on the line to another zone.
+    pub fn is_backlogged(&self) -> bool {
+        self.handle.shared.is_backlogged()
     }
 
     pub fn stats(&self) -> Stats {
