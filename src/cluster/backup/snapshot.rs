@@ -30,7 +30,7 @@ const TURN: Duration = Duration::from_secs(60);
 const CATCH_UP: Duration = Duration::from_secs(5);
 
 const BOARDS: &str =
-    "the boards themselves: members, zones, invitations, the audit log, service.json and identity.json";
+    "the boards themselves: members, invitations, the audit log, service.json and identity.json";
 const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys and the addresses of share links";
 const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
