@@ -43,6 +43,7 @@ export function showProblems({ leader, attention }, actions) {
     const offers = remedies(problem, actions);
     const what = problem.concern === "leaderless" ? "nothing can be changed until more than half of the boards are running" : problem.what;
     const text = make("div", { className: "name" }, sentence(what), ...(offers ? [] : [make("code", {}, named(problem.command))]));
-    return make("li", { className: "row" }, text, ...(offers && problem.mayAct ? offers.map(([label, run]) => button(label, run)) : []));
+    const buttons = offers && problem.mayAct ? offers.map(([label, run]) => button(label, run, { className: "changes" })) : [];
+    return make("li", { className: "row" }, text, ...buttons);
   });
 }
