@@ -356,3 +356,17 @@ fn the_page_shows_a_rewind_before_it_asks_and_opens_removed_folders() {
     browser.wait("document.body.innerText.includes('0 restored, 1 moved to Removed')");
     assert_eq!(peer.names("Docs"), [""; 0]);
 }
+
+#[test]
+fn a_rewind_resets_the_settings_that_a_folder_took_over_at_its_second_move() {
+    let cluster = opened();
+    let (peer, board) = (&cluster.peers[0], Login::default());
+    fill(peer, &["Docs/Trip/ticket", "Docs/tmp/draft"]);
+    board.json(peer, "PATCH /files/Docs/tmp", r#"{"keep": 3600}"#);
+    let keep = || board.json(peer, "GET /files/Docs/Trip?format=stat", "")["keep"].take();
+    let (before, then) = (keep(), Timestamp::now());
+    peer.does(&["mv", "Docs/Trip", "Docs/Journey"]);
+    board.json(peer, "POST /files/Docs/tmp?taken=replace", r#"{"move": "Docs/Journey"}"#);
+    board.json(peer, &format!("POST /rewind/Docs?to={then}"), "");
+    assert_eq!(keep(), before);
+}

@@ -101,7 +101,12 @@ impl<'f> Timeline<'f> {
             let FormerPlace { copy_of, until, .. } = moved.former;
             copies.extend(copy_of.filter(|_| until > time).map(|original| (until, original, moved.id)));
             if moved.former.restored.unwrap_or(moved.former.until) > time {
-                timeline.past.entry(moved.id).or_insert((moved.former.until > time).then_some(moved.former));
+                let settings = moved.former.settings.clone();
+                let first = timeline.past.entry(moved.id).or_insert((until > time).then_some(moved.former));
+                // Only a move that replaces something records the settings, and it need not be the first.
+                if let Some(first) = first.as_mut().filter(|first| first.settings.is_none()) {
+                    first.settings = settings;
+                }
             }
         }
         // A restore from a backup can have put older entries into newer folders.
