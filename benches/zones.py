@@ -14,6 +14,7 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -80,6 +81,17 @@ class Home:
             times.append(self.write(size))
         return sorted(times)
 
+    def mkdirs_during_upload(self, size: int) -> list[float]:
+        times: list[float] = []
+        with ThreadPoolExecutor() as pool:
+            upload = pool.submit(self.write, size)
+            while not upload.done():
+                began = time.monotonic()
+                self.client.open(urllib.request.Request(f"{self.URL}/dav/folder{len(times)}", method="MKCOL")).close()
+                times.append(time.monotonic() - began)
+            upload.result()
+        return sorted(times)
+
     def is_spread(self) -> bool:
         self.client.open(f"{self.URL}/files/?consistency=strong").read()
         content = json.load(self.client.open(f"{self.URL}/health/content"))
@@ -133,7 +145,16 @@ def measure(work: Path, stack: ExitStack, cut: int) -> None:
     times = home.write_each(4096, 10, 0.1)
     row("the far address changes: the same", f"{times[-1] * 1000:.0f} ms; {wait_for(home.is_spread):.0f} s")
 
-    for board in (first, second, far):
+    # Both the blocks and every commit now have to cross the line.
+    first.run("peers", "zone", "far", "home")
+    second.process.terminate()
+    second.process.wait()
+    times = home.mkdirs_during_upload(UPLOAD // 2)
+    result = f"median {statistics.median(times) * 1000:.0f} ms, slowest {times[-1] * 1000:.0f} ms"
+    row("without zones and the second board: a new folder during an upload", result)
+    far.run("ls")
+
+    for board in (first, far):
         board.kill()
     far.run("state", "recover", "--yes")
     far.start("up")

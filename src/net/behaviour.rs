@@ -10,7 +10,7 @@ use libp2p::{identify, ping};
 use std::time::Duration;
 
 /// Connections per peer. Two come from dialling each other at the same moment, one more may be what a
-/// peer that lost power has left behind.
+/// peer that lost power has left behind. Members may have as many again for content.
 const CONNECTIONS_PER_PEER: u32 = 3;
 /// Incoming connections that are still in their handshake.
 const PENDING_INCOMING: u32 = 64;
@@ -55,7 +55,7 @@ impl Behaviour {
             .with_hide_listen_addrs(!config.announce.is_empty() || strangers.is_some());
         let ping = ping::Config::new().with_interval(ping_interval).with_timeout(PING_TIMEOUT);
         Behaviour {
-            limits: connection_limits::Behaviour::new(limits(config.max_connections, 0)),
+            limits: connection_limits::Behaviour::new(limits(config.max_connections, 0, strangers.is_some())),
             handshakes: handshakes::HandshakeLimiter::default(),
             identify: identify::Behaviour::new(identify),
             ping: ping::Behaviour::new(ping),
@@ -66,14 +66,18 @@ impl Behaviour {
 
     /// Leaves to incoming connections what the outgoing ones do not use.
     pub(super) fn set_outgoing(&mut self, max_connections: usize, outgoing: usize) {
-        *self.limits.limits_mut() = limits(max_connections, outgoing);
+        *self.limits.limits_mut() = limits(max_connections, outgoing, self.dht.is_enabled());
     }
 }
 
-fn limits(max_connections: usize, outgoing: usize) -> ConnectionLimits {
+fn limits(max_connections: usize, outgoing: usize, is_public: bool) -> ConnectionLimits {
     let incoming = u32::try_from(max_connections.saturating_sub(outgoing)).unwrap_or(u32::MAX);
     ConnectionLimits::default()
         .with_max_pending_incoming(Some(PENDING_INCOMING))
         .with_max_established_incoming(Some(incoming))
-        .with_max_established_per_peer(Some(CONNECTIONS_PER_PEER))
+        .with_max_established_per_peer(Some(if is_public {
+            CONNECTIONS_PER_PEER
+        } else {
+            2 * CONNECTIONS_PER_PEER
+        }))
 }

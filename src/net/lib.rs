@@ -7,6 +7,7 @@
 //!
 //! # Invariants
 //! - Connections, frames and calls under way are bounded, and every call has a time limit.
+//! - Calls with content take a connection of their own (`bulk`).
 //! - Only members may make a call, unless it is declared open.
 //! - Every failure to reach a peer becomes one plain sentence that names the address and the likely cause.
 //!
@@ -15,6 +16,7 @@
 
 mod address_book;
 mod behaviour;
+mod bulk;
 mod discovery;
 mod endpoints;
 mod errors;
@@ -26,6 +28,7 @@ pub mod interfaces;
 mod keepalive;
 pub mod keys;
 pub mod lan;
+mod lanes;
 mod psk;
 pub mod public;
 pub mod rpc;
@@ -41,6 +44,7 @@ pub use keys::{AdmissionPolicy, HostKeys, Key, KeyScope, Keyring};
 pub use transport::{multiaddr, socket_of};
 
 use futures::channel::oneshot;
+use lanes::Lane;
 use libp2p::core::upgrade::Version;
 use libp2p::core::Transport;
 use libp2p::{Multiaddr, PeerId, Swarm};
@@ -382,6 +386,16 @@ impl Host {
     /// that does not speak the protocol is noticed here only when identify has told us before; otherwise the
     /// first read fails. [`stream_error`] turns such an error into its sentence.
     pub async fn open(&self, peer: PeerId, protocol: &'static str, limit: Duration) -> Result<Stream> {
+        self.open_in(Lane::Control, peer, protocol, limit).await
+    }
+
+    async fn open_in(
+        &self,
+        lane: Lane,
+        peer: PeerId,
+        protocol: &'static str,
+        limit: Duration,
+    ) -> Result<Stream> {
         if peer == self.inner.peer {
             return Err(Error::invalid(format!(
                 "cannot open a stream of {protocol} to {peer}: that is this peer itself"
@@ -395,7 +409,10 @@ impl Host {
                 if let Some(error) = self.inner.shared.mismatch(peer, protocol) {
                     return Err(error);
                 }
-                match self.inner.registry.open(peer, protocol, limit).await {
+                if lane == Lane::Bulk {
+                    self.connect_bulk(peer).await;
+                }
+                match self.inner.registry.open(peer, lane, protocol, limit).await {
                     Ok(stream) => return Ok(stream),
                     Err(streams::OpenError::Unsupported) => return Err(errors::unsupported(peer, protocol)),
                     Err(streams::OpenError::Busy) => {

@@ -19,6 +19,7 @@ mod pipe;
 pub use call::Call;
 pub use method::{Bidirectional, HandlerRegistry, Method, ResponseSink, ResponseStream, StreamOf};
 
+use super::lanes::Lane;
 use super::{Host, Stream};
 use async_trait::async_trait;
 use call::CallSide;
@@ -163,6 +164,7 @@ impl Rpc {
     }
 
     pub fn start_with(host: Host, members: Arc<dyn Membership>, limits: CallLimits) -> Result<Rpc> {
+        host.accept_bulk()?;
         let incoming = host.accept(PROTOCOL)?;
         let inner = Inner { host, members, limits, methods: RwLock::default(), running: Mutex::default() };
         let inner = Arc::new(inner);
@@ -188,7 +190,7 @@ impl Rpc {
     }
 
     /// Opens a call. `limit` is for opening; afterwards the idle limit counts.
-    async fn begin(&self, peer: PeerId, method: &'static str, limit: Duration) -> Result<Call> {
+    async fn begin(&self, peer: PeerId, method: &'static str, lane: Lane, limit: Duration) -> Result<Call> {
         let wire = if peer == self.inner.host.peer_id() {
             let (ours, theirs) = pipe::pipe();
             match CallPermit::take(&self.inner, peer) {
@@ -197,7 +199,7 @@ impl Rpc {
             }
             FrameTransport::Local(ours)
         } else {
-            let stream = self.inner.host.open(peer, PROTOCOL, limit).await;
+            let stream = Box::pin(self.inner.host.open_in(lane, peer, PROTOCOL, limit)).await;
             FrameTransport::Net(Box::new(stream.map_err(|error| {
                 Error::new(error.kind(), format!("calling \"{method}\": {}", error.message()))
             })?))

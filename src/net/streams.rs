@@ -8,6 +8,8 @@
 //! Invariant: an order is always answered: with a stream, an error, or by dropping its reply when the
 //! connection ends.
 
+use super::bulk;
+use super::lanes::{Lane, PeerConnections};
 use futures::channel::{mpsc, oneshot};
 use futures::future::{ready, Ready};
 use futures::StreamExt;
@@ -50,29 +52,31 @@ pub(super) enum OpenError {
 }
 
 /// An order to the task of a connection.
-enum ConnectionCommand {
+pub(super) enum ConnectionCommand {
     Open(OpenRequest),
     /// The set of accepted protocols, or of kept peers, has changed: look again (and tell the peer).
     Refresh,
 }
 
-struct OpenRequest {
+pub(super) struct OpenRequest {
     protocol: StreamProtocol,
     limit: Duration,
     reply: oneshot::Sender<Result<Stream, OpenError>>,
 }
+
+type Connections = PeerConnections<mpsc::Sender<ConnectionCommand>>;
 
 #[derive(Default)]
 struct Inner {
     takers: HashMap<StreamProtocol, async_channel::Sender<(PeerId, Stream)>>,
     /// The keys of `takers`, shared with every connection.
     protocols: Arc<[StreamProtocol]>,
-    /// Connections in the order they came up; the newest is used, because an older one to the same peer may
-    /// be the dead end that its reboot left behind.
-    connections: HashMap<PeerId, Vec<(ConnectionId, mpsc::Sender<ConnectionCommand>)>>,
+    connections: HashMap<PeerId, Connections>,
+    /// Dials under way for the [`Lane::Bulk`].
+    bulk_dials: HashSet<ConnectionId>,
     /// Connections that the swarm has not confirmed yet.
     unconfirmed: HashMap<ConnectionId, mpsc::Sender<ConnectionCommand>>,
-    /// Peers whose connections are never closed for idleness.
+    /// Peers whose control connections are never closed for idleness.
     kept: HashSet<PeerId>,
 }
 
@@ -81,10 +85,24 @@ struct Inner {
 pub(super) struct StreamRegistry(Arc<Mutex<Inner>>);
 
 impl StreamRegistry {
-    /// Opens a stream on the newest connection to the peer.
+    /// `None` if the peer is not connected.
+    pub(super) fn with_connections<T>(
+        &self,
+        peer: &PeerId,
+        act: impl FnOnce(&mut Connections) -> T,
+    ) -> Option<T> {
+        self.0.lock().connections.get_mut(peer).map(act)
+    }
+
+    /// Keeps other streams off a connection that is about to be dialled.
+    pub(super) fn expect_bulk(&self, connection: ConnectionId) {
+        self.0.lock().bulk_dials.insert(connection);
+    }
+
     pub(super) async fn open(
         &self,
         peer: PeerId,
+        lane: Lane,
         protocol: &'static str,
         limit: Duration,
     ) -> Result<Stream, OpenError> {
@@ -93,8 +111,8 @@ impl StreamRegistry {
             ConnectionCommand::Open(OpenRequest { protocol: StreamProtocol::new(protocol), limit, reply });
         {
             let mut inner = self.0.lock();
-            let connection = inner.connections.get_mut(&peer).and_then(|all| all.last_mut());
-            let Some((_, orders)) = connection else { return Err(OpenError::NotConnected) };
+            let connection = inner.connections.get_mut(&peer).and_then(|all| all.choose(lane));
+            let Some(orders) = connection else { return Err(OpenError::NotConnected) };
             orders.try_send(order).map_err(|error| {
                 if error.is_full() {
                     OpenError::Busy
@@ -141,7 +159,12 @@ impl StreamRegistry {
         self.0.lock().protocols.clone()
     }
 
-    fn deliver(&self, peer: PeerId, protocol: &StreamProtocol, stream: Stream) {
+    fn deliver(&self, peer: PeerId, connection: ConnectionId, protocol: &StreamProtocol, stream: Stream) {
+        if *protocol == bulk::PROTOCOL
+            && self.with_connections(&peer, |all| all.assign(connection, Lane::Bulk)) != Some(true)
+        {
+            return;
+        }
         let taker = self.0.lock().takers.get(protocol).cloned();
         if taker.is_none_or(|taker| taker.try_send((peer, stream)).is_err()) {
             log::debug!("reset a stream of {protocol} from peer {peer}: its handler is gone or too slow");
@@ -151,7 +174,7 @@ impl StreamRegistry {
 
 impl Inner {
     fn refresh(&mut self) {
-        for (_, orders) in self.connections.values_mut().flatten() {
+        for orders in self.connections.values_mut().flat_map(PeerConnections::handles) {
             // A full queue means that the task is awake anyway.
             let _ = orders.try_send(ConnectionCommand::Refresh);
         }
@@ -172,7 +195,7 @@ impl Behaviour {
     fn handler(&mut self, connection: ConnectionId, peer: PeerId) -> Handler {
         let (sender, orders) = mpsc::channel(ORDER_QUEUE);
         self.registry.0.lock().unconfirmed.insert(connection, sender);
-        Handler { peer, registry: self.registry.clone(), orders }
+        Handler { peer, connection, registry: self.registry.clone(), orders }
     }
 }
 
@@ -204,14 +227,22 @@ impl NetworkBehaviour for Behaviour {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         let mut inner = self.registry.0.lock();
         match event {
-            FromSwarm::ConnectionEstablished(ConnectionEstablished { peer_id, connection_id, .. }) => {
+            FromSwarm::ConnectionEstablished(ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                ..
+            }) => {
+                let lane =
+                    if inner.bulk_dials.remove(&connection_id) { Lane::Proposed } else { Lane::Control };
                 if let Some(orders) = inner.unconfirmed.remove(&connection_id) {
-                    inner.connections.entry(peer_id).or_default().push((connection_id, orders));
+                    let all = inner.connections.entry(peer_id).or_insert_with(PeerConnections::new);
+                    all.add(connection_id, lane, endpoint.clone(), orders);
                 }
             }
             FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
                 if let Some(all) = inner.connections.get_mut(&peer_id) {
-                    all.retain(|(id, _)| *id != connection_id);
+                    all.remove(connection_id);
                     if all.is_empty() {
                         inner.connections.remove(&peer_id);
                     }
@@ -221,6 +252,7 @@ impl NetworkBehaviour for Behaviour {
             FromSwarm::DialFailure(DialFailure { connection_id, .. })
             | FromSwarm::ListenFailure(ListenFailure { connection_id, .. }) => {
                 inner.unconfirmed.remove(&connection_id);
+                inner.bulk_dials.remove(&connection_id);
             }
             _ => {}
         }
@@ -238,6 +270,7 @@ impl NetworkBehaviour for Behaviour {
 /// One connection's end: opens what it is ordered to, hands on what comes in.
 pub(super) struct Handler {
     peer: PeerId,
+    connection: ConnectionId,
     registry: StreamRegistry,
     orders: mpsc::Receiver<ConnectionCommand>,
 }
@@ -255,7 +288,9 @@ impl ConnectionHandler for Handler {
     }
 
     fn connection_keep_alive(&self) -> bool {
-        self.registry.0.lock().kept.contains(&self.peer)
+        let inner = self.registry.0.lock();
+        inner.kept.contains(&self.peer)
+            && inner.connections.get(&self.peer).is_none_or(|all| all.is_control(self.connection))
     }
 
     fn poll(
@@ -287,7 +322,7 @@ impl ConnectionHandler for Handler {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, protocol),
                 ..
-            }) => self.registry.deliver(self.peer, &protocol, stream),
+            }) => self.registry.deliver(self.peer, self.connection, &protocol, stream),
             // A reply nobody waits for any more drops the stream, which resets it.
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: (stream, _),

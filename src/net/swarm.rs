@@ -55,6 +55,11 @@ pub(super) enum SwarmCommand {
         addresses: Vec<Multiaddr>,
         reply: oneshot::Sender<Result<PeerId, DialFailure>>,
     },
+    /// Dial a peer that is connected, for content.
+    DialBulk {
+        options: DialOpts,
+        reply: oneshot::Sender<Result<PeerId, DialFailure>>,
+    },
     Dht(DhtCommand),
     /// Close everything and end.
     Close {
@@ -190,6 +195,13 @@ impl Shared {
         })
     }
 
+    /// Whether the peer has announced this protocol.
+    pub(super) fn speaks(&self, peer: &PeerId, protocol: &str) -> bool {
+        let state = self.lock();
+        let spoken = state.peers.get(peer).and_then(|known| known.spoken.as_ref());
+        spoken.is_some_and(|spoken| spoken.protocols.iter().any(|name| name == protocol))
+    }
+
     /// What to say when the peer said what it speaks, and the protocol was not among it.
     pub(super) fn mismatch(&self, peer: PeerId, protocol: &str) -> Option<Error> {
         let state = self.lock();
@@ -291,6 +303,14 @@ impl SwarmTask {
                 }
                 SwarmInput::Command(SwarmCommand::Connect { peer, addresses, reply }) => {
                     self.connect(peer, addresses, Some(reply));
+                }
+                SwarmInput::Command(SwarmCommand::DialBulk { options, reply }) => {
+                    self.registry.expect_bulk(options.connection_id());
+                    // Without the peer, so that none of its other connections counts as the result.
+                    self.dial(
+                        options,
+                        PendingDial { peer: None, addresses: Vec::new(), waiting: vec![reply] },
+                    );
                 }
                 SwarmInput::Command(SwarmCommand::Close { reply }) => {
                     self.close().await;
@@ -438,9 +458,11 @@ impl SwarmTask {
                 }
             },
         };
+        self.dial(options, PendingDial { peer, addresses, waiting: Vec::from_iter(reply) });
+    }
+
+    fn dial(&mut self, options: DialOpts, dial: PendingDial) {
         let id = options.connection_id();
-        let mut dial = PendingDial { peer, addresses, waiting: Vec::new() };
-        dial.waiting.extend(reply);
         self.dials.under_way.insert(id, dial);
         if let Err(error) = self.swarm.dial(options) {
             // The swarm reports no event for a dial that it refuses outright.
@@ -685,7 +707,9 @@ impl SwarmTask {
         let gone = || Error::unavailable("the network of this peer is shutting down");
         while let Ok(command) = self.commands.try_recv() {
             match command {
-                SwarmCommand::Connect { reply, .. } => drop(reply.send(Err(gone().into()))),
+                SwarmCommand::Connect { reply, .. } | SwarmCommand::DialBulk { reply, .. } => {
+                    drop(reply.send(Err(gone().into())))
+                }
                 SwarmCommand::Dht(_) => {}
                 SwarmCommand::Close { reply } => drop(reply.send(())),
             }

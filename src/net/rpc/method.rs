@@ -7,6 +7,7 @@
 //! ```
 
 use super::{Call, Handler, MethodAccess, Rpc, PROTOCOL};
+use crate::lanes::Lane;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -26,6 +27,7 @@ const KEPT: Duration = Duration::from_secs(120);
 pub struct Method<Q, A> {
     pub(super) name: &'static str,
     access: MethodAccess,
+    lane: Lane,
     limit: Duration,
     idle: Duration,
     types: PhantomData<fn(Q) -> A>,
@@ -49,7 +51,14 @@ impl<Q, A> Method<Q, A> {
     /// A call that members make. The whole of it may take `limit`; of one with many answers it is the opening, and each
     /// pause.
     pub const fn of_members(name: &'static str, limit: Duration) -> Self {
-        Method { name, access: MethodAccess::Members, limit, idle: limit, types: PhantomData }
+        Method {
+            name,
+            access: MethodAccess::Members,
+            lane: Lane::Control,
+            limit,
+            idle: limit,
+            types: PhantomData,
+        }
     }
 
     /// A call that changes something or reveals a secret, and is therefore refused to witnesses.
@@ -71,6 +80,12 @@ impl<Q, A> Method<Q, A> {
     #[must_use]
     pub const fn silent_for(self, idle: Duration) -> Self {
         Method { idle, ..self }
+    }
+
+    /// The same, on the connection for content, where it holds up no other call.
+    #[must_use]
+    pub const fn bulk(self) -> Self {
+        Method { lane: Lane::Bulk, ..self }
     }
 
     pub const fn name(&self) -> &'static str {
@@ -217,7 +232,7 @@ impl Rpc {
 
     /// Opens a call in which both ends talk as they like. The far side hears of it with the first flush.
     pub async fn open<Q, A>(&self, peer: PeerId, method: &Method<Q, A>) -> Result<Call> {
-        let mut call = self.begin(peer, method.name, method.limit).await?;
+        let mut call = self.begin(peer, method.name, method.lane, method.limit).await?;
         call.set_idle(method.idle);
         Ok(call)
     }

@@ -763,3 +763,70 @@ fn measure_block_transfer_and_calls() {
         println!("rows: {:.0} per second", 1e6 / started.elapsed().as_secs_f64());
     });
 }
+
+/// Forwards so many connections to a host, and counts the bytes of each.
+fn relay(to: &Host, connections: usize) -> (Multiaddr, Arc<[AtomicUsize]>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address =
+        format!("/ip4/127.0.0.1/tcp/{}/p2p/{}", listener.local_addr().expect("bound").port(), to.peer_id());
+    let counts: Arc<[AtomicUsize]> = (0..connections).map(|_| AtomicUsize::new(0)).collect();
+    let (port, counted) = (port_of(&at(to)), counts.clone());
+    std::thread::spawn(move || {
+        for (number, near) in listener.incoming().take(connections).enumerate() {
+            let ends =
+                [near, TcpStream::connect(("127.0.0.1", port))].map(|end| Arc::new(end.expect("connected")));
+            for side in 0..2 {
+                let (from, to, counts) = (ends[side].clone(), ends[1 - side].clone(), counts.clone());
+                to.set_nodelay(true).expect("a socket");
+                std::thread::spawn(move || -> std::io::Result<()> {
+                    let mut buffer = [0; 16 << 10];
+                    while let length @ 1.. = std::io::Read::read(&mut &*from, &mut buffer)? {
+                        counts[number].fetch_add(length, Ordering::SeqCst);
+                        (&*to).write_all(&buffer[..length])?;
+                    }
+                    to.shutdown(std::net::Shutdown::Write)
+                });
+            }
+        }
+    });
+    (address.parse().expect("an address"), counted)
+}
+
+#[test]
+fn content_takes_a_connection_of_its_own_if_one_can_be_dialled() {
+    const UNIT: usize = 100_000;
+    const LENGTH: Method<String, usize> = Method::open("length", LIMIT);
+    for expected in [&[2, 8][..], &[10]] {
+        block_on(async {
+            let [a, b] =
+                [host().await, host().await].map(|host| Rpc::start(host, Arc::new(Everyone)).expect("rpc"));
+            for rpc in [&a, &b] {
+                rpc.answers(()).one(&LENGTH, |(), _, text| Box::pin(async move { Ok(text.len()) }));
+            }
+            let (address, counts) = relay(b.host(), expected.len());
+            let id = a.host().connect_addr(address).await.expect("connect");
+            until("b is identified", || a.host().peer_info(&id).is_some_and(|b| !b.protocols.is_empty()))
+                .await;
+            // Content waits only briefly for its connection, so a slow machine may need several calls.
+            let deadline = Instant::now() + PATIENCE;
+            let last = || counts[counts.len() - 1].load(Ordering::SeqCst);
+            while last() < UNIT {
+                testkit::assert_in_time!(Instant::now() < deadline, "content never took the last connection");
+                a.ask(id, &LENGTH.bulk(), &"x".repeat(UNIT)).await.expect("an answer");
+            }
+            counts.iter().for_each(|bytes| bytes.store(0, Ordering::SeqCst));
+            // Without a second connection, b would dial past the relay.
+            let back = if expected.len() == 2 { LENGTH.bulk() } else { LENGTH };
+            for (from, to, method, units) in
+                [(&a, &b, LENGTH.bulk(), 4), (&b, &a, back, 4), (&a, &b, LENGTH, 1), (&b, &a, LENGTH, 1)]
+            {
+                let length = from.ask(to.host().peer_id(), &method, &"x".repeat(units * UNIT)).await;
+                assert_eq!(length.expect("an answer"), units * UNIT);
+            }
+            assert_eq!(
+                Vec::from_iter(counts.iter().map(|bytes| bytes.load(Ordering::SeqCst) / UNIT)),
+                expected
+            );
+        });
+    }
+}

@@ -33,7 +33,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Store blocks, and keep them until their pins are known.
-const UPLOAD: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.upload", PEER_TIMEOUT);
+const UPLOAD: Method<Bidirectional, Bidirectional> =
+    Method::of_holders("cluster.upload", PEER_TIMEOUT).bulk();
 /// Store these blocks: the call of pinfold 0.4 and older.
 const BLOCKS: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
 /// Is an upload on its way to you?
@@ -55,7 +56,7 @@ enum UploadMessage {
     Count,
     /// What was to be pinned is, as of this index of the log.
     Pinned(u64),
-    /// Get these from IPFS and store them. It is for other zones, where blocks must not hold up Raft on this connection.
+    /// Get these from IPFS and store them. It is for other zones, so that blocks cross once and within the limit.
     Fetch(Vec<Vec<u8>>),
 }
 
