@@ -39,6 +39,11 @@ pub struct GuestRequest {
     pub witness: bool,
 }
 
+impl GuestRequest {
+    /// Follows the request of a guest that has the secret, and comes only for its zone and vote. Releases before 0.17.1 ignore it.
+    pub const HAS_SECRET: u8 = 1;
+}
+
 /// What a guest learns.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct GuestReply {
@@ -64,13 +69,21 @@ impl JoinHandler {
         if consensus.is_witness(&self.me) {
             return Err(super::witness::admits_nobody());
         }
-        let asks: GuestRequest = postcard::from_bytes(words).map_err(|error| {
+        let (asks, rest) = postcard::take_from_bytes::<GuestRequest>(words).map_err(|error| {
             Error::invalid(format!("the guest's description of itself is invalid: {error}"))
         })?;
         versions::may_join(consensus.cluster_version(), &guest, &asks.release)?;
         let known = invitations(&*self.state)?;
         if known.iter().any(|known| known.id == invitation && known.witness) && !asks.witness {
             return Err(Error::forbidden("the invitation is for a witness: join with --witness"));
+        }
+        let reply = GuestReply { cluster_id: consensus.status().cluster_id, secret };
+        if rest.first() == Some(&GuestRequest::HAS_SECRET) {
+            consensus.read_index().await?;
+            // The claim is unproven, so a guest that is not admitted must not learn the secret.
+            if !Topology::read(&*self.state)?.places.contains_key(&PlaceOf::Invitation(invitation)) {
+                return Ok(GuestReply { secret: Key::default(), ..reply });
+            }
         }
         let name = cut(&asks.name, Member::MAX_NAME);
         let came = AdmittedGuest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
@@ -87,7 +100,7 @@ impl JoinHandler {
                 .await?;
         }
         log::info!(target: "cluster", "{name} ({guest}) joins with invitation {invitation:016x}");
-        Ok(GuestReply { cluster_id: consensus.status().cluster_id, secret })
+        Ok(reply)
     }
 }
 

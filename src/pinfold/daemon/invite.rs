@@ -178,18 +178,21 @@ pub fn withdraw(folder: &PeerFolder, id: &str) -> Result<()> {
     own::tell::<serde_json::Value>(folder, &config, Method::DELETE, &path, ASK_DAEMON).map(drop)
 }
 
-/// Asks the boards of an invitation to be let in, until one has an answer. The secret of their cluster.
+/// Asks the boards of an invitation to be let in, until one has an answer. Returns the secret of their cluster, unless this
+/// board `has_secret`: it then uses up only an invitation that sets a zone or a vote.
 pub(super) async fn come(
     invite: &InviteToken,
     identity: &Identity,
     name: &str,
     witness: bool,
+    has_secret: bool,
 ) -> Result<Secret> {
     let JoinCredential::Invitation { key, .. } = &invite.opener else {
         return Err(Error::internal("a token that has the secret needs nobody to ask"));
     };
     let introduction = GuestRequest { release: pinfold_base::VERSION.into(), name: name.into(), witness };
-    let words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
+    let mut words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
+    words.extend(has_secret.then_some(GuestRequest::HAS_SECRET));
     let mut attempts = JoinAttempts::begin();
     // Unless the whole cluster runs on this machine, whatever answers on loopback is not part of it.
     let all_local = invite.peers.iter().all(reach::is_local);
