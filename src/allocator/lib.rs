@@ -44,6 +44,29 @@ pub struct Candidate {
     pub metrics: Vec<WeightedMetric>,
 }
 
+/// The peers that may get a new pin, as seen from the one that allocates it.
+#[derive(Clone, Debug, Default)]
+pub struct CandidateSet {
+    pub live: Vec<Candidate>,
+    /// The first copy stays in this zone, so that an upload need not wait for the line.
+    pub own_zone: u64,
+    /// Those in zones that are cut off. They make up for too few live ones, and fetch their copies when they are back.
+    pub away: Vec<Candidate>,
+}
+
+impl CandidateSet {
+    /// The order in which a new pin's copies are placed; empty if zones have no say in it.
+    fn own_zone_first(&self) -> Vec<PeerId> {
+        if self.live.iter().all(|c| c.domain.zone == self.own_zone) {
+            return Vec::new();
+        }
+        let near = Vec::from_iter(self.live.iter().filter(|c| c.domain.zone == self.own_zone));
+        let first = rank(&near, &[]).first().copied();
+        let (held, free): (Vec<_>, Vec<_>) = self.live.iter().partition(|c| Some(c.peer) == first);
+        first.into_iter().chain(rank(&free, &held)).collect()
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct AllocationRequest<'a> {
     /// Fewest copies (-1 with `max` -1: everywhere).
@@ -53,7 +76,7 @@ pub struct AllocationRequest<'a> {
     pub current: &'a [PeerId],
     /// Holders the user asked for, best first.
     pub preferred: &'a [PeerId],
-    pub candidates: &'a [Candidate],
+    pub candidates: &'a CandidateSet,
 }
 
 /// Validates replication factors as ipfs-cluster does.
@@ -92,12 +115,18 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
         return Ok(Vec::new());
     }
     let (min, max) = (request.min as usize, request.max as usize);
-    let alive: Vec<PeerId> = request
-        .current
-        .iter()
-        .filter(|p| request.candidates.iter().any(|c| c.peer == **p))
-        .copied()
-        .collect();
+    let CandidateSet { live, away, .. } = request.candidates;
+    let mut candidates = Vec::from_iter(live);
+    let mut preferred = request.preferred.to_vec();
+    if request.current.is_empty() && preferred.is_empty() {
+        preferred = request.candidates.own_zone_first();
+    }
+    if (1..min).contains(&live.len()) {
+        preferred.extend(live.iter().map(|c| c.peer));
+        candidates.extend(away);
+    }
+    let alive: Vec<PeerId> =
+        request.current.iter().filter(|p| candidates.iter().any(|c| c.peer == **p)).copied().collect();
     if alive.len() >= min {
         // Enough are alive: nothing moves. A dead holder stays listed while there is room for it, so that
         // its return costs nothing; surplus goes from the end, the dead first.
@@ -108,7 +137,7 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
         }
         return Ok(kept);
     }
-    let free: Vec<&Candidate> = request.candidates.iter().filter(|c| !alive.contains(&c.peer)).collect();
+    let free: Vec<&Candidate> = candidates.iter().copied().filter(|c| !alive.contains(&c.peer)).collect();
     let (needed, wanted) = (min - alive.len(), max - alive.len());
     if free.len() < needed {
         return Err(Error::unavailable(format!(
@@ -117,8 +146,8 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
         )));
     }
     let mut chosen = alive;
-    let holding: Vec<&Candidate> = request.candidates.iter().filter(|c| chosen.contains(&c.peer)).collect();
-    let preferred = request.preferred.iter().filter(|p| free.iter().any(|c| c.peer == **p)).copied();
+    let holding: Vec<&Candidate> = candidates.iter().copied().filter(|c| chosen.contains(&c.peer)).collect();
+    let preferred = preferred.iter().filter(|p| free.iter().any(|c| c.peer == **p)).copied();
     for peer in preferred.chain(rank(&free, &holding)) {
         if chosen.len() == max {
             break;

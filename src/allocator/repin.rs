@@ -95,6 +95,8 @@ pub struct CandidatePool {
     has_zones: bool,
     /// Peers that are back from an outage. Tags move copies only to these, because a user may have chosen the holders.
     returned: Vec<PeerId>,
+    /// No copy is moved to these for a wider spread: it would fail, be dropped, and be moved there again.
+    nearly_full: Vec<PeerId>,
 }
 
 impl CandidatePool {
@@ -120,28 +122,49 @@ impl CandidatePool {
         CandidatePool { returned, ..self }
     }
 
+    #[must_use]
+    pub fn with_nearly_full(self, nearly_full: Vec<PeerId>) -> Self {
+        CandidatePool { nearly_full, ..self }
+    }
+
     /// Whether [`CandidatePool::can_widen`] may be true of any pin.
     pub fn widens(&self) -> bool {
         self.has_zones || !self.returned.is_empty()
     }
 
-    /// Whether another holder would spread this pin wider.
-    pub fn can_widen(&self, pin: &PinPlacement<'_>) -> bool {
-        !self.widening(pin).is_empty()
+    /// Whether another holder would spread this pin wider. With `repin`, holders that are gone do not count.
+    pub fn can_widen(
+        &self,
+        pin: &PinPlacement<'_>,
+        state_of: &dyn Fn(&PeerId) -> HolderState,
+        repin: bool,
+    ) -> bool {
+        !self.widening(pin, state_of, repin).is_empty()
     }
 
     /// The candidates that would.
-    fn widening(&self, pin: &PinPlacement<'_>) -> Vec<PeerId> {
-        let held = (self.widens() && !pin.is_miscounted()).then(|| self.all_of(pin.holders)).flatten();
-        let Some(held) = held else { return Vec::new() };
-        let helps =
-            |new: &&Candidate| widened(&held, new, pin.max, self.returned.contains(&new.peer)).is_some();
+    fn widening(
+        &self,
+        pin: &PinPlacement<'_>,
+        state_of: &dyn Fn(&PeerId) -> HolderState,
+        repin: bool,
+    ) -> Vec<PeerId> {
+        if !self.widens() || pin.is_miscounted() {
+            return Vec::new();
+        }
+        let counted = pin.holders.iter().filter(|peer| !repin || state_of(peer) != HolderState::Gone);
+        let Some(held) = self.all_of(counted) else { return Vec::new() };
+        let helps = |new: &&Candidate| {
+            !pin.holders.contains(&new.peer)
+                && !self.nearly_full.contains(&new.peer)
+                && widened(&held, new, pin.max, self.returned.contains(&new.peer)).is_some()
+        };
         self.candidates.iter().filter(helps).map(|c| c.peer).collect()
     }
 
     /// `None` if one of them is not live.
-    fn all_of(&self, peers: &[PeerId]) -> Option<Vec<&Candidate>> {
-        peers.iter().map(|peer| self.known().find(|c| c.peer == *peer)).collect()
+    fn all_of<'p>(&self, peers: impl IntoIterator<Item = &'p PeerId>) -> Option<Vec<&Candidate>> {
+        peers.into_iter().map(|peer| self.known().find(|c| c.peer == *peer)).collect()
     }
 
     /// `kept`, with some exchanged for `others` where that spreads them wider.
@@ -257,7 +280,7 @@ pub fn grow(
     } else {
         staying.len()
     };
-    let added = match pool.widening(pin) {
+    let added = match pool.widening(pin, state_of, repin) {
         wider if wider.is_empty() || wanted > staying.len() => {
             pool.take(wanted - staying.len(), |peer| !pin.holders.contains(peer), &staying)
         }

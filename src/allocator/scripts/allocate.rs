@@ -2,17 +2,19 @@
 //! `UPDATE_GOLDENFILES=1 cargo test` writes them anew; the diff is the change of behaviour.
 
 use super::{machine_id, own_machine};
-use crate::{allocate, AllocationRequest, Candidate, WeightedMetric};
+use crate::{allocate, AllocationRequest, Candidate, CandidateSet, WeightedMetric};
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
 use std::collections::BTreeMap;
 use std::error::Error;
 
-/// Commands: `peers a=100 b="50@attic"`, `gone a`, `allocate min=1 max=2 current="a,b" prefer=c`.
+/// Commands: `peers a=100 b="50@attic"`, `gone a`, `far b` (in another zone), `away b` (cut off),
+/// `allocate min=1 max=2 current="a,b" prefer=c`.
 #[derive(Default)]
 struct Script {
     ids: BTreeMap<String, PeerId>,
     candidates: BTreeMap<String, Candidate>,
+    away: Vec<Candidate>,
 }
 
 impl Script {
@@ -69,6 +71,14 @@ impl Runner for Script {
                         machine_id(names[0].as_bytes());
                 }
             }
+            "far" => {
+                for arg in args.rest_pos() {
+                    self.candidates.get_mut(&arg.value).ok_or("no such peer")?.domain.zone = 1;
+                }
+            }
+            "away" => {
+                self.away.extend(args.rest_pos().iter().filter_map(|arg| self.candidates.remove(&arg.value)))
+            }
             "gone" => {
                 for arg in args.rest_pos() {
                     self.candidates.remove(&arg.value);
@@ -82,7 +92,8 @@ impl Runner for Script {
                 let current = self.ids(&text(args.lookup("current")));
                 let preferred = self.ids(&text(args.lookup("prefer")));
                 args.reject_rest()?;
-                let candidates: Vec<Candidate> = self.candidates.values().cloned().collect();
+                let live = self.candidates.values().cloned().collect();
+                let candidates = CandidateSet { live, own_zone: 0, away: self.away.clone() };
                 let request = AllocationRequest {
                     min,
                     max,

@@ -5,7 +5,7 @@
 
 use super::BackupService;
 use libp2p::PeerId;
-use pinfold_allocator::{allocate, AllocationRequest, Candidate};
+use pinfold_allocator::{allocate, AllocationRequest, CandidateSet};
 use pinfold_base::error::{Error, Result};
 use pinfold_state::Pin;
 use std::collections::HashMap;
@@ -60,16 +60,17 @@ impl RestorePlacement {
         let holders = match self.chosen.get(&(min, max)).filter(|last| last.iter().all(fits)) {
             Some(last) => last.clone(),
             None => {
-                let among = |candidates: &[Candidate]| {
+                let among = |candidates: &CandidateSet| {
                     allocate(&AllocationRequest { min, max, current: &[], preferred: &[], candidates })
                 };
                 let all = self.candidates();
-                let roomy: Vec<Candidate> = all.iter().filter(|board| fits(&board.peer)).cloned().collect();
+                let mut roomy = all.clone();
+                roomy.live.retain(|board| fits(&board.peer));
                 // The size is an estimate, and a board may have most of the blocks already.
                 among(&roomy).or_else(|_| among(&all)).map_err(|_| {
                     Error::unavailable(format!(
                         "it needs {min} boards with room, but there are {}: add boards, then restore again",
-                        all.len()
+                        all.live.len()
                     ))
                 })?
             }
@@ -82,10 +83,11 @@ impl RestorePlacement {
         Ok(holders)
     }
 
-    fn candidates(&self) -> Vec<Candidate> {
-        let mut candidates = self.service.metrics.candidates();
+    fn candidates(&self) -> CandidateSet {
+        // Every holder is sent the blocks, so none may be away.
+        let mut candidates = CandidateSet { away: Vec::new(), ..self.service.metrics.candidate_set() };
         let metric = self.service.local.settings.allocate_by.iter().position(|name| name == FREE_SPACE);
-        for candidate in &mut candidates {
+        for candidate in &mut candidates.live {
             if let Some((metric, room)) = metric.zip(self.room.get(&candidate.peer)) {
                 candidate.metrics[metric].weight = i64::try_from(*room).unwrap_or(i64::MAX);
             }

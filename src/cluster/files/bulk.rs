@@ -26,7 +26,7 @@ use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
 use libp2p::PeerId;
-use pinfold_allocator::{self as allocator, AllocationRequest, Candidate};
+use pinfold_allocator::{self as allocator, AllocationRequest, CandidateSet};
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -316,7 +316,7 @@ impl FileService {
     fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<CheckedBatch> {
         let Importer { files, options } = importer;
         let members = self.local.holder_ids();
-        let candidates = self.metrics.candidates();
+        let candidates = self.metrics.candidate_set();
         let keeps = options.keep != KeptOptions::default();
         let now = Timestamp::now();
         let mut checked = CheckedBatch { ready: Vec::with_capacity(batch.len()), ..CheckedBatch::default() };
@@ -486,7 +486,7 @@ impl FileService {
                 Err(error) => return Err(error),
             }
         }
-        let candidates = if asks.is_empty() { Vec::new() } else { self.metrics.candidates() };
+        let candidates = self.metrics.candidate_set();
         for ShrinkingPin { ready: mut one, existing } in asks {
             let current = self.placement.holders_to_keep(&existing, one.pin.replication_max).await;
             match allocated(&mut one.pin, &current, &[], &candidates) {
@@ -558,7 +558,7 @@ fn settle(
     existing: Option<Pin>,
     open: bool,
     options: &PinOptions,
-    candidates: &[Candidate],
+    candidates: &CandidateSet,
 ) -> Result<PinDecision> {
     let pin = &mut ready.pin;
     let Some(existing) = existing else {
@@ -590,7 +590,7 @@ fn allocated(
     pin: &mut Pin,
     current: &[PeerId],
     preferred: &[PeerId],
-    candidates: &[Candidate],
+    candidates: &CandidateSet,
 ) -> Result<()> {
     let min = pin.replication_min;
     let max = pin.replication_max;

@@ -167,11 +167,15 @@ impl HealthService {
             let Some(page) = page.transpose()? else { return Ok(true) };
             let awaited = page.iter().filter(|(_, copies)| copies.judge() == CopyVerdict::Awaited);
             let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
-            let behind = page
-                .iter()
-                .filter(|((.., spread), copies)| copies.there > 0 && copies.zones < spread.possible_zones);
-            self.add_to_backlog(&mut health.zone_backlog, behind.map(|((cid, ..), _)| *cid).collect())
-                .await?;
+            let mut behind = Vec::new();
+            for ((cid, _, spread), copies) in page.iter().filter(|(_, copies)| copies.there > 0) {
+                if copies.zones.at_most < spread.possible_zones {
+                    behind.push(*cid);
+                } else if copies.zones.confirmed < spread.possible_zones {
+                    health.zone_backlog.get_or_insert_default().unconfirmed = true;
+                }
+            }
+            self.add_to_backlog(&mut health.zone_backlog, behind).await?;
             for ((cid, made, spread), copies) in page {
                 health.ungrouped = health.ungrouped.map(|count| count + u64::from(spread.is_ungrouped));
                 if spread.is_colocated {

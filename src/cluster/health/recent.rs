@@ -50,11 +50,10 @@ impl HealthService {
             return Ok(ContentHealth { pins: self.local.count(), ..look.health.clone() });
         }
         let mut health = self.look_at_content().await?;
-        if !self.metrics.cut_off().is_empty() {
-            // A zone that cannot be asked still lacks what it lacked.
-            let before = last.as_ref().and_then(|look| look.health.zone_backlog);
-            health.zone_backlog =
-                before.into_iter().chain(health.zone_backlog).max_by_key(|backlog| backlog.files);
+        if let Some(backlog) = health.zone_backlog.as_mut().filter(|backlog| backlog.unconfirmed) {
+            // A board that cannot be asked still lacks what it lacked.
+            let before = last.as_ref().and_then(|look| look.health.zone_backlog).unwrap_or_default();
+            (backlog.files, backlog.bytes) = (backlog.files, backlog.bytes).max((before.files, before.bytes));
         }
         if self.local.is_witness() {
             // It gives no names away.

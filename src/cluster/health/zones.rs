@@ -5,7 +5,7 @@ use crate::StoreOf;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator::domain::{self, FailureDomain, Spread};
-use pinfold_allocator::repin::{CandidatePool, PinPlacement};
+use pinfold_allocator::repin::{CandidatePool, HolderState, PinPlacement};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::Pin;
@@ -24,6 +24,9 @@ pub struct ZoneBacklog {
     pub bytes: u64,
     /// Only in the overview, and while content is arriving.
     pub seconds_left: Option<u64>,
+    /// Whether there may be more, because a board cannot be asked for its copies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
 }
 
 impl ZoneBacklog {
@@ -31,7 +34,13 @@ impl ZoneBacklog {
         let files =
             if self.files == 1 { "1 file is".to_owned() } else { format!("{} files are", self.files) };
         let place = if zones > 2 { "every zone" } else { "the other house" };
+        if self.files == 0 {
+            return format!(
+                "some files may not be in {place} yet: a board that should have them is out of reach"
+            );
+        }
         let left = match self.seconds_left {
+            _ if self.unconfirmed => "; there may be more, because a board is out of reach".into(),
             None => String::new(),
             Some(..90) => "; about a minute to go".into(),
             Some(seconds @ ..5_400) => format!("; about {} minutes to go", (seconds + 30) / 60),
@@ -81,7 +90,10 @@ impl SpreadCheck {
         let placement = PinPlacement { min: 1, max: pin.allocations.len(), holders: &pin.allocations };
         PinSpread {
             is_colocated: domain::machines(used.clone()) < used.count(),
-            is_ungrouped: self.by_tags.as_ref().is_some_and(|pool| pool.can_widen(&placement)),
+            is_ungrouped: self
+                .by_tags
+                .as_ref()
+                .is_some_and(|pool| pool.can_widen(&placement, &|_| HolderState::Live, false)),
             possible_zones: usize::try_from(pin.replication_max)
                 .map_or(self.zones, |max| max.min(self.zones)),
         }
@@ -131,7 +143,7 @@ impl HealthService {
             }
             Ok(sum)
         };
-        runtime::unblock(count).await.map(|sum| *backlog = (sum.files > 0).then_some(sum))
+        runtime::unblock(count).await.map(|sum| *backlog = (sum.files > 0 || sum.unconfirmed).then_some(sum))
     }
 
     /// By the growth of the zone that stores least of those that grow: uploads arrive in the other.
@@ -166,7 +178,7 @@ mod tests {
 
     #[test]
     fn the_backlog_is_one_sentence() {
-        let backlog = ZoneBacklog { files: 412, bytes: 1, seconds_left: Some(10_000) };
+        let backlog = ZoneBacklog { files: 412, bytes: 1, seconds_left: Some(10_000), unconfirmed: false };
         assert_eq!(backlog.sentence(2), "412 files are not in the other house yet; about 3 hours to go");
         assert_eq!(
             ZoneBacklog { files: 1, ..ZoneBacklog::default() }.sentence(3),

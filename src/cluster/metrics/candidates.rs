@@ -3,9 +3,9 @@
 use super::machines::domain_of;
 use super::MetricsService;
 use libp2p::PeerId;
-use pinfold_allocator::domain;
-use pinfold_allocator::{self as allocator, AllocationRequest, Candidate, WeightedMetric};
+use pinfold_allocator::{self as allocator, AllocationRequest, Candidate, CandidateSet, WeightedMetric};
 use pinfold_base::error::Result;
+use pinfold_state::topology::Topology;
 use pinfold_state::Pin;
 
 impl MetricsService {
@@ -16,33 +16,16 @@ impl MetricsService {
         current: &[PeerId],
         preferred: &[PeerId],
     ) -> Result<Vec<PeerId>> {
-        let mut candidates = if pin.is_everywhere() { Vec::new() } else { self.candidates() };
-        let min = pin.replication_min;
-        let max = pin.replication_max;
-        let mut preferred = preferred.to_vec();
-        if current.is_empty()
-            && preferred.is_empty()
-            && domain::zones(candidates.iter().map(|c| c.domain)) > 1
-        {
-            let zone = self.domains()(&self.local.me).zone;
-            let near = Vec::from_iter(candidates.iter().filter(|c| c.domain.zone == zone));
-            preferred.extend(allocator::rank(&near, &[]).first());
-            // Ranked with that copy in place.
-            let (held, free): (Vec<_>, Vec<_>) = candidates.iter().partition(|c| preferred.contains(&c.peer));
-            preferred.extend(allocator::rank(&free, &held));
-        }
-        if !candidates.is_empty() && usize::try_from(min).is_ok_and(|min| candidates.len() < min) {
-            // A zone whose line is down gets its copies when it is back.
-            preferred.extend(candidates.iter().map(|c| c.peer));
-            candidates.extend(self.without_metrics(self.cut_off()));
-        }
-        allocator::allocate(&AllocationRequest {
-            min,
-            max,
-            current,
-            preferred: &preferred,
-            candidates: &candidates,
-        })
+        let candidates = &if pin.is_everywhere() { CandidateSet::default() } else { self.candidate_set() };
+        let (min, max) = (pin.replication_min, pin.replication_max);
+        allocator::allocate(&AllocationRequest { min, max, current, preferred, candidates })
+    }
+
+    pub(crate) fn candidate_set(&self) -> CandidateSet {
+        let topology = self.local.topology();
+        let own_zone = domain_of(&self.readings.lock(), &topology, &self.local.me).zone;
+        let away = if topology.places.is_empty() { Vec::new() } else { self.without_metrics(self.cut_off()) };
+        CandidateSet { live: self.candidates_in(&topology), own_zone, away }
     }
 
     /// Members that are no candidates, for where they are.
@@ -53,7 +36,10 @@ impl MetricsService {
 
     /// The members that may get a pin: alive, neither drained nor full, no witnesses, their content at hand, with every metric.
     pub(crate) fn candidates(&self) -> Vec<Candidate> {
-        let topology = self.local.topology();
+        self.candidates_in(&self.local.topology())
+    }
+
+    fn candidates_in(&self, topology: &Topology) -> Vec<Candidate> {
         let readings = &self.readings;
         let monitor = readings.lock();
         let now = readings.now_ms();
@@ -77,7 +63,7 @@ impl MetricsService {
                         })
                     })
                     .collect::<Option<Vec<_>>>()?;
-                Some(Candidate { peer, domain: domain_of(&monitor, &topology, &peer), metrics })
+                Some(Candidate { peer, domain: domain_of(&monitor, topology, &peer), metrics })
             })
             .collect()
     }

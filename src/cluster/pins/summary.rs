@@ -5,7 +5,7 @@
 
 use super::status::PeerRows;
 use super::PinService;
-use crate::placement::copies::{CopyCounts, CopyVerdict};
+use crate::placement::copies::{CopyCounts, CopyVerdict, HolderStatus, ZoneCount};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use pinfold_allocator::domain::{self, FailureDomain};
@@ -16,6 +16,7 @@ use pinfold_state::{Member, Pin};
 use pinfold_tracker::TrackerStatus;
 use serde::Serialize;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Pins that are read in one go.
 const PAGE: usize = 1_000;
@@ -48,7 +49,7 @@ pub struct ReplicaSummary {
 
 impl ReplicaSummary {
     pub(crate) fn of(copies: CopyCounts) -> ReplicaSummary {
-        let expected = match copies.judge() {
+        let status = match copies.judge() {
             CopyVerdict::Kept => RequestStatus::Pinned,
             _ if copies.pinning > 0 => RequestStatus::Pinning,
             _ if copies.queued > 0 => RequestStatus::Queued,
@@ -58,7 +59,7 @@ impl ReplicaSummary {
         };
         let number = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
         let wanted = copies.named.max(copies.fewest.unwrap_or(0));
-        ReplicaSummary { status: expected, copies: number(copies.there), wanted: number(wanted) }
+        ReplicaSummary { status, copies: number(copies.there), wanted: number(wanted) }
     }
 }
 
@@ -101,14 +102,13 @@ impl PinService {
         let peers = self.rows_of_each().await?;
         let members: Arc<[Member]> = peers.iter().map(|rows| rows.member.clone()).collect();
         let domain = self.metrics.domains();
-        let started = Timestamp::now().secs - (self.metrics.readings.now_ms() / 1_000) as i64;
-        let sites = Vec::from_iter(members.iter().map(|member| HolderSite {
-            domain: domain(&member.peer_id),
-            last_heard: match self.local.consensus.silent_since(member) {
-                Some(since) => since.secs,
-                None if self.local.consensus.answers(member) => Timestamp::now().secs,
-                None => started,
-            },
+        let uptime = Duration::from_millis(self.metrics.readings.now_ms());
+        let sites = Vec::from_iter(members.iter().map(|member| {
+            let silence = self.local.rpc.host().last_heard(&member.peer_id).map_or(uptime, |at| at.elapsed());
+            HolderSite {
+                domain: domain(&member.peer_id),
+                last_heard: Timestamp::now().secs - silence.as_secs() as i64,
+            }
         }));
         let pages = self.local.pages_of_pins(PAGE, move |pins| {
             let open = |pin: &Pin| {
@@ -141,17 +141,18 @@ async fn count<T>(
     peers: &mut [PeerRows],
     sites: &[HolderSite],
 ) -> Vec<(T, CopyCounts)> {
+    let has_zones = domain::zones(sites.iter().map(|site| site.domain)) > 1;
     let mut counted = Vec::with_capacity(page.len());
     for pin in page {
         let mut reported = Vec::with_capacity(pin.holders.len());
         for place in &pin.holders {
             reported.push(peers[*place].status_of(&pin.key).await);
         }
-        let may_have = pin.holders.iter().zip(&reported).filter(|(place, holder)| match holder.status {
-            TrackerStatus::ClusterError => pin.pinned_at.secs < sites[**place].last_heard,
-            status => matches!(status, TrackerStatus::Pinned | TrackerStatus::Sharded),
-        });
-        let zones = domain::zones(may_have.map(|(place, _)| sites[*place].domain));
+        let zones = if has_zones {
+            count_zones(&pin, &reported, sites)
+        } else {
+            ZoneCount { confirmed: 1, at_most: 1 }
+        };
         let mut copies = CopyCounts::of(pin.fewest, reported);
         copies.zones = zones;
         counted.push((pin.made, copies));
@@ -159,10 +160,21 @@ async fn count<T>(
     counted
 }
 
+fn count_zones<T>(pin: &UnresolvedPin<T>, reported: &[HolderStatus], sites: &[HolderSite]) -> ZoneCount {
+    let zones = |with_silent: bool| {
+        let holders = pin.holders.iter().map(|place| &sites[*place]).zip(reported);
+        let having = holders.filter(|(site, holder)| match holder.status {
+            TrackerStatus::ClusterError => with_silent && pin.pinned_at.secs < site.last_heard,
+            status => matches!(status, TrackerStatus::Pinned | TrackerStatus::Sharded),
+        });
+        domain::zones(having.map(|(site, _)| site.domain))
+    };
+    ZoneCount { confirmed: zones(false), at_most: zones(true) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::copies::HolderStatus;
 
     #[test]
     fn a_pin_stands_as_its_copies_do() {

@@ -57,10 +57,18 @@ pub(crate) struct CopyCounts {
     pub(crate) silent: usize,
     /// Those that have tried so often that people should know.
     pub(crate) given_up: usize,
-    /// In how many zones holders have it, or may have fetched it before they fell silent. Only a survey of all pins counts them.
-    pub(crate) zones: usize,
+    /// Only a survey of all pins counts them.
+    pub(crate) zones: ZoneCount,
     /// How many it should have at least; `None`: one on every peer.
     pub(crate) fewest: Option<usize>,
+}
+
+/// In how many zones a pin has a copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ZoneCount {
+    pub(crate) confirmed: usize,
+    /// With the holders that may have fetched it before they fell silent.
+    pub(crate) at_most: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -228,6 +228,7 @@ impl ClusterView {
         CandidatePool::new(self.candidates.clone(), costs)
             .with_closed(self.closed.clone())
             .with_returned(self.returned.clone())
+            .with_nearly_full(self.full.clone())
     }
 
     fn of(&self, peer: &PeerId) -> HolderState {

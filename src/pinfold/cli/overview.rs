@@ -85,7 +85,7 @@ pub(crate) fn text(all: &Overview) -> String {
     out.push_str(&match (content.pins, short) {
         (0, _) => format!("\nNothing is kept yet: {}\n", own("add FILE")),
         (_, 0) if content.zone_backlog.is_some() => {
-            format!("\n{kept}, not all of them in every zone yet: {}\n", own("ls"))
+            format!("\n{kept}, not all of them confirmed in every zone: {}\n", own("ls"))
         }
         (_, 0) => format!("\n{kept}, each with all its copies: {}\n", own("ls")),
         _ => format!("\n{kept}, {short} of them still missing copies: {}\n", own("ls")),

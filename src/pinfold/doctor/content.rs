@@ -38,8 +38,11 @@ pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Find
 
 fn zones(health: &ContentHealth, at: &str) -> Option<Finding> {
     if let Some(backlog) = &health.zone_backlog {
-        let what = format!("{} file(s) are not in every zone yet", backlog.files);
-        return Some(Finding::warn("zones", what, format!("nothing, while that number falls; otherwise check the other zone's line and space: {at} overview")));
+        let what = match backlog.files {
+            0 => "a board is out of reach, so some files may not be in every zone yet".to_owned(),
+            files => format!("{files} file(s) are not in every zone yet"),
+        };
+        return Some(Finding::warn("zones", what, format!("nothing, while the copying goes on; otherwise check the other zone's line and space: {at} overview")));
     }
     let what = match health.ungrouped? {
         0 => "the boards' tags differ, but they are all in one zone".to_owned(),

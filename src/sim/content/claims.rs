@@ -2,7 +2,7 @@
 
 use super::board::Board;
 use super::{blocks, cid_of, CheckResult, Content, ContentSim};
-use pinfold_allocator::{allocate, AllocationRequest};
+use pinfold_allocator::{allocate, AllocationRequest, CandidateSet};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_state::tree::{
@@ -36,7 +36,16 @@ impl ContentSim {
         let ReplicationFactors(min, max) = factors;
         let old = self.records.get(&content);
         let current = old.map_or(&[][..], |old| &old.allocations);
-        let request = AllocationRequest { min, max, current, preferred: &[], candidates: &self.candidates() };
+        let live =
+            Vec::from_iter(self.boards.iter().filter(|board| board.is_live()).map(|board| board.domain));
+        let away = self
+            .boards
+            .iter()
+            .filter(|board| board.is_member && board.domain.is_cut_off(&live))
+            .map(Board::candidate);
+        let candidates =
+            &CandidateSet { live: self.candidates(), own_zone: self.now % self.zones, away: away.collect() };
+        let request = AllocationRequest { min, max, current, preferred: &[], candidates };
         let Ok(allocations) = allocate(&request) else { return Ok(()) };
         let pin = Pin {
             replication_min: min,

@@ -173,7 +173,9 @@ impl ContentSim {
             let giver = self.flights.get(&content).copied();
             if giver.is_none() {
                 let state = |peer: &PeerId| self.holder_state_for(peer, self.report_of(peer, content));
-                if !pin.subject().needs_attention(&state, true) && !pool.can_widen(&pin.subject()) {
+                if !pin.subject().needs_attention(&state, true)
+                    && !pool.can_widen(&pin.subject(), &state, true)
+                {
                     continue;
                 }
                 let growth = repin::grow(&pin.subject(), &state, &mut pool, true);

@@ -74,6 +74,32 @@ fn one_board_at_home_works_without_a_far_one_that_has_no_vote() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
+fn a_zone_that_is_out_of_reach_is_not_reported_to_have_everything() {
+    let mut cluster = two_houses(1, &["--no-vote"]);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    home.does(&["peers", "limit", "1Mbit"]);
+    home.put("film", content(4));
+    // That takes longer than a ping's interval, so the far board has been heard since the upload.
+    becomes(true, || bitswap(far, "DataReceived") > 1_500_000);
+    far.kill();
+    let backlog = home.json("GET", "/health/content")["zone_backlog"].take();
+    assert_eq!(backlog["unconfirmed"], true, "{backlog}");
+    assert!(reports(home, "out of reach") && reports(home, "in the other house yet"));
+}
+
+#[test]
+fn a_board_with_the_secret_uses_up_only_an_invitation_with_a_place() {
+    let cluster = two_houses(1, &["--no-vote"]);
+    let home = &cluster.peers[0];
+    let mut second = Peer::init(cluster.path("second"), "second", SECRET);
+    second.start(&["join", home.does(&["invite"]).trim()]);
+    let invitations = home.json("GET", "/invitations");
+    let open = invitations.as_array().expect("a list").iter().filter(|known| known["open"] == true);
+    assert_eq!(Vec::from_iter(open.map(|known| known["zone"] == "cottage")), [false]);
+}
+
+#[test]
 fn a_vote_that_leaves_no_zone_a_majority_is_warned_of() {
     const WARNING: &str = "more than half of the votes";
     let cluster = two_houses(1, &["--no-vote"]);
@@ -142,6 +168,30 @@ fn a_new_zone_gets_a_copy_and_keeps_it_while_it_is_away_but_does_not_lead() {
     }
     cluster.peers[far].start(&["daemon"]);
     wait_on(&cluster.peers[far], &new);
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_full_zone_is_left_alone_until_it_has_room() {
+    let mut cluster = two_houses(2, &["--no-vote"]);
+    let [home, _, far] = &mut cluster.peers[..] else { panic!("three peers") };
+    let resize = |far: &mut Peer, size: &str| {
+        far.stop();
+        far.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = size.into());
+        far.start(&["daemon"]);
+    };
+    resize(far, "10MB");
+    home.wait_candidates(3);
+    let cid = home.put("film", content(14));
+    becomes(false, || holders(home, &cid).contains(&far.id()));
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(5) {
+        assert!(!holders(home, &cid).contains(&far.id()));
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert!(reports(home, "1 file is not in the other house yet"));
+    resize(far, "100MB");
+    wait_on(far, &cid);
 }
 
 #[test]

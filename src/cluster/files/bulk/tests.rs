@@ -1,6 +1,7 @@
 //! The parts of an import that need no cluster: how lines become batches, and what is decided about a pin.
 
 use super::*;
+use pinfold_allocator::Candidate;
 
 fn cid(n: u64) -> Cid {
     let digest = multihash::Multihash::wrap(0x12, &[n.to_be_bytes(); 4].concat()).expect("32 bytes");
@@ -19,11 +20,10 @@ fn peers(n: usize) -> Vec<PeerId> {
     (0..n).map(|_| PeerId::random()).collect()
 }
 
-fn candidates(peers: &[PeerId]) -> Vec<Candidate> {
-    peers
-        .iter()
-        .map(|peer| Candidate { peer: *peer, domain: Default::default(), metrics: Vec::new() })
-        .collect()
+fn candidates(peers: &[PeerId]) -> CandidateSet {
+    let live =
+        peers.iter().map(|peer| Candidate { peer: *peer, domain: Default::default(), metrics: Vec::new() });
+    CandidateSet { live: live.collect(), ..CandidateSet::default() }
 }
 
 fn pin(n: u64, copies: i32, holders: &[PeerId]) -> Pin {

@@ -137,7 +137,7 @@ impl PassScheduler {
         asked
             || last.troubles != view.troubles()
             || view.full.iter().any(|peer| !last.full.contains(peer))
-            || may_grow && last.candidates != names(view)
+            || may_grow && (last.candidates != names(view) || last.full != view.full)
             || last.again.is_some_and(|at| at <= Instant::now())
             || (may_grow || view.is_troubled() || !view.full.is_empty()) && last.at.elapsed() >= now_and_then
     }
@@ -362,8 +362,10 @@ impl PlacementService {
                 return Err(Error::not_leader("another peer is now the leader"));
             }
             let (filter, places) = (view.clone(), pool.clone());
-            let is_concerned =
-                move |pin: &MovablePin| concerns(&filter, pin) || places.can_widen(&pin.subject());
+            let is_concerned = move |pin: &MovablePin| {
+                concerns(&filter, pin)
+                    || places.can_widen(&pin.subject(), &|peer| filter.of(peer), filter.repin)
+            };
             let page = async {
                 let Some(mut page) = walk.page(PAGE, is_concerned).await? else {
                     return Ok(false);
