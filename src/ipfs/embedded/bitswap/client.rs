@@ -38,6 +38,8 @@ const FAR_STALL: Duration = Duration::from_secs(45);
 pub const REFRESH: Duration = Duration::from_secs(60);
 /// Blocks that a peer may send beyond one for each want we told it (cancels cross blocks on the way).
 pub const UNASKED_BLOCKS: u64 = 256;
+/// How many blocks from other zones are remembered as being on their way to the store.
+const ARRIVALS: usize = 64;
 /// A session peer's credit: one per block, up to this.
 const CREDIT_MAX: i32 = 16;
 /// What a "don't have" from a session peer costs it.
@@ -156,6 +158,8 @@ pub struct Client {
     zones: ZoneMap,
     /// When the last wanted block came.
     progress: Option<Instant>,
+    /// The last blocks from other zones: no longer wanted, and perhaps not stored yet.
+    arrivals: VecDeque<Cid>,
 }
 
 impl Client {
@@ -173,10 +177,14 @@ impl Client {
     }
 
     /// Whether this node, `us`, is the one to bring a block into the zone that `peer` asks for. It is if `peer` has already
-    /// left that to it, or if both ask at once and it has the lower id.
-    pub fn fetches_for(&self, us: &PeerId, peer: &PeerId, cid: &Cid) -> bool {
+    /// left that to it, if both ask at once and it has the lower id, or if the block has just arrived.
+    pub fn fetches_for(&self, us: &PeerId, peer: &PeerId, cid: &Cid, now: Instant) -> bool {
+        let is_receiving = self.progress.is_some_and(|at| now.duration_since(at) < STALL);
         self.zones.near.contains(peer)
-            && self.wants.get(cid).is_some_and(|want| want.without.contains(peer) || us < peer)
+            && match self.wants.get(cid) {
+                Some(want) => want.without.contains(peer) || us < peer,
+                None => is_receiving && self.arrivals.contains(cid),
+            }
     }
 
     /// Whether nothing is wanted.
@@ -309,6 +317,10 @@ impl Client {
         if let Some(peer) = from {
             let credit = self.sessions.entry(want.session).or_default().entry(*peer).or_insert(0);
             *credit = (*credit + 1).min(CREDIT_MAX);
+            if self.zones.far.contains(peer) {
+                self.arrivals.truncate(ARRIVALS - 1);
+                self.arrivals.push_front(*cid);
+            }
         }
         self.finish(cid, Some(data));
         true
@@ -603,13 +615,19 @@ mod tests {
         ids.sort_unstable();
         let [low, high, far] = ids;
         let (mut at_low, mut at_high) = (in_zones(high, far), in_zones(low, far));
-        assert!(!at_low.client.fetches_for(&low, &high, &cid), "it does not want it");
+        let now = at_high.now;
+        assert!(!at_low.client.fetches_for(&low, &high, &cid, now), "it does not want it");
         let _waiters = [at_low.want(cid), at_high.want(cid)];
         assert!(
-            at_low.client.fetches_for(&low, &high, &cid) && !at_high.client.fetches_for(&high, &low, &cid)
+            at_low.client.fetches_for(&low, &high, &cid, now)
+                && !at_high.client.fetches_for(&high, &low, &cid, now)
         );
         at_high.client.dont_have(&low, &cid, at_high.now);
-        assert!(at_high.client.fetches_for(&high, &low, &cid), "it was first");
+        assert!(at_high.client.fetches_for(&high, &low, &cid, now), "it was first");
+        at_high.client.block(Some(&far), &cid, &Bytes::from_static(b"1"));
+        at_high.client.count(&far, 1, true, now);
+        assert!(at_high.client.fetches_for(&high, &low, &cid, now), "it is about to store it");
+        assert!(!at_high.client.fetches_for(&high, &low, &cid, now + STALL));
     }
 
     #[test]

@@ -627,14 +627,15 @@ impl Shared {
         loop {
             let (list, jobs, refused, target) = {
                 let mut state = self.state.lock();
-                let list = state.client.take(&peer, ENTRIES, Instant::now());
+                let now = Instant::now();
+                let list = state.client.take(&peer, ENTRIES, now);
                 let State { client, peers, .. } = &mut *state;
                 let ledger = &mut peers.get_mut(&peer)?.ledger;
                 // Wants stay in the ledger until it is certain that their peer still belongs to the network.
                 let mut jobs =
                     if self.host.keys().is_confirmed() { ledger.take(LOOKUPS) } else { Vec::new() };
                 for job in &mut jobs {
-                    job.send_dont_have &= !client.fetches_for(&self.host.peer_id(), &peer, &job.cid);
+                    job.send_dont_have &= !client.fetches_for(&self.host.peer_id(), &peer, &job.cid, now);
                 }
                 let target =
                     if client.zones().far.contains(&peer) { FAR_MESSAGE_TARGET } else { MESSAGE_TARGET };
