@@ -17,7 +17,7 @@
 //! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends them to the
 //!    log, which flushes. A follower does the same in its own `turn` and acknowledges.
 //! 4. With a majority of acknowledgements the entries are committed: `Driver::apply` gives each to
-//!    [`Machine::apply_entry`](pinfold_state::Machine::apply_entry), and `Proposals::applied` answers who waits in `propose`.
+//!    [`pinfold_state::StateMachine::apply_entry`], and `Proposals::applied` answers who waits in `propose`.
 //! 5. What applying changed goes out as [`Event`](pinfold_state::Event)s, to the tracker among others.
 //!
 //! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `raft_loop`, `quiescence`, `presence`, `handle`.

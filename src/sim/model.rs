@@ -1,6 +1,6 @@
 //! What the committed log means: a second, small state machine of plain maps.
 //!
-//! It shares nothing with [`pinfold_state::Machine`] but the commands' meaning: it does not decode what is in the log but
+//! It shares nothing with [`pinfold_state::StateMachine`] but the commands' meaning: it does not decode what is in the log but
 //! knows each proposal by its id, keeps every key's whole history by log index, and says for any index what a
 //! peer that has applied it must show, and what the proposer must have been told. Only changes of membership are read
 //! from the entries: the leaders make those by themselves.

@@ -80,7 +80,7 @@ impl PinView {
         self.reading().pins_with_summaries(move |pin| make(pin).filter(|_| files.shows(pin))).await
     }
 
-    /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_standing`] is the cheaper way.
+    /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_summaries`] is the cheaper way.
     pub async fn plain_with_summaries(&self) -> Result<Option<Vec<(Pin, ReplicaSummary)>>> {
         let Some(mut pins) = self.reading().plain_pins().await? else { return Ok(None) };
         pins.retain(|pin| self.0.shows(pin));

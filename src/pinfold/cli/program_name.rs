@@ -45,7 +45,7 @@ impl ProgramName {
         home.join(if self == ProgramName::Pinfold { ".pinfold" } else { ".ipfs-cluster" })
     }
 
-    /// Where a command works that names no folder, neither itself nor by a variable (as [`pinfold_config::Folder::find`]
+    /// Where a command works that names no folder, neither itself nor by a variable (as [`pinfold_config::PeerFolder::find`]
     /// has it).
     fn usual_folder(self) -> PathBuf {
         let (own, service) = (self.default_folder(), Path::new(SERVICE_FOLDER));

@@ -2,7 +2,7 @@
 //!
 //! A peer that was away may be called by a leader that was added meanwhile; so an unknown id is not always a wrong one. It
 //! is asked to prove that it belongs here: every member has the membership key from the log
-//! ([`Trust::MembershipKey`](pinfold_state::Trust)), and nobody else has it, whatever secret he knows. Until then nothing
+//! ([`pinfold_state::TrustChange::MembershipKey`]), and nobody else has it, whatever secret he knows. Until then nothing
 //! that it says gets to Raft, where a single number can end a term or a peer.
 //!
 //! Who has no membership key hears everybody: a joiner, which has nothing to lose yet, and the members of a cluster in
