@@ -240,10 +240,7 @@ impl Driver {
         self.begin_leading();
         self.propose_commands();
         self.propose_membership();
-        if let Some(name) = self.reads.ask(self.now) {
-            self.planted_in_reads(&name);
-            self.node.read_index(name);
-        }
+        self.request_read_index();
         self.planted_in_commits();
         let mut left = self.settings.turn_bytes;
         while left > 0 && self.has_ready()? {
@@ -287,6 +284,18 @@ impl Driver {
         self.fetched = None;
         self.settle(out);
         self.has_ready()
+    }
+
+    fn request_read_index(&mut self) {
+        let raft = &self.node.raft;
+        // The applied term spares a look at the log in the usual case.
+        let has_committed = self.applied.term == raft.term || raft.commit_to_current_term();
+        let is_served = raft.leader_id != raft::INVALID_ID && has_committed;
+        self.reads.set_serving_term(is_served.then_some(raft.term));
+        if let Some(name) = self.reads.ask(self.now) {
+            self.planted_in_reads(&name);
+            self.node.read_index(name);
+        }
     }
 
     /// What may be said of this peer while it works.

@@ -3,7 +3,7 @@
 //! All readers that arrive while one confirmation is under way share the next one, so a thousand readers cost
 //! one round of heartbeats. raft-rs drops a request silently when there is no leader, when the leader has
 //! not committed in its term, or when a message is lost; so every request is asked again under a new name
-//! after a while, until its readers' deadline.
+//! as soon as a new leader can answer, or else after a while, until its readers' deadline.
 //!
 //! A confirmation says: at the time of asking, index *i* was committed and the leader still led. The reader may
 //! go on when this peer has applied *i*. It must never be answered by a confirmation that was asked for
@@ -27,6 +27,7 @@ pub struct ReadIndexQueue {
     raft_id: RaftId,
     counter: u64,
     patience: u64,
+    serving_term: Option<u64>,
     arrived: Vec<Waiter<()>>,
     asked: Option<PendingRead>,
     confirmed: Vec<(u64, Vec<Waiter<()>>)>,
@@ -40,6 +41,7 @@ impl ReadIndexQueue {
             raft_id,
             counter: salt,
             patience,
+            serving_term: None,
             arrived: Vec::new(),
             asked: None,
             confirmed: Vec::new(),
@@ -56,6 +58,14 @@ impl ReadIndexQueue {
             return;
         }
         self.arrived.push(Waiter::new(reply, deadline));
+    }
+
+    /// Notes the term of the leader that can confirm reads, if there is one.
+    pub fn set_serving_term(&mut self, term: Option<u64>) {
+        let is_new = std::mem::replace(&mut self.serving_term, term) != term && term.is_some();
+        if let Some(asked) = self.asked.as_mut().filter(|_| is_new) {
+            asked.again_at = 0;
+        }
     }
 
     /// The name under which to ask now, if it is time to ask.

@@ -317,6 +317,26 @@ fn the_dead_leader_is_replaced_and_a_minority_refuses() {
 }
 
 #[test]
+fn reads_during_a_hand_over_do_not_wait_for_an_election_timeout() {
+    // Longer than a read may take, so that one which waits for it fails.
+    let peers = cluster_with(&Arc::default(), 3, |config| config.election = LIMIT * 2);
+    let leader = || peers.iter().find(|peer| peer.consensus.status().leader == Some(peer.raft_id));
+    for _ in 0..5 {
+        until("there is a leader", || leader().is_some());
+        let old = &leader().unwrap().consensus;
+        let term = old.status().term;
+        let readers = peers.iter().map(|peer| async move {
+            while peer.consensus.status().term == term {
+                peer.consensus.read_index().await?;
+            }
+            peer.consensus.read_index().await
+        });
+        block_on(futures::future::try_join(futures::future::try_join_all(readers), old.hand_over(LIMIT)))
+            .unwrap();
+    }
+}
+
+#[test]
 fn a_stopped_peer_goes_on_where_it_was() {
     let switch = Arc::new(Switch::default());
     let peer = Peer::start(&switch, 1, StartMode::Found);
