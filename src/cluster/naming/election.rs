@@ -32,6 +32,8 @@ const STORE_LIMIT: Duration = Duration::from_secs(2);
 const GRACE: Duration = Duration::from_secs(2);
 /// How often a ready board that has the name looks for another one that answers it too.
 const RECHECK: Duration = Duration::from_secs(5);
+/// Just below [`Candidacy::OLDER`].
+const MAX_WAITED_MS: u64 = u64::MAX - 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Candidacy {
@@ -50,10 +52,32 @@ impl Candidacy {
     }
 }
 
+/// This board's candidacy as of its last round.
+#[derive(Clone, Copy)]
+pub(super) struct DatedCandidacy {
+    candidacy: Candidacy,
+    at: Instant,
+}
+
+impl DatedCandidacy {
+    /// The waiting time runs on between rounds. Otherwise a board that is up to a round younger would seem the older one.
+    fn as_of(self, now: Instant) -> Candidacy {
+        let age_ms = u64::try_from((now - self.at).as_millis()).unwrap_or(MAX_WAITED_MS);
+        let waited_ms = self.candidacy.waited_ms.saturating_add(age_ms).min(MAX_WAITED_MS);
+        Candidacy { waited_ms, ..self.candidacy }
+    }
+}
+
+impl NameService {
+    pub(super) fn candidacy(&self) -> Option<Candidacy> {
+        self.candidacy.lock().map(|own| own.as_of(Instant::now()))
+    }
+}
+
 pub(super) fn answers(calls: &Handlers<'_, NameService>) {
-    calls.repeatedly(&CANDIDACY, |service, _, ()| Box::pin(async move { Ok(*service.candidacy.lock()) }));
+    calls.repeatedly(&CANDIDACY, |service, _, ()| Box::pin(async move { Ok(service.candidacy()) }));
     calls.repeatedly(&OFFERS_NAME, |service, _, ()| {
-        Box::pin(async move { Ok(service.candidacy.lock().is_some_and(|own| own.has_name && own.is_ready)) })
+        Box::pin(async move { Ok(service.candidacy().is_some_and(|own| own.has_name && own.is_ready)) })
     });
 }
 
@@ -123,7 +147,7 @@ impl NameElection {
         // Where Avahi answers the name as this machine's, no other board could get it.
         let waited =
             if lan::belongs_to_avahi(&own.label) { Duration::MAX } else { self.waiting_since.elapsed() };
-        let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX - 1);
+        let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(MAX_WAITED_MS);
         Candidacy { is_ready: own.is_ready == Some(true), has_name: self.lease.is_held(), waited_ms }
     }
 
@@ -258,7 +282,8 @@ impl NameElection {
         }
         let is_own_turn = !must_yield && self.is_own_turn(&own, &heard).await;
         self.lease.hold(is_own_turn.then_some(&own.label))?;
-        *service.candidacy.lock() = Some(self.candidacy(&own)).filter(|_| !must_yield);
+        *service.candidacy.lock() =
+            (!must_yield).then(|| DatedCandidacy { candidacy: self.candidacy(&own), at: Instant::now() });
         service.set_taken(must_yield || self.lease.is_taken());
         service.has_listened.store(true, Ordering::Relaxed);
         stored
@@ -286,6 +311,18 @@ impl Worker for NameElection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_waiting_time_runs_on_between_rounds() {
+        let at = Instant::now();
+        for (then, now) in [(5_000, 5_900), (MAX_WAITED_MS, MAX_WAITED_MS)] {
+            let candidacy = Candidacy { is_ready: true, has_name: false, waited_ms: then };
+            assert_eq!(
+                DatedCandidacy { candidacy, at }.as_of(at + Duration::from_millis(900)).waited_ms,
+                now
+            );
+        }
+    }
 
     #[test]
     fn readiness_counts_before_having_the_name_and_that_before_waiting() {

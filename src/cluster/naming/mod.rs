@@ -71,7 +71,7 @@ pub struct NameService {
     page: Mutex<Option<PageEndpoint>>,
     board_name: Mutex<Option<LocalName>>,
     /// Where this board stood in the last round of the election, while it takes part.
-    candidacy: Mutex<Option<election::Candidacy>>,
+    candidacy: Mutex<Option<election::DatedCandidacy>>,
     /// Signalled when something has changed that pings report.
     pub(crate) changed: Notify,
     /// Whether another device keeps this board from answering the name.
@@ -167,7 +167,7 @@ impl NameService {
 
     /// Whether this board cannot take uploads, and leaves the name to another.
     pub fn has_yielded(&self) -> bool {
-        self.candidacy.lock().is_some_and(|own| !own.is_ready && !own.has_name)
+        self.candidacy().is_some_and(|own| !own.is_ready && !own.has_name)
     }
 
     pub fn floating_address(&self) -> Option<IpAddr> {
