@@ -80,8 +80,11 @@ impl JoinHandler {
         let reply = GuestReply { cluster_id: consensus.status().cluster_id, secret };
         if rest.first() == Some(&GuestRequest::HAS_SECRET) {
             consensus.read_index().await?;
-            // The claim is unproven, so a guest that is not admitted must not learn the secret.
-            if !Topology::read(&*self.state)?.places.contains_key(&PlaceOf::Invitation(invitation)) {
+            let topology = Topology::read(&*self.state)?;
+            // A former member may still have a place, which a plain invitation resets.
+            let places = [PlaceOf::Invitation(invitation), PlaceOf::Board(guest.to_bytes())];
+            if !places.iter().any(|place| topology.places.contains_key(place)) {
+                // The claim is unproven, so a guest that is not admitted must not learn the secret.
                 return Ok(GuestReply { secret: Key::default(), ..reply });
             }
         }

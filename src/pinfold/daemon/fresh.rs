@@ -149,7 +149,7 @@ async fn destination(
             // The secret lets it in, but only the invitation gives it a zone and a vote.
             let identity = init::identity(folder, env)?.identity;
             let witness = witness || known.is_some_and(|config| config.consensus.witness);
-            let presented = invite::come(invite, &identity, name, witness, true);
+            let presented = invite::claim_place(invite, &identity, name, witness);
             if let Err(error) =
                 pinfold_base::runtime::timeout(PRESENT_TIMEOUT, "an answer to the invitation", presented)
                     .await
@@ -182,7 +182,7 @@ async fn destination(
     }
     let identity = init::identity(folder, env)?.identity;
     PendingJoin::of(asked, fresh).write(folder)?;
-    match (invite::come(invite, &identity, name, witness, false).await, member) {
+    match (invite::redeem(invite, &identity, name, witness).await, member) {
         (Err(error), Some(config)) => {
             log::info!(target: "cluster", "{error}; this peer already belongs to that cluster and continues in it");
             Ok(to(config.cluster.secret.clone()))

@@ -178,15 +178,34 @@ pub fn withdraw(folder: &PeerFolder, id: &str) -> Result<()> {
     own::tell::<serde_json::Value>(folder, &config, Method::DELETE, &path, ASK_DAEMON).map(drop)
 }
 
-/// Asks the boards of an invitation to be let in, until one has an answer. Returns the secret of their cluster, unless this
-/// board `has_secret`: it then uses up only an invitation that sets a zone or a vote.
-pub(super) async fn come(
+/// Uses an invitation, and returns the secret of its cluster.
+pub(super) async fn redeem(
+    invite: &InviteToken,
+    identity: &Identity,
+    name: &str,
+    witness: bool,
+) -> Result<Secret> {
+    ask_inviters(invite, identity, name, witness, false).await.map(|reply| Secret::new(reply.secret))
+}
+
+/// For a board that has the secret: uses the invitation only if that sets its zone or its vote.
+pub(super) async fn claim_place(
+    invite: &InviteToken,
+    identity: &Identity,
+    name: &str,
+    witness: bool,
+) -> Result<()> {
+    ask_inviters(invite, identity, name, witness, true).await.map(drop)
+}
+
+/// Asks the boards of an invitation to be let in, until one has an answer.
+async fn ask_inviters(
     invite: &InviteToken,
     identity: &Identity,
     name: &str,
     witness: bool,
     has_secret: bool,
-) -> Result<Secret> {
+) -> Result<GuestReply> {
     let JoinCredential::Invitation { key, .. } = &invite.opener else {
         return Err(Error::internal("a token that has the secret needs nobody to ask"));
     };
@@ -214,7 +233,7 @@ pub(super) async fn come(
                 Err(error.clone().context("could not join"))
             };
             match smol::future::or(async { Ok(asked.next().await) }, given_up).await? {
-                Some((_, Ok(welcome))) => return Ok(Secret::new(welcome.secret)),
+                Some((_, Ok(welcome))) => return Ok(welcome),
                 Some((true, Err(error))) if error.kind() == Kind::Forbidden => {
                     refusal.get_or_insert((error, Instant::now()));
                 }

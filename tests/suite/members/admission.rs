@@ -3,6 +3,7 @@
 use crate::support;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use pinfold_cluster::{GuestReply, GuestRequest};
 use pinfold_config::{InviteToken, JoinCredential};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -336,4 +337,29 @@ fn a_token_of_the_time_before_invitations_still_opens() {
     let output = join(&late, &token, &[]);
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && message.contains("join it with a new token"), "{message}");
+}
+
+#[test]
+fn a_guest_that_claims_to_have_the_secret_learns_it_only_by_using_up_an_invitation() {
+    let cluster = Cluster::of(1);
+    let host = &cluster.peers[0];
+    let address = host.address().parse().expect("an address");
+    let request =
+        GuestRequest { release: pinfold_base::VERSION.into(), name: "guest".into(), witness: false };
+    let request = postcard::to_stdvec(&(request, GuestRequest::HAS_SECRET)).expect("bytes");
+    let zone = ["--zone", "cottage"];
+    for (flags, is_revoked, learns) in
+        [(&[][..], false, false), (&[], true, false), (&zone, true, false), (&zone, false, true)]
+    {
+        let token = InviteToken::parse(&invite(host, flags)).expect("a token");
+        let JoinCredential::Invitation { id, key } = &token.opener else { panic!("an invitation") };
+        if is_revoked {
+            host.does(&["invite", "rm", &format!("{id:016x}")]);
+        }
+        let guest = libp2p::identity::Keypair::generate_ed25519();
+        let reply = pinfold_base::runtime::block_on(pinfold_net::guest::ask(&address, &guest, key, &request))
+            .and_then(|bytes| postcard::from_bytes(&bytes).expect("a reply"));
+        let has_learnt = reply.is_ok_and(|reply: GuestReply| HEXLOWER.encode(&reply.secret) == secret(host));
+        assert_eq!(has_learnt, learns, "{flags:?}, revoked: {is_revoked}");
+    }
 }

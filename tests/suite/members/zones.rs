@@ -6,6 +6,7 @@ use crate::support::files::becomes;
 use crate::support::steady::quick_failover;
 use crate::support::{http, older_build};
 use serde_json::{json, Value};
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 fn two_copies(board: usize, config: &mut Value) {
@@ -97,6 +98,34 @@ fn a_board_with_the_secret_uses_up_only_an_invitation_with_a_place() {
     let invitations = home.json("GET", "/invitations");
     let open = invitations.as_array().expect("a list").iter().filter(|known| known["open"] == true);
     assert_eq!(Vec::from_iter(open.map(|known| known["zone"] == "cottage")), [false]);
+}
+
+#[test]
+fn a_former_member_gets_the_place_of_its_new_invitation() {
+    let mut cluster = two_houses(1, &["--no-vote"]);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    home.request("DELETE", &format!("/peers/{}", far.id())).expect("an answer");
+    far.wait_end();
+    far.start(&["join", home.does(&["invite"]).trim()]);
+    assert!(!reports(home, "cottage"));
+    home.wait_voters(2);
+}
+
+#[test]
+fn an_upload_within_a_zone_opens_a_second_connection() {
+    let cluster = Cluster::with(2, two_copies);
+    let port = |peer: &Peer| peer.address().split('/').nth(4).and_then(|port| port.parse::<u16>().ok());
+    // A socket's remote port, followed by the state "established".
+    let ends =
+        Vec::from_iter(cluster.peers.iter().map(|peer| format!(":{:04X} 01 ", port(peer).expect("a port"))));
+    let connections = || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the list of sockets");
+        let ours = sockets.lines().filter(|socket| ends.iter().any(|end| socket.contains(end)));
+        HashSet::<String>::from_iter(ours.filter_map(|socket| Some(socket.split_whitespace().nth(1)?.into())))
+    };
+    let before = connections();
+    cluster.peers[0].put("film", content(1));
+    becomes(false, || connections().is_subset(&before));
 }
 
 #[test]
