@@ -3,6 +3,7 @@
 use super::machines::domain_of;
 use super::MetricsService;
 use libp2p::PeerId;
+use pinfold_allocator::domain::FailureDomain;
 use pinfold_allocator::{self as allocator, AllocationRequest, Candidate, CandidateSet, WeightedMetric};
 use pinfold_base::error::Result;
 use pinfold_state::topology::Topology;
@@ -23,15 +24,15 @@ impl MetricsService {
 
     pub(crate) fn candidate_set(&self) -> CandidateSet {
         let topology = self.local.topology();
-        let own_zone = domain_of(&self.readings.lock(), &topology, &self.local.me).zone;
-        let away = if topology.places.is_empty() { Vec::new() } else { self.without_metrics(self.cut_off()) };
-        CandidateSet { live: self.candidates_in(&topology), own_zone, away }
+        let domain = |peer: &PeerId| domain_of(&self.readings.lock(), &topology, peer);
+        let away =
+            if topology.places.is_empty() { Vec::new() } else { located(self.cut_off_by(domain), domain) };
+        CandidateSet { live: self.candidates_in(&topology), own_zone: domain(&self.local.me).zone, away }
     }
 
     /// Members that are no candidates, for where they are.
     pub(crate) fn without_metrics(&self, peers: Vec<PeerId>) -> Vec<Candidate> {
-        let domain = self.domains();
-        peers.into_iter().map(|peer| Candidate { peer, domain: domain(&peer), metrics: Vec::new() }).collect()
+        located(peers, self.domains())
     }
 
     /// The members that may get a pin: alive, neither drained nor full, no witnesses, their content at hand, with every metric.
@@ -67,4 +68,8 @@ impl MetricsService {
             })
             .collect()
     }
+}
+
+fn located(peers: Vec<PeerId>, domain: impl Fn(&PeerId) -> FailureDomain) -> Vec<Candidate> {
+    peers.into_iter().map(|peer| Candidate { peer, domain: domain(&peer), metrics: Vec::new() }).collect()
 }

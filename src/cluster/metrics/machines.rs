@@ -35,7 +35,10 @@ impl MetricsService {
 
     /// The holders in zones of which no board is alive.
     pub(crate) fn cut_off(&self) -> Vec<PeerId> {
-        let domain = self.domains();
+        self.cut_off_by(self.domains())
+    }
+
+    pub(super) fn cut_off_by(&self, domain: impl Fn(&PeerId) -> FailureDomain) -> Vec<PeerId> {
         let live = Vec::from_iter(self.alive().iter().map(&domain));
         self.local.holder_ids().into_iter().filter(|peer| domain(peer).is_cut_off(&live)).collect()
     }

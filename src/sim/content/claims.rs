@@ -36,8 +36,7 @@ impl ContentSim {
         let ReplicationFactors(min, max) = factors;
         let old = self.records.get(&content);
         let current = old.map_or(&[][..], |old| &old.allocations);
-        let live =
-            Vec::from_iter(self.boards.iter().filter(|board| board.is_live()).map(|board| board.domain));
+        let live = self.live_domains();
         let away = self
             .boards
             .iter()

@@ -3,6 +3,7 @@
 use super::claims::Claim;
 use super::{blocks, cid_of, contents, CheckResult, Content, ContentSim, FOLDER};
 use libp2p::PeerId;
+use pinfold_allocator::domain::FailureDomain;
 use pinfold_allocator::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
 use pinfold_allocator::repin::{self, CandidatePool, HolderState, PinPlacement};
 use pinfold_allocator::verification::Verifications;
@@ -57,9 +58,12 @@ impl ContentSim {
     }
 
     pub(super) fn holder_state(&self, peer: &PeerId) -> HolderState {
-        let live =
-            Vec::from_iter(self.boards.iter().filter(|board| board.is_live()).map(|board| board.domain));
+        let live = self.live_domains();
         self.board(peer).map_or(HolderState::Expelled, |board| board.holder_state(self.now, &live))
+    }
+
+    pub(super) fn live_domains(&self) -> Vec<FailureDomain> {
+        self.boards.iter().filter(|board| board.is_live()).map(|board| board.domain).collect()
     }
 
     fn holder_state_for(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
