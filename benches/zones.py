@@ -16,6 +16,7 @@ import urllib.request
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import fleet
@@ -92,6 +93,10 @@ class Home:
             upload.result()
         return sorted(times)
 
+    def voters(self) -> int:
+        members = json.load(self.client.open(f"{self.URL}/health/consensus"))["members"]
+        return sum(member["votes"] for member in members)
+
     def is_spread(self) -> bool:
         self.client.open(f"{self.URL}/files/?consistency=strong").read()
         content = json.load(self.client.open(f"{self.URL}/health/content"))
@@ -102,11 +107,30 @@ def row(what: str, result: str) -> None:
     print(f"| {what} | {result} |", flush=True)
 
 
-def measure(work: Path, stack: ExitStack, cut: int) -> None:
-    line, home = SlowLine("5mbit", 0.08), Home()
+def start_home(work: Path, stack: ExitStack, line: SlowLine) -> tuple[Board, Board, Board]:
+    """Two running boards, and a far one that has yet to join."""
     first, second, far = Board(work / "first", [], stack), Board(work / "second", [], stack), Board(work / "far", line.far, stack)
     first.start("up")
     second.start("join", first.run("invite").decode().strip())
+    return first, second, far
+
+
+def without_zones(work: Path, stack: ExitStack, line: SlowLine) -> None:
+    first, second, far = start_home(work, stack, line)
+    far.start("join", first.run("invite").decode().strip())
+    home = Home()
+    wait_for(lambda: home.voters() == 3)
+    # Both the blocks and every commit now have to cross the line.
+    second.process.terminate()
+    second.process.wait()
+    times = home.mkdirs_during_upload(UPLOAD // 2)
+    result = f"median {statistics.median(times) * 1000:.0f} ms, slowest {times[-1] * 1000:.0f} ms"
+    row("without zones and the second board: a new folder during an upload", result)
+
+
+def with_zones(work: Path, stack: ExitStack, line: SlowLine, cut: int) -> None:
+    first, second, far = start_home(work, stack, line)
+    home = Home()
 
     def discarded_uploads() -> float:
         seconds = statistics.median(home.write_each(UPLOAD, RUNS, 1))
@@ -115,7 +139,6 @@ def measure(work: Path, stack: ExitStack, cut: int) -> None:
         first.run("removed", "--empty")
         return seconds
 
-    print("| what | result |\n|---|---|")
     alone = discarded_uploads()
     far.start("join", first.run("invite", "--zone", "cottage").decode().strip())
     before = line.bytes()
@@ -145,16 +168,7 @@ def measure(work: Path, stack: ExitStack, cut: int) -> None:
     times = home.write_each(4096, 10, 0.1)
     row("the far address changes: the same", f"{times[-1] * 1000:.0f} ms; {wait_for(home.is_spread):.0f} s")
 
-    # Both the blocks and every commit now have to cross the line.
-    first.run("peers", "zone", "far", "home")
-    second.process.terminate()
-    second.process.wait()
-    times = home.mkdirs_during_upload(UPLOAD // 2)
-    result = f"median {statistics.median(times) * 1000:.0f} ms, slowest {times[-1] * 1000:.0f} ms"
-    row("without zones and the second board: a new folder during an upload", result)
-    far.run("ls")
-
-    for board in (first, far):
+    for board in (first, second, far):
         board.kill()
     far.run("state", "recover", "--yes")
     far.start("up")
@@ -169,8 +183,11 @@ def main() -> None:
     args = parser.parse_args()
     if not args.isolated:
         os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, *sys.argv, "--isolated"])
-    with tempfile.TemporaryDirectory(prefix="pinfold-zones-") as work, ExitStack() as stack:
-        measure(Path(work), stack, args.cut)
+    line = SlowLine("5mbit", 0.08)
+    print("| what | result |\n|---|---|")
+    for stage in (without_zones, partial(with_zones, cut=args.cut)):
+        with tempfile.TemporaryDirectory(prefix="pinfold-zones-") as work, ExitStack() as stack:
+            stage(Path(work), stack, line)
 
 
 if __name__ == "__main__":
