@@ -16,7 +16,7 @@ use super::output::Encoding;
 use super::{port80, questions, state};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_config::{PeerFolder, SERVICE_FOLDER};
+use pinfold_config::{reach, Config, Env, PeerFolder, SERVICE_FOLDER};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
@@ -149,18 +149,22 @@ impl ServiceFolder<'_> {
 
     /// Enables the socket unit if the page is open to users and the port is free, unless the owner has masked the unit.
     fn take_port_80(&self) {
-        let is_open = || {
-            let setting = self.as_owner(["config", "get", "api.restapi.open_to_users"]).output();
-            setting.is_ok_and(|setting| setting.stdout.trim_ascii().ends_with(b"true"))
-                && port80::page_listens()
-        };
         if self.unit == MAIN_UNIT
             && port80::is_free()
-            && is_open()
+            && self.config().is_some_and(|config| reach::is_page_open(&config))
+            && port80::page_listens()
             && quiet(&["enable", "--now", port80::UNIT])
         {
             port80::tell_taken(&format!("`sudo systemctl mask --now {}`", port80::UNIT));
         }
+    }
+
+    /// The peer's configuration, read with its owner's rights.
+    fn config(&self) -> Option<Config> {
+        let path = PeerFolder::new(self.folder).service_json();
+        let read = Command::new("cat").arg(path).uid(self.uid).gid(self.gid).output().ok()?;
+        let text = String::from_utf8(read.stdout).ok()?;
+        Some(Config::parse("service.json", &text, &Env::empty()).ok()?.0)
     }
 
     /// Whether systemd runs this peer.
@@ -296,6 +300,21 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let doctor = Parsed::Doctor(commands::Doctor::default());
         assert!(on_behalf(&PeerFolder::new(dir.path()), &doctor, Encoding::Text).is_none());
+    }
+
+    #[test]
+    fn the_services_configuration_tells_whether_its_page_is_open() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let owner = dir.path().metadata().expect("metadata");
+        let service =
+            ServiceFolder { folder: dir.path(), uid: owner.uid(), gid: owner.gid(), unit: MAIN_UNIT.into() };
+        assert!(service.config().is_none());
+        let mut config = Config::default();
+        for is_open in [false, true] {
+            config.save(&PeerFolder::new(dir.path())).expect("saved");
+            assert_eq!(service.config().as_ref().map(reach::is_page_open), Some(is_open));
+            reach::open_to_users(&mut config);
+        }
     }
 
     #[test]
