@@ -15,6 +15,7 @@ use super::linear::Operation;
 use super::network::{LinkProfile, NetworkFaults, Peer, TICK};
 use super::report::{Failure, Report};
 use super::schedule::{self, Event, EventKind, EventTarget, EPOCH};
+use super::zones;
 use pinfold_base::clock::Timestamp;
 use pinfold_state::store::memory::DiskFaults;
 use pinfold_state::RaftId;
@@ -40,6 +41,8 @@ pub(super) struct ChaosRun {
     pub(super) outside: BTreeMap<Peer, (Option<RequestTicket>, u64)>,
     /// The voter that is lost, or on its way out.
     pub(super) going: Option<RaftId>,
+    /// Peers that were told not to vote. Their demotion may be in a log already, even if that was taken back.
+    demotable: BTreeSet<Peer>,
     /// Removed Raft ids that have asked to be let in again.
     pub(super) returned: BTreeSet<RaftId>,
     /// Raft ids of whose removal somebody was told by the cluster.
@@ -105,6 +108,7 @@ impl ChaosRun {
             knobs: knobs.clone(),
             outside: BTreeMap::new(),
             going: None,
+            demotable: BTreeSet::new(),
             returned: BTreeSet::new(),
             gone: BTreeSet::new(),
             history: BTreeMap::new(),
@@ -175,6 +179,8 @@ impl ChaosRun {
             EventKind::Ask(peer, request) => {
                 let known = !matches!(request, Request::Refresh(p, _) if !sim.nodes.contains_key(p));
                 if known && up(sim, peer) && sim.open_requests() < MAX_OPEN {
+                    self.demotable
+                        .extend((1..=self.knobs.peers).filter(|peer| zones::demotes(request, *peer)));
                     sim.ask(*peer, request.clone(), PATIENCE);
                 }
             }
@@ -343,7 +349,7 @@ impl ChaosRun {
 
     /// Whether this peer's vote may be lost for good (`dead`), or leave with all it has: nobody else's is, the other
     /// voters are a majority without it, and all of them know who votes. One that may be promoted at any moment counts
-    /// as a voter.
+    /// as a voter, and another that may be demoted does not.
     fn may_lose(&mut self, id: RaftId, dead: bool) -> bool {
         let Some(members) = self.sim.checks.model.members() else { return false };
         if self.going.is_some_and(|going| members.contains_key(&going)) {
@@ -360,7 +366,8 @@ impl ChaosRun {
             return false;
         }
         self.going = None;
-        let voters: BTreeSet<RaftId> = self.sim.checks.voters().chain([id]).collect();
+        let stays = |voter: &RaftId| self.sim.who(*voter).is_none_or(|peer| !self.demotable.contains(&peer));
+        let voters: BTreeSet<RaftId> = self.sim.checks.voters().filter(stays).chain([id]).collect();
         !dead || !members.contains_key(&id) || voters.len() >= 3
     }
 

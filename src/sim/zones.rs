@@ -4,7 +4,7 @@ use super::client::Request;
 use super::cluster::peer_id;
 use super::knobs::Knobs;
 use super::schedule::{Event, EventKind};
-use super::{Rng, Sim};
+use super::{Peer, Rng, Sim};
 use pinfold_state::topology::{PlaceOf, Topology, TopologyChange};
 use pinfold_state::{version, Command};
 
@@ -25,6 +25,14 @@ pub(super) fn draw(rng: &mut Rng, knobs: &Knobs) -> Vec<Event> {
         Event { at: rng.below(knobs.trouble), what: EventKind::Ask(1 + rng.below(knobs.peers), request) }
     });
     changes.chain([raise]).collect()
+}
+
+/// Whether a request takes this peer's vote.
+pub(super) fn demotes(request: &Request, peer: Peer) -> bool {
+    let Request::Change(Command::Topology(TopologyChange::Place { of, no_vote, .. })) = request else {
+        return false;
+    };
+    *no_vote == Some(true) && *of == PlaceOf::Board(peer_id(peer).to_bytes())
 }
 
 impl Sim {
