@@ -226,12 +226,15 @@ impl MemberProgress {
 }
 
 /// The voter to demote now, if any. The others must have a majority that answers, and a leader that holds content.
-pub fn next_demotion(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
+///
+/// A voter that has just died still looks active, so only those count that have acknowledged the request, at index `asked_at`.
+pub fn next_demotion(reach: &[MemberProgress], leader: RaftId, asked_at: u64) -> Option<RaftId> {
     let voters = || reach.iter().filter(|r| r.voter);
     voters().find(|r| r.raft_id == leader && !r.witness && !r.no_vote)?;
     let unwanted = voters().filter(|r| r.no_vote).min_by_key(|r| r.active)?;
     let others = || voters().filter(|r| r.raft_id != unwanted.raft_id);
-    (2 * others().filter(|r| r.active).count() > others().count()).then_some(unwanted.raft_id)
+    let answering = others().filter(|r| r.active && r.matched >= asked_at).count();
+    (2 * answering > others().count()).then_some(unwanted.raft_id)
 }
 
 /// The learner to promote now, if any: caught up, heard of, witnesses before others, the furthest first.

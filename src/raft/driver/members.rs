@@ -42,15 +42,18 @@ impl Driver {
             let _ = reply.try_send(Err(self.not_leader()));
             return;
         }
+        let others_may_vote =
+            self.places.iter().any(|(id, place)| *id != self.settings.raft_id && !place.no_vote);
         let answer = match membership::plan_remove(&members, self.settings.raft_id, peer) {
             Ok(RemovalStep::Change(change)) => return self.enqueue(vec![change], reply),
             Ok(RemovalStep::HandOverFirst) => {
                 self.transfer();
                 Error::not_leader("the leader hands over leadership before it is removed")
             }
-Ok(RemovalStep::PromoteFirst) if self.places.iter().all(|(id, place)| *id == self.settings.raft_id || place.no_vote) => {
-Error::conflict(here("this is the only board that may vote: give another one a vote first, with `pinfold peers vote BOARD on`"))
-}
+            Ok(RemovalStep::PromoteFirst) if !others_may_vote => Error::conflict(here(
+                "this is the only board that may vote: give another one a vote first, with \
+                 `pinfold peers vote BOARD on`",
+            )),
             Ok(RemovalStep::PromoteFirst) => {
                 self.leader_state.iter_mut().for_each(|leader_state| leader_state.leaving = true);
                 Error::not_leader("the leader waits for another member to be promoted before it is removed")
@@ -208,8 +211,10 @@ Error::conflict(here("this is the only board that may vote: give another one a v
         let last = self.node.raft.raft_log.last_index();
         let reach = self.reach();
         let promotion = membership::next_promotion(&reach, last, limit).map(|id| (id, RaftRole::Voter));
-        let demotion =
-            || membership::next_demotion(&reach, self.settings.raft_id).map(|id| (id, RaftRole::Learner));
+        let demotion = || {
+            membership::next_demotion(&reach, self.settings.raft_id, self.members_index)
+                .map(|id| (id, RaftRole::Learner))
+        };
         if let Some((id, role)) = promotion.or_else(demotion) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
             if let Some(leader_state) = &mut self.leader_state {
