@@ -81,9 +81,10 @@ impl JoinHandler {
         if rest.first() == Some(&GuestRequest::HAS_SECRET) {
             consensus.read_index().await?;
             let topology = Topology::read(&*self.state)?;
+            let has_place = |of| topology.places.contains_key(&of);
             // A former member may still have a place, which a plain invitation resets.
-            let places = [PlaceOf::Invitation(invitation), PlaceOf::Board(guest.to_bytes())];
-            if !places.iter().any(|place| topology.places.contains_key(place)) {
+            let has_old_place = has_place(PlaceOf::Board(guest.to_bytes())) && !self.is_member(&guest);
+            if !has_place(PlaceOf::Invitation(invitation)) && !has_old_place {
                 // The claim is unproven, so a guest that is not admitted must not learn the secret.
                 return Ok(GuestReply { secret: Key::default(), ..reply });
             }

@@ -112,6 +112,21 @@ fn a_former_member_gets_the_place_of_its_new_invitation() {
 }
 
 #[test]
+fn a_member_that_lost_its_data_keeps_its_place_and_uses_up_no_invitation() {
+    let mut cluster = two_houses(1, &["--no-vote"]);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    far.kill();
+    std::fs::remove_dir_all(far.folder.join("raft")).expect("wiped");
+    far.start(&["join", home.does(&["invite"]).trim()]);
+    assert!(reports(home, "zone cottage, no vote"));
+    let invitations = home.json("GET", "/invitations");
+    assert!(
+        invitations.as_array().expect("a list").iter().any(|known| known["open"] == true),
+        "{invitations}"
+    );
+}
+
+#[test]
 fn an_upload_within_a_zone_opens_a_second_connection() {
     let cluster = Cluster::with(2, two_copies);
     let port = |peer: &Peer| peer.address().split('/').nth(4).and_then(|port| port.parse::<u16>().ok());
