@@ -107,6 +107,11 @@ on attic systemctl mask --now pinfold-redirect.socket 2>/dev/null
 on attic pinfold open --user ann >/dev/null 2>&1 || fail "open with a masked socket unit"
 expect "port 80 with a masked socket unit" "$(port_80)" 0
 on attic sh -c 'pinfold close && systemctl unmask pinfold-redirect.socket' >/dev/null 2>&1 || fail "close"
+card_unit=/etc/systemd/system/pinfold-card.service
+on attic sh -c "printf '[Service]\nExecStart=/bin/true\n' >$card_unit && systemctl daemon-reload"
+on attic pinfold open --user ann >/dev/null 2>&1 || fail "open on a card"
+expect "port 80 on a card whose own service is stopped" "$(port_80)" 0
+on attic sh -c "pinfold close && rm $card_unit && systemctl daemon-reload" >/dev/null 2>&1 || fail "close"
 
 refused "a token that lost its end" "incomplete" on cellar pinfold join "$(printf %.60s "$token")"
 [ "$(pid cellar pinfold)" = "$first" ] || fail "a token that is none stopped the service"

@@ -51,7 +51,7 @@ fn a_survivor_keeps_the_name_from_a_replacement_card() {
     assert_eq!(redirect(&second).as_deref(), Ok("https://pinfold.local:9094/"));
     second.await_file("holiday.txt", "sun and sea");
 
-    // A card is the one system here with systemd, so it also tries the package's units for port 80.
+    // The package's units for port 80 work on a card too.
     second.ssh("systemctl stop pinfold-card.service; systemctl start pinfold-redirect.socket");
     assert_eq!(
         eventually("the redirect", || redirect(&second)).lines().last(),

@@ -28,6 +28,8 @@ use std::process::{Command, ExitStatus, Stdio};
 /// There as long as systemd runs the machine (`sd_booted(3)`).
 const SYSTEMD: &str = "/run/systemd/system";
 const MAIN_UNIT: &str = "pinfold.service";
+/// Owns port 80 on a card, even while it is stopped.
+const CARD_UNIT: &str = "pinfold-card.service";
 /// The exit code of a process that a signal ended, as a shell would say it.
 const EXIT_SIGNAL: u8 = 128;
 
@@ -151,6 +153,7 @@ impl ServiceFolder<'_> {
     fn take_port_80(&self) {
         if self.unit == MAIN_UNIT
             && port80::is_free()
+            && !quiet(&["cat", CARD_UNIT])
             && self.config().is_some_and(|config| reach::is_page_open(&config))
             && port80::page_listens()
             && quiet(&["enable", "--now", port80::UNIT])
