@@ -24,6 +24,12 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const PING_FAILURES: u8 = 2;
 /// How often identify repeats itself unasked; changes are pushed at once.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(300);
+/// An unused connection for content is closed after this. Not a whole minute, so that no cron job meets it as it closes.
+const BULK_IDLE: Duration = Duration::from_secs(110);
+// Each end's identify counts as use.
+const _: () = assert!(2 * BULK_IDLE.as_secs() < IDENTIFY_INTERVAL.as_secs());
+/// An unused connection to a stranger is closed after this.
+const PUBLIC_IDLE: Duration = Duration::from_secs(600);
 
 /// Ping and identify among strangers, where they would be most of the idle traffic.
 const PUBLIC_INTERVALS: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(24 * 3_600));
@@ -59,7 +65,7 @@ impl Behaviour {
             handshakes: handshakes::HandshakeLimiter::default(),
             identify: identify::Behaviour::new(identify),
             ping: ping::Behaviour::new(ping),
-            streams: streams::Behaviour::new(registry),
+            streams: streams::Behaviour::new(registry, strangers.is_some()),
             dht: strangers.map(|strangers| kademlia(config.keypair.public().to_peer_id(), strangers)).into(),
         }
     }
@@ -67,6 +73,15 @@ impl Behaviour {
     /// Leaves to incoming connections what the outgoing ones do not use.
     pub(super) fn set_outgoing(&mut self, max_connections: usize, outgoing: usize) {
         *self.limits.limits_mut() = limits(max_connections, outgoing, self.dht.is_enabled());
+    }
+}
+
+/// How long a connection that is neither used nor kept stays open.
+pub(super) fn idle_timeout(is_public: bool) -> Duration {
+    if is_public {
+        PUBLIC_IDLE
+    } else {
+        BULK_IDLE
     }
 }
 

@@ -55,8 +55,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm::{Shared, SwarmCommand};
 
-/// A connection that nothing uses and nobody keeps is closed after this.
-const IDLE_CONNECTION: Duration = Duration::from_secs(600);
 /// How long a starting host waits for its wildcard listeners to learn the machine's addresses.
 const LISTEN_WAIT: Duration = Duration::from_secs(2);
 /// What a caller grants the swarm beyond the dial limit before it gives up on an answer.
@@ -181,7 +179,7 @@ impl Host {
         let registry = streams::StreamRegistry::default();
         let behaviour = behaviour::Behaviour::new(&config, registry.clone(), strangers);
         let mut settings = libp2p::swarm::Config::with_executor(|task| runtime::spawn(task).detach())
-            .with_idle_connection_timeout(IDLE_CONNECTION)
+            .with_idle_connection_timeout(behaviour::idle_timeout(strangers.is_some()))
             .with_max_negotiating_inbound_streams(NEGOTIATING_STREAMS)
             // Saves a round trip per stream; see `Host::open` for what follows from it.
             .with_substream_upgrade_protocol_override(Version::V1Lazy);

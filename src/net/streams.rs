@@ -76,7 +76,7 @@ struct Inner {
     bulk_dials: HashSet<ConnectionId>,
     /// Connections that the swarm has not confirmed yet.
     unconfirmed: HashMap<ConnectionId, mpsc::Sender<ConnectionCommand>>,
-    /// Peers whose control connections are never closed for idleness.
+    /// Peers whose control connections are never closed for idleness. On a private host, no peer's are.
     kept: HashSet<PeerId>,
 }
 
@@ -184,18 +184,19 @@ impl Inner {
 /// The behaviour: only bookkeeping of connections; the work is in [`Handler`].
 pub(super) struct Behaviour {
     registry: StreamRegistry,
+    is_public: bool,
 }
 
 impl Behaviour {
     /// A behaviour whose streams go through this registry.
-    pub(super) fn new(registry: StreamRegistry) -> Behaviour {
-        Behaviour { registry }
+    pub(super) fn new(registry: StreamRegistry, is_public: bool) -> Behaviour {
+        Behaviour { registry, is_public }
     }
 
     fn handler(&mut self, connection: ConnectionId, peer: PeerId) -> Handler {
         let (sender, orders) = mpsc::channel(ORDER_QUEUE);
         self.registry.0.lock().unconfirmed.insert(connection, sender);
-        Handler { peer, connection, registry: self.registry.clone(), orders }
+        Handler { peer, connection, registry: self.registry.clone(), orders, is_public: self.is_public }
     }
 }
 
@@ -273,6 +274,7 @@ pub(super) struct Handler {
     connection: ConnectionId,
     registry: StreamRegistry,
     orders: mpsc::Receiver<ConnectionCommand>,
+    is_public: bool,
 }
 
 impl ConnectionHandler for Handler {
@@ -289,7 +291,7 @@ impl ConnectionHandler for Handler {
 
     fn connection_keep_alive(&self) -> bool {
         let inner = self.registry.0.lock();
-        inner.kept.contains(&self.peer)
+        (!self.is_public || inner.kept.contains(&self.peer))
             && inner.connections.get(&self.peer).is_none_or(|all| all.is_control(self.connection))
     }
 

@@ -4,7 +4,7 @@ use crate::support::browser::Browser;
 use crate::support::cluster::{Cluster, Peer, SECRET};
 use crate::support::files::becomes;
 use crate::support::steady::quick_failover;
-use crate::support::{http, older_build};
+use crate::support::{http, older_build, wait_for};
 use serde_json::{json, Value};
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -126,21 +126,39 @@ fn a_member_that_lost_its_data_keeps_its_place_and_uses_up_no_invitation() {
     );
 }
 
-#[test]
-fn an_upload_within_a_zone_opens_a_second_connection() {
-    let cluster = Cluster::with(2, two_copies);
+/// The local addresses of the connections to the peers' cluster ports.
+fn connections(cluster: &Cluster) -> HashSet<String> {
     let port = |peer: &Peer| peer.address().split('/').nth(4).and_then(|port| port.parse::<u16>().ok());
     // A socket's remote port, followed by the state "established".
     let ends =
         Vec::from_iter(cluster.peers.iter().map(|peer| format!(":{:04X} 01 ", port(peer).expect("a port"))));
-    let connections = || {
-        let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the list of sockets");
-        let ours = sockets.lines().filter(|socket| ends.iter().any(|end| socket.contains(end)));
-        HashSet::<String>::from_iter(ours.filter_map(|socket| Some(socket.split_whitespace().nth(1)?.into())))
-    };
-    let before = connections();
+    let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the list of sockets");
+    let ours = sockets.lines().filter(|socket| ends.iter().any(|end| socket.contains(end)));
+    ours.filter_map(|socket| Some(socket.split_whitespace().nth(1)?.into())).collect()
+}
+
+#[test]
+fn an_upload_within_a_zone_opens_a_second_connection() {
+    let cluster = Cluster::with(2, two_copies);
+    let before = connections(&cluster);
     cluster.peers[0].put("film", content(1));
-    becomes(false, || connections().is_subset(&before));
+    becomes(false, || connections(&cluster).is_subset(&before));
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn the_second_connection_closes_when_idle_and_opens_again() {
+    let cluster = Cluster::with(2, two_copies);
+    let before = connections(&cluster);
+    cluster.peers[0].put("film", content(1));
+    becomes(false, || connections(&cluster).is_subset(&before));
+    wait_for("only the first connection", Duration::from_secs(180), || {
+        let open = connections(&cluster);
+        (open == before).then_some(()).ok_or_else(|| format!("{open:?}, not {before:?}"))
+    });
+    let cid = cluster.peers[0].put("sequel", content(2));
+    becomes(false, || connections(&cluster).is_subset(&before));
+    wait_on(&cluster.peers[1], &cid);
 }
 
 #[test]
