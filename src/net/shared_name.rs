@@ -163,6 +163,23 @@ struct ProbeAttempt {
     events: Receiver<DaemonEvent>,
     /// When the name was last announced, and how often that was repeated. `None` while it is being probed.
     announced: Option<(Instant, usize)>,
+    has_conflict: bool,
+}
+
+impl ProbeAttempt {
+    fn take_events(&mut self, label: &str) {
+        for event in self.events.try_iter() {
+            match event {
+                DaemonEvent::NameChange(change) if change.original == format!("{label}.local.") => {
+                    (self.has_conflict, self.announced) = (true, None);
+                }
+                DaemonEvent::Announce(..) if !self.has_conflict => {
+                    self.announced.get_or_insert((Instant::now(), 0));
+                }
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Answers a name for as long as it is asked to and no other device does.
@@ -193,21 +210,14 @@ impl NameLease {
             }
             return Ok(());
         };
-        for event in attempt.events.try_iter().collect::<Vec<_>>() {
-            match event {
-                DaemonEvent::NameChange(change) if change.original == format!("{label}.local.") => {
-                    (self.attempt, self.last_conflict) = (None, Instant::now());
-                    self.conflicts = self.conflicts.saturating_add(1);
-                    return Ok(());
-                }
-                DaemonEvent::Announce(..) => {
-                    attempt.announced.get_or_insert((Instant::now(), 0));
-                    self.conflicts = 0;
-                }
-                _ => {}
-            }
+        attempt.take_events(label);
+        if attempt.has_conflict {
+            (self.attempt, self.last_conflict) = (None, Instant::now());
+            self.conflicts = self.conflicts.saturating_add(1);
+            return Ok(());
         }
         let Some((last, repeats)) = attempt.announced else { return Ok(()) };
+        self.conflicts = 0;
         if ANNOUNCE_AFTER.get(repeats).is_some_and(|pause| last.elapsed().as_secs() >= *pause) {
             attempt.announced = Some((Instant::now(), repeats + 1));
             attempt.responder.announce(self.services, label, label, self.port).map_err(failed)?;
@@ -215,9 +225,11 @@ impl NameLease {
         Ok(())
     }
 
-    /// Whether it has won the probe, and answers.
-    pub fn is_held(&self) -> bool {
-        self.attempt.as_ref().is_some_and(|attempt| attempt.announced.is_some())
+    /// Whether it has won the probe and answers, even if that happened after the last [`hold`](Self::hold).
+    pub fn is_held(&mut self) -> bool {
+        let (Some(attempt), Some(label)) = (&mut self.attempt, &self.label) else { return false };
+        attempt.take_events(label);
+        attempt.announced.is_some()
     }
 
     /// Whether another device keeps answering the name.
@@ -234,7 +246,7 @@ impl NameLease {
         let responder = MdnsResponder::start()?;
         let events = responder.0.monitor()?;
         responder.announce(self.services, label, label, self.port)?;
-        Ok(ProbeAttempt { responder, events, announced: None })
+        Ok(ProbeAttempt { responder, events, announced: None, has_conflict: false })
     }
 }
 

@@ -143,7 +143,7 @@ impl NameElection {
         ))
     }
 
-    fn candidacy(&self, own: &Advert) -> Candidacy {
+    fn candidacy(&mut self, own: &Advert) -> Candidacy {
         // Where Avahi answers the name as this machine's, no other board could get it.
         let waited =
             if lan::belongs_to_avahi(&own.label) { Duration::MAX } else { self.waiting_since.elapsed() };

@@ -2,6 +2,7 @@
 
 use crate::support;
 
+use pinfold_net::shared_name::NameLease;
 use std::time::{Duration, Instant};
 use support::boards::{address, Running};
 use support::browser::Browser;
@@ -304,6 +305,18 @@ fn the_name_can_be_typed_and_discovered_and_a_board_of_that_name_takes_an_alias(
     assert_eq!(drive, Some(("pinfold.local.".into(), 9094)));
     home.net.ok(2, "pinfold close");
     assert!(!home.net.ok(2, "ss -Hltn").contains(":80 "));
+}
+
+/// Otherwise its board would yield a name that clients already use.
+#[test]
+fn a_lease_knows_that_it_has_the_name_before_its_next_round() {
+    let Some(home) = Household::new(1) else { return };
+    home.net.inside(1, || {
+        let mut lease = NameLease::new(&[pinfold_net::lan::PAGE], 9094);
+        lease.hold(Some("pinfold")).expect("multicast DNS");
+        becomes(true, || lease.is_held());
+        becomes([address(1)], || answering(&home));
+    });
 }
 
 #[test]
