@@ -224,6 +224,11 @@ fn scripts_for_the_last_release_see_what_they_saw() {
 }
 
 #[test]
+fn scripts_for_a_release_without_zones_see_what_they_saw() {
+    replay("0.13.0");
+}
+
+#[test]
 fn scripts_for_a_release_without_claims_see_what_they_saw() {
     replay("0.11.1");
 }

@@ -61,6 +61,7 @@ fn a_restored_file_stays_when_other_claims_on_its_content_end() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn an_upgrade_mends_entries_without_a_claim_and_reports_what_is_gone() {
     let Some(old) = older_build("0.13.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");

@@ -12,7 +12,7 @@ use support::files::becomes;
 use support::household::{Household, ANN, FLOATING, OPEN};
 use support::logins::PASSWORD;
 use support::mdns::ask;
-use support::{has, older_build, wait_for, LAST_RELEASE};
+use support::{has, older_build, wait_for};
 
 const NAME: &str = "pinfold.local";
 const PAGE: &str = "https://pinfold.local:9094";
@@ -322,7 +322,7 @@ fn a_lease_knows_that_it_has_the_name_before_its_next_round() {
 #[test]
 #[ignore = "slow: needs an older release"]
 fn boards_of_two_releases_share_the_name_and_then_a_certificate() {
-    let Some(old) = older_build(LAST_RELEASE) else { return };
+    let Some(old) = older_build("0.13.0") else { return };
     let Some(mut home) = Household::new(3).filter(|_| has("openssl")) else { return };
     let old = old.display();
     home.start_as(1, "board1", &format!("{old} up"));

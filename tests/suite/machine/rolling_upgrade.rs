@@ -46,6 +46,10 @@ impl Old {
         Old::find("0.11.1", false)
     }
 
+    fn without_zones() -> Option<Old> {
+        Old::find("0.13.0", false)
+    }
+
     fn last() -> Option<Old> {
         Old::find(support::LAST_RELEASE, false)
     }
@@ -218,6 +222,14 @@ fn three_peers_of_a_release_without_users_are_upgraded_one_by_one_under_load() {
 #[ignore = "slow: needs an older release"]
 fn three_peers_of_a_release_without_claims_are_upgraded_one_by_one_under_load() {
     if let Some(old) = Old::without_claims() {
+        upgrade_one_by_one(&old);
+    }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn three_peers_of_a_release_without_zones_are_upgraded_one_by_one_under_load() {
+    if let Some(old) = Old::without_zones() {
         upgrade_one_by_one(&old);
     }
 }
@@ -398,6 +410,14 @@ fn peers_of_a_release_without_users_and_new_ones_join_each_other_and_keep_the_sa
 #[ignore = "slow: needs an older release"]
 fn peers_of_a_release_without_claims_and_new_ones_join_each_other_and_keep_the_same_state() {
     if let Some(old) = Old::without_claims() {
+        mix(&old);
+    }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn peers_of_a_release_without_zones_and_new_ones_join_each_other_and_keep_the_same_state() {
+    if let Some(old) = Old::without_zones() {
         mix(&old);
     }
 }

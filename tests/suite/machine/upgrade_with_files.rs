@@ -162,6 +162,13 @@ fn files_survive_an_upgrade_from_the_last_release() {
 
 #[test]
 #[ignore = "slow: needs an older release"]
+fn files_survive_an_upgrade_from_a_release_without_zones() {
+    let Some(old) = older_build("0.13.0") else { return };
+    upgrade(&old, true);
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
 fn files_survive_an_upgrade_from_a_release_without_claims() {
     let Some(old) = older_build("0.11.1") else { return };
     upgrade(&old, true);

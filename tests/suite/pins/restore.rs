@@ -396,7 +396,7 @@ fn an_archive_that_ends_early_and_a_list_that_was_changed_are_found() {
 #[test]
 #[ignore = "slow: needs an older release"]
 fn backups_of_earlier_releases_come_back() {
-    for release in ["0.7.0", "0.11.1", support::LAST_RELEASE] {
+    for release in ["0.7.0", "0.11.1", "0.13.0", support::LAST_RELEASE] {
         let Some(program) = support::older_build(release) else { return };
         let tmp = tempfile::tempdir().expect("folder");
         let mut old = Peer::init_by(&program, tmp.path().join("old"), "old", SECRET);
@@ -430,8 +430,8 @@ fn backups_of_earlier_releases_come_back() {
         assert!(!restored(&from_stream.peers[0], &stream[..last_member(&stream)]).status.success());
         let results =
             [from_folder.peers[0].ctl(&["restore", text(&backup)]), restored(&from_stream.peers[0], &stream)];
-        // From a stream of the last release, the pin that was whole before the cut is there already.
-        let early = [0, usize::from(release == support::LAST_RELEASE)];
+        // From a stream of 0.13.0 or later, the pin that was whole before the cut is there already.
+        let early = [0, usize::from(!["0.7.0", "0.11.1"].contains(&release))];
         let peers = [&from_folder.peers[0], &from_stream.peers[0]];
         for ((peer, result), early) in peers.into_iter().zip(results).zip(early) {
             let summary = format!("{} added, 0 changed, {early} already there, 0 rejected\n", 2 - early);

@@ -44,7 +44,7 @@ fn assert_versions(peer: &Peer) {
 #[test]
 #[ignore = "slow: needs an older release"]
 fn every_kind_of_pin_comes_back_from_folders_and_streams() {
-    for release in ["0.7.0", "0.11.1", support::LAST_RELEASE] {
+    for release in ["0.7.0", "0.11.1", "0.13.0", support::LAST_RELEASE] {
         let Some(program) = older_build(release) else { return };
         let old = running(&program);
         let peer = &old.peers[0];
@@ -150,7 +150,17 @@ fn a_read_only_token_backs_up_an_old_board_whose_removed_user_leaves_nothing_to_
 
 #[test]
 fn a_board_of_the_last_release_is_backed_up_and_restored_to() {
-    let Some(program) = older_build(support::LAST_RELEASE) else { return };
+    back_up_and_restore(support::LAST_RELEASE, true);
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn a_board_without_previews_of_restores_is_backed_up_and_restored_to() {
+    back_up_and_restore("0.13.0", false);
+}
+
+fn back_up_and_restore(release: &str, has_dry_run: bool) {
+    let Some(program) = older_build(release) else { return };
     let (source, target) = (running(&program), running(&program));
     source.peers[0].put("note", "milk");
     let backup = source.local("backup", &[]);
@@ -158,7 +168,7 @@ fn a_board_of_the_last_release_is_backed_up_and_restored_to() {
         support::cluster::run(["-c", cluster.peers[0].path(), args[0], args[1], args[2]])
     };
     support::cluster::ok(run(&source, ["backup", "--content", &backup]));
-    assert!(!run(&target, ["restore", "--dry-run", &backup]).status.success());
+    assert_eq!(run(&target, ["restore", "--dry-run", &backup]).status.success(), has_dry_run);
     assert!(target.peers[0].pinned_cids().is_empty());
     support::cluster::ok(run(&target, ["restore", "--no-accounts", &backup]));
     assert_eq!(target.peers[0].read("note"), "milk");
