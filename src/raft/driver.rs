@@ -138,8 +138,6 @@ pub struct Driver {
     members: BTreeMap<RaftId, Member>,
     unknown_peers: UnknownPeers,
     places: BTreeMap<RaftId, BoardPlace>,
-    /// The applied index at which `members` and `places` were read.
-    members_index: u64,
     now: u64,
     batch: Vec<(u64, Vec<u8>)>,
     proposals: Proposals,
@@ -199,7 +197,6 @@ impl Driver {
             journal: Arc::new(Journal::new(applied.index)),
             members: BTreeMap::new(),
             places: BTreeMap::new(),
-            members_index: 0,
             unknown_peers: UnknownPeers::default(),
             now: 0,
             batch: Vec::new(),

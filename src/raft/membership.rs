@@ -1,6 +1,7 @@
 //! Who belongs to the cluster: one change at a time, planned here, carried by Raft configuration entries.
 //!
 //! Rules:
+//! - No step is proposed unless a majority of the voters that it leaves has just answered ([`check_majority`]).
 //! - A new member enters as a learner. The leader promotes it when it has caught up and there are fewer voters
 //!   than the limit. Nobody is demoted unasked: a voter too many costs nothing, a voter too few costs the
 //!   majority's margin, so a lowered limit only stops further promotions.
@@ -27,12 +28,12 @@ use super::message::{put_bytes, put_u64, FrameReader, MAX_CONTEXT_BYTES};
 use super::proposals::ProposalId;
 use super::waiter::Waiter;
 use libp2p::PeerId;
-use pinfold_base::advice::elsewhere;
+use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_state::{Member, MemberChange, RaftId, RaftRole};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 /// Membership changes that may wait for their turn.
 pub const MAX_QUEUED: usize = 64;
@@ -196,6 +197,43 @@ pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<
     }
 }
 
+/// Checks that the cluster can still commit after a change: a majority of the voters that it leaves must have answered.
+///
+/// # Errors
+/// [`pinfold_base::Kind::Conflict`] if the change would cost the majority, [`pinfold_base::Kind::Unavailable`] if there is
+/// none to begin with.
+pub fn check_majority(
+    members: &[Member],
+    change: &MemberChange,
+    has_answered: impl Fn(&Member) -> bool,
+) -> Result<()> {
+    let votes = |member: &&Member| member.role == RaftRole::Voter;
+    let will_vote = |member: &&Member| match change {
+        MemberChange::Remove(id) if *id == member.raft_id => false,
+        MemberChange::SetRole(id, role) if *id == member.raft_id => *role == RaftRole::Voter,
+        _ => votes(member),
+    };
+    let (answering, silent): (Vec<_>, Vec<_>) =
+        members.iter().filter(will_vote).partition(|m| has_answered(m));
+    if answering.len() > silent.len() {
+        return Ok(());
+    }
+    let name = |m: &&Member| if m.name.is_empty() { m.peer_id.to_string() } else { m.name.clone() };
+    let names = Vec::from_iter(silent.iter().map(name)).join(", ");
+    let (verb, them) = if silent.len() == 1 { ("does", "it") } else { ("do", "them") };
+    let voters = || members.iter().filter(votes);
+    if 2 * voters().filter(|m| has_answered(m)).count() <= voters().count() {
+        return Err(Error::unavailable(format!(
+            "there is no majority, because {names} {verb} not answer: start {them}"
+        )));
+    }
+    Err(Error::conflict(format!(
+        "the remaining voters would have no majority, because {names} {verb} not answer: start {them}, or remove {them} \
+         first with {}",
+        here("`pinfold peers rm BOARD`")
+    )))
+}
+
 /// How far a member is, as its leader sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberProgress {
@@ -226,14 +264,12 @@ impl MemberProgress {
 }
 
 /// The voter to demote now, if any. The others must have a majority that answers, and a leader that holds content.
-///
-/// A voter that has just died still looks active, so only those count that have acknowledged the request, at index `asked_at`.
-pub fn next_demotion(reach: &[MemberProgress], leader: RaftId, asked_at: u64) -> Option<RaftId> {
+pub fn next_demotion(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
     let voters = || reach.iter().filter(|r| r.voter);
     voters().find(|r| r.raft_id == leader && !r.witness && !r.no_vote)?;
     let unwanted = voters().filter(|r| r.no_vote).min_by_key(|r| r.active)?;
     let others = || voters().filter(|r| r.raft_id != unwanted.raft_id);
-    let answering = others().filter(|r| r.active && r.matched >= asked_at).count();
+    let answering = others().filter(|r| r.active).count();
     (2 * answering > others().count()).then_some(unwanted.raft_id)
 }
 
@@ -280,6 +316,20 @@ pub struct MembershipStep {
     pub change: MemberChange,
     /// Who wants to know, if anybody.
     pub waiter: Waiter<u64>,
+    /// Begins when the step has its turn.
+    pub poll: Option<VoterPoll>,
+}
+
+impl MembershipStep {
+    pub fn new(change: MemberChange, waiter: Waiter<u64>) -> Self {
+        MembershipStep { change, waiter, poll: None }
+    }
+}
+
+/// Who has answered the leader since a given tick. Earlier answers do not count, because a voter may have died since.
+pub struct VoterPoll {
+    pub began: u64,
+    pub answered: BTreeSet<RaftId>,
 }
 
 /// The leader's queue of steps.
@@ -312,6 +362,12 @@ impl MembershipQueue {
     /// Puts a step back where it was: it is the next one.
     pub fn put_back(&mut self, step: MembershipStep) {
         self.waiting.push_front(step);
+    }
+
+    pub fn record_answer(&mut self, from: RaftId) {
+        if let Some(poll) = self.waiting.front_mut().and_then(|step| step.poll.as_mut()) {
+            poll.answered.insert(from);
+        }
     }
 
     /// The next step, when none is under way.
@@ -387,6 +443,26 @@ mod tests {
             plan_add(&members, true, 1, member(9, b, RaftRole::Learner)).unwrap_err().kind(),
             Kind::Conflict
         );
+    }
+
+    #[test]
+    fn a_change_needs_answers_from_a_majority_of_the_voters_that_it_leaves() {
+        use MemberChange::{Remove, SetRole};
+        use RaftRole::{Learner, Voter};
+        let members =
+            [1, 2, 3, 4].map(|id| member(id, PeerId::random(), if id < 4 { Voter } else { Learner }));
+        for (change, answered, refusal) in [
+            (Remove(2), &[1, 3][..], None),
+            (Remove(2), &[1, 2, 4], Some(Kind::Conflict)),
+            (Remove(4), &[1, 2], None),
+            (Remove(4), &[1, 4], Some(Kind::Unavailable)),
+            (SetRole(2, Learner), &[1, 2], Some(Kind::Conflict)),
+            (SetRole(4, Voter), &[1, 2], Some(Kind::Conflict)),
+            (SetRole(4, Voter), &[1, 2, 4], None),
+        ] {
+            let checked = check_majority(&members, &change, |m| answered.contains(&m.raft_id));
+            assert_eq!(checked.err().map(|error| error.kind()), refusal, "{change:?} {answered:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 use super::LocalPeer;
 use crate::rpc::Handlers;
 use futures::future::join_all;
+use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Error;
 use pinfold_net::rpc::Method;
@@ -39,6 +40,17 @@ impl LocalPeer {
     /// The clocks of all other members, asked at once.
     pub async fn clocks(&self) -> Vec<ClockOf> {
         self.clocks_of(self.consensus.members()).await
+    }
+
+    /// The members that answer a call right now, this peer included. The connection to an unplugged board lingers, so being
+    /// connected is not enough.
+    pub(crate) async fn answering_members(&self) -> Vec<PeerId> {
+        let connected = self.consensus.members().into_iter().filter(|member| self.consensus.answers(member));
+        let asked = connected.map(|Member { peer_id, .. }| async move {
+            let failure = self.rpc.ask(peer_id, &CLOCK, &()).await.err();
+            (peer_id == self.me || failure.is_none_or(|error| CLOCK.is_unknown(&error))).then_some(peer_id)
+        });
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     pub(super) async fn clocks_of(&self, members: Vec<Member>) -> Vec<ClockOf> {

@@ -14,7 +14,9 @@ use futures::stream::BoxStream;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
+use pinfold_raft::membership::check_majority;
 use pinfold_state::tree::Viewer;
+use pinfold_state::{MemberChange, RaftRole};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -62,6 +64,7 @@ impl MembershipService {
         let done = |message| MoveProgress { done: true, message, ..MoveProgress::default() };
         // Before anything is moved, which takes long and would be for nothing.
         self.local.consensus.majority().await.map_err(|error| removal::needs_majority(peer, &error))?;
+        self.check_majority_without(peer).await?;
         if !self.has_copies_to_hand_over(peer)? {
             return self.remove(peer).await.map(|()| done(String::new()));
         }
@@ -78,6 +81,26 @@ impl MembershipService {
             if let Some(tell) = tell.as_ref().filter(|_| began.elapsed() >= QUIET) {
                 tell.send(progress).await.map_err(|_| Error::cancelled("the caller is gone"))?;
             }
+        }
+    }
+
+    /// Refuses now what the leader would refuse only after the peer's content has been moved.
+    async fn check_majority_without(&self, peer: PeerId) -> Result<()> {
+        let members = self.local.consensus.members();
+        let voters = || members.iter().filter(|member| member.role == RaftRole::Voter);
+        // The only voter has a learner promoted before it goes.
+        let Some(leaving) = voters().find(|voter| voter.peer_id == peer && voters().count() > 1) else {
+            return Ok(());
+        };
+        let answering = self.local.answering_members().await;
+        match check_majority(&members, &MemberChange::Remove(leaving.raft_id), |m| {
+            answering.contains(&m.peer_id)
+        }) {
+            Err(error) if error.kind() == Kind::Conflict => {
+                Err(error.context(format!("peer {peer} remains a member")))
+            }
+            // The leader has a majority, so it reaches voters that this peer does not.
+            _ => Ok(()),
         }
     }
 
@@ -110,6 +133,7 @@ impl MembershipService {
             return Ok(false);
         }
         self.local.consensus.majority().await?;
+        self.check_majority_without(me).await?;
         if self.has_copies_to_hand_over(me)? {
             let was_drained = self.placement.announce_drained(true).await;
             let late = async {

@@ -151,7 +151,6 @@ impl Driver {
         let topology = Topology::read(&*self.state)?;
         self.places =
             self.members.iter().map(|(id, member)| (*id, topology.of(&member.peer_id).clone())).collect();
-        self.members_index = self.applied.index;
         Ok(())
     }
 

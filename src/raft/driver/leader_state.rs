@@ -73,6 +73,7 @@ impl LeaderState {
 
     pub(super) fn hears(&mut self, from: RaftId, now: u64) {
         self.heard.insert(from, now);
+        self.queue.record_answer(from);
     }
 
     /// Whether this peer answered in the last `within` ticks. raft-rs's own mark for that, `recent_active`, is wiped once

@@ -1,7 +1,7 @@
 //! Membership and leadership, as the leader carries them out. The rules are in [`membership`].
 
 use super::Driver;
-use crate::membership::{self, MemberProgress, MembershipStep, RemovalStep};
+use crate::membership::{self, MemberProgress, MembershipStep, RemovalStep, VoterPoll};
 use crate::proposals::Reply;
 use crate::waiter::Waiter;
 use libp2p::PeerId;
@@ -82,7 +82,7 @@ impl Driver {
                 true => Waiter::new(reply.clone(), deadline),
                 false => Waiter::nobody(deadline),
             };
-            leader_state.queue.push(MembershipStep { change, waiter });
+            leader_state.queue.push(MembershipStep::new(change, waiter));
         }
     }
 
@@ -104,6 +104,19 @@ impl Driver {
                 continue;
             }
             let Some(mut step) = self.after_its_past(step) else { continue };
+            match self.poll_voters(&mut step) {
+                Some(Ok(())) => {}
+                Some(Err(refusal)) => {
+                    step.waiter.answer(&Err(refusal));
+                    continue;
+                }
+                None => {
+                    if let Some(leader_state) = &mut self.leader_state {
+                        leader_state.queue.put_back(step);
+                    }
+                    return;
+                }
+            }
             if let MemberChange::Put(new) = &mut step.change {
                 // Here, where one change waits for the other: of two boards that come at the same moment, the second one's
                 // name goes by that of the first.
@@ -126,6 +139,23 @@ impl Driver {
         }
     }
 
+    /// Whether enough voters answer for this step; `None` while they still may, which is for one election timeout.
+    fn poll_voters(&mut self, step: &mut MembershipStep) -> Option<Result<()>> {
+        let poll = step.poll.get_or_insert_with(|| {
+            self.node.raft.ping();
+            VoterPoll { began: self.now, answered: [self.settings.raft_id].into() }
+        });
+        let members = Vec::from_iter(self.members.values().cloned());
+        let checked =
+            membership::check_majority(&members, &step.change, |m| poll.answered.contains(&m.raft_id));
+        if self.now - poll.began < self.settings.election_ticks as u64 {
+            return checked.is_ok().then_some(checked);
+        }
+        // A step that was held up, by a transfer of leadership for example, needs fresh answers.
+        step.poll = None;
+        checked.is_err().then_some(checked)
+    }
+
     /// The next step towards this one. The plan was made when it was asked for, and since then the same peer may have
     /// come under yet another Raft id: that goes first, or it would stay a member that never answers.
     fn after_its_past(&mut self, mut step: MembershipStep) -> Option<MembershipStep> {
@@ -143,7 +173,7 @@ impl Driver {
             return Some(step);
         }
         let waiter = Waiter::nobody(step.waiter.deadline());
-        let first = MembershipStep { change: MemberChange::Remove(old.raft_id), waiter };
+        let first = MembershipStep::new(MemberChange::Remove(old.raft_id), waiter);
         if let Some(leader_state) = &mut self.leader_state {
             leader_state.queue.put_back(step);
         }
@@ -211,14 +241,12 @@ impl Driver {
         let last = self.node.raft.raft_log.last_index();
         let reach = self.reach();
         let promotion = membership::next_promotion(&reach, last, limit).map(|id| (id, RaftRole::Voter));
-        let demotion = || {
-            membership::next_demotion(&reach, self.settings.raft_id, self.members_index)
-                .map(|id| (id, RaftRole::Learner))
-        };
+        let demotion =
+            || membership::next_demotion(&reach, self.settings.raft_id).map(|id| (id, RaftRole::Learner));
         if let Some((id, role)) = promotion.or_else(demotion) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
             if let Some(leader_state) = &mut self.leader_state {
-                leader_state.queue.push(MembershipStep { change: MemberChange::SetRole(id, role), waiter });
+                leader_state.queue.push(MembershipStep::new(MemberChange::SetRole(id, role), waiter));
             }
         }
     }
