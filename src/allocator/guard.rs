@@ -19,7 +19,7 @@ pub enum CopyEvidence {
     Coming,
     /// Damaged or incomplete, and not being worked on right now.
     Failed,
-    /// Incomplete, and without even the root block.
+    /// Incomplete, and without the root block or any file.
     Empty,
     /// The holder did not answer.
     Unknown,

@@ -23,9 +23,11 @@ pub mod removable;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted;
 pub mod unixfs;
+mod wanted;
 
 pub use damage::{Damage, DamageSender};
 pub use embedded::{Lease, PendingWrite};
+pub use wanted::{FilePage, NotYetKnown, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 
 use async_trait::async_trait;
 use bstr::BString;
@@ -163,20 +165,6 @@ impl Block {
     }
 }
 
-/// Tells a node what its peer is to hold. Such content is no garbage then, although the node's pin of it is
-/// still to come.
-#[async_trait]
-pub trait WantedContent: Send + Sync + 'static {
-    /// Everything that the peer is to hold, as of this moment.
-    ///
-    /// # Errors
-    /// When the peer does not know: nothing may be collected then.
-    async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>>;
-
-    /// Whether the cluster is known to have had all of this content, as it has of every file.
-    async fn was_whole(&self, root: &Cid) -> Result<bool>;
-}
-
 /// The IPFS node of this peer.
 #[async_trait]
 pub trait Ipfs: Send + Sync + 'static {
@@ -237,7 +225,7 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn put_blocks_under(&self, _lease: &Lease, blocks: Vec<Block>) -> Result<()> {
         self.put_blocks(blocks).await
     }
-    /// From now on collections ask what the peer is to hold.
+    /// From now on collections ask what the cluster keeps.
     fn heed(&self, _wanted: Arc<dyn WantedContent>) {}
     /// One block, from disk or (embedded: while `fetch`) from the network.
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes>;

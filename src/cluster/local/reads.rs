@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_ipfs::unixfs;
+use pinfold_ipfs::{unixfs, FilePage};
 use pinfold_state::public::PublicSettings;
 use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
 use pinfold_state::{ClaimShare, ClaimShares, Pin, PinReader};
@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 const FIRST_BLOCKS: Duration = Duration::from_secs(2);
 /// First blocks that are read at one time.
 const SIZES_AT_ONCE: usize = 16;
+/// Entries of a pin that are read at one time.
+const ENTRY_PAGE: usize = 256;
 
 /// Of all users together, in one copy.
 pub struct TreeTotals {
@@ -56,6 +58,21 @@ impl LocalPeer {
     #[cfg(feature = "testing")]
     pub fn whole_tree(&self) -> Tree {
         self.tree()
+    }
+
+    /// A page of the files that a folder's pin keeps, without the empty ones. Blocks.
+    pub(crate) fn files_below(&self, pin: &Cid, page: Option<u64>) -> Result<FilePage> {
+        let tree = self.tree();
+        let ids = tree.users(pin, page, ENTRY_PAGE)?;
+        let mut files = Vec::new();
+        for id in &ids {
+            let Some(file) = tree.node(*id)?.filter(|node| !node.is_folder() && node.size > 0) else {
+                continue;
+            };
+            let is_preview = file.preview.is_some_and(|preview| preview.0 == *pin);
+            files.extend(file.cid().filter(|cid| cid != pin && !is_preview));
+        }
+        Ok(FilePage { files, next: ids.get(ENTRY_PAGE - 1).copied() })
     }
 
     pub fn tree_totals(&self) -> Result<TreeTotals> {

@@ -1,18 +1,20 @@
-//! What the cluster knows about garbage: which content this peer is to hold, and when a collection may begin.
+//! What the cluster knows about garbage: which content it keeps, and when a collection may begin.
 //!
 //! Between "the cluster keeps this" and "the IPFS node has pinned it" lie moments, a long queue, or a power cut. So a
 //! collection asks here first ([`WantedContent`]). It must never: go by a state that may lack what a majority has acknowledged,
 //! or leave to the next time what was unpinned before it was asked for.
 
 use super::PinService;
+use crate::placement::repin::CollectionGuard;
 use async_trait::async_trait;
 use cid::Cid;
 use futures::stream::BoxStream;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt as _};
+use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_ipfs::WantedContent;
-use pinfold_state::{PinMode, PinReader};
+use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
+use pinfold_state::{Pin, PinMode, PinReader, PinType};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -26,9 +28,11 @@ const LOOK: Duration = Duration::from_millis(50);
 const PINS_AT_ONCE: usize = 8;
 /// Statuses that are read in one go.
 const PAGE: usize = 500;
+/// How long a collection waits for other boards to verify their copies. An upload may be waiting for it.
+const VERIFYING: Duration = Duration::from_secs(10);
 
-/// What this peer is to hold, for its IPFS node.
-struct WantedHere {
+/// What the cluster keeps, for this peer's IPFS node.
+struct ClusterContent {
     service: Weak<PinService>,
     /// The state has been as fresh as a majority's since the start.
     caught_up: AtomicBool,
@@ -36,14 +40,20 @@ struct WantedHere {
 
 /// Lets the IPFS node ask.
 pub(crate) fn tell(service: &Arc<PinService>) {
-    let wanted = WantedHere { service: Arc::downgrade(service), caught_up: AtomicBool::new(false) };
+    let wanted = ClusterContent { service: Arc::downgrade(service), caught_up: AtomicBool::new(false) };
     service.local.ipfs.heed(Arc::new(wanted));
 }
 
+impl ClusterContent {
+    fn service(&self) -> Result<Arc<PinService>> {
+        self.service.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))
+    }
+}
+
 #[async_trait]
-impl WantedContent for WantedHere {
-    async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>> {
-        let service = self.service.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))?;
+impl WantedContent for ClusterContent {
+    async fn wanted(&self) -> Result<(BoxStream<'static, Result<WantedRoot>>, Box<dyn ReleaseGuard>)> {
+        let service = self.service()?;
         let local = &service.local;
         match local.consensus.read_index().await {
             Ok(()) => self.caught_up.store(true, Ordering::Relaxed),
@@ -65,21 +75,24 @@ impl WantedContent for WantedHere {
             ));
         };
         let policy = service.network.policy();
-        let folders = service.network.public_folders();
-        let here = PinReader::new(local.state.clone()).stream().filter_map(move |pin| {
-            let wanted = match pin {
-                Ok(pin) if me.is_to_hold(&pin) || policy.stands_in_for(&pin) => Some(Ok((pin.cid, pin.mode))),
-                Ok(_) => None,
-                Err(error) => Some(Err(error)),
-            };
-            std::future::ready(wanted)
+        let pins = PinReader::new(local.state.clone()).stream();
+        let pins = pins.try_filter(|pin| std::future::ready(pin.kind != PinType::Meta)).map_ok(move |pin| {
+            let is_here = me.is_to_hold(&pin) || policy.stands_in_for(&pin);
+            let place = if is_here { WantedWhere::Here } else { WantedWhere::Elsewhere };
+            WantedRoot { cid: pin.cid, mode: pin.mode, place }
         });
-        Ok(here.chain(futures::stream::iter(folders).map(|(cid, _)| Ok((cid, PinMode::Recursive)))).boxed())
+        let folders = futures::stream::iter(service.network.public_folders())
+            .map(|(cid, _)| Ok(WantedRoot { cid, mode: PinMode::Recursive, place: WantedWhere::Cache }));
+        let guard = CollectionGuard::new(&service.placement, VERIFYING);
+        Ok((folders.chain(pins).boxed(), Box::new(guard)))
+    }
+
+    fn files(&self, root: &Cid, page: Option<u64>) -> Result<FilePage> {
+        self.service()?.local.files_below(root, page)
     }
 
     async fn was_whole(&self, root: &Cid) -> Result<bool> {
-        let service = self.service.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))?;
-        let (tree, root) = (service.local.tree(), *root);
+        let (tree, root) = (self.service()?.local.tree(), *root);
         runtime::unblock(move || tree.has_files(&root)).await
     }
 }
@@ -100,6 +113,7 @@ impl PinService {
         })?;
         self.wait_until_none("unpin_queued,unpinning,pin_queued,pinning").await?;
         self.pin_what_is_here().await?;
+        self.check_no_last_copies().await?;
         let removed = self.local.ipfs.gc().await?;
         Ok(removed.inspect(move |_| _ = &turn).boxed())
     }
@@ -137,6 +151,46 @@ impl PinService {
                 futures::stream::iter(pins).buffer_unordered(PINS_AT_ONCE).collect().await;
             pinned.into_iter().collect::<Result<()>>()?;
         }
+    }
+
+    /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while some must stay.
+    async fn check_no_last_copies(&self) -> Result<()> {
+        let mut guard = CollectionGuard::new(&self.placement, VERIFYING);
+        let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);
+        let mut last_copy = None;
+        while let Some(pins) = pages.try_next().await? {
+            let checks = pins.into_iter().map(|pin| async move {
+                Ok::<_, Error>(self.daemon_would_drop(&pin).await?.then_some(pin.cid))
+            });
+            let found: Vec<_> =
+                futures::stream::iter(checks).buffer_unordered(PINS_AT_ONCE).try_collect().await?;
+            let cids = Vec::from_iter(found.into_iter().flatten());
+            let releasable = guard.releasable(&cids).await?;
+            last_copy = last_copy.or(cids.into_iter().find(|cid| !releasable.contains(cid)));
+        }
+        if let Some(cid) = last_copy {
+            return Err(Error::conflict(here(format!(
+                "nothing was collected, because the IPFS daemon would drop its blocks of {cid}, which no other board has \
+                 verified yet: try again later, or remove what `pinfold ls --lost` lists"
+            ))));
+        }
+        guard.collected().await;
+        Ok(())
+    }
+
+    async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
+        let local = &self.local;
+        // A daemon fetches plain pins from the public network, and one that it cannot finish must not end all collections.
+        let is_plain_fetch = pin.is_allocated_to(&local.me) && !local.tree().has_files(&pin.cid)?;
+        if pin.kind == PinType::Meta
+            || is_plain_fetch
+            || local.tracker().held(&pin.cid.to_bytes())? == Some(true)
+        {
+            return Ok(false);
+        }
+        // A lower cluster serves no blocks, and has a guard of its own.
+        let has_part = self.placement.has_part_of(pin.cid).await == Ok(true);
+        Ok(has_part && local.ipfs.pin_state(&pin.cid).await? == IpfsPin::Unpinned)
     }
 
     async fn has_any(&self, filter: StatusFilter) -> Result<bool> {

@@ -10,6 +10,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::FilePage;
 use pinfold_net::rpc::Method;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,8 +87,28 @@ impl PlacementService {
         join_all(boards.map(|board| ask(board.peer_id))).await.into_iter().flatten().collect()
     }
 
+    /// Whether this board has the first block of a pin, or of one of its files.
+    pub(crate) async fn has_part_of(&self, pin: Cid) -> Result<bool> {
+        if self.are_stored(vec![pin]).await? == [true] {
+            return Ok(true);
+        }
+        let mut page = None;
+        loop {
+            let local = self.local.clone();
+            let FilePage { files, next } = runtime::unblock(move || local.files_below(&pin, page)).await?;
+            let has_file = self.are_stored(files).await?.contains(&true);
+            if has_file || next.is_none() {
+                return Ok(has_file);
+            }
+            page = next;
+        }
+    }
+
     async fn has_blocks(&self, blocks: Vec<Vec<u8>>) -> Result<Vec<bool>> {
-        let cids = blocks.iter().map(|key| cid_of(key)).collect::<Result<Vec<_>>>()?;
+        self.are_stored(blocks.iter().map(|key| cid_of(key)).collect::<Result<_>>()?).await
+    }
+
+    async fn are_stored(&self, cids: Vec<Cid>) -> Result<Vec<bool>> {
         if let Some(node) = self.local.ipfs.embedded() {
             return runtime::unblock(move || {
                 cids.iter().map(|cid| Ok(node.blocks().size(cid)?.is_some())).collect()

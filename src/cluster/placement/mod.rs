@@ -5,9 +5,11 @@
 //! | `repin` | failover, drain and rebalance, and the guard on dropping a copy |
 //! | `scrub` | verifying this board's blocks |
 //! | `copies`, `holders`, `blocks` | counting the copies of a pin; asking who really has it |
+//! | `fingerprints` | sets of pins in a file |
 
 pub(crate) mod blocks;
 pub(crate) mod copies;
+mod fingerprints;
 mod holders;
 pub(crate) mod repin;
 pub(crate) mod scrub;
@@ -48,6 +50,7 @@ impl PlacementService {
             (1..=repin::VERIFIERS).map(|number| workers.start(repin::CopyVerifier::new(self, number))),
         );
         if !self.local.is_witness() {
+            tasks.push(workers.start(repin::SurplusVerifier(self.clone())));
             tasks.push(workers.start(scrub::ScrubWorker(self.clone())));
             tasks.push(workers.start(scrub::DamageCounter(self.clone())));
         }

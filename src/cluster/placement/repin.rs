@@ -13,6 +13,7 @@
 //!  vacate (jobs.rs) ─────────┘          report ──> whoever waits for a peer to be empty
 //!  rebalance (rebalance.rs) ──> its own moves, of pins that the passes leave alone meanwhile
 //!  membership/removal.rs ──> vacate, then the rest (handover.rs); runs on the peer that was asked
+//!  garbage collection ──> collection.rs, which goes by released.rs; runs on every peer
 //!  whatever drops a copy ──> guard.rs ──> verifier.rs, on each holder that stays
 //! ```
 //!
@@ -22,6 +23,7 @@
 //! the last holder, or decide by a wall clock.
 
 mod away;
+mod collection;
 mod drain;
 mod guard;
 mod handover;
@@ -30,10 +32,12 @@ mod lost;
 mod pass;
 mod preference;
 mod rebalance;
+mod released;
 mod unreplaced;
 mod verifier;
 
 pub(crate) use away::AwayReporter;
+pub(crate) use collection::{CollectionGuard, SurplusVerifier};
 pub(crate) use jobs::progress_of;
 pub use jobs::{MoveProgress, PeerShare};
 pub(crate) use unreplaced::tell as tell_unreplaced;
@@ -124,6 +128,8 @@ pub(crate) struct RepinState {
     verifications: Mutex<Verifications>,
     preferences: preference::Preferences,
     verifier: verifier::Verifier,
+    released: released::ReleaseLog,
+    surplus: collection::SurplusQueue,
     view: Mutex<Option<ClusterView>>,
     gone: Mutex<FormerMembers>,
     /// Peers that were gone, until they have their share of the spread again.
@@ -150,6 +156,8 @@ impl RepinState {
             verifications: guard::verifications(),
             preferences: preference::Preferences::default(),
             verifier: verifier::Verifier::default(),
+            released: released::ReleaseLog::new(drained_file.with_file_name("released-copies")),
+            surplus: collection::SurplusQueue::default(),
             view: Mutex::default(),
             gone: Mutex::default(),
             returning: Mutex::default(),
@@ -257,6 +265,8 @@ impl ClusterView {
 /// Registers the calls of this module.
 pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     jobs::answers(calls);
+    collection::answers(calls);
+    released::answers(calls);
     drain::answers(calls);
     pass::answers(calls);
     preference::answers(calls);
@@ -424,6 +434,10 @@ impl Worker for Repinner {
         let service = self.service.clone();
         let PlacementService { local, metrics, repin: shared, .. } = &*service;
         shared.gone.lock().note(local.member_ids().into_iter(), Instant::now());
+        if !shared.gone.lock().since.is_empty() {
+            // A former member can no longer say whether it had a pin whole.
+            local.ipfs.embedded().iter().for_each(|node| node.root_sources().forget_all());
+        }
         if !local.leads() {
             self.stand_down();
             return Ok(());

@@ -4,21 +4,20 @@
 //! small batch is one step of the store's writer. A pinned block that turns out to be missing is recorded as lost. If it
 //! may have links, the collection waits a moment for it, and without it collects nothing: nobody knows what is alive below.
 //!
-//! The peer may be told to hold content that the node has no pin of yet: the log says so, the tracker is on its way, or
-//! the power went in between. What is here of it stays ([`WantedContent`]): these may be the only copies. Only a full store gives up
-//! what it has in part, so that a pin that does not fit cannot block it: others have that whole. After damage that is not
-//! certain, so then every block of it stays.
+//! Content that the cluster keeps and the node has not pinned is marked in [`unpinned`].
 
-use super::blocks::{BlockStore, Durability, Hash};
+mod unpinned;
+
+use super::blocks::{BlockStore, Hash};
 use super::node::Node;
 use super::pins::PinTable;
 use super::walk::DagWalk;
 use crate::unixfs::hash::{inline_content, RAW};
-use crate::{IpfsPin, WantedContent};
+use crate::WantedContent;
 use bytes::Bytes;
 use cid::Cid;
 use futures::StreamExt;
-use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use std::collections::HashMap;
@@ -34,11 +33,12 @@ const REPAIR_PATIENCE: Duration = Duration::from_secs(5);
 /// Between two checks whether that block is back.
 const REPAIR_POLL: Duration = Duration::from_millis(50);
 
-/// What becomes of wanted content that has not arrived completely.
+/// What becomes of content that this peer is to hold, and has only in part.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartialContent {
     Keep,
-    Drop,
+    /// A full store drops it if the guard agrees, so that a pin that does not fit cannot block the store.
+    AskGuard,
 }
 
 /// Ends the collection's protection however the collection ends.
@@ -63,10 +63,7 @@ pub(super) async fn collect(
     let _collecting = CollectionGuard(store.clone());
     store.commit().await?;
     node.blocking(|node| node.store.verify_index()).await?;
-    let mut live = mark(store, pins).await?;
-    if let Some(wanted) = wanted {
-        live = mark_wanted(store, pins, &*wanted, partial, live).await?;
-    }
+    let (mut live, guard) = unpinned::mark(node, wanted, partial, mark(store, pins).await?).await?;
     let mut after: Option<Vec<u8>> = None;
     loop {
         let reader = store.clone();
@@ -89,6 +86,9 @@ pub(super) async fn collect(
             Some(last) => after = Some(last),
             None => break,
         }
+    }
+    if let Some(mut guard) = guard {
+        guard.collected().await;
     }
     // The pins that needed a lost block may be gone by now.
     store.losses().suspect.notify();
@@ -122,6 +122,8 @@ pub enum RemovalOutcome {
     Removed,
     Absent,
     Pinned(PinnedBy),
+    /// The cluster keeps it, and this may be the only copy.
+    Wanted,
     /// A pin that is running has come across it, or it was put again just now.
     InUse,
 }
@@ -144,19 +146,22 @@ pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Remo
     store.commit().await?;
     let wanted: Vec<Hash> =
         cids.iter().filter(|cid| inline_content(cid).is_none()).map(|cid| *cid.hash()).collect();
-    let held = holders(store, pins, &wanted).await?;
+    let (held, live) = holders(store, pins, &wanted).await?;
+    let (live, _) = unpinned::mark(node, node.wanted(), PartialContent::Keep, live).await?;
     let (reader, asked) = (store.clone(), cids.clone());
     let present = runtime::unblock(move || {
         asked.iter().map(|cid| Ok(reader.size(cid)?.is_some())).collect::<Result<Vec<bool>>>()
     });
     let present = present.await?;
-    let free: Vec<Hash> = wanted.into_iter().filter(|hash| !held.contains_key(hash)).collect();
+    let free: Vec<Hash> =
+        wanted.into_iter().filter(|hash| !held.contains_key(hash) && !live.has_visited(hash)).collect();
     let gone = if free.is_empty() { Vec::new() } else { store.remove(free).await? };
     let fates = cids.into_iter().zip(present).map(|(cid, present)| {
         let fate = match held.get(cid.hash()) {
             Some(by) => RemovalOutcome::Pinned(*by),
             // An identity CID is its own content: there is nothing to remove, and it is no less gone.
             None if inline_content(&cid).is_some() || gone.contains(cid.hash()) => RemovalOutcome::Removed,
+            None if present && live.has_visited(cid.hash()) => RemovalOutcome::Wanted,
             None if present => RemovalOutcome::InUse,
             None => RemovalOutcome::Absent,
         };
@@ -165,15 +170,19 @@ pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Remo
     Ok(fates.collect())
 }
 
-/// Which pins hold these blocks, one for each.
-async fn holders(store: &BlockStore, pins: &PinTable, wanted: &[Hash]) -> Result<HashMap<Hash, PinnedBy>> {
+/// Which pins hold these blocks, one for each, and all that the recursive pins reach.
+async fn holders(
+    store: &BlockStore,
+    pins: &PinTable,
+    wanted: &[Hash],
+) -> Result<(HashMap<Hash, PinnedBy>, DagWalk)> {
     let mut held = HashMap::new();
     let mut live = DagWalk::new();
     let mut after = None;
     loop {
         let (reader, from) = (pins.clone(), after);
         let page = runtime::unblock(move || reader.page(from.as_ref(), PIN_PAGE)).await?;
-        let Some((last, _)) = page.last() else { return Ok(held) };
+        let Some((last, _)) = page.last() else { return Ok((held, live)) };
         after = Some(*last);
         for (root, mode) in page {
             if mode == PinMode::Direct {
@@ -221,37 +230,6 @@ async fn repaired(store: &BlockStore, cid: Cid, root: Cid, what: &str) -> Result
     })
 }
 
-/// Marks all that is here of content without a pin; whether damage may have left it incomplete.
-async fn reach_remains(
-    store: &BlockStore,
-    mut live: DagWalk,
-    root: Cid,
-    wanted: &dyn WantedContent,
-) -> Result<(DagWalk, bool)> {
-    let (mut is_damaged, was_whole) = (false, wanted.was_whole(&root).await?);
-    live.begin(root);
-    loop {
-        let (walk, missing) = follow(store, live).await;
-        live = walk;
-        let cid = match missing {
-            Ok(Some(cid)) => cid,
-            Ok(None) => return Ok((live, is_damaged)),
-            // It never was a DAG that could be pinned.
-            Err(error) if !matches!(error.kind(), Kind::Io | Kind::Unavailable) => continue,
-            Err(error) => return Err(error),
-        };
-        let reader = store.clone();
-        let (is_lost, may_hide) =
-            runtime::unblock(move || Ok::<_, Error>((reader.is_lost(&cid)?, reader.may_hide_blocks(&cid)?)))
-                .await?;
-        // A root that was never here is no sign of damage.
-        is_damaged |= is_lost || was_whole || cid != root;
-        if may_hide && (is_lost || was_whole) {
-            live.arrived(&cid, &repaired(store, cid, root, "collected").await?)?;
-        }
-    }
-}
-
 async fn wait_for_repair(store: &BlockStore, cid: Cid) -> Result<Option<Bytes>> {
     let deadline = Instant::now() + REPAIR_PATIENCE;
     loop {
@@ -280,79 +258,6 @@ async fn follow(store: &BlockStore, mut live: DagWalk) -> (DagWalk, Result<Optio
         }
     }
     (live, Ok(None))
-}
-
-/// Marks all that is here below a root; whether that is all of it.
-async fn reach_present(store: &BlockStore, mut live: DagWalk, root: Cid) -> Result<(DagWalk, bool)> {
-    let mut is_whole = true;
-    live.begin(root);
-    loop {
-        let (walk, missing) = follow(store, live).await;
-        live = walk;
-        match missing {
-            Ok(None) => return Ok((live, is_whole)),
-            Err(error) if matches!(error.kind(), Kind::Io | Kind::Unavailable) => return Err(error),
-            // With any other error it never was a DAG that could be pinned.
-            _ => is_whole = false,
-        }
-    }
-}
-
-async fn has_seen_damage(store: &BlockStore) -> Result<bool> {
-    // The writer answers in order, so it has then recorded what readers have reported.
-    store.put(Vec::new(), Durability::Written).await?;
-    let reader = store.clone();
-    runtime::unblock(move || reader.is_after_damage()).await
-}
-
-/// Adds what the peer is to hold, although the node has no pin of it yet.
-async fn mark_wanted(
-    store: &BlockStore,
-    pins: &PinTable,
-    wanted: &dyn WantedContent,
-    partial: PartialContent,
-    mut live: DagWalk,
-) -> Result<DagWalk> {
-    let mut is_after_damage = has_seen_damage(store).await?;
-    let mut has_recovered = true;
-    let mut pages = wanted.wanted().await?.ready_chunks(PIN_PAGE);
-    while let Some(page) = pages.next().await {
-        let page = page.into_iter().collect::<Result<Vec<_>>>()?;
-        let reader = pins.clone();
-        let unpinned = runtime::unblock(move || {
-            let mut unpinned = Vec::new();
-            for (root, mode) in page {
-                match (reader.get(&root)?, mode) {
-                    (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct) => {}
-                    _ => unpinned.push((root, mode)),
-                }
-            }
-            Ok::<_, Error>(unpinned)
-        });
-        for (root, mode) in unpinned.await? {
-            if mode == PinMode::Direct {
-                live.mark(&Cid::new_v1(RAW, *root.hash()));
-                continue;
-            }
-            if !is_after_damage {
-                live.attempt();
-                let (walk, is_whole) = reach_present(store, live, root).await?;
-                live = walk;
-                // This very walk may have found the damage.
-                is_after_damage = !is_whole && has_seen_damage(store).await?;
-                live.decide(is_whole || partial == PartialContent::Keep && !is_after_damage);
-            }
-            if is_after_damage {
-                let (walk, is_damaged) = reach_remains(store, live, root, wanted).await?;
-                live = walk;
-                has_recovered &= !is_damaged;
-            }
-        }
-    }
-    if is_after_damage && has_recovered {
-        store.note_recovered().await?;
-    }
-    Ok(live)
 }
 
 async fn mark(store: &BlockStore, pins: &PinTable) -> Result<DagWalk> {

@@ -22,6 +22,7 @@ mod node;
 mod pins;
 mod public_source;
 mod repair;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -40,6 +41,7 @@ use pinfold_config::EmbeddedSection;
 use pinfold_net::{Host, HostConfig, HostKeys};
 pub use public_source::{FetchPurpose, PublicSource};
 pub use repair::Pace;
+pub use sources::{RootSource, RootSources};
 pub(super) use walk::DagWalk;
 
 use blocks::{BlockStore, StoreConfig};
@@ -199,6 +201,10 @@ impl EmbeddedNode {
 
     pub fn blocks(&self) -> &BlockStore {
         &self.node.store
+    }
+
+    pub fn root_sources(&self) -> &RootSources {
+        &self.node.sources
     }
 
     /// Whether the two are clones.

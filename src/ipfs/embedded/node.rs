@@ -6,7 +6,7 @@ use super::blocks::{BlockStore, Durability, Lease, LeaseId};
 use super::pins::PinTable;
 use super::public_source::{FallbackSession, FetchPurpose, PublicSourceSlot};
 use super::walk::{DagWalk, ReadPolicy};
-use super::{bitswap, gc};
+use super::{bitswap, gc, RootSources};
 use crate::damage::DamageReporter;
 use crate::unixfs::BlockGetter;
 use crate::PinTask;
@@ -99,12 +99,13 @@ pub(super) struct Node {
     pub(super) pins: PinTable,
     pub(super) exchange: Arc<dyn Exchange>,
     pub(super) outside: PublicSourceSlot,
+    pub(super) sources: Arc<RootSources>,
     pub(super) reporter: DamageReporter,
     /// Notified when no block is lost any more.
     pub(super) all_back: Arc<Notify>,
     /// No progress for this long is the end of a pin or a read.
     timeout: Duration,
-    /// What the peer is to hold, once it can tell.
+    /// What the cluster keeps, once the peer can tell.
     wanted: Arc<RwLock<Option<Arc<dyn WantedContent>>>>,
     /// Held by the one collection.
     collecting: Arc<smol::lock::Mutex<()>>,
@@ -121,6 +122,7 @@ impl Node {
             exchange,
             timeout,
             outside: PublicSourceSlot::default(),
+            sources: Arc::default(),
             reporter: DamageReporter::default(),
             all_back: Arc::default(),
             wanted: Arc::default(),
@@ -129,9 +131,13 @@ impl Node {
         }
     }
 
-    /// From now on collections ask what the peer is to hold.
+    /// From now on collections ask what the cluster keeps.
     pub(super) fn heed(&self, wanted: Arc<dyn WantedContent>) {
         *self.wanted.write() = Some(wanted);
+    }
+
+    pub(super) fn wanted(&self) -> Option<Arc<dyn WantedContent>> {
+        self.wanted.read().clone()
     }
 
     /// Runs a short blocking call on the store.
@@ -149,6 +155,7 @@ impl Node {
 
     pub(super) async fn unpin(&self, cid: Cid) -> Result<()> {
         self.pins.set(&cid, None).await?;
+        self.sources.forget(&cid);
         self.store.litter();
         Ok(())
     }
@@ -207,6 +214,7 @@ impl Node {
             PinMode::Recursive => self.fetch_all(&session, cid, reading, lease.id(), &progress).await?,
             PinMode::Direct => self.fetch_one(&session, cid, lease.id(), &progress).await?,
         }
+        self.sources.forget(&cid);
         Ok(lease)
     }
 
@@ -304,6 +312,10 @@ impl Node {
                 arrived.push(block?);
             }
             for (cid, block) in &arrived[first..] {
+                // A repair, which reads only branches, fetches what was whole before.
+                if *cid == root && reading != ReadPolicy::Branches {
+                    self.sources.record(root, session.root_source());
+                }
                 wanted.remove(cid);
                 walk.arrived(cid, block)?;
             }
@@ -371,14 +383,14 @@ impl Node {
             };
             return runtime::timeout(ROOM_PATIENCE, "", other).await.is_ok();
         };
-        let (node, wanted) = (self.clone(), self.wanted.read().clone());
+        let (node, wanted) = (self.clone(), self.wanted());
         let (done, ended) = async_channel::bounded(1);
         // By itself: it is of use, however long the one who needs room waits.
         runtime::spawn(async move {
             let (_held, began) = (held, Instant::now());
             // Nobody wants to hear what was removed.
             let (removed, _) = async_channel::bounded(1);
-            let result = gc::collect(&node, wanted, gc::PartialContent::Drop, removed).await;
+            let result = gc::collect(&node, wanted, gc::PartialContent::AskGuard, removed).await;
             *node.tidied.lock() = Some((Instant::now(), began.elapsed()));
             match &result {
                 Ok(_) => log::info!("the IPFS store was full: garbage was collected"),
@@ -466,7 +478,7 @@ impl Node {
         let held = self.hold_collections()?;
         let (sender, receiver) = async_channel::bounded(REMOVED_QUEUE);
         let node = self.clone();
-        let wanted = self.wanted.read().clone();
+        let wanted = self.wanted();
         let task = runtime::spawn(async move {
             let _held = held;
             let failed = match gc::collect(&node, wanted, gc::PartialContent::Keep, sender.clone()).await {

@@ -3,6 +3,7 @@
 //! The node does not know what is public. Whoever is attached decides that before any CID leaves the board.
 
 use super::node::FetchSession;
+use super::RootSource;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -70,6 +71,11 @@ impl FallbackSession {
             search: Mutex::default(),
             inside_until: Mutex::new(Some(Instant::now() + delay)),
         }
+    }
+
+    /// Who has delivered the first block, as long as that is the only one.
+    pub(super) fn root_source(&self) -> RootSource {
+        self.inside_until.lock().map_or(RootSource::PublicNetwork, |_| RootSource::Neighbour)
     }
 
     fn search(&self) -> Option<Arc<dyn FetchSession>> {

@@ -8,6 +8,7 @@ use crate::unixfs::{
     build_directory, Attributes, BlockGetter, BlockSink, Chunker, Entries, FileImporter, ImportOptions,
     ImportedDag,
 };
+use crate::{FilePage, ReleaseGuard, WantedRoot, WantedWhere};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use pinfold_base::error::Kind;
@@ -314,22 +315,92 @@ fn a_collection_removes_exactly_what_no_pin_reaches() {
     assert_eq!(bench.node.store.usage().blocks, 0);
 }
 
-/// What a peer is to hold.
-struct List(Vec<(Cid, PinMode)>);
+/// What a cluster keeps, with a guard that records what it is asked.
+#[derive(Clone, Default)]
+struct List {
+    roots: Vec<WantedRoot>,
+    files: Vec<Cid>,
+    releases: bool,
+    asked: Arc<Mutex<Vec<Cid>>>,
+}
+
+impl List {
+    fn of(place: WantedWhere, roots: &[(Cid, PinMode)]) -> List {
+        List {
+            roots: roots.iter().map(|&(cid, mode)| WantedRoot { cid, mode, place }).collect(),
+            ..List::default()
+        }
+    }
+
+    fn make_room(&self, bench: &Bench) {
+        let (wanted, nobody) = (Arc::new(self.clone()), async_channel::bounded(1).0);
+        block_on(gc::collect(&bench.node, Some(wanted), gc::PartialContent::AskGuard, nobody)).unwrap();
+    }
+}
 
 #[async_trait]
 impl WantedContent for List {
-    async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>> {
-        Ok(futures::stream::iter(self.0.clone()).map(Ok).boxed())
+    async fn wanted(&self) -> Result<(BoxStream<'static, Result<WantedRoot>>, Box<dyn ReleaseGuard>)> {
+        Ok((futures::stream::iter(self.roots.clone()).map(Ok).boxed(), Box::new(self.clone())))
     }
 
     async fn was_whole(&self, _: &Cid) -> Result<bool> {
         Ok(true)
     }
+
+    fn files(&self, _: &Cid, page: Option<u64>) -> Result<FilePage> {
+        let page = page.unwrap_or(0);
+        let file = self.files.get(page as usize).copied();
+        Ok(FilePage { files: Vec::from_iter(file), next: file.map(|_| page + 1) })
+    }
+}
+
+#[async_trait]
+impl ReleaseGuard for List {
+    async fn must_stay(&mut self, roots: Vec<WantedRoot>) -> Result<Vec<WantedRoot>> {
+        self.asked.lock().extend(roots.iter().map(|root| root.cid));
+        Ok(if self.releases { Vec::new() } else { roots })
+    }
 }
 
 #[test]
-fn what_the_peer_is_to_hold_stays_without_a_pin_and_only_a_full_store_drops_a_part() {
+fn the_guard_is_asked_only_about_content_that_a_collection_would_drop() {
+    let bench = Bench::new();
+    let blocks = ["surplus", "pinned", "garbage", "absent"]
+        .map(|text| (cid_of(1, RAW, text.as_bytes()), Bytes::from(text)));
+    let [surplus, pinned, garbage, absent] = blocks.each_ref().map(|(cid, _)| *cid);
+    block_on(bench.node.store.put(blocks[..3].to_vec(), Durability::Flushed)).unwrap();
+    bench.pin(pinned).unwrap();
+    let list =
+        List::of(WantedWhere::Elsewhere, &[surplus, pinned, absent].map(|cid| (cid, PinMode::Recursive)));
+    bench.node.heed(Arc::new(list.clone()));
+    assert_eq!(bench.gc().unwrap(), [garbage].into());
+    assert_eq!(*list.asked.lock(), [surplus]);
+    assert_eq!(
+        block_on(gc::remove(&bench.node, vec![surplus])).unwrap(),
+        [(surplus, gc::RemovalOutcome::Wanted)]
+    );
+    bench.node.heed(Arc::new(List { releases: true, ..list }));
+    assert_eq!(bench.gc().unwrap(), [surplus].into());
+}
+
+#[test]
+fn files_stay_when_the_block_of_their_folder_never_arrived() {
+    for place in [WantedWhere::Here, WantedWhere::Elsewhere] {
+        let bench = Bench::new();
+        let [folder, absent, photo] =
+            ["folder", "absent", "photo"].map(|text| cid_of(1, RAW, text.as_bytes()));
+        block_on(bench.node.store.put(vec![(photo, "photo".into())], Durability::Flushed)).unwrap();
+        let list = List { files: vec![absent, photo], ..List::of(place, &[(folder, PinMode::Recursive)]) };
+        bench.node.heed(Arc::new(list.clone()));
+        bench.gc().unwrap();
+        list.make_room(&bench);
+        assert!(bench.has(&photo), "{place:?}");
+    }
+}
+
+#[test]
+fn what_the_peer_is_to_hold_stays_without_a_pin_and_only_a_full_store_drops_a_released_part() {
     let bench = Bench::new();
     let [(whole, mut blocks), (part, mut some), (free, others)] = [1, 2, 3].map(|seed| bench.tree(seed, 6));
     some.sort_by_key(|(cid, block)| unixfs::links_of(cid, block).unwrap().len());
@@ -340,12 +411,13 @@ fn what_the_peer_is_to_hold_stays_without_a_pin_and_only_a_full_store_drops_a_pa
     blocks.extend_from_slice(&some[1..]);
     block_on(bench.node.store.put(blocks.clone(), Durability::Flushed)).unwrap();
     let wanted = [(part, PinMode::Recursive), (whole, PinMode::Recursive), (direct, PinMode::Direct)];
-    bench.node.heed(Arc::new(List(wanted.to_vec())));
+    let list = List { releases: true, ..List::of(WantedWhere::Here, &wanted) };
+    bench.node.heed(Arc::new(list.clone()));
     let removed = bench.gc().unwrap();
     assert!(!removed.is_empty() && !bench.has(&free));
+    List { releases: false, ..list.clone() }.make_room(&bench);
     assert!(some[1..].iter().all(|(cid, _)| bench.has(cid)));
-    let (wanted, nobody) = (Arc::new(List(wanted.to_vec())), async_channel::bounded(1).0);
-    block_on(gc::collect(&bench.node, Some(wanted), gc::PartialContent::Drop, nobody)).unwrap();
+    list.make_room(&bench);
     for (cid, _) in blocks {
         assert_eq!(bench.has(&cid), kept.contains(cid.hash()), "{cid}");
     }
@@ -374,7 +446,7 @@ fn after_damage_a_collection_keeps_what_is_left_of_wanted_content() {
         std::fs::remove_file(bench.folder.path().join("data.mdb")).unwrap();
 
         let bench = bench.restart();
-        bench.node.heed(Arc::new(List(vec![(root, PinMode::Recursive)])));
+        bench.node.heed(Arc::new(List::of(WantedWhere::Here, &[(root, PinMode::Recursive)])));
         assert_eq!(bench.gc().ok(), (!loses_root).then(|| [garbage].into()));
         assert!(bench.has(&leaves[0].0) && bench.has(if loses_root { &leaves[1].0 } else { &root }));
     }

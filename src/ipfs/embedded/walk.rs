@@ -97,6 +97,11 @@ impl DagWalk {
         new
     }
 
+    /// Whether a block was visited under this CID's codec, and so was followed.
+    pub(super) fn is_marked(&self, cid: &Cid) -> bool {
+        self.visited.contains(&self.fingerprint(cid.hash(), may_link(cid).then(|| cid.codec())))
+    }
+
     /// What is visited from here on counts only if [`DagWalk::decide`] says so.
     pub(super) fn attempt(&mut self) {
         self.attempt = Some(Vec::new());

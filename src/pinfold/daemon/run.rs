@@ -28,7 +28,7 @@ use pinfold_cluster::notices;
 use pinfold_cluster::{Cluster, ClusterParts, JoinHandler};
 use pinfold_config::{self as config, init, Config, Env, FolderLock, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
-use pinfold_ipfs::Ipfs;
+use pinfold_ipfs::{Ipfs, NotYetKnown};
 use pinfold_net::rpc::{Membership, Rpc};
 use pinfold_net::{Host, HostKeys};
 use pinfold_raft::wire_rpc::RpcTransport;
@@ -248,6 +248,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let known = reconnect::known_addresses(&folder, &config, &bootstrap);
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
+    ipfs.heed(Arc::new(NotYetKnown));
 
     let entry = StartContext {
         folder: &folder,

@@ -244,6 +244,7 @@ fn complaint(cid: &Cid, fate: RemovalOutcome, force: bool, cids: &CidWriter) -> 
         RemovalOutcome::Pinned(PinnedBy::Direct) => "pinned: direct".into(),
         RemovalOutcome::Pinned(PinnedBy::Recursive) => "pinned: recursive".into(),
         RemovalOutcome::Pinned(PinnedBy::Via(root)) => format!("pinned via {}", cids.write(&root)),
+        RemovalOutcome::Wanted => "pinned: the cluster keeps it, and this may be its only copy".into(),
         RemovalOutcome::InUse => "a pin in progress needs it: try again when it has finished".into(),
     })
 }

@@ -4,6 +4,7 @@
 //! before 0.12 cannot read its copies on request, so its records are taken as proof.
 
 use super::pass::{MovablePin, PAGE};
+use super::released::release_key;
 use super::verifier::{VerifyItem, VerifyRequest, LACKS, VERIFY};
 use super::ClusterView;
 use crate::placement::PlacementService;
@@ -214,8 +215,9 @@ impl PlacementService {
         }
         join_all(orders.into_iter().map(|(peer, orders)| self.order(verifications, peer, orders))).await;
         let now = self.metrics.readings.now_ms();
-        let mut open = verifications.lock();
+        let mut released: BTreeMap<PeerId, Vec<Vec<u8>>> = BTreeMap::new();
         let decide = |(pin, release): (&&MovablePin, Option<CopyRelease>)| {
+            let mut open = verifications.lock();
             let evidence =
                 |peer: &PeerId| open.evidence(&pin.cid, peer, reported(&reports, peer, &pin.cid), now);
             // A pin that takes over content gets it from the pin that it replaces.
@@ -223,6 +225,14 @@ impl PlacementService {
                 || pin.holders.iter().any(|peer| evidence(peer).is_complete());
             match release.map(|release| (judge(&release, &evidence), release)) {
                 Some((GuardVerdict::Agreed, release)) => {
+                    for board in release.giving_up.iter().filter(|board| self.is_in_reach(view, board)) {
+                        let verified =
+                            release.keeping.iter().filter(|peer| evidence(peer) == CopyEvidence::Verified);
+                        released
+                            .entry(*board)
+                            .or_default()
+                            .extend(verified.map(|peer| release_key(&pin.cid, peer)));
+                    }
                     open.close(&pin.cid);
                     GuardDecision::Agreed(release)
                 }
@@ -231,7 +241,9 @@ impl PlacementService {
                 _ => GuardDecision::Stuck,
             }
         };
-        pins.iter().zip(releases).map(decide).collect()
+        let decisions = pins.iter().zip(releases).map(decide).collect();
+        join_all(released.into_iter().map(|(board, keys)| self.announce_released(board, keys))).await;
+        decisions
     }
 
     /// What the holders have of these pins, without reading them.

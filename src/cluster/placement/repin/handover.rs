@@ -1,10 +1,12 @@
 //! Making sure that the cluster can do without a live peer's copies, before that peer is removed or leaves.
 //!
 //! The leader moves what it can. What the peer still holds after that is content on every board, and pins for which there
-//! is no other holder. For each of those, the guard has to agree. Pins that change meanwhile are checked again.
+//! is no other holder. For each of those, the guard has to agree, as it has for content that is allocated to others
+//! and that only this peer still has. Pins that change meanwhile are checked again.
 
 use super::guard::{HolderEvidence, PendingCounts};
 use super::pass::{MovablePin, PAGE};
+use super::verifier::{VerifyRequest, LACKS};
 use super::MoveProgress;
 use crate::placement::PlacementService;
 use async_channel::Receiver;
@@ -13,7 +15,7 @@ use futures::TryStreamExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_allocator::repin;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_state::{Event, Pin};
 use std::collections::BTreeSet;
@@ -70,18 +72,43 @@ impl Handover<'_> {
         let peer = self.peer;
         self.unread = self.service.local.count();
         let mut pages = self.service.local.pages_of_pins(PAGE, move |pins| {
-            let held = pins.iter().filter(|pin| is_held_by(pin, &peer));
-            (pins.len() as u64, held.map(|pin| pin.cid).collect::<Vec<_>>())
+            let cids = |held| {
+                Vec::from_iter(pins.iter().filter(|pin| is_held_by(pin, &peer) == held).map(|pin| pin.cid))
+            };
+            (cids(true), cids(false))
         });
-        while let Some((read, cids)) = pages.try_next().await? {
-            self.unread = self.unread.saturating_sub(read);
-            self.check(cids).await?;
+        while let Some((held, others)) = pages.try_next().await? {
+            self.unread = self.unread.saturating_sub((held.len() + others.len()) as u64);
+            self.check(held).await?;
+            let last_copies = self.last_copies_among(&others).await?;
+            self.check_while(last_copies, |_| true).await?;
         }
         self.unread = 0;
         Ok(())
     }
 
+    /// Of pins that are allocated to others, those that no holder has whole, and of which the peer has something.
+    async fn last_copies_among(&self, cids: &[Cid]) -> Result<Vec<Cid>> {
+        let copies = self.service.whole_copies(cids, self.peer).await?.into_iter();
+        let cids = Vec::from_iter(copies.filter(|(_, holders)| holders.is_empty()).map(|(cid, _)| cid));
+        let mut lacks = Vec::new();
+        while lacks.len() < cids.len() {
+            let request = VerifyRequest::new(cids[lacks.len()..].iter().map(Cid::to_bytes));
+            match self.service.local.rpc.ask(self.peer, &LACKS, &request).await {
+                Ok(answer) if !answer.is_empty() => lacks.extend(answer),
+                // A peer before 0.12 cannot tell.
+                failed => lacks.resize(cids.len(), failed.is_err_and(|error| error.kind() == Kind::Version)),
+            }
+        }
+        Ok(cids.into_iter().zip(lacks).filter(|(_, lacks)| !lacks).map(|(cid, _)| cid).collect())
+    }
+
     async fn check(&mut self, cids: Vec<Cid>) -> Result<()> {
+        let peer = self.peer;
+        self.check_while(cids, |pin| is_held_by(pin, &peer)).await
+    }
+
+    async fn check_while(&mut self, cids: Vec<Cid>, matters: impl Fn(&Pin) -> bool) -> Result<()> {
         if cids.is_empty() {
             return Ok(());
         }
@@ -91,7 +118,7 @@ impl Handover<'_> {
             repin::removal(peer, &pin.holders, known.holder_state)
         };
         let report = |waiting| (self.tell)(progress(through, self.unread, waiting));
-        let stuck = self.service.until_agreed(cids, |pin| is_held_by(pin, &peer), choose, report).await?;
+        let stuck = self.service.until_agreed(cids, matters, choose, report).await?;
         if let Some(cid) = stuck.first() {
             return Err(Error::conflict(format!(
                 "the other boards have no verified copies of {} pin(s), such as {cid}: they may be full or \

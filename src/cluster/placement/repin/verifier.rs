@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_allocator::verification::{LEASE_MS, WINDOW};
-use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 /// Verify these copies. For each: whether it is intact, or `None` while that is not known yet. Since 0.12.
 pub(super) const VERIFY: Method<VerifyRequest<VerifyItem>, Vec<Option<bool>>> =
     Method::of_holders("cluster.verify", ANSWER);
-/// Of which of these pins have you never had a copy, nor have the root block now? The answer may cover only the first ones. Since 0.12.
+/// Of which of these pins have you never had a copy, nor have the root block or a file now? The answer may cover only the first ones. Since 0.12.
 pub(super) const LACKS: Method<VerifyRequest<Vec<u8>>, Vec<bool>> =
     Method::of_holders("cluster.lacks", ANSWER);
 
@@ -57,7 +57,7 @@ impl<T> VerifyRequest<T> {
         VerifyRequest { format: FORMAT, items: items.into_iter().collect() }
     }
 
-    fn into_items(self) -> Result<Vec<T>> {
+    pub(super) fn into_items(self) -> Result<Vec<T>> {
         if self.format != FORMAT {
             return Err(Error::invalid(format!("a request has format {}, not {FORMAT}", self.format)));
         }
@@ -184,6 +184,17 @@ impl Verifier {
 }
 
 impl PlacementService {
+    /// Whether this board certainly has nothing of a pin.
+    pub(crate) async fn lacks(&self, cid: Cid) -> bool {
+        let key = cid.to_bytes();
+        let row = self.local.state.get(Table::Local, &key);
+        let record = row.and_then(|row| row.map(|bytes| TrackerRecord::decode(&key, &bytes)).transpose());
+        // A copy whose root block was damaged still has all its other blocks.
+        record.is_ok_and(|record| !record.is_some_and(|record| record.is_held() || record.is_damaged()))
+            && self.has_part_of(cid).await == Ok(false)
+            && self.local.ipfs.away().is_none()
+    }
+
     /// How many copies a member is reading for the guard, if any; another member's count is that of its last ping.
     pub(crate) fn verifying(&self, peer: &PeerId) -> Option<u64> {
         if *peer == self.local.me {
@@ -219,20 +230,7 @@ async fn verify(service: &PlacementService, request: VerifyRequest<VerifyItem>) 
 
 async fn lacks(service: &PlacementService, request: VerifyRequest<Vec<u8>>) -> Result<Vec<bool>> {
     let cids = request.into_items()?.iter().map(|key| cid_of(key)).collect::<Result<Vec<_>>>()?;
-    let ipfs = &service.local.ipfs;
-    // A copy whose root block was damaged still has all its other blocks.
-    let was_complete = &|cid: &Cid| {
-        let key = cid.to_bytes();
-        let row = service.local.state.get(Table::Local, &key);
-        let record = row.and_then(|row| row.map(|bytes| TrackerRecord::decode(&key, &bytes)).transpose());
-        record.map_or(true, |record| record.is_some_and(|record| record.is_held() || record.is_damaged()))
-    };
-    let lookups = futures::stream::iter(cids).map(|cid| async move {
-        let block = ipfs.get_block(&cid, false).await;
-        block.is_err_and(|error| error.kind() == Kind::NotFound)
-            && ipfs.away().is_none()
-            && !was_complete(&cid)
-    });
+    let lookups = futures::stream::iter(cids).map(|cid| service.lacks(cid));
     Ok(lookups.buffered(LOOKUPS).take_until(runtime::sleep(LOOKUP_TIME)).collect().await)
 }
 

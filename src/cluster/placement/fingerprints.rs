@@ -1,0 +1,84 @@
+//! A set of keys in a file, at eight bytes each. Losing some or all of it is harmless to its users: content then stays.
+
+use pinfold_base::error::{Context as _, Result};
+use sha2::{Digest as _, Sha256};
+use std::fs::File;
+use std::io::{BufReader, Read as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::PathBuf;
+
+/// Part of every fingerprint, so that a file of another format matches nothing.
+const FORMAT: u8 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Fingerprint([u8; 8]);
+
+impl Fingerprint {
+    pub(crate) fn of(key: &[u8]) -> Self {
+        let hash = Sha256::new().chain_update([FORMAT]).chain_update(key).finalize();
+        Fingerprint(std::array::from_fn(|n| hash[n]))
+    }
+}
+
+pub(crate) struct FingerprintSet(Vec<Fingerprint>);
+
+impl FingerprintSet {
+    pub(crate) fn contains(&self, key: &Fingerprint) -> bool {
+        self.0.binary_search(key).is_ok()
+    }
+}
+
+impl FromIterator<Fingerprint> for FingerprintSet {
+    fn from_iter<I: IntoIterator<Item = Fingerprint>>(keys: I) -> Self {
+        let mut keys = Vec::from_iter(keys);
+        keys.sort_unstable();
+        FingerprintSet(keys)
+    }
+}
+
+/// All calls block.
+#[derive(Clone)]
+pub(crate) struct FingerprintFile(pub(crate) PathBuf);
+
+impl FingerprintFile {
+    pub(crate) fn count(&self) -> u64 {
+        self.0.metadata().map_or(0, |file| file.len() / size_of::<Fingerprint>() as u64)
+    }
+
+    /// Overwrites a torn last entry. Returns the file, for a caller that wants it flushed.
+    pub(crate) fn append(&self, keys: &[Fingerprint]) -> Result<File> {
+        let bytes = Vec::from_iter(keys.iter().flat_map(|key| key.0));
+        let end = self.count() * size_of::<Fingerprint>() as u64;
+        let opened = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.0);
+        let written = opened.and_then(|file| file.write_all_at(&bytes, end).map(|()| file));
+        written.context(format!("writing {}", self.0.display()))
+    }
+
+    pub(crate) fn read(&self) -> impl Iterator<Item = Fingerprint> {
+        let mut file = File::open(&self.0).ok().map(BufReader::new);
+        std::iter::from_fn(move || {
+            let mut key = [0; 8];
+            file.as_mut()?.read_exact(&mut key).ok().map(|()| Fingerprint(key))
+        })
+    }
+
+    pub(crate) fn clear(&self) {
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_torn_write_costs_only_its_own_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = FingerprintFile(folder.path().join("keys"));
+        let keys = [b"a", b"b", b"c"].map(|key| Fingerprint::of(key));
+        file.append(&keys[..2]).unwrap().set_len(11).unwrap();
+        file.append(&keys[2..]).unwrap();
+        let set = FingerprintSet::from_iter(file.read());
+        assert_eq!(keys.map(|key| set.contains(&key)), [true, false, true]);
+    }
+}

@@ -1,0 +1,232 @@
+//! Marks what is here of content that the cluster keeps and the node has not pinned.
+//!
+//! The tracker may be on its way to it, a power cut may have cost the pin, only a part may have arrived, or it may be allocated
+//! to other peers. In each case these can be the only blocks left, so they go only if the [`ReleaseGuard`] agrees. The guard is
+//! asked only about roots that have blocks to lose here.
+
+use super::{follow, repaired, PartialContent, PIN_PAGE};
+use crate::embedded::blocks::{BlockStore, Durability};
+use crate::embedded::node::Node;
+use crate::embedded::walk::DagWalk;
+use crate::unixfs::hash::{inline_content, RAW};
+use crate::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
+use cid::Cid;
+use futures::StreamExt as _;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
+use std::sync::Arc;
+
+struct Marker<'a> {
+    node: &'a Node,
+    wanted: Arc<dyn WantedContent>,
+    partial: PartialContent,
+    is_after_damage: bool,
+    /// No content so far shows any sign of that damage.
+    has_recovered: bool,
+}
+
+/// Adds to `live` what must stay without a pin. Also returns the guard that was consulted.
+pub(super) async fn mark(
+    node: &Node,
+    wanted: Option<Arc<dyn WantedContent>>,
+    partial: PartialContent,
+    mut live: DagWalk,
+) -> Result<(DagWalk, Option<Box<dyn ReleaseGuard>>)> {
+    let Some(wanted) = wanted else { return Ok((live, None)) };
+    let is_after_damage = has_seen_damage(&node.store).await?;
+    let (roots, mut guard) = wanted.wanted().await.inspect_err(|_| node.store.litter())?;
+    let mut marker = Marker { node, wanted, partial, is_after_damage, has_recovered: true };
+    let mut pages = roots.chunks(PIN_PAGE);
+    while let Some(page) = pages.next().await {
+        let mut droppable = Vec::new();
+        for root in node.blocking(move |node| without_pin(node, page)).await? {
+            let is_marked;
+            (live, is_marked) = marker.mark_if_held(live, root).await?;
+            if !is_marked && root.place != WantedWhere::Cache {
+                droppable.push(root);
+            }
+        }
+        (live, droppable) = marker.with_blocks_to_lose(live, droppable).await?;
+        if droppable.is_empty() {
+            continue;
+        }
+        for root in guard.must_stay(droppable).await? {
+            live = marker.mark_all(live, root).await?;
+            // The guard may agree later, without any change in this store.
+            node.store.litter();
+        }
+    }
+    if marker.is_after_damage && marker.has_recovered {
+        node.store.note_recovered().await?;
+    }
+    Ok((live, Some(guard)))
+}
+
+/// Leaves out the roots that the node holds by a pin. Pins that are allocated elsewhere can go at any moment, so they do not count.
+fn without_pin(node: &Node, roots: Vec<Result<WantedRoot>>) -> Result<Vec<WantedRoot>> {
+    let mut unpinned = Vec::new();
+    for root in roots {
+        let root = root?;
+        let is_pinned = root.place != WantedWhere::Elsewhere
+            && matches!(
+                (node.pins.get(&root.cid)?, root.mode),
+                (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
+            );
+        if !is_pinned {
+            unpinned.push(root);
+        }
+    }
+    Ok(unpinned)
+}
+
+impl Marker<'_> {
+    /// Marks a root that stays whatever the guard says; whether it is one.
+    async fn mark_if_held(&mut self, mut live: DagWalk, root: WantedRoot) -> Result<(DagWalk, bool)> {
+        let store = &self.node.store;
+        if root.place == WantedWhere::Elsewhere {
+            return Ok((live, false));
+        }
+        if root.mode == PinMode::Direct {
+            return Ok((self.mark_all(live, root).await?, true));
+        }
+        if !self.is_after_damage {
+            live.attempt();
+            let is_whole;
+            (live, is_whole) = reach_present(store, live, [root.cid]).await?;
+            // This very walk may have found the damage.
+            self.is_after_damage = !is_whole && has_seen_damage(store).await?;
+            let stays = is_whole || self.partial == PartialContent::Keep && !self.is_after_damage;
+            live.decide(stays);
+            if !stays && !self.is_after_damage {
+                return Ok((live, false));
+            }
+        }
+        if self.is_after_damage {
+            let is_damaged;
+            (live, is_damaged) = reach_remains(store, live, root.cid, &*self.wanted).await?;
+            self.has_recovered &= !is_damaged;
+        }
+        Ok((self.mark_all(live, root).await?, true))
+    }
+
+    /// Marks all that is here of a root, including files that a missing folder block cuts off from it.
+    async fn mark_all(&self, mut live: DagWalk, root: WantedRoot) -> Result<DagWalk> {
+        if root.mode == PinMode::Direct {
+            live.mark(&Cid::new_v1(RAW, *root.cid.hash()));
+            return Ok(live);
+        }
+        let mut page = None;
+        loop {
+            let wanted = self.wanted.clone();
+            let FilePage { files, next } = runtime::unblock(move || wanted.files(&root.cid, page)).await?;
+            (live, _) = reach_present(&self.node.store, live, files.into_iter().chain([root.cid])).await?;
+            page = next;
+            if page.is_none() {
+                return Ok(live);
+            }
+        }
+    }
+
+    async fn with_blocks_to_lose(
+        &self,
+        live: DagWalk,
+        roots: Vec<WantedRoot>,
+    ) -> Result<(DagWalk, Vec<WantedRoot>)> {
+        let (store, wanted) = (self.node.store.clone(), self.wanted.clone());
+        runtime::unblock(move || {
+            let mut found = Vec::new();
+            for root in roots {
+                if has_unmarked_block(&store, &*wanted, &live, root.cid)? {
+                    found.push(root);
+                }
+            }
+            Ok((live, found))
+        })
+        .await
+    }
+}
+
+/// Whether the first block of a root, or of one of its files, is here and about to be collected. Reads only the index.
+fn has_unmarked_block(
+    store: &BlockStore,
+    wanted: &dyn WantedContent,
+    live: &DagWalk,
+    root: Cid,
+) -> Result<bool> {
+    let mut page = None;
+    loop {
+        let FilePage { files, next } = wanted.files(&root, page)?;
+        for cid in [root].iter().chain(&files).filter(|cid| !live.is_marked(cid)) {
+            let is_here = match inline_content(cid) {
+                Some(_) => crate::unixfs::may_link(cid),
+                None => store.size(cid)?.is_some(),
+            };
+            if is_here {
+                return Ok(true);
+            }
+        }
+        page = next;
+        if page.is_none() {
+            return Ok(false);
+        }
+    }
+}
+
+/// Marks all that is here of content without a pin; whether damage may have left it incomplete.
+async fn reach_remains(
+    store: &BlockStore,
+    mut live: DagWalk,
+    root: Cid,
+    wanted: &dyn WantedContent,
+) -> Result<(DagWalk, bool)> {
+    let (mut is_damaged, was_whole) = (false, wanted.was_whole(&root).await?);
+    live.begin(root);
+    loop {
+        let (walk, missing) = follow(store, live).await;
+        live = walk;
+        let cid = match missing {
+            Ok(Some(cid)) => cid,
+            Ok(None) => return Ok((live, is_damaged)),
+            // It never was a DAG that could be pinned.
+            Err(error) if !matches!(error.kind(), Kind::Io | Kind::Unavailable) => continue,
+            Err(error) => return Err(error),
+        };
+        let reader = store.clone();
+        let (is_lost, may_hide) =
+            runtime::unblock(move || Ok::<_, Error>((reader.is_lost(&cid)?, reader.may_hide_blocks(&cid)?)))
+                .await?;
+        // A root that was never here is no sign of damage.
+        is_damaged |= is_lost || was_whole || cid != root;
+        if may_hide && (is_lost || was_whole) {
+            live.arrived(&cid, &repaired(store, cid, root, "collected").await?)?;
+        }
+    }
+}
+
+/// Marks all that is here below some roots; whether that is all of them.
+async fn reach_present(
+    store: &BlockStore,
+    mut live: DagWalk,
+    roots: impl IntoIterator<Item = Cid>,
+) -> Result<(DagWalk, bool)> {
+    let mut is_whole = true;
+    roots.into_iter().for_each(|root| live.begin(root));
+    loop {
+        let (walk, missing) = follow(store, live).await;
+        live = walk;
+        match missing {
+            Ok(None) => return Ok((live, is_whole)),
+            Err(error) if matches!(error.kind(), Kind::Io | Kind::Unavailable) => return Err(error),
+            // With any other error it never was a DAG that could be pinned.
+            _ => is_whole = false,
+        }
+    }
+}
+
+async fn has_seen_damage(store: &BlockStore) -> Result<bool> {
+    // The writer answers in order, so it has then recorded what readers have reported.
+    store.put(Vec::new(), Durability::Written).await?;
+    let reader = store.clone();
+    runtime::unblock(move || reader.is_after_damage()).await
+}
