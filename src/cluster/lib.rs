@@ -11,7 +11,7 @@
 //! | [`RecoveryService`] | the members that a recovery has given up |
 //! | `SecretService` | secrets on their way into the vaults |
 //! | [`PublicNetwork`] | this board's public node, and cached names |
-//! | [`PlacementService`] | failover, drain, rebalance, the guard and the scrub |
+//! | [`PlacementService`] | failover, drain, rebalance, the guard, the scrub and leftovers |
 //! | `PinService` | changes of pins under way |
 //! | [`FileService`] | uploads and WebDAV locks |
 //! | [`AccountService`] | changes of users and tokens |
@@ -85,6 +85,9 @@ pub use pins::options::{KeptOptions, PinOptions};
 pub use pins::summary::{ReplicaSummary, RequestStatus};
 
 pub use placement::copies::StoreOf;
+pub use placement::leftovers::{
+    record_inherited_pins, BoardLeftovers, FormerCluster, Leftover, LeftoverList,
+};
 pub use placement::repin::{MoveProgress, PeerShare};
 pub use placement::scrub::{BoardScrub, ScrubStatus};
 pub use placement::PlacementService;
@@ -166,7 +169,7 @@ impl Cluster {
         let pins = PinService::new(&local, &metrics, &network, &placement);
         let files = FileService::new(&local, &metrics, &network, &placement, &pins);
         let accounts = AccountService::new(&local, &secrets, &files);
-        let membership = MembershipService::new(&local, &metrics, &placement, &accounts);
+        let membership = MembershipService::new(&local, &metrics, &recovery, &placement, &accounts);
         let health =
             HealthService::new(&local, &metrics, &network, &placement, &pins, &files, &naming, &recovery);
         let publishing = PublishingService::new(&local, &metrics, &secrets, &network, &pins, &files, &health);

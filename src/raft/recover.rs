@@ -99,7 +99,7 @@ pub struct Recovered {
     /// Of these, entries of which the survivor did not know that they were committed.
     pub uncommitted: u64,
     pub pins: u64,
-    pub given_up: Vec<PeerId>,
+    pub given_up: Vec<Member>,
 }
 
 /// Makes the data of a new cluster of one: `state` is a copy of the survivor's state, `fresh` an empty log with a new
@@ -149,7 +149,7 @@ pub fn recover(
         replayed: upto.index.saturating_sub(before),
         uncommitted: upto.index.saturating_sub(survivor.committed.max(before)),
         pins: state.count(pinfold_state::store::Table::Pins),
-        given_up: members.iter().map(|m| m.peer_id).filter(|peer| *peer != us).collect(),
+        given_up: members.into_iter().filter(|m| m.peer_id != us).collect(),
     })
 }
 

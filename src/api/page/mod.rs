@@ -53,7 +53,7 @@ macro_rules! assets {
 static ASSETS: &[(&str, &str, &[u8])] = assets! {
     "actions.js" "address.js" "alerts.js" "audit.js" "boards.js" "browse.js" "common.js" "controls.js" "damage.js" "devices.js"
     "dragging.js" "drop.js" "failover.js" "files.js" "gallery.js" "guest.js" "invitations.js" "keys.js"
-    "links.js" "listing.js" "machine.js" "names.js" "page.js" "people.js" "pins.js" "places.js"
+    "leftovers.js" "links.js" "listing.js" "machine.js" "names.js" "page.js" "people.js" "pins.js" "places.js"
     "previews.js" "problems.js" "progress.js" "recovery.js" "removed.js" "replacement.js" "rewind.js" "roles.js" "selection.js" "session.js"
     "settings.js" "tiles.js" "toolbar.js" "transfer.js" "uploads.js" "versions.js" "viewer.js" "welcome.js" "zones.js"
 };

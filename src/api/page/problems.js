@@ -3,6 +3,7 @@
 import { changeAlerts } from "./alerts.js";
 import { at, button, make, renewLines } from "./common.js";
 import { sentence } from "./controls.js";
+import { reviewLeftovers } from "./leftovers.js";
 import { named } from "./names.js";
 import { currentVisitor } from "./roles.js";
 
@@ -24,6 +25,7 @@ function remedies({ concern, peer }, { replace, remove }) {
     case "few": case "colocated": case "votes": return [["Add a board", press("invite")]];
     case "full": return [["Open Removed", () => location.assign("#/removed")], ["Add a board", press("invite")]];
     case "failed": return [["Open Pins", () => location.assign("#/pins")]];
+    case "leftovers": return [["Review …", reviewLeftovers]];
     case "logins": return [["Open People", () => location.assign("#/people")]];
     case "undelivered": return [["Change the alerts", changeAlerts]];
     case "name": return [["Change the name", press("change-address")]];

@@ -119,6 +119,7 @@ impl Rest {
                         | ProblemKind::Backlog
                         | ProblemKind::Ungrouped
                         | ProblemKind::Votes
+                        | ProblemKind::Leftovers
                 )
             };
             overview.attention.retain(|item| !is_new(item.concern));

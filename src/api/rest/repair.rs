@@ -1,4 +1,4 @@
-//! Repairs of this board: continuing without the others, joining them again, and the diagnostics file.
+//! Repairs of this board: continuing without the others, joining them again, leftovers, and the diagnostics file.
 
 use super::{form, no_content, Rest, RestCall};
 use crate::http::middleware::RoutedApi as _;
@@ -6,6 +6,7 @@ use crate::http::{full, Response};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -44,6 +45,12 @@ impl Rest {
     fn restarting(&self, accepted: Result<()>) -> Response {
         accepted
             .map_or_else(|error| self.failed(crate::precise_status(error.kind()), &error), |()| no_content())
+    }
+
+    pub(super) async fn delete_leftovers(&self, call: &RestCall) -> Result<Response> {
+        // An empty value is refused: it must not mean all of them.
+        let only = call.query.all("cid").next().map(content::cid).transpose()?;
+        self.cluster.placement().delete_leftovers(&call.principal, only).await.map(|()| no_content())
     }
 
     pub(super) async fn diagnostics(&self, call: &RestCall) -> Result<Response> {

@@ -45,6 +45,10 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.placement().scrubs().await);
         POST "/scrub" Owner Pinfold Holders "Has every member verify all its blocks now.",
             |api, _| answer(&api.cluster.placement().start_scrub().await);
+        GET "/leftovers" Admin Pinfold Holders "Content that boards still hold for an earlier membership, and that this cluster may never have known.",
+            |api, call| answer(&api.cluster.placement().leftovers(&call.principal).await?);
+        DELETE "/leftovers" Admin Pinfold Holders "Deletes all of it for good, or only `cid`.",
+            |api, call| api.delete_leftovers(&call).await;
         GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
             |api, _| answer(&api.cluster.membership().invitations()?);
         POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`, `zone`, `no-vote`; `token=true` returns the token as well, and with `closed=true` that opens no page.",

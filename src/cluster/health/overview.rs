@@ -2,7 +2,7 @@
 
 use super::HealthService;
 use crate::recovery::{SeparatedBoard, Separation};
-use crate::{ContentHealth, Principal};
+use crate::{BoardLeftovers, ContentHealth, Principal};
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -59,6 +59,8 @@ pub enum ProblemKind {
     Ungrouped,
     /// No zone has a majority of its own.
     Votes,
+    /// A board holds content of an earlier membership, about which an admin has to decide.
+    Leftovers,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -104,11 +106,12 @@ impl Overview {
 impl HealthService {
     /// See the module.
     pub async fn overview(&self, by: &Principal) -> Result<Overview> {
-        let (content, wrong_clocks, health, separated) = futures::join!(
+        let (content, wrong_clocks, health, separated, leftovers) = futures::join!(
             self.content_health_for(by),
             self.local.wrong_clocks(),
             self.probed_health(),
-            self.recovery.separated()
+            self.recovery.separated(),
+            self.placement.boards_with_leftovers(0)
         );
         let mut content = content?;
         match &mut content.zone_backlog {
@@ -117,6 +120,7 @@ impl HealthService {
         }
         let mut overview = Overview::of(health, content);
         overview.attention.splice(..0, separated?.into_iter().map(separation));
+        overview.attention.extend(leftovers.into_iter().map(undecided));
         for (peer, its, others) in wrong_clocks {
             let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
             let what = format!(
@@ -174,6 +178,14 @@ impl HealthService {
         }
         all
     }
+}
+
+fn undecided(BoardLeftovers { peer, peername, count, .. }: BoardLeftovers) -> Problem {
+    let what = format!(
+        "{peername} still has {} from before it joined, which this cluster does not list: keep what you need, and delete the rest",
+        things(count)
+    );
+    Problem { concern: ProblemKind::Leftovers, peer, what, command: own("leftovers") }
 }
 
 fn separation(SeparatedBoard { peer, peername, state, .. }: SeparatedBoard) -> Problem {

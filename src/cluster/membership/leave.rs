@@ -104,7 +104,7 @@ impl MembershipService {
         }
     }
 
-    /// `None` for a peer that is dead.
+    /// `None` for a peer that is dead, or has continued without this cluster.
     async fn drain_if_alive(&self, peer: PeerId) -> Result<Option<DrainOrigin>> {
         let answers = || peer == self.local.me || self.local.rpc.host().answers(&peer);
         let readings = &self.metrics.readings;
@@ -117,7 +117,9 @@ impl MembershipService {
         match self.placement.set_drained(peer, true).await {
             Ok(()) => Ok(Some(drained)),
             Err(error) if error.kind() == Kind::Version => Ok(Some(DrainOrigin::No)),
-            Err(error) if answers() => Err(removal::remains(peer, &error)),
+            Err(error) if answers() && !self.recovery.has_moved_on(peer).await => {
+                Err(removal::remains(peer, &error))
+            }
             Err(_) => Ok(None),
         }
     }

@@ -25,6 +25,7 @@ use crate::accounts::users::AccountService;
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
 use crate::placement::PlacementService;
+use crate::recovery::RecoveryService;
 use pinfold_base::runtime;
 use smol::Task;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 pub struct MembershipService {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
+    recovery: Arc<RecoveryService>,
     placement: Arc<PlacementService>,
     accounts: Arc<AccountService>,
     removals: removal::Removals,
@@ -42,12 +44,14 @@ impl MembershipService {
     pub(crate) fn new(
         local: &Arc<LocalPeer>,
         metrics: &Arc<MetricsService>,
+        recovery: &Arc<RecoveryService>,
         placement: &Arc<PlacementService>,
         accounts: &Arc<AccountService>,
     ) -> Arc<Self> {
         Arc::new(MembershipService {
             local: local.clone(),
             metrics: metrics.clone(),
+            recovery: recovery.clone(),
             placement: placement.clone(),
             accounts: accounts.clone(),
             removals: removal::Removals::new(local.settings.drained_file.with_file_name("removals.json")),

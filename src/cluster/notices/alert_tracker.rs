@@ -108,6 +108,7 @@ fn is_told(concern: ProblemKind) -> bool {
         | ProblemKind::Backlog
         | ProblemKind::Ungrouped
         | ProblemKind::Votes
+        | ProblemKind::Leftovers
         | ProblemKind::Other => false,
     }
 }
@@ -176,6 +177,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | ProblemKind::Backlog
         | ProblemKind::Ungrouped
         | ProblemKind::Votes
+        | ProblemKind::Leftovers
         | ProblemKind::Other => return None,
     };
     Some(Notice::new(concern, NoticeState::Over, board, what, own("overview")))

@@ -5,6 +5,7 @@
 //! or leave to the next time what was unpinned before it was asked for.
 
 use super::PinService;
+use crate::placement::leftovers::Deletion;
 use crate::placement::repin::CollectionGuard;
 use async_trait::async_trait;
 use cid::Cid;
@@ -84,7 +85,7 @@ impl WantedContent for ClusterContent {
         let folders = futures::stream::iter(service.network.public_folders())
             .map(|(cid, _)| Ok(WantedRoot { cid, mode: PinMode::Recursive, place: WantedWhere::Cache }));
         let guard = CollectionGuard::new(&service.placement, VERIFYING);
-        Ok((folders.chain(pins).boxed(), Box::new(guard)))
+        Ok((folders.chain(service.placement.leftover_roots()?).chain(pins).boxed(), Box::new(guard)))
     }
 
     fn files(&self, root: &Cid, page: Option<u64>) -> Result<FilePage> {
@@ -102,6 +103,8 @@ impl PinService {
     pub(super) async fn collect_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         if let Err(error) = self.local.catch_up().await {
             log::debug!("collecting garbage based on what this peer knows: {error}");
+        } else if let Err(error) = self.placement.settle_leftovers(Deletion::None).await {
+            log::warn!("leftovers of an earlier membership may not be collected: {error}");
         }
         if self.local.ipfs.embedded().is_some() {
             self.wait_until_none("unpin_queued,unpinning").await?;

@@ -2,6 +2,7 @@
 
 use pinfold_base::error::{Context as _, Result};
 use sha2::{Digest as _, Sha256};
+use std::cmp::Ordering;
 use std::fs::File;
 use std::io::{BufReader, Read as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -62,6 +63,25 @@ impl FingerprintFile {
         })
     }
 
+    /// Which of these keys a file has that was written in order, without reading all of it.
+    pub(crate) fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Vec<bool> {
+        let (file, count) = (File::open(&self.0).ok(), self.count());
+        let find = |key: Fingerprint| {
+            let (mut range, mut entry) = (0..count, [0; 8]);
+            while !range.is_empty() {
+                let middle = range.start.midpoint(range.end);
+                file.as_ref()?.read_exact_at(&mut entry, middle * size_of::<Fingerprint>() as u64).ok()?;
+                match entry.cmp(&key.0) {
+                    Ordering::Less => range.start = middle + 1,
+                    Ordering::Greater => range.end = middle,
+                    Ordering::Equal => return Some(middle),
+                }
+            }
+            None
+        };
+        keys.map(|key| find(key).is_some()).collect()
+    }
+
     pub(crate) fn clear(&self) {
         let _ = std::fs::remove_file(&self.0);
     }
@@ -70,6 +90,16 @@ impl FingerprintFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sorted_file_is_searched_in_place() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = FingerprintFile(folder.path().join("keys"));
+        let keys = || (0..50).map(|n| Fingerprint::of(&[n]));
+        assert_eq!(file.search_sorted(keys()), [false; 50]);
+        file.append(&FingerprintSet::from_iter(keys().step_by(2)).0).unwrap();
+        assert_eq!(file.search_sorted(keys()), [true, false].repeat(25));
+    }
 
     #[test]
     fn a_torn_write_costs_only_its_own_key() {

@@ -5,12 +5,14 @@
 //! | `repin` | failover, drain and rebalance, and the guard on dropping a copy |
 //! | `scrub` | verifying this board's blocks |
 //! | `copies`, `holders`, `blocks` | counting the copies of a pin; asking who really has it |
+//! | `leftovers` | what this board still holds for an earlier membership |
 //! | `fingerprints` | sets of pins in a file |
 
 pub(crate) mod blocks;
 pub(crate) mod copies;
 mod fingerprints;
 mod holders;
+pub(crate) mod leftovers;
 pub(crate) mod repin;
 pub(crate) mod scrub;
 
@@ -25,6 +27,7 @@ pub struct PlacementService {
     metrics: Arc<MetricsService>,
     repin: repin::RepinState,
     scrubber: scrub::Scrubber,
+    leftovers: Arc<leftovers::Leftovers>,
 }
 
 impl PlacementService {
@@ -33,6 +36,7 @@ impl PlacementService {
             local: local.clone(),
             metrics: metrics.clone(),
             repin: repin::RepinState::new(local.settings.drained_file.clone()),
+            leftovers: leftovers::Leftovers::new(local.settings.folder.path()),
             scrubber: scrub::Scrubber::new(local.settings.folder.path()),
         })
     }
@@ -41,6 +45,7 @@ impl PlacementService {
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
         let calls = self.local.rpc.answers(self.clone());
         blocks::answers(&calls);
+        leftovers::answers(&calls);
         repin::answers(&calls);
         scrub::answers(&calls);
         let workers = &self.local.workers;
@@ -51,6 +56,7 @@ impl PlacementService {
         );
         if !self.local.is_witness() {
             tasks.push(workers.start(repin::SurplusVerifier(self.clone())));
+            tasks.push(workers.start(leftovers::LeftoverWorker::new(self)));
             tasks.push(workers.start(scrub::ScrubWorker(self.clone())));
             tasks.push(workers.start(scrub::DamageCounter(self.clone())));
         }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 pub(super) const FILE: &str = "former-members.json";
+const MAX_EARLIER: usize = 64;
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct FormerMembers {
@@ -18,11 +19,15 @@ pub struct FormerMembers {
 }
 
 impl FormerMembers {
-    pub fn new<'m>(members: impl Iterator<Item = &'m Member>, must_wait: bool) -> FormerMembers {
+    /// These members, and those that earlier recoveries of `old_data` have given up.
+    pub fn new(old_data: &Path, members: &[Member], must_wait: bool) -> FormerMembers {
         let entry = |member: &Member| {
             (member.peer_id.to_string(), member.addresses.iter().map(ToString::to_string).collect())
         };
-        FormerMembers { must_wait, addresses: members.map(entry).collect() }
+        let mut earlier = FormerMembers::read(&old_data.join(FILE)).addresses;
+        earlier.retain(|(peer, _)| members.iter().all(|member| member.peer_id.to_string() != *peer));
+        earlier.truncate(MAX_EARLIER);
+        FormerMembers { must_wait, addresses: members.iter().map(entry).chain(earlier).collect() }
     }
 
     pub fn save(&self, data: &Path) -> Result<()> {

@@ -189,6 +189,8 @@ impl RecoveryService {
         let mut peers: BTreeMap<_, _> =
             self.former.peers().filter(|(peer, _)| !members.contains(peer)).collect();
         if self.local.consensus.status().superseded.is_some() {
+            // A board that has continued without this one may have been removed here since. It dials this one.
+            peers.extend(host.connected().into_iter().map(|peer| (peer, Vec::new())));
             peers.extend(self.others().into_iter().map(|member| (member.peer_id, member.addresses)));
         }
         let may_dial = self.may_dial();
@@ -204,6 +206,12 @@ impl RecoveryService {
             Some((peer, self.local.rpc.ask(peer, &LINEAGE, &()).await.ok()?))
         });
         join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// Whether a member is running, but in another cluster.
+    pub(crate) async fn has_moved_on(&self, peer: PeerId) -> bool {
+        let ours = self.local.consensus.status().cluster_id;
+        self.local.rpc.ask(peer, &LINEAGE, &()).await.is_ok_and(|other| other.cluster_id != ours)
     }
 
     fn may_dial(&self) -> bool {
@@ -280,18 +288,24 @@ impl RecoveryService {
     /// The addresses through which this board joins the one of this name, giving up its own data.
     pub async fn check_rejoin(&self, typed: &str) -> Result<Vec<Multiaddr>> {
         let own = self.lineage()?;
-        if own.has_leader && !self.others().is_empty() {
-            return Err(Error::conflict(
-                "other boards rely on this one: remove them first, or let the other side join this one",
-            ));
-        }
+        let lineages = self.lineages().await;
         let is_wanted = |other: &Lineage| {
             other.has_leader
                 && own.separation_from(other).is_some()
                 && are_named(std::slice::from_ref(&other.name), typed)
         };
-        let peer =
-            self.lineages().await.into_iter().find(|(_, other)| is_wanted(other)).map(|(peer, _)| peer);
+        let wanted = lineages.iter().find(|(_, other)| is_wanted(other));
+        // The boards of a cluster that was given up follow one another. Were that allowed on both sides, both could dissolve.
+        let was_given_up = wanted.is_some_and(|(_, other)| other.ancestors.contains(&own.cluster_id));
+        let is_with_us = |member: &Member| {
+            lineages.get(&member.peer_id).is_none_or(|other| other.cluster_id == own.cluster_id)
+        };
+        if own.has_leader && !was_given_up && self.others().iter().any(is_with_us) {
+            return Err(Error::conflict(
+                "other boards rely on this one: remove them first, or let the other side join this one",
+            ));
+        }
+        let peer = wanted.map(|(peer, _)| *peer);
         let addresses = Vec::from_iter(peer.into_iter().flat_map(|peer| {
             let former = self
                 .former

@@ -560,6 +560,15 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "only show what would move"),
     }
 
+    Leftovers = command("leftovers", Programs::P, CommandSide::Client, "Lists or deletes content that only a rejoined board knew")
+        .details(
+            "A board that gives up its own changes to join a cluster keeps the content that this cluster never had. \
+             Save it with `pinfold get CID`, keep it with `pinfold pin add CID`, or delete it. Only boards in reach are \
+             asked.",
+        ) => {
+        forget: Option<String> = Flag::value("forget", &[], "CID", "delete this for good"),
+        empty: bool = Flag::switch("empty", &[], "delete all of it for good"),
+    }
     Scrub = command("scrub", Programs::P, CommandSide::Client, "Verifies all stored blocks now, and repairs damaged ones")
         .details(
             "Every board reads its blocks, checks their hashes, and fetches damaged or missing ones from the others. \

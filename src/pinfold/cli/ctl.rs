@@ -9,7 +9,9 @@ use super::failure::{Failure, Outcome};
 use super::output::{Encoding, Output};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, WaitOptions};
-use super::{add, at_risk, dot, get, import, moves, overview, restore, scrub, share, text, versions, zones};
+use super::{
+    add, at_risk, dot, get, import, leftovers, moves, overview, restore, scrub, share, text, versions, zones,
+};
 use hyper::Method;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::clock::Timestamp;
@@ -65,6 +67,7 @@ impl Ctl<'_> {
             Parsed::Drain(args) => moves::drain(self, &args),
             Parsed::Rebalance(args) => moves::rebalance(self, &args),
             Parsed::Scrub(args) => scrub::run(self, &args),
+            Parsed::Leftovers(args) => leftovers::run(self, &args),
             Parsed::Add(args) => add::run(self, &args),
             Parsed::Get(args) => get::get(self, &args),
             Parsed::Cat(args) => get::cat(self, &args.what),

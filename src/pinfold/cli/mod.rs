@@ -53,6 +53,7 @@ mod hashing;
 mod import;
 mod invite;
 mod keys;
+mod leftovers;
 mod local;
 mod local_time;
 mod login;

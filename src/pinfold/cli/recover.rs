@@ -51,7 +51,7 @@ pub(super) fn run(folder: &PeerFolder, args: &StateRecover, encoding: Encoding) 
         "pins": recovered.pins,
         "replayed": recovered.replayed,
         "uncommitted": recovered.uncommitted,
-        "given_up": recovered.given_up.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "given_up": recovered.given_up.iter().map(|member| member.peer_id.to_string()).collect::<Vec<_>>(),
         "backup": done.backup.to_string_lossy(),
     }))
 }
@@ -162,7 +162,7 @@ fn told(done: &RecoveryOutcome) -> String {
         let _ = write!(text, ", {} of them not known to be committed", r.uncommitted);
     }
     let _ = write!(text, "\n  the previous data ({:016x}) is kept in {}\n", r.from, done.backup.display());
-    for peer in &r.given_up {
+    for peer in r.given_up.iter().map(|member| &member.peer_id) {
         let _ = writeln!(text, "  given up: {peer}");
     }
     text.push_str("Start this peer. Boards that come back join it by themselves; add new ones with ");

@@ -339,6 +339,7 @@ pub const COMMANDS: &[Command] = &[
     Drain::COMMAND,
     Rebalance::COMMAND,
     Scrub::COMMAND,
+    Leftovers::COMMAND,
     Add::COMMAND,
     Add::COMMAND.for_ctl(7),
     Get::COMMAND,

@@ -18,6 +18,7 @@ mod invite;
 mod invited_page;
 mod joining;
 mod keys;
+mod leftovers;
 mod legacy;
 mod mounts;
 mod name;

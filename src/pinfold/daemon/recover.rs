@@ -12,7 +12,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_cluster::{founding, FormerMembers};
+use pinfold_cluster::{founding, record_inherited_pins, FormerMembers};
 use pinfold_config::{Config, Env, FolderLock, Identity, PeerFolder};
 use pinfold_raft::recover::{self, Recovered, Survivor};
 use pinfold_state::store::recover::{settle, size, StagedData};
@@ -193,7 +193,8 @@ fn run(held: &LockedFolder, look: &SurvivorReport, must_wait: bool) -> Result<Re
     let recovered = recover::recover(&look.survivor, &log, &state, &mut fresh, us, name, into)
         .and_then(|recovered| {
             founding::renew_record(draft.path(), store::LogStore::incarnation(&fresh).raft_id)?;
-            FormerMembers::new(look.others(), must_wait).save(draft.path())?;
+            FormerMembers::new(data, &recovered.given_up, must_wait).save(draft.path())?;
+            record_inherited_pins(&state, data, draft.path())?;
             Ok(recovered)
         })
         .context(given_up())?;

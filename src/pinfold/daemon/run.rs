@@ -10,8 +10,8 @@ use super::restart::{restart, RecoveryOrder};
 use super::signals::StopSignals;
 use super::upgrade::{self, UpgradeOutcome};
 use super::{
-    build, certificates, fresh, intents, keys, legacy, mounts, name, nearby, notify, process, reconnect, say,
-    scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
+    build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, process,
+    reconnect, say, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
@@ -624,13 +624,14 @@ impl RunningPeer {
         } else {
             keep
         };
-        let state = self.state.clone();
+        let (state, status) = (self.state.clone(), self.consensus.status());
         // Handlers of calls still hold the environments, which is no harm: nothing writes any more, and moving their
         // folder aside leaves what is open in it alone.
-        let RunningPeer { _lock: lock, .. } = self;
+        let RunningPeer { _lock: lock, folder, .. } = self;
         let result: Result<()> = runtime::unblock(move || {
-            transfer::backup_if_changed(state, &backups, &data.join("last-export"))?;
+            transfer::backup_if_changed(state.clone(), &backups, &data.join("last-export"))?;
             if left {
+                leftovers::record(&folder, &state, &status);
                 rotate::rotate(&data, keep)?;
             }
             Ok(())

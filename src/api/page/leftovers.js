@@ -1,0 +1,28 @@
+// For admins: deciding about content that only a rejoined board knew.
+
+import { ask, button, bytes, changed, items, make } from "./common.js";
+import { report, sentence, showForm } from "./controls.js";
+import { named } from "./names.js";
+
+/** @typedef {{ cid: string, name: string, size: number | null }} Leftover */
+
+/** @param {Leftover} leftover */
+function row({ cid, name, size }) {
+  const label = make("div", { className: "name" }, named(name || cid || "Content that may be private"), size === null ? "" : ` (${bytes(size)})`);
+  const keep = button("Keep", () => ask(`pins/${cid}?name=${encodeURIComponent(name)}`, "POST")
+    .then(() => keep.replaceWith("Kept under Pins"), (/** @type {Error} */ error) => label.append(report(error.message))));
+  return make("li", { className: "row" }, label, ...(cid ? [keep] : []));
+}
+
+export async function reviewLeftovers() {
+  /** @type {{ count: number, pins: Leftover[] }[]} */
+  const boards = await ask("leftovers");
+  const pins = boards.flatMap((board) => board.pins);
+  const unlisted = boards.reduce((sum, board) => sum + board.count, 0) - pins.length;
+  showForm(["Left over from before a board joined"], "Delete the rest for good", [
+    sentence("This content is not among your files, and may exist nowhere else."),
+    make("ul", {}, ...pins.map(row)),
+    ...(unlisted ? [sentence(`Not shown: ${items(unlisted)}.`)] : []),
+    ...(pins.some((pin) => !pin.cid) ? [sentence("To save private content, run `pinfold leftovers` on a board.")] : []),
+  ], () => ask("leftovers", "DELETE").then(changed));
+}

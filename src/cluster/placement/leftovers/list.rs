@@ -1,0 +1,210 @@
+//! `leftovers.ndjson`: the pins that this board held when its Raft data was set aside. All calls block.
+//!
+//! Each [`FormerCluster`] line is followed by that cluster's pins. A damaged line makes the pins after it ones of an unknown
+//! cluster, which only an admin can delete.
+
+use cid::Cid;
+use pinfold_base::durable;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::types::json;
+use pinfold_state::store::{StateStore, Table};
+use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
+use pinfold_state::{recoveries, Applied, Pin, PinReader, RaftId, StateMachine};
+use pinfold_tracker::TableReader;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, BufWriter, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const FORMAT: u8 = 1;
+
+/// A membership that has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerCluster {
+    pub cluster_id: u64,
+    pub raft_id: RaftId,
+    /// The last entry that this board knew.
+    pub last: Applied,
+    /// A recovered cluster that has every change that this board knew.
+    pub covered_by: Option<u64>,
+}
+
+impl FormerCluster {
+    /// Whether a cluster has had all of this board's former pins, so that it has deleted those that it lacks.
+    pub(super) fn is_continued_by(&self, cluster_id: u64, state: &Arc<dyn StateStore>) -> Result<bool> {
+        if cluster_id == self.cluster_id {
+            // The same peers may have founded another cluster under this id.
+            return Ok(StateMachine::open(state.clone())?.is_removed(self.raft_id));
+        }
+        let covers = |upto: Applied| (upto.term, upto.index) >= (self.last.term, self.last.index);
+        Ok(self.covered_by == Some(cluster_id)
+            || recoveries(&**state)?.iter().any(|recovery| {
+                self.covered_by == Some(recovery.from)
+                    || recovery.from == self.cluster_id && covers(recovery.upto)
+            }))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct FormerPin {
+    pub cid: Cid,
+    /// Its path or name, if known.
+    pub name: String,
+    /// Whether every user could see it.
+    pub is_common: bool,
+    pub cluster: Option<FormerCluster>,
+}
+
+impl FormerPin {
+    pub(super) fn unknown(cid: Cid) -> Self {
+        FormerPin { cid, name: String::new(), is_common: false, cluster: None }
+    }
+
+    fn described(pin: Pin, tree: &Tree) -> Result<Self> {
+        let (mut shortest, mut is_common) = (None::<String>, pin.mark() != Some(false));
+        tree.any_user(&pin.cid, |entry| {
+            is_common &= Viewer::Other.sees(tree.access(&entry)?.as_ref());
+            let path = entry.path();
+            if entry.area() == ROOT && shortest.as_ref().is_none_or(|known| path.len() < known.len()) {
+                shortest = Some(path);
+            }
+            Ok(false)
+        })?;
+        Ok(FormerPin { cid: pin.cid, name: shortest.unwrap_or(pin.name), is_common, cluster: None })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Pin { cid: String, name: String, common: bool },
+    Cluster { format: u8, cluster: Option<FormerCluster> },
+}
+
+#[derive(Clone)]
+pub struct LeftoverList(PathBuf);
+
+impl LeftoverList {
+    pub fn in_folder(folder: &Path) -> Self {
+        LeftoverList(folder.join("leftovers.ndjson"))
+    }
+
+    /// Adds what the tracker has pinned, from a state that is about to be set aside.
+    pub fn record(&self, state: &Arc<dyn StateStore>, cluster: FormerCluster) -> Result<()> {
+        let (pins, tree) = (PinReader::new(state.clone()), Tree(state.clone()));
+        let mut records = TableReader::new(state.clone(), Table::Local);
+        self.append(std::iter::from_fn(|| records.next_row().transpose()).map(|row| {
+            let cid = crate::rpc::cid_of(&row?.0)?;
+            let pin = pins
+                .get(&cid)?
+                .map_or(Ok(FormerPin::unknown(cid)), |pin| FormerPin::described(pin, &tree))?;
+            Ok(FormerPin { cluster: Some(cluster), ..pin })
+        }))
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.0.exists()
+    }
+
+    pub(super) fn append(&self, pins: impl Iterator<Item = Result<FormerPin>>) -> Result<()> {
+        let mut pins = pins.peekable();
+        if pins.peek().is_none() {
+            return Ok(());
+        }
+        let file =
+            File::options().append(true).create(true).mode(0o600).open(&self.0).context(self.0.display())?;
+        self.write(&mut &file, pins)?;
+        file.sync_all().context(self.0.display())?;
+        durable::sync_folder(durable::folder_of(&self.0))
+    }
+
+    pub(super) fn retain(&self, stays: impl Fn(&Cid) -> bool) -> Result<()> {
+        let mut pins = self.read()?.filter(|pin| pin.as_ref().map_or(true, |pin| stays(&pin.cid))).peekable();
+        match pins.peek() {
+            Some(_) => durable::write_private_with(&self.0, |out| self.write(out, pins)),
+            None if self.exists() => std::fs::remove_file(&self.0).context(self.0.display()),
+            None => Ok(()),
+        }
+    }
+
+    fn write(&self, out: &mut dyn Write, pins: impl Iterator<Item = Result<FormerPin>>) -> Result<()> {
+        let (mut out, mut current) = (BufWriter::new(out), None);
+        for pin in pins {
+            let FormerPin { cid, name, is_common, cluster } = pin?;
+            let heading = (current.replace(cluster) != Some(cluster))
+                .then_some(Line::Cluster { format: FORMAT, cluster });
+            for line in
+                heading.into_iter().chain([Line::Pin { cid: cid.to_string(), name, common: is_common }])
+            {
+                // The line break comes first, to end a line that a power cut has torn.
+                out.write_all(&[b"\n", json::to_vec(&line)?.trim_ascii_end()].concat())
+                    .context(self.0.display())?;
+            }
+        }
+        out.flush().context(self.0.display())
+    }
+
+    pub(super) fn read(&self) -> Result<impl Iterator<Item = Result<FormerPin>> + Send> {
+        let (path, mut current) = (self.0.display().to_string(), None);
+        let file = match File::open(&self.0) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            opened => Some(opened.context(&path)?),
+        };
+        let mut parse = move |line: std::io::Result<Vec<u8>>| {
+            match serde_json::from_slice(&line.context(&path)?) {
+                Ok(Line::Pin { cid, name, common }) => {
+                    return Ok(cid.parse().ok().map(|cid| FormerPin {
+                        cid,
+                        name,
+                        is_common: common,
+                        cluster: current,
+                    }))
+                }
+                Ok(Line::Cluster { format: FORMAT, cluster }) => current = cluster,
+                Ok(Line::Cluster { .. }) => {
+                    return Err(Error::version(format!(
+                        "{path} was written by a newer pinfold: use that one"
+                    )))
+                }
+                Err(_) => current = None,
+            }
+            Ok(None)
+        };
+        let lines = file.into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
+        Ok(lines.filter_map(move |line| parse(line).transpose()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+
+    #[test]
+    fn damage_never_attributes_a_pin_to_another_cluster() {
+        let folder = tempfile::tempdir().unwrap();
+        let list = LeftoverList::in_folder(folder.path());
+        let [first, second, third] = [1, 2, 3].map(|n| FormerPin {
+            cluster: Some(FormerCluster {
+                cluster_id: n.into(),
+                raft_id: 1,
+                last: Applied::default(),
+                covered_by: None,
+            }),
+            name: "two\nlines".into(),
+            ..FormerPin::unknown(cid_of(1, RAW, &[n]))
+        });
+        list.append([Ok(first.clone()), Ok(second.clone())].into_iter()).unwrap();
+        let damaged =
+            std::fs::read_to_string(&list.0).unwrap().replace("\"cluster_id\":2", "\0") + "\n{\"cid";
+        std::fs::write(&list.0, damaged).unwrap();
+        list.append([Ok(third.clone())].into_iter()).unwrap();
+        list.retain(|cid| *cid != first.cid).unwrap();
+        let read = list.read().unwrap().collect::<Result<Vec<_>>>().unwrap();
+        assert_eq!(read, [FormerPin { cluster: None, ..second }, third]);
+        list.retain(|_| false).unwrap();
+        assert!(!list.exists());
+    }
+}

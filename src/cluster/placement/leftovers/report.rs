@@ -1,0 +1,142 @@
+//! The leftovers that wait for an admin's decision, on all boards: listing and deleting them.
+
+use super::list::FormerPin;
+use super::Deletion;
+use crate::local::LocalPeer;
+use crate::placement::PlacementService;
+use crate::rpc::{cid_of, Handlers};
+use crate::{AuditLog, Principal};
+use cid::Cid;
+use futures::future::join_all;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Result};
+use pinfold_net::rpc::Method;
+use pinfold_state::tree::Viewer;
+use pinfold_state::Member;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// How many undecided leftovers do you have, and which are the first so many? Since 0.18.
+const LIST: Method<u32, (u64, Vec<Leftover>)> =
+    Method::of_holders("cluster.leftovers", Duration::from_secs(2));
+/// Delete this one, or all of them; how many were deleted. Since 0.18.
+const DELETE: Method<Option<Vec<u8>>, u64> =
+    Method::of_holders("cluster.delete_leftovers", Duration::from_secs(600));
+/// Most leftovers that a board lists.
+const MAX_LISTED: u32 = 500;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leftover {
+    pub cid: String,
+    /// The path or name that it had; empty if unknown.
+    pub name: String,
+    pub size: Option<u64>,
+    /// Whether it may have been private. Its CID and name are then shown only on a board.
+    pub private: bool,
+}
+
+/// An item of `GET /leftovers`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BoardLeftovers {
+    pub peer: String,
+    pub peername: String,
+    pub count: u64,
+    /// The first of them.
+    pub pins: Vec<Leftover>,
+}
+
+/// This board's, as of the last round.
+#[derive(Default)]
+pub(super) struct Undecided {
+    listed: Vec<(Cid, Leftover)>,
+    unlisted: u64,
+}
+
+impl Undecided {
+    pub(super) fn add(&mut self, FormerPin { cid, name, is_common, .. }: FormerPin) {
+        if self.listed.len() >= MAX_LISTED as usize {
+            self.unlisted += 1;
+        } else if self.listed.iter().all(|(known, _)| *known != cid) {
+            self.listed.push((cid, Leftover { cid: cid.to_string(), name, size: None, private: !is_common }));
+        }
+    }
+
+    pub(super) async fn measure(&mut self, local: &LocalPeer) {
+        let sizes = local.sizes_of(&Vec::from_iter(self.listed.iter().map(|(cid, _)| (*cid, false)))).await;
+        self.listed.iter_mut().zip(sizes).for_each(|((_, leftover), size)| leftover.size = size);
+    }
+}
+
+pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
+    calls.one(&LIST, |service, _, limit| {
+        let mut undecided = service.leftovers.undecided.lock();
+        undecided.listed.retain(|(cid, _)| !matches!(service.local.find(cid), Ok(Some(_))));
+        let first = undecided.listed.iter().take(limit as usize).map(|(_, leftover)| leftover.clone());
+        Box::pin(std::future::ready(Ok((
+            undecided.listed.len() as u64 + undecided.unlisted,
+            first.collect(),
+        ))))
+    });
+    calls.one(&DELETE, |service, _, key| {
+        Box::pin(async move {
+            let cid = key.as_deref().map(cid_of).transpose()?;
+            Ok(service.settle_leftovers(cid.as_ref().map_or(Deletion::All, Deletion::One)).await?.deleted)
+        })
+    });
+}
+
+impl PlacementService {
+    fn boards_in_reach(&self) -> impl Iterator<Item = Member> + '_ {
+        let consensus = &self.local.consensus;
+        consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member))
+    }
+
+    /// The boards in reach that have leftovers, each with at most `limit` of them.
+    pub(crate) async fn boards_with_leftovers(&self, limit: u32) -> Vec<BoardLeftovers> {
+        let asked = self.boards_in_reach().map(|board| async move {
+            let (count, pins) = self.local.rpc.ask(board.peer_id, &LIST, &limit).await.ok()?;
+            (count > 0).then(|| BoardLeftovers {
+                peer: board.peer_id.to_string(),
+                peername: board.name,
+                count,
+                pins,
+            })
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    pub async fn leftovers(&self, by: &Principal) -> Result<Vec<BoardLeftovers>> {
+        by.check_admin("list leftovers")?;
+        let mut boards = self.boards_with_leftovers(MAX_LISTED).await;
+        let pins = boards.iter_mut().flat_map(|board| &mut board.pins);
+        for pin in pins.filter(|pin| pin.private && by.viewer != Viewer::Board) {
+            (pin.cid, pin.name) = Default::default();
+        }
+        Ok(boards)
+    }
+
+    /// Deletes one leftover, or all, on the boards in reach. The next collection frees their space.
+    pub async fn delete_leftovers(&self, by: &Principal, only: Option<Cid>) -> Result<()> {
+        by.check_admin("delete leftovers")?;
+        self.local.check_writable()?;
+        let key = &only.map(|cid| cid.to_bytes());
+        let asked = self.boards_in_reach().map(|board| async move {
+            match self.local.rpc.ask(board.peer_id, &DELETE, key).await {
+                Err(error) if DELETE.is_unknown(&error) => Ok(0),
+                answer => answer.map_err(|error| error.context(&board.name)),
+            }
+        });
+        let answers = join_all(asked).await;
+        let deleted: u64 = answers.iter().flatten().sum();
+        if deleted > 0 {
+            AuditLog(&self.local).record(by, &format!("deleted leftovers ({deleted})")).await;
+        }
+        answers.into_iter().try_for_each(|answer| answer.map(drop))?;
+        match only {
+            Some(cid) if deleted == 0 => Err(Error::not_found(here(format!(
+                "{cid} is not a leftover on any board in reach: `pinfold leftovers` lists them"
+            )))),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Records what the IPFS node holds for this peer before its Raft data is set aside.
+//!
+//! A failure stops nothing, since setting the data aside is the remedy for damaged data too. The node's pins then stay.
+
+use super::offline::replayed;
+use pinfold_base::error::Result;
+use pinfold_cluster::{FormerCluster, LeftoverList};
+use pinfold_config::PeerFolder;
+use pinfold_raft::RaftStatus;
+use pinfold_state::store::{self, LogStore as _, StateStore, StoreOptions};
+use std::path::Path;
+use std::sync::Arc;
+
+/// For a peer that has just stopped. Blocks.
+pub(super) fn record(folder: &PeerFolder, state: &Arc<dyn StateStore>, status: &RaftStatus) {
+    let covered_by = status.superseded.filter(|notice| notice.covered).map(|notice| notice.into);
+    let former = FormerCluster {
+        cluster_id: status.cluster_id,
+        raft_id: status.raft_id,
+        last: state.applied(),
+        covered_by,
+    };
+    if let Err(error) = LeftoverList::in_folder(folder.path()).record(state, former) {
+        log::warn!(target: "service", "cannot record what this peer has pinned, so that stays pinned in IPFS: {error}");
+    }
+}
+
+/// For data that is not open, and may be missing or damaged. Blocks.
+pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
+    let record = || -> Result<()> {
+        if store::recover::size(data, &StoreOptions::default())?.is_none() {
+            return Ok(());
+        }
+        let own = store::open(data)?.0.incarnation();
+        let state = replayed(data)?;
+        let former = FormerCluster {
+            cluster_id: own.cluster_id,
+            raft_id: own.raft_id,
+            last: state.applied(),
+            covered_by: None,
+        };
+        LeftoverList::in_folder(folder.path()).record(&state, former)
+    };
+    if let Err(error) = record() {
+        log::debug!(target: "service", "cannot record what this peer has pinned: {error}");
+    }
+}
