@@ -5,7 +5,7 @@
 //! `machine` in `informer.tags` takes its place.
 
 use super::MetricsService;
-use crate::monitor::{machine_id, Monitor};
+use crate::monitor::{machine_id, Monitor, CONTENT_AWAY};
 use crate::MetricSource;
 use libp2p::PeerId;
 use pinfold_allocator::domain::FailureDomain;
@@ -46,6 +46,15 @@ impl MetricsService {
     /// Whether a member last reported that it has no free space.
     pub fn is_full(&self, peer: &PeerId) -> bool {
         self.readings.lock().is_full(peer)
+    }
+
+    /// Whether a member answers, has its disk, and last reported room for so many bytes.
+    pub(crate) fn can_take(&self, peer: &PeerId, bytes: u64) -> bool {
+        let answers = *peer == self.local.me || self.local.rpc.host().answers(peer);
+        let monitor = self.readings.lock();
+        answers
+            && monitor.reading(CONTENT_AWAY, peer, self.readings.now_ms()).is_none()
+            && monitor.free_space(peer).is_none_or(|free| free > bytes)
     }
 
     /// This peer's machine, as its ping reports it; empty if unknown.

@@ -313,3 +313,25 @@ fn the_page_sets_a_zone_and_the_limit() {
     browser.choose("#form [name=rate]", "2\n");
     becomes(json!(250_000), || home.json("GET", "/zones/limit")["bytes_per_second"].take());
 }
+
+#[test]
+fn an_upload_reports_a_far_board_that_is_off_or_has_no_room_for_it() {
+    let mut cluster = two_houses(1, &["--no-vote"]);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    let is_short = |name: &str, bytes: &[u8]| {
+        let answer = home.dav(&format!("PUT {name}"), &[], bytes);
+        assert_eq!(answer.status, 201, "{}", answer.text());
+        answer.header("X-Pinfold-Copies").is_some()
+    };
+    far.kill();
+    becomes(true, || reports(home, "far is silent"));
+    assert!(is_short("while-off", b"text"));
+    far.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = "2MB".into());
+    far.start(&["daemon"]);
+    becomes(true, || {
+        let space = home.json("GET", "/monitor/metrics/freespace");
+        space.as_array().expect("metrics").iter().any(|metric| metric["weight"].as_u64() <= Some(2_000_000))
+    });
+    assert!(!is_short("small", b"it fits"));
+    assert!(is_short("large", &content(3)));
+}

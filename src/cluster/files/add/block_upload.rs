@@ -159,7 +159,9 @@ impl FileService {
         near.retain(|board| far.is_empty() || !self.metrics.is_full(&board.peer));
         let near = near.into_iter().map(|board| self.holder(board, false)).collect();
         let fanout = BlockFanout::new(needs, near, near_spares.into_iter().map(spare).collect());
-        Ok(fanout.with_far(far.iter().copied().chain(far_spares).map(distant).collect(), far.len()))
+        let metrics = self.metrics.clone();
+        let fanout = fanout.with_fetch_check(Box::new(move |peer, bytes| metrics.can_take(peer, bytes)));
+        Ok(fanout.with_far(far.iter().copied().chain(far_spares).map(distant).collect(), &far))
     }
 
     fn holder(self: &Arc<Self>, board: Board, fetches: bool) -> Holder {

@@ -60,6 +60,9 @@ pub(super) type SpareHolder = Box<dyn FnOnce() -> Holder + Send + Sync>;
 /// Starts a holder in another zone. It is told whether it can fetch the blocks from a holder that is sent them.
 pub(super) type FarHolder = Box<dyn FnOnce(bool) -> Holder + Send + Sync>;
 
+/// Whether a board can be expected to fetch so many bytes.
+pub(super) type FetchCheck = Box<dyn Fn(&PeerId, u64) -> bool + Send + Sync>;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AckPolicy {
     /// How many copies the content is to have.
@@ -93,8 +96,11 @@ pub(super) struct BlockFanout {
     began: Option<Instant>,
     /// For how long holders that are not needed have delayed the upload.
     delay: Duration,
-    /// How many were left behind, and will fetch the content.
-    behind: usize,
+    /// Bytes that have been sent.
+    sent: u64,
+    /// The holders that are to fetch the content afterwards, each with the bytes that it was sent.
+    behind: Vec<(PeerId, u64)>,
+    can_fetch: FetchCheck,
     first_failure: Option<Error>,
     stored: StoredUpload,
 }
@@ -175,9 +181,14 @@ impl BlockFanout {
         BlockFanout { needs: Some(needs), holders, spares, ..BlockFanout::nowhere() }
     }
 
-    /// The first `holding` of them fetch the content afterwards, unless the upload needs them.
-    pub(super) fn with_far(self, far: Vec<FarHolder>, holding: usize) -> BlockFanout {
-        BlockFanout { far, behind: holding, ..self }
+    /// Those of them that are `holding` fetch the content afterwards, unless the upload needs them.
+    pub(super) fn with_far(self, far: Vec<FarHolder>, holding: &[Board]) -> BlockFanout {
+        BlockFanout { far, behind: holding.iter().map(|board| (board.peer, 0)).collect(), ..self }
+    }
+
+    /// A holder that has not stored the upload counts as a copy on its way only if it passes this check.
+    pub(super) fn with_fetch_check(self, can_fetch: FetchCheck) -> BlockFanout {
+        BlockFanout { can_fetch, ..self }
     }
 
     pub(super) fn nowhere() -> BlockFanout {
@@ -191,7 +202,9 @@ impl BlockFanout {
             last: [None, None],
             began: None,
             delay: Duration::ZERO,
-            behind: 0,
+            sent: 0,
+            behind: Vec::new(),
+            can_fetch: Box::new(|_, _| true),
             first_failure: None,
             stored: StoredUpload::default(),
         }
@@ -245,11 +258,11 @@ impl BlockFanout {
             let holder = if let Some(spare) = spares.next().filter(|_| !is_enough) {
                 spare()
             } else if let Some(start) = far.next().filter(|_| needs_far) {
-                self.behind = self.behind.saturating_sub(1);
                 start(!ready.is_empty())
             } else {
                 return self.check(needs);
             };
+            self.behind.retain(|(peer, _)| *peer != holder.board.peer);
             self.stored.spares.push(holder.board.peer);
             self.holders.push(holder);
         }
@@ -295,7 +308,8 @@ impl BlockFanout {
         let Some(needs) = self.needs.filter(|_| !self.batch.is_empty()) else { return Ok(()) };
         let began = self.begin(needs).await?;
         let batch = Arc::new(std::mem::take(&mut self.batch));
-        self.bytes = 0;
+        let sent_before = self.sent;
+        self.sent += std::mem::take(&mut self.bytes) as u64;
         let steps = self.holders.iter().map(|holder| {
             let sent = async {
                 holder.batches.send(batch.clone()).await.map_err(|_| Error::unavailable("the stream ended"))
@@ -311,7 +325,7 @@ impl BlockFanout {
                 Some(Err(error)) => self.fail(holder, error).await,
                 None => {
                     log::debug!(target: "adder", "{} is slower than the others, and will fetch the rest", holder.board.peer);
-                    self.behind += 1;
+                    self.behind.push((holder.board.peer, sent_before));
                 }
             }
         }
@@ -372,7 +386,9 @@ impl BlockFanout {
             }
         }
         self.check_boards(needs, &done)?;
-        let boards = done.len() + tasks.len() + self.behind;
+        let unfinished = tasks.iter().map(|(board, _)| (board.peer, self.sent)).chain(self.behind);
+        let boards =
+            done.len() + unfinished.filter(|(peer, sent)| (self.can_fetch)(peer, self.sent - sent)).count();
         for (_, task) in tasks {
             // It has been sent everything, so it need not fetch that again if it is done soon.
             runtime::spawn(runtime::timeout(ANSWER, "a holder", task)).detach();
