@@ -69,7 +69,7 @@ pub use files::bulk::{ImportSummary, PlannedPin, RefusedLine};
 pub use files::FileService;
 pub use health::at_risk::{FileAtRisk, RiskFilter};
 pub use health::content::{ContentHealth, NamedPinTally, PinTally};
-pub use health::overview::{names, things, Overview, Problem, ProblemKind};
+pub use health::overview::{counted, names, Overview, Problem, ProblemKind};
 pub use health::HealthService;
 pub use local::{LocalPeer, TreeTotals};
 pub use membership::joining::{join, JoinReply, JoinRequest};

@@ -51,7 +51,7 @@ function showSafety({ leader, boards, content, attention }) {
   const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
   const state =  needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count || content.zone_backlog ? "Copies are being made"
     : isAlone ? "No second copy yet" : content.colocated.count ? "Some copies share a machine"
-    : content.complete ? "All copies in place" : "No copies found missing";
+    : content.complete ? "All copies in place" : "Not all copies could be checked";
   // Without a leader the count may be stale: the connection to an unplugged board lingers.
   const textContent = leader === null ? "Read-only for now" : `${state}: ${up}`;
   if (at("summary").textContent !== textContent) at("summary").replaceChildren(needsHelp || isAlone ? make("a", { href: "#/boards", textContent }) : textContent);

@@ -83,7 +83,7 @@ impl HealthService {
         let is_suspect = move |(_, copies): &(Cid, CopyCounts)| {
             copies.there == 0 || at_risk && copies.judge() != CopyVerdict::Kept
         };
-        let pins = self.pins.pins_with_copies(|pin| Some(pin.cid)).await?;
+        let pins = self.pins.pins_with_copies(&[], |pin| Some(pin.cid)).await?;
         let pins =
             pins.map_ok(move |page| stream::iter(page.into_iter().filter(is_suspect).map(Ok::<_, Error>)));
         let files = pins.try_flatten().map_ok(move |(cid, copies)| search.clone().files_of(cid, copies));

@@ -4,9 +4,11 @@
 use super::zones::{SpreadCheck, ZoneBacklog};
 use super::HealthService;
 use crate::placement::copies::{CopyCounts, CopyVerdict, StoreOf};
+use crate::placement::repin::StrandedPart;
 use crate::{BoardScrub, Principal};
 use cid::Cid;
 use futures::StreamExt;
+use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -21,6 +23,8 @@ const LOOK: Duration = Duration::from_secs(6);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Names that a group has at most.
 const NAMED: usize = 3;
+/// Most lost pins that full boards are asked about.
+const MAX_LOST: usize = 1_000;
 
 /// Pins that have something in common: how many, and one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +65,9 @@ impl NamedPinTally {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentHealth {
     pub pins: u64,
+    /// The files in the tree, without Removed. Boards before 0.18 do not say.
+    #[serde(default)]
+    pub files: Option<u64>,
     /// Those that no peer in reach has, nor is fetching.
     pub lost: PinTally,
     /// Those that no peer in reach has yet.
@@ -82,8 +89,14 @@ pub struct ContentHealth {
     /// Those that nobody has, although all holders have tried for a day; they are among the lost or the awaited, too.
     #[serde(default)]
     pub failed: NamedPinTally,
-    /// Whether all pins were looked at in the time there is for it.
+    /// Whether all pins were looked at in the time there is for it, and on all connected boards.
     pub complete: bool,
+    /// The names of the connected boards that did not answer. Pins that depend on their copies are in none of the groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unanswered: Vec<String>,
+    /// For each nearly full board that has one, a part of a lost pin that takes up its space.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stranded: Vec<StrandedPart>,
     /// The stores of all members that hold content.
     pub stores: Vec<StoreOf>,
     /// How the scrub stands on those that can tell.
@@ -126,38 +139,59 @@ impl HealthService {
         for name in &mut failed.names {
             *name = files.redacted(name);
         }
+        health.stranded.retain(|part| files.check_named(&part.cid).is_ok());
         Ok(health)
     }
 
     /// Looks at all pins and stores: seconds of work for a million; see `recent`.
-    pub(super) async fn look_at_content(&self) -> Result<ContentHealth> {
+    pub(super) async fn look_at_content(&self, late: &[PeerId]) -> Result<ContentHealth> {
         let mut health = ContentHealth {
             pins: self.local.count(),
+            files: Some(self.local.tree_totals()?.files),
+            unanswered: late.iter().map(|peer| self.local.peer_name(peer)).collect(),
             squeezed: self.files.was_squeezed()?,
             ..ContentHealth::default()
         };
+        let mut lost = Vec::new();
         let (stores, scrubs, complete) = futures::join!(
             self.placement.stores(),
             self.placement.scrubs(),
-            self.look_at_copies(&mut health)
+            self.look_at_copies(&mut health, late, &mut lost)
         );
+        for board in stores.iter().filter(|store| store.is_nearly_full()).flat_map(|store| store.peer.parse())
+        {
+            health.stranded.extend(self.placement.stranded_part(board, &lost).await?);
+        }
         health.stores = stores;
         // A board that could not be asked has reported nothing but the error.
         health.scrubs = scrubs
             .into_iter()
             .filter(|board| board.status.error.is_empty() || board.status.total > 0)
             .collect();
-        health.complete = complete?;
+        health.complete = complete? && late.is_empty();
         Ok(health)
     }
 
-    /// Counts the pins that lack copies; whether that came to its end.
-    async fn look_at_copies(&self, health: &mut ContentHealth) -> Result<bool> {
+    /// Counts the pins that lack copies, and collects some of the lost ones; whether that came to its end.
+    async fn look_at_copies(
+        &self,
+        health: &mut ContentHealth,
+        late: &[PeerId],
+        some_lost: &mut Vec<Cid>,
+    ) -> Result<bool> {
         let until = Instant::now() + LOOK;
         let check = Arc::new(SpreadCheck::new(self));
         health.ungrouped = check.goes_by_tags().then_some(0);
-        let facts = move |pin: &Pin| Some((pin.cid, pin.timestamp, check.of(pin)));
-        let mut pages = self.pins.pins_with_copies(facts).await?;
+        let unasked = late.to_vec();
+        let facts = move |pin: &Pin| {
+            Some((
+                pin.cid,
+                pin.timestamp,
+                check.of(pin),
+                unasked.iter().any(|peer| pin.is_allocated_to(peer)),
+            ))
+        };
+        let mut pages = self.pins.pins_with_copies(late, facts).await?;
         loop {
             let rest = until.saturating_duration_since(Instant::now());
             let Ok(page) = runtime::timeout(rest, "the copies", async { Ok(pages.next().await) }).await
@@ -168,7 +202,7 @@ impl HealthService {
             let awaited = page.iter().filter(|(_, copies)| copies.judge() == CopyVerdict::Awaited);
             let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
             let mut behind = Vec::new();
-            for ((cid, _, spread), copies) in page.iter().filter(|(_, copies)| copies.there > 0) {
+            for ((cid, _, spread, _), copies) in page.iter().filter(|(_, copies)| copies.there > 0) {
                 if copies.zones.at_most < spread.possible_zones {
                     behind.push(*cid);
                 } else if copies.zones.confirmed < spread.possible_zones {
@@ -176,7 +210,7 @@ impl HealthService {
                 }
             }
             self.add_to_backlog(&mut health.zone_backlog, behind).await?;
-            for ((cid, made, spread), copies) in page {
+            for ((cid, made, spread, has_late_holder), copies) in page {
                 health.ungrouped = health.ungrouped.map(|count| count + u64::from(spread.is_ungrouped));
                 if spread.is_colocated {
                     health.colocated.add(&cid);
@@ -185,7 +219,14 @@ impl HealthService {
                 if is_hopeless(copies, Duration::from_secs(age)) {
                     self.local.find(&cid)?.iter().for_each(|pin| health.failed.add(pin));
                 }
-                health.count(&cid, if lost.contains(&cid) { CopyVerdict::Lost } else { copies.judge() });
+                if has_late_holder {
+                    continue;
+                }
+                let verdict = if lost.contains(&cid) { CopyVerdict::Lost } else { copies.judge() };
+                if verdict == CopyVerdict::Lost && some_lost.len() < MAX_LOST {
+                    some_lost.push(cid);
+                }
+                health.count(&cid, verdict);
             }
         }
     }

@@ -11,9 +11,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// A store that is fuller than this needs attention, in percent.
-const FULL: u64 = 90;
-
 /// What kind of thing needs attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -183,7 +180,7 @@ impl HealthService {
 fn undecided(BoardLeftovers { peer, peername, count, .. }: BoardLeftovers) -> Problem {
     let what = format!(
         "{peername} still has {} from before it joined, which this cluster does not list: keep what you need, and delete the rest",
-        things(count)
+        counted(count, "pin")
     );
     Problem { concern: ProblemKind::Leftovers, peer, what, command: own("leftovers") }
 }
@@ -197,12 +194,10 @@ fn separation(SeparatedBoard { peer, peername, state, .. }: SeparatedBoard) -> P
     Problem { concern: ProblemKind::Separated, peer, what, command: own("state cleanup --help") }
 }
 
+/// A number with a regular noun: "1 pin", "2 pins".
 #[must_use]
-pub fn things(count: u64) -> String {
-    match count {
-        1 => "1 thing".to_owned(),
-        _ => format!("{count} things"),
-    }
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Some names, and how many more there are.
@@ -269,7 +264,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         ),
     ] {
         if group.count > 0 {
-            let what = format!("{} with {what}", things(group.count));
+            let what = format!("{} with {what}", counted(group.count, "pin"));
             add(concern, "", what, command);
         }
     }
@@ -277,7 +272,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
     if failed.group.count > 0 {
         let what = format!(
             "{} that no board can fetch: start a node that has it, or remove it ({})",
-            things(failed.group.count),
+            counted(failed.group.count, "pin"),
             names(&failed.names, failed.group.count)
         );
         add(ProblemKind::Failed, "", what, &format!("status {}", failed.group.example));
@@ -297,8 +292,16 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         );
         add(ProblemKind::Disk, &board.peer, what, "scrub --wait");
     }
-    let is_full = |store: &&crate::StoreOf| store.limit > 0 && store.used >= store.limit / 100 * FULL;
-    for store in content.stores.iter().filter(is_full) {
+    for store in content.stores.iter().filter(|store| store.is_nearly_full()) {
+        if let Some(part) = content.stranded.iter().find(|part| part.peer == store.peer) {
+            let what = format!(
+                "the store of {} is nearly full, and keeps its part of {:?} because no board in reach has all of it: \
+                 give it a larger disk, or save what you need of that pin and remove it",
+                store.peername, part.name
+            );
+            add(ProblemKind::Full, &store.peer, what, &format!("pin rm {}", part.cid));
+            continue;
+        }
         let what =
             format!(
             "the store of {} is nearly full: give it a larger disk, remove files and empty Removed, or keep large \
@@ -351,7 +354,10 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         add(
             ProblemKind::Ungrouped,
             "",
-            format!("{} with several copies in one group of boards, and none in another", things(count)),
+            format!(
+                "{} with several copies in one group of boards, and none in another",
+                counted(count, "pin")
+            ),
             "rebalance",
         );
     }
@@ -379,7 +385,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
     if content.colocated.count > 0 {
         let what = format!(
             "{} with several copies on one machine, which can fail as a whole: add a board on another machine",
-            things(content.colocated.count)
+            counted(content.colocated.count, "pin")
         );
         add(ProblemKind::Colocated, "", what, "invite");
     }

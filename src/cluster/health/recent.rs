@@ -5,6 +5,7 @@ use super::HealthService;
 use crate::ContentHealth;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
+use pinfold_state::Member;
 use std::time::{Duration, Instant};
 
 /// While no pin changes, a look is good for so many times as long as it took, …
@@ -20,6 +21,8 @@ struct SurveyInputs {
     applied: u64,
     /// The members, and whether each answered.
     boards: Vec<(PeerId, bool)>,
+    /// Those that seem connected, but have not answered just now. They may be unplugged, or only slow.
+    late: Vec<PeerId>,
 }
 
 pub(crate) struct CachedSurvey {
@@ -32,7 +35,7 @@ pub(crate) struct CachedSurvey {
 impl CachedSurvey {
     fn is_good(&self, seen: &SurveyInputs, now: Instant) -> bool {
         let worth = if self.seen.applied == seen.applied { WORTH } else { WORTH_CHANGED };
-        self.seen.boards == seen.boards
+        (&self.seen.boards, &self.seen.late) == (&seen.boards, &seen.late)
             && now.duration_since(self.made) < self.took.saturating_mul(worth).min(KEPT)
     }
 }
@@ -41,15 +44,23 @@ impl HealthService {
     /// Whether what is pinned has its copies, and how full the stores are, as of a moment ago. Who asks at the same time waits
     /// for one look.
     pub(crate) async fn content_health(&self) -> Result<ContentHealth> {
+        let answering = self.local.answering_members().await;
         let mut last = self.last_look.lock().await;
         let consensus = &self.local.consensus;
         let begun = Instant::now();
-        let boards = consensus.members().iter().map(|m| (m.peer_id, consensus.answers(m))).collect();
-        let seen = SurveyInputs { applied: consensus.status().applied, boards };
+        let members = consensus.members();
+        let boards = members.iter().map(|m| (m.peer_id, consensus.answers(m))).collect();
+        let is_late = |m: &&Member| !m.witness && consensus.answers(m) && !answering.contains(&m.peer_id);
+        let late = Vec::from_iter(members.iter().filter(is_late).map(|m| m.peer_id));
+        let seen = SurveyInputs { applied: consensus.status().applied, boards, late };
         if let Some(look) = last.as_ref().filter(|look| look.is_good(&seen, begun)) {
-            return Ok(ContentHealth { pins: self.local.count(), ..look.health.clone() });
+            return Ok(ContentHealth {
+                pins: self.local.count(),
+                files: Some(self.local.tree_totals()?.files),
+                ..look.health.clone()
+            });
         }
-        let mut health = self.look_at_content().await?;
+        let mut health = self.look_at_content(&seen.late).await?;
         if let Some(backlog) = health.zone_backlog.as_mut().filter(|backlog| backlog.unconfirmed) {
             // A board that cannot be asked still lacks what it lacked.
             let before = last.as_ref().and_then(|look| look.health.zone_backlog).unwrap_or_default();
@@ -73,7 +84,8 @@ mod tests {
     #[test]
     fn a_look_is_good_for_a_while_and_for_the_same_boards() {
         let (made, board) = (Instant::now(), PeerId::random());
-        let seen = |applied, answers| SurveyInputs { applied, boards: vec![(board, answers)] };
+        let seen =
+            |applied, answers| SurveyInputs { applied, boards: vec![(board, answers)], late: Vec::new() };
         let look = |took| CachedSurvey { health: ContentHealth::default(), seen: seen(7, true), made, took };
         let after = |seconds| made + Duration::from_secs(seconds);
         let slow = look(Duration::from_secs(1));

@@ -4,7 +4,7 @@ use super::ledger::{parts, trouble, AlertChange, AlertLedger};
 use super::sending::NoticeState;
 use super::Notice;
 use crate::monitor::SentAlerts;
-use crate::{names, things, ExpiredPins, Overview, Problem, ProblemKind};
+use crate::{counted, names, ExpiredPins, Overview, Problem, ProblemKind};
 use pinfold_base::advice::own;
 use pinfold_base::types::MemberHealth;
 use std::path::PathBuf;
@@ -125,7 +125,7 @@ fn gone(expired: &ExpiredPins, known: u64) -> Problem {
         peer: String::new(),
         what: format!(
             "{} expired and {} removed: {}",
-            things(count),
+            counted(count, "pin"),
             if count == 1 { "was" } else { "were" },
             names(latest, count)
         ),
@@ -223,10 +223,7 @@ mod tests {
         let mut people = AlertTracker::default();
         assert!(hear(&mut people, &["a"], 0).is_empty(), "more may follow");
         let told = hear(&mut people, &["a", "b"], 3);
-        assert!(
-            matches!(&told[..], [one] if one.contains("2 things") && one.ends_with(": a, b")),
-            "{told:?}"
-        );
+        assert!(matches!(&told[..], [one] if one.contains("2 pins") && one.ends_with(": a, b")), "{told:?}");
         for minute in 4..63 {
             let told = hear(&mut people, &["a", "b", "c", "d", "e", "f"], minute);
             assert!(told.is_empty(), "{minute}: {told:?}");
@@ -247,6 +244,6 @@ mod tests {
         second.hear(&told, &two, minutes(3) + Duration::from_secs(15));
         assert!(hear(&mut second, &["a", "b"], 10).is_empty());
         let told = hear(&mut second, &["a", "b"], 64);
-        assert!(matches!(&told[..], [one] if one.contains("1 thing ") && one.ends_with(": b")), "{told:?}");
+        assert!(matches!(&told[..], [one] if one.contains("1 pin ") && one.ends_with(": b")), "{told:?}");
     }
 }

@@ -489,10 +489,13 @@ impl PinService {
 
     /// What each member says of all pins. One that knows all that this peer knows sends only those that it does not have,
     /// so that a healthy cluster sends next to nothing. One that is behind has not heard of some: it has what it says.
-    pub(super) async fn rows_of_each(&self) -> Result<Vec<PeerRows>> {
+    pub(super) async fn rows_of_each(&self, silent: &[PeerId]) -> Result<Vec<PeerRows>> {
         let missing = StatusFilter::parse(MISSING)?;
         let applied = self.local.consensus.status().applied;
         let asked = self.local.consensus.members().into_iter().map(|member| async move {
+            if silent.contains(&member.peer_id) {
+                return PeerRows::new(member, Err(Error::unavailable("it does not answer")));
+            }
             // A release without this call is asked for everything, too.
             let is_behind = self.local.rpc.ask(member.peer_id, &HAS_APPLIED, &applied).await.is_err();
             let (filter, unsaid) = if is_behind {

@@ -89,17 +89,18 @@ impl PinService {
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
     ) -> Result<BoxStream<'static, Result<Vec<(T, ReplicaSummary)>>>> {
-        let pages = self.pins_with_copies(make).await?;
+        let pages = self.pins_with_copies(&[], make).await?;
         let summary = |(made, copies)| (made, ReplicaSummary::of(copies));
         Ok(pages.map(move |page| Ok(page?.into_iter().map(summary).collect())).boxed())
     }
 
-    /// The same with what the holders of each pin have of it.
+    /// The same with what the holders of each pin have of it. The `silent` members are not asked.
     pub(crate) async fn pins_with_copies<T: Send + 'static>(
         &self,
+        silent: &[libp2p::PeerId],
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
     ) -> Result<BoxStream<'static, Result<Vec<(T, CopyCounts)>>>> {
-        let peers = self.rows_of_each().await?;
+        let peers = self.rows_of_each(silent).await?;
         let members: Arc<[Member]> = peers.iter().map(|rows| rows.member.clone()).collect();
         let domain = self.metrics.domains();
         let uptime = Duration::from_millis(self.metrics.readings.now_ms());

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// How long a peer may take to say how full its store is.
 const STORE: Duration = Duration::from_secs(5);
+/// A store that is fuller than this needs attention, in percent.
+const NEARLY_FULL: u64 = 90;
 /// A holder that has tried so often will hardly succeed.
 pub(crate) const MANY: u32 = 10;
 
@@ -29,6 +31,12 @@ pub struct StoreOf {
     pub limit: u64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
+}
+
+impl StoreOf {
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.limit > 0 && self.used >= self.limit / 100 * NEARLY_FULL
+    }
 }
 
 /// What a holder says of a pin.

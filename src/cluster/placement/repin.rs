@@ -40,6 +40,7 @@ pub(crate) use away::AwayReporter;
 pub(crate) use collection::{CollectionGuard, SurplusVerifier};
 pub(crate) use jobs::progress_of;
 pub use jobs::{MoveProgress, PeerShare};
+pub use lost::StrandedPart;
 pub(crate) use unreplaced::tell as tell_unreplaced;
 pub(crate) use verifier::{CopyVerifier, WORKERS as VERIFIERS};
 

@@ -16,19 +16,33 @@ const MAX_HELD: usize = 8 << 20;
 
 impl Ctl<'_> {
     pub(super) fn gc(&mut self, local: bool) -> Outcome {
+        // ipfs-cluster-ctl exits with 0 whatever the peers report.
+        if self.print_collection(local)? && self.own {
+            return Err(Failure::Found);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a peer has reported an error.
+    fn print_collection(&mut self, local: bool) -> Outcome<bool> {
         let mut query = Query::default();
         query.switch("local", local);
         let path = query.on("/ipfs/gc");
         if self.out.encoding == Encoding::Json {
-            return self.out.json(&self.client.call(&Method::POST, &path)?.unwrap_or_default());
+            let answer = self.client.call(&Method::POST, &path)?.unwrap_or_default();
+            let mut peers = answer["peer_map"].as_object().into_iter().flat_map(|peers| peers.values());
+            let has_failed = peers.any(|peer| peer["error"].as_str().is_some_and(|error| !error.is_empty()));
+            return self.out.json(&answer).map(|()| has_failed);
         }
         let mut answer = self.client.open(&Method::POST, &path)?;
         let mut reader = BodyReader::new(&mut answer, Box::new(|_| ()));
-        let mut printer = Printer { out: self.out, peer: PeerReport::default(), printed: Ok(()) };
+        let mut printer =
+            Printer { out: self.out, peer: PeerReport::default(), printed: Ok(()), has_failed: false };
         let mut json = serde_json::Deserializer::from_reader(BufReader::new(&mut reader));
         let parsed = LevelVisitor(JsonLevel::Answer, &mut printer).deserialize(&mut json);
         let unexpected = |error| Failure::Transport(format!("unexpected answer to POST /ipfs/gc: {error}"));
-        parsed.map_err(|error| reader.failure.unwrap_or_else(|| unexpected(error))).and(printer.printed)
+        parsed.map_err(|error| reader.failure.unwrap_or_else(|| unexpected(error)))?;
+        printer.printed.map(|()| printer.has_failed)
     }
 }
 
@@ -53,11 +67,13 @@ struct Printer<'a> {
     peer: PeerReport,
     /// The answer is read to its end even if nobody reads the output, or the collection would stop.
     printed: Outcome,
+    has_failed: bool,
 }
 
 impl Printer<'_> {
     fn print(&mut self) {
         let PeerReport { id, name, error, lines, has_heading } = &mut self.peer;
+        self.has_failed |= !error.is_empty();
         if !std::mem::replace(has_heading, true) || !error.is_empty() {
             let (name, label) = (
                 plain(if name.is_empty() { id } else { name }),

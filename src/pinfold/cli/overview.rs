@@ -10,7 +10,7 @@ use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::{answer, own};
 use pinfold_base::types::MemberHealth;
-use pinfold_cluster::{things, Overview, Problem, ScrubStatus, StoreOf};
+use pinfold_cluster::{counted, ContentHealth, Overview, Problem, ScrubStatus, StoreOf};
 
 /// `overview`
 pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
@@ -80,15 +80,9 @@ pub(crate) fn text(all: &Overview) -> String {
         out.push('\n');
         out.extend(content.scrubs.iter().map(super::scrub::line));
     }
-    let short = content.lost.count + content.awaited.count + content.short.count + content.copying.count;
-    let kept = things(content.pins);
-    out.push_str(&match (content.pins, short) {
-        (0, _) => format!("\nNothing is kept yet: {}\n", own("add FILE")),
-        (_, 0) if content.zone_backlog.is_some() => {
-            format!("\n{kept}, not all of them confirmed in every zone: {}\n", own("ls"))
-        }
-        (_, 0) => format!("\n{kept}, each with all its copies: {}\n", own("ls")),
-        _ => format!("\n{kept}, {short} of them still missing copies: {}\n", own("ls")),
+    out.push_str(&match content.pins {
+        0 => format!("\nNothing is kept yet: {}\n", own("add FILE")),
+        _ => format!("\n{}: {}\n", plain(&copies(content)), own("ls")),
     });
     if !attention.is_empty() {
         out.push_str("\nWhat needs attention:\n");
@@ -99,12 +93,32 @@ pub(crate) fn text(all: &Overview) -> String {
     out
 }
 
+/// What is kept, and as much about its copies as could be checked.
+fn copies(content: &ContentHealth) -> String {
+    let files = content.files.filter(|files| *files > 0).map(|files| counted(files, "file") + " and ");
+    let kept = files.unwrap_or_default() + &counted(content.pins, "pin");
+    let short = content.lost.count + content.awaited.count + content.short.count + content.copying.count;
+    let found = match short {
+        0 if !content.complete => String::new(),
+        0 if content.zone_backlog.is_some() => ", not all of them confirmed in every zone".into(),
+        0 if content.stores.iter().all(|store| store.error.is_empty()) => ", each with all its copies".into(),
+        0 => ", each with its copies on the boards that answer".into(),
+        _ => format!(", {short} of them still missing copies"),
+    };
+    let unchecked = match content.unanswered.as_slice() {
+        _ if content.complete => String::new(),
+        [] => "; not all copies could be checked in time".into(),
+        boards => format!("; the copies on {} could not be checked", boards.join(", ")),
+    };
+    kept + &found + &unchecked
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use pinfold_base::clock::Timestamp;
     use pinfold_base::types::ConsensusHealth;
-    use pinfold_cluster::{ContentHealth, PinTally};
+    use pinfold_cluster::PinTally;
 
     fn member(name: &str, connected: bool) -> MemberHealth {
         MemberHealth {
@@ -148,6 +162,8 @@ mod tests {
         };
         let content = ContentHealth {
             pins: 7,
+            files: Some(33),
+            complete: true,
             short: PinTally { count: 1, example: "bafkqaaa".into() },
             stores: vec![store("cellar", 9_500_000_000), store("shed", 0)],
             ..ContentHealth::default()
@@ -157,7 +173,7 @@ mod tests {
             cellar  up, leads                         500 MB of 10 GB free  0.7.0\n\
             attic   silent since 2023-11-14 22:13:20  ?                     0.7.0\n\
             shed    up, takes no new files            10 GB of 10 GB free   0.7.0\n\
-            \n7 things, 1 of them still missing copies: pinfold ls\n\
+            \n33 files and 7 pins, 1 of them still missing copies: pinfold ls\n\
             \nWhat needs attention:\n";
         assert!(message.starts_with(wanted), "{message}");
         for command in ["peers rm attic", "ls --at-risk", "pinfold ls"] {

@@ -137,6 +137,10 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
         findings
             .push(Finding::ok("content", describe(&health.copying, "is being copied", "are being copied")));
     }
+    if !health.unanswered.is_empty() {
+        let what = format!("the copies on {} could not be checked", health.unanswered.join(", "));
+        findings.push(Finding::warn("content", what, "check the power and network there"));
+    }
     if findings.is_empty() {
         let looked = if health.complete { "all" } else { "as far as time allowed," };
         findings.push(Finding::ok("content", format!("{looked} {} pins have their copies", health.pins)));

@@ -230,7 +230,16 @@ fn garbage_that_was_collected_is_told_with_what_went_wrong() {
         one["keys"].as_array().expect("keys").iter().filter_map(|k| k["key"].as_str()).collect();
     assert_eq!(keys, GARBAGE, "{answer}");
     assert!(one["error"].as_str().is_some_and(|e| e.contains("input/output error")), "{answer}");
-    let words = ok(peer.ctl(&["ipfs", "gc"]));
+    let failed = peer.ctl(&["ipfs", "gc"]);
+    assert_eq!(failed.status.code(), Some(1));
+    let ctl = tmp.path().join("ipfs-cluster-ctl");
+    std::os::unix::fs::symlink(support::executable::executable(), &ctl).expect("a link");
+    let host = format!("/ip4/127.0.0.1/tcp/{}", peer.rest().port());
+    let words = ok(support::cluster::under_test(&ctl)
+        .args(["--host", &host, "ipfs", "gc"])
+        .output()
+        .expect("it starts"));
+    assert_eq!(words.as_bytes(), failed.stdout);
     assert!(words.contains("ERROR") && GARBAGE.iter().all(|cid| words.contains(cid)), "{words}");
     // The same as Kubo tells it.
     let path = "/api/v0/repo/gc?stream-errors=true";

@@ -67,7 +67,7 @@ fn after_a_scrub_of_three_damaged_boards_each_has_everything() {
     cluster.peers[0].wait_status(&album, "pinned", 3);
     let overview = cluster.peers[1].does(&["overview"]);
     assert_eq!(overview.matches("UTC, 2 blocks repaired so far").count(), 3, "{overview}");
-    assert!(overview.contains("1 thing with several copies on one machine"), "{overview}");
+    assert!(overview.contains("1 pin with several copies on one machine"), "{overview}");
 
     cluster.peers.iter_mut().for_each(Peer::kill);
     for peer in &mut cluster.peers {

@@ -1,6 +1,7 @@
-//! Naming the content that went with a dead or stolen board.
+//! Naming lost content: what went with a dead or stolen board, and the remains that fill a store.
 
 use super::pass::{MovablePin, PAGE};
+use super::verifier::{VerifyRequest, LACKS};
 use crate::placement::PlacementService;
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -10,6 +11,7 @@ use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{Viewer, ROOT};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How long the search may take. The leader starts to take the peer out of the allocations soon after.
@@ -23,7 +25,31 @@ struct LostContent {
     names: Vec<String>,
 }
 
+/// A board's part of a pin that no board in reach has whole. Collections spare it, so only removing the pin frees its space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StrandedPart {
+    pub peer: String,
+    pub cid: String,
+    /// Its path or name, or else its CID.
+    pub name: String,
+}
+
 impl PlacementService {
+    /// A large one of these lost pins of which a board has a part.
+    pub(crate) async fn stranded_part(&self, board: PeerId, lost: &[Cid]) -> Result<Option<StrandedPart>> {
+        if lost.is_empty() {
+            return Ok(None);
+        }
+        let request = VerifyRequest::new(lost.iter().take(PAGE).map(Cid::to_bytes));
+        let lacks = self.local.rpc.ask(board, &LACKS, &request).await.unwrap_or_default();
+        let parts = lost.iter().zip(lacks).filter(|(_, lacks)| !lacks);
+        let parts = Vec::from_iter(parts.map(|(cid, _)| (*cid, true)).take(NAMED));
+        let sizes = self.local.sizes_of(&parts).await;
+        let Some((_, (cid, _))) = sizes.into_iter().zip(parts).max() else { return Ok(None) };
+        let name = self.name_for(cid, Viewer::Other).await?;
+        Ok(Some(StrandedPart { peer: board.to_string(), cid: cid.to_string(), name }))
+    }
+
     /// What a peer that has just been removed held, and no board in reach has; empty if there is nothing. Paths that
     /// `viewer` may not see are left out.
     pub async fn lost_with(&self, peer: PeerId, viewer: &Viewer) -> String {
