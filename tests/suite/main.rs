@@ -122,6 +122,8 @@ mod members {
     mod cluster;
     mod founding;
     mod guard;
+    mod last_copies;
+    mod leftovers;
     mod membership;
     mod own_cluster;
     mod recover;

@@ -30,6 +30,7 @@ pub mod node_cluster;
 mod ports;
 pub mod proxied;
 pub mod public;
+pub mod recovery;
 pub mod slow_disk;
 pub mod steady;
 mod waiting;

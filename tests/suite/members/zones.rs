@@ -3,6 +3,7 @@
 use crate::support::browser::Browser;
 use crate::support::cluster::{Cluster, Peer, SECRET};
 use crate::support::files::becomes;
+use crate::support::recovery::noise;
 use crate::support::steady::quick_failover;
 use crate::support::{http, older_build, wait_for};
 use serde_json::{json, Value};
@@ -326,12 +327,12 @@ fn an_upload_reports_a_far_board_that_is_off_or_has_no_room_for_it() {
     far.kill();
     becomes(true, || reports(home, "far is silent"));
     assert!(is_short("while-off", b"text"));
-    far.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = "2MB".into());
+    far.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = "10MB".into());
     far.start(&["daemon"]);
     becomes(true, || {
         let space = home.json("GET", "/monitor/metrics/freespace");
-        space.as_array().expect("metrics").iter().any(|metric| metric["weight"].as_u64() <= Some(2_000_000))
+        space.as_array().expect("metrics").iter().any(|metric| metric["weight"].as_u64() <= Some(10_000_000))
     });
     assert!(!is_short("small", b"it fits"));
-    assert!(is_short("large", &content(3)));
+    assert!(is_short("large", &noise(1, 11_000_000)));
 }

@@ -1,0 +1,161 @@
+//! What becomes of a board's content when it joins again with its Raft data set aside.
+
+use crate::support::browser::Browser;
+use crate::support::cluster::{Cluster, Peer, SECRET};
+use crate::support::files::becomes;
+use crate::support::kubo::KuboDaemon;
+use crate::support::logins::open_to_users;
+use crate::support::recovery::board_config;
+use serde_json::{json, Value};
+
+fn store(peer: &Peer, name: &str, copies: usize) -> String {
+    let cid = peer.put(name, name);
+    peer.wait_status(&cid, "pinned", copies);
+    cid
+}
+
+fn delete(peer: &Peer, name: &str, cid: &String) {
+    peer.does(&["rm", name]);
+    peer.does(&["removed", "--empty"]);
+    becomes(false, || peer.pinned_cids().contains(cid));
+}
+
+fn leftovers(peer: &Peer) -> Vec<String> {
+    let boards = peer.json("GET", "/leftovers");
+    let pins =
+        boards.as_array().expect("boards").iter().flat_map(|board| board["pins"].as_array().expect("pins"));
+    let mut names = Vec::from_iter(pins.map(|pin| pin["name"].as_str().expect("a name").to_owned()));
+    names.sort();
+    names
+}
+
+#[test]
+fn what_was_deleted_after_a_recovery_is_freed_on_the_board_that_returns() {
+    let mut cluster = Cluster::with(2, board_config);
+    let [survivor, other] = &mut cluster.peers[..] else { panic!("two peers") };
+    let [kept, deleted] = ["kept", "deleted"].map(|name| store(survivor, name, 2));
+    other.stop();
+    survivor.continue_alone();
+    delete(survivor, "deleted", &deleted);
+    other.rejoin(survivor);
+    other.does(&["ipfs", "gc"]);
+    assert_eq!([other.stores(&kept), other.stores(&deleted)], [true, false]);
+    becomes(false, || other.folder.join("leftovers.ndjson").exists());
+}
+
+/// p1 has missed `draft` and `poem`, continued, deleted `old` and invited a board. p0 is back; the CIDs of the three.
+fn diverged() -> (Cluster, [String; 3]) {
+    let mut cluster = Cluster::with(2, board_config);
+    let mut invited = Peer::init(cluster.path("new"), "new", SECRET);
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    home.does(&["peers", "vote", "p1", "off"]);
+    home.wait_voters(1);
+    let old = store(home, "old", 2);
+    far.stop();
+    let [draft, poem] = ["draft", "poem"].map(|name| store(home, name, 1));
+    home.kill();
+    far.start(&["daemon"]);
+    far.continue_alone();
+    delete(far, "old", &old);
+    invited.start(&["daemon", "--bootstrap", &far.address()]);
+    home.start(&["daemon"]);
+    becomes("diverged", || home.json("GET", "/recovery")["separated"][0]["state"].take());
+    cluster.peers.push(invited);
+    (cluster, [old, draft, poem])
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn what_only_the_returning_board_knew_stays_until_an_admin_decides() {
+    let (mut cluster, cids) = diverged();
+    let [home, far, _] = &mut cluster.peers[..] else { panic!("three peers") };
+    let after_collection = |home: &Peer| {
+        home.does(&["ipfs", "gc", "--local"]);
+        cids.each_ref().map(|cid| home.stores(cid))
+    };
+    home.rejoin(far);
+    home.kill();
+    home.start(&["daemon"]);
+    becomes(["draft", "poem"], || leftovers(far));
+    assert_eq!(after_collection(home), [false, true, true]);
+    far.says(&["overview"], "p0 still has 2 pins from before it joined");
+    far.says(&["leftovers"], &cids[2]);
+    far.does(&["pin", "add", "--wait", &cids[2]]);
+    far.refuses(&["leftovers", "--forget", &cids[2]], "not a leftover");
+    assert_eq!(far.request("DELETE", "/leftovers?cid=").expect("an answer").0, 400);
+    assert_eq!(leftovers(far), ["draft"]);
+    far.does(&["leftovers", "--empty"]);
+    assert_eq!(after_collection(home), [false, false, true]);
+    assert!(!far.does(&["overview"]).contains("leftovers"));
+}
+
+#[test]
+#[ignore = "slow: long waits"]
+fn a_board_that_has_continued_alone_can_be_removed_and_still_be_joined() {
+    let (mut cluster, _) = diverged();
+    let [home, far, _] = &mut cluster.peers[..] else { panic!("three peers") };
+    home.does(&["peers", "rm", "p1"]);
+    home.wait_members(1);
+    home.rejoin(far);
+    far.wait_members(3);
+}
+
+#[test]
+fn pins_that_have_lost_their_raft_data_are_kept_and_shown_only_on_a_board() {
+    let mut cluster = Cluster::with(1, |_, config| open_to_users(config));
+    let board = &mut cluster.peers[0];
+    let cid = store(board, "diary", 1);
+    board.stop();
+    std::fs::remove_dir_all(board.folder.join("raft")).expect("removed");
+    board.start(&["daemon"]);
+    board.says(&["leftovers"], &cid);
+    let seen = board.add_user("ann", &[]).send(board, "GET", "/leftovers", &Value::Null).text();
+    assert!(seen.contains("\"count\":1") && !seen.contains(&cid), "{seen}");
+    board.does(&["ipfs", "gc"]);
+    assert!(board.stores(&cid));
+    board.does(&["leftovers", "--forget", &cid]);
+    board.does(&["ipfs", "gc"]);
+    assert!(!board.stores(&cid));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_removed_board_that_returns_unpins_only_its_own_pins_in_kubo() {
+    let Some(kubo) = KuboDaemon::start(None) else { return };
+    let mut cluster = Cluster::with(2, |n, config| {
+        if n == 1 {
+            config["ipfs_connector"] = json!({ "ipfshttp": { "node_multiaddress": kubo.api.to_string() } });
+        }
+    });
+    let [first, beside] = &mut cluster.peers[..] else { panic!("two peers") };
+    let (ours, by_hand) = (store(first, "ours", 2), kubo.add(b"by hand", &[]));
+    first.does(&["peers", "rm", "p1"]);
+    beside.wait_end();
+    delete(first, "ours", &ours);
+    beside.start(&["daemon", "--bootstrap", &first.address()]);
+    becomes(false, || kubo.has_pinned(&ours, "recursive"));
+    first.does(&["leftovers", "--empty"]);
+    assert!(kubo.has_pinned(&by_hand, "recursive"));
+}
+
+#[test]
+#[ignore = "slow: drives a browser"]
+fn the_page_keeps_one_leftover_and_deletes_the_rest() {
+    let Some(browser) = Browser::open() else { return };
+    let mut cluster = Cluster::of(1);
+    let board = &mut cluster.peers[0];
+    let cids = ["draft", "poem"].map(|name| store(board, name, 1));
+    board.stop();
+    board.does(&["state", "cleanup", "-f"]);
+    board.start(&["daemon"]);
+    browser.visit(&format!("{}/#/boards", board.url()));
+    browser.click("Review …");
+    browser.click("Keep");
+    browser.wait("document.body.innerText.includes('Kept under Pins')");
+    browser.inspect("leftovers");
+    browser.click("Delete the rest for good");
+    becomes(0, || leftovers(board).len());
+    board.does(&["ipfs", "gc"]);
+    let stored = Vec::from_iter(cids.into_iter().filter(|cid| board.stores(cid)));
+    assert_eq!((stored.len(), stored), (1, board.pinned_cids()));
+}
