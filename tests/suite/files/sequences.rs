@@ -1,9 +1,11 @@
 //! A search for sequences of ordinary commands that lose a file. Real peers run random steps from a seed, and after each
 //! collection everything that was promised must be readable, and the reports must say so.
 //!
-//! A failure prints the shortest sequence that still fails. `PINFOLD_SEQUENCES=N` tries N seeds, from `PINFOLD_SEED` on.
+//! A failure is saved in `target/tmp/sequences`, and then shortened in at most `PINFOLD_SHRINK_RUNS` runs.
+//! `PINFOLD_SEQUENCES=N` tries N seeds, from `PINFOLD_SEED` on.
 
 mod backups;
+mod disasters;
 mod driver;
 mod household;
 mod promises;
@@ -11,11 +13,13 @@ mod steps;
 
 use crate::support::dice::Dice;
 use driver::Driver;
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
 use steps::Step;
 
 const STEPS: usize = 20;
 /// Most runs that are spent on shortening a failure.
-const SHRINK_RUNS: usize = 80;
+const SHRINK_RUNS: u64 = 80;
 
 /// Where a search runs.
 #[derive(Clone, Copy)]
@@ -67,7 +71,7 @@ fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize,
     let mut stretch = failure.steps.len().div_ceil(2);
     while stretch > 0 {
         let mut start = 0;
-        while start < failure.steps.len() && runs < SHRINK_RUNS {
+        while start < failure.steps.len() && runs < number("PINFOLD_SHRINK_RUNS", SHRINK_RUNS) {
             let mut fewer = failure.steps.clone();
             fewer.drain(start..fewer.len().min(start + stretch));
             runs += 1;
@@ -81,8 +85,15 @@ fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize,
     failure
 }
 
+/// Where the running test keeps what explains a failure of this seed.
+fn evidence_folder(seed: u64) -> PathBuf {
+    let thread = std::thread::current();
+    let test = thread.name().and_then(|name| name.rsplit(':').next()).unwrap_or("search");
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sequences/{test}-{seed}"))
+}
+
 /// Draws steps from each of so many seeds, and runs them.
-fn try_seeds<S: Clone>(
+fn try_seeds<S: Clone + Debug>(
     seeds: u64,
     draw: impl Fn(&mut Dice) -> Vec<S>,
     run: impl Fn(u64, &[S]) -> Result<usize, Failure<S>>,
@@ -92,14 +103,23 @@ fn try_seeds<S: Clone>(
     for seed in first..first + number("PINFOLD_SEQUENCES", seeds) {
         let steps = draw(&mut Dice::of(seed));
         drawn += steps.len();
+        // Before the run, so that a panic or a kill leaves them too.
+        let folder = evidence_folder(seed);
+        let _ = std::fs::remove_dir_all(&folder);
+        std::fs::create_dir_all(&folder).expect("a folder");
+        let lines = String::from_iter(steps.iter().map(|step| format!("{step:?}\n")));
+        std::fs::write(folder.join("steps"), format!("PINFOLD_SEED={seed}\n{lines}")).expect("saved");
         match run(seed, &steps) {
             Ok(count) => succeeded += count,
             Err(failure) => {
-                eprintln!("seed {seed}: {}\nshortening:\n  {}", failure.what, failure.commands.join("\n  "));
+                let report = format!("{}\nafter:\n  {}\n", failure.what, failure.commands.join("\n  "));
+                std::fs::write(folder.join("failure"), &report).expect("saved");
+                eprintln!("seed {seed}, saved in {}: {report}", folder.display());
                 let Failure { what, commands, .. } = shrink(failure, |fewer| run(seed, fewer));
                 panic!("{what}\nafter:\n  {}\nagain with PINFOLD_SEED={seed}", commands.join("\n  "));
             }
         }
+        std::fs::remove_dir_all(folder).expect("removed");
         eprintln!("seed {seed} passed");
     }
     assert!(succeeded > drawn / 4, "only {succeeded} of {drawn} commands succeeded");

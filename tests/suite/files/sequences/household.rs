@@ -48,7 +48,7 @@ enum Kind {
     Empty,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Step {
     kind: Kind,
     who: usize,
