@@ -4,7 +4,7 @@
 function __pinfold_children
     switch "$argv[1]"
         case ''
-            string split ' ' 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+            string split ' ' 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
         case 'state'
             string split ' ' 'export import cleanup upgrade check recover'
         case 'config'
@@ -105,6 +105,8 @@ function __pinfold_valued
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'scrub'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
+        case 'leftovers'
+            string split ' ' 'forget config c host l encoding enc timeout t basic-auth'
         case 'add'
             string split ' ' 'name n replication-min rmin replication-max rmax expire-in metadata allocations allocs wait-limit wl wait-timeout wt format layout chunker s cid-version hash replace into config c host l encoding enc timeout t basic-auth'
         case 'get'
@@ -281,6 +283,7 @@ complete -c pinfold -n "__pinfold_at ''" -a change-secret -d 'Changes the cluste
 complete -c pinfold -n "__pinfold_at ''" -a drain -d 'Moves all pins off a peer and gives it no new ones until --undo'
 complete -c pinfold -n "__pinfold_at ''" -a rebalance -d 'Balances copies between the peers, for example after adding one'
 complete -c pinfold -n "__pinfold_at ''" -a scrub -d 'Verifies all stored blocks now, and repairs damaged ones'
+complete -c pinfold -n "__pinfold_at ''" -a leftovers -d 'Lists or deletes content that only a rejoined board knew'
 complete -c pinfold -n "__pinfold_at ''" -a add -d 'Adds files or folders, copies them to the peers and pins them'
 complete -c pinfold -n "__pinfold_at ''" -a get -d 'Downloads a file or folder'
 complete -c pinfold -n "__pinfold_at ''" -a cat -d 'Writes the content of files to standard output'
@@ -754,6 +757,20 @@ complete -c pinfold -n "__pinfold_at 'scrub'" -l basic-auth -x -d 'credentials; 
 complete -c pinfold -n "__pinfold_at 'scrub'" -l force-http -s f -d 'send credentials without encryption'
 complete -c pinfold -n "__pinfold_at 'scrub'" -l debug -s d -d 'log everything (very verbose)'
 complete -c pinfold -n "__pinfold_at 'scrub'" -l help -s h -d 'show help'
+
+# leftovers
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l forget -x -d 'delete this for good'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l empty -d 'delete all of it for good'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l https -s s -d 'use HTTPS'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l no-check-certificate -d 'do not verify the server\'s certificate'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l encoding -l enc -x -a 'text json' -d 'output format: text or json'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l timeout -s t -x -d 'request timeout; 0 for none'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l basic-auth -x -d 'credentials; turns HTTPS on unless --force-http'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l force-http -s f -d 'send credentials without encryption'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l debug -s d -d 'log everything (very verbose)'
+complete -c pinfold -n "__pinfold_at 'leftovers'" -l help -s h -d 'show help'
 
 # add
 complete -c pinfold -n "__pinfold_at 'add'" -l recursive -s r -d 'add folders with everything in them (pinfold: always)'
@@ -1561,4 +1578,4 @@ complete -c pinfold -n "__pinfold_at 'help'" -l config -s c -x -a '(__fish_compl
 complete -c pinfold -n "__pinfold_at 'help'" -l loglevel -s l -x -a 'critical error warning notice info debug trace' -d 'log level, overall and per facility: info,raft:debug'
 complete -c pinfold -n "__pinfold_at 'help'" -l debug -s d -d 'log everything (very verbose)'
 complete -c pinfold -n "__pinfold_at 'help'" -l help -s h -d 'show help'
-complete -c pinfold -n "__pinfold_at 'help'" -a 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+complete -c pinfold -n "__pinfold_at 'help'" -a 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'

@@ -901,7 +901,11 @@ commands! {
 
     HealthWorkers = command("workers", Programs::P, CommandSide::Client, "Lists this peer's background jobs") => {}
 
-    IpfsGc = command("gc", Programs::PC, CommandSide::Client, "Removes unpinned blocks") => {
+    IpfsGc = command("gc", Programs::PC, CommandSide::Client, "Removes unpinned blocks")
+        .details(
+            "Blocks of content that the cluster keeps go only after another board has verified its copy. Under the \
+             name pinfold, exits with 1 if a board could not collect.",
+        ) => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
