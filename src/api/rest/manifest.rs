@@ -1,7 +1,9 @@
 //! `/manifest/PATH`: what `pinfold add --merge` compares a local folder with.
 
+use super::add::add_options;
 use super::{as_json, no_content, Rest, RestCall};
 use crate::http::{streamed, Response};
+use crate::query::decode_cid;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _};
 use pinfold_base::error::{Error, Result};
@@ -31,6 +33,11 @@ impl Rest {
         let entries = serde_json::from_slice(&body).map_err(|_| {
             Error::invalid("the request body must be a JSON array of entries from the manifest")
         })?;
-        self.editing(&call).await?.touch(&call.tree_path()?, entries).await.map(|()| no_content())
+        let (files, path) = (self.editing(&call).await?, call.tree_path()?);
+        if let Some(cid) = call.query.get("cid").map(decode_cid).transpose()? {
+            let count = call.query.number("files")?.unwrap_or(0);
+            Box::pin(files.finish_merge(&files.get(&path)?, cid, count, &add_options(&call.query)?)).await?;
+        }
+        files.touch(&path, entries).await.map(|()| no_content())
     }
 }

@@ -8,6 +8,7 @@
 //! | `edit`, `settings` | mkdir, move, copy, remove; settings |
 //! | `write`, `add` | new content; uploads |
 //! | `manifest` | what a merge need not send again |
+//! | `renewal` | what adding again, or merging, does to a claim |
 //! | `saving` | programs that save by renaming |
 //! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
 //! | `subtree` | a folder that is built aside and then appears at once |
@@ -63,6 +64,7 @@ mod public;
 mod quota;
 mod reading;
 mod removed;
+mod renewal;
 mod restoring;
 mod retention;
 mod review;

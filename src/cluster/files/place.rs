@@ -48,6 +48,8 @@ pub struct PlacedEntry {
     pub shortfall: Option<Shortfall>,
     /// What got a number in a merge.
     pub(crate) renamed: Vec<RenamedPath>,
+    /// Whether a merged folder has files besides those of the upload.
+    pub(super) has_other_files: bool,
     /// The copy that a move has left in Removed.
     pub remnant: Option<EntryId>,
     /// Where it comes from, if it has to leave one.
@@ -74,11 +76,11 @@ impl IncomingEntry {
     }
 
     /// What an upload is to have as an added entry.
-    fn added(&self) -> Option<&AddedClaim> {
+    pub(super) fn added(&self) -> Option<&AddedClaim> {
         self.entry.terms.claim.added().filter(|_| self.is_upload)
     }
 
-    fn repeats(&self, there: &Node) -> bool {
+    pub(super) fn repeats(&self, there: &Node) -> bool {
         self.is_upload && there.content.is_some() && there.content == self.entry.content
     }
 }
@@ -169,28 +171,6 @@ impl Files {
         let old = self.keeper_of(&placed.entry)?.filter(|_| is_other && self.service.local.has_claims());
         let Some(old) = old else { return Ok(false) };
         Ok(!self.has_copy(&old, copies).await)
-    }
-
-    /// What uploading the same content again changes about the claim of an entry.
-    fn renewal(&self, old: &NodePath, arrival: &IncomingEntry) -> Result<Option<Op>> {
-        let id = old.node.id;
-        let known = self.tree.claim_of(old)?.filter(|_| self.service.local.has_claims());
-        let (from, new) = match (known, arrival.added()) {
-            (Some(known), Some(new)) => (known, new),
-            (Some(_), None) => return Ok(Some(Op::Claim(id, Claim::Ordinary))),
-            (None, new) => {
-                return Ok(new
-                    .and_then(|new| new.copies)
-                    .map(|own| Op::Set(id, EntrySetting::Copies(Some(own)))))
-            }
-        };
-        let before = self.as_pin(old, &from)?;
-        let mut to = AddedClaim { expires: None, copies: new.copies.or(before.copies), ..before.clone() };
-        to.metadata.extend(new.metadata.clone());
-        if arrival.is_named {
-            to.name.clone_from(&new.name);
-        }
-        Ok((to != before).then(|| Op::Repin { id, from: Box::new(from), to: Box::new(to) }))
     }
 
     /// What makes a folder and the folders above it ordinary, if one is an added entry. A write that changes nothing needs

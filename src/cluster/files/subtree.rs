@@ -140,13 +140,16 @@ impl Files {
             let there = self.folder_of(target)?.down(there);
             self.check_write(&there)?;
             // Part of it may be there already, and the state checks the folder's own size.
-            let growth = self
-                .tree
-                .node(arrival.entry.id)?
-                .map_or(0, |staged| staged.size.saturating_sub(there.node.size));
-            self.check_shared_quota(&there, growth).await?;
+            let (size, files) =
+                self.tree.node(arrival.entry.id)?.map_or((0, 0), |staged| (staged.size, staged.files()));
+            self.check_shared_quota(&there, size.saturating_sub(there.node.size)).await?;
             let renamed = self.merge(arrival.entry.id, there.node.id, target.taken).await?;
+            let there = self.tree.trail(there.node.id)?.unwrap_or(there);
+            if is_upload {
+                self.renew_folder(&there, &arrival, files).await?;
+            }
             Ok(PlacedEntry {
+                has_other_files: there.node.files() > files,
                 path: there.path(),
                 entry: there.node.entry,
                 existed: true,

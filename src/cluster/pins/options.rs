@@ -34,8 +34,13 @@ pub struct PinOptions {
 }
 
 impl PinOptions {
-    pub(crate) fn is_public(&self) -> bool {
+    pub fn is_public(&self) -> bool {
         self.metadata.get(pinfold_base::types::PUBLIC_KEY).is_some_and(|word| word == "true")
+    }
+
+    /// Whether the client has chosen the name.
+    pub(crate) fn is_named(&self) -> bool {
+        !self.name.is_empty() && !self.keep.name
     }
 
     /// Those that a pin has.

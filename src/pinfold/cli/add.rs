@@ -95,7 +95,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         tell(&hidden);
     }
     if let Some(cid) = last.as_deref().filter(|_| args.merge) {
-        tell_lifetime(ctl, cid, merged.as_deref());
+        tell_of_merge(ctl, args, cid, merged.as_deref());
     }
     if let Some(path) = merged.as_ref().filter(|_| waiting.wait && uploaded.is_none()) {
         return wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit);
@@ -186,13 +186,18 @@ fn show_all(ctl: &mut Ctl<'_>, args: &commands::Add, mut items: Vec<AddedOutput>
     Ok(items.pop().unwrap_or_default())
 }
 
-/// Says so if the CID of an upload is not that of the folder it was merged into, and so is not kept.
-fn tell_lifetime(ctl: &Ctl<'_>, cid: &str, path: Option<&str>) {
+/// Says so if the CID of an upload is not that of the folder it was merged into, and so is not kept, and if `--public`
+/// has left that folder private.
+fn tell_of_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option<&str>) {
     let Some(Ok((folder, _))) = path.and_then(|path| TreePath::parse(path).ok()).map(|path| ctl.stat(&path))
     else {
         return;
     };
     if folder.info.cid != cid {
+        if args.public && !folder.public {
+            let path = quoted(Path::new(&folder.path));
+            tell(&here(format!("{path} is not public, because it has other files too; `pinfold public {path}` publishes all of it")));
+        }
         tell(&here(format!(
             "{cid} is only what was uploaded, and may be gone after the next garbage collection; `pinfold ls --cid {}` gives the \
              CID of the merged folder",

@@ -57,7 +57,8 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     let Some(first) = destinations.values().next() else { return Ok(None) };
     // The board words what is wrong with the options.
     let options = Query::parse(&request.query.on("")[1..]).and_then(|query| add_options(&query));
-    let Ok(import) = options.and_then(|options| options.import.or(first.head.import.clone()).settle()) else {
+    let Some(options) = options.ok().filter(|options| !options.pin.is_public()) else { return Ok(None) };
+    let Ok(import) = options.import.or(first.head.import.clone()).settle() else {
         return Ok(None);
     };
 
@@ -91,6 +92,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     for root in roots {
         let LocalContent::Folder(entries) = root.content else { continue };
         let name = raw::text(&root.name);
+        let earlier_files = results.files.len();
         let whole = results.folder(root.name.to_string(), entries)?;
         let blocks = std::mem::take(&mut results.blocks);
         let position = uploaded.roots.iter().position(|line| line.name == whole.name);
@@ -104,6 +106,11 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
             if head.added && head.cid != whole.cid && position.is_none() {
                 post(client, &request.address(true), &root.name, "application/x-directory", Vec::new())?;
             }
+            // The options are about the whole folder, however little of it was sent.
+            let mut query = request.query.clone();
+            query.option("cid", whole.cid.as_deref());
+            query.add("files", &(results.files.len() - earlier_files).to_string());
+            client.call_with(&Method::PATCH, &query.on(&manifest_of(path)), &serde_json::json!([]))?;
             if head.cid != whole.cid
                 && line.cid != whole.cid
                 && store_folder_blocks(client, &whole, blocks).is_err()

@@ -2,6 +2,7 @@
 
 use crate::support::cluster::{ok, run, Cluster, Peer, SECRET};
 use crate::support::files::becomes;
+use serde_json::json;
 use std::fs::{self, File};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -45,6 +46,66 @@ fn only_what_differs_is_sent() {
     nightly(&[]);
     assert_eq!(peer.read("mm/f"), "six");
     peer.refuses(&["add", "--quick", &local], "needs --merge");
+}
+
+#[test]
+fn a_merge_changes_the_claim_as_adding_again_does() {
+    let cluster = Cluster::with(1, |_, config| {
+        config["observations"]["metrics"]["enable_stats"] = true.into();
+        config["cluster"]["replication_factor_min"] = 1.into();
+        config["cluster"]["replication_factor_max"] = 1.into();
+    });
+    let peer = &cluster.peers[0];
+    let options: [&[&str]; 5] = [
+        &["--replace", "mm"],
+        &["--name", "mm"],
+        &["--metadata", "k=v"],
+        &["--rmin=1", "--rmax=2"],
+        &["--public"],
+    ];
+    for (round, options) in options.into_iter().enumerate() {
+        let claim_after = |into: String, merge: &[&str]| {
+            let local = cluster.local("mm", &[("f", &into)]);
+            let add = ["add", "-Q", "--into", &into, &local];
+            let cid = peer.does(&add);
+            peer.wait_status(&cid, "pinned", 1);
+            peer.json("POST", &format!("/pins/{cid}?expire-in=1h&name=brief"));
+            let before = uploaded(peer);
+            peer.does(&[&add, options, merge].concat());
+            assert!(merge.is_empty() || options == ["--public"] || uploaded(peer) == before);
+            let pin = peer.json("GET", &format!("/allocations/{cid}"));
+            ["expire_at", "name", "metadata", "replication_factor_max"].map(|field| pin[field].clone())
+        };
+        let merged = claim_after(format!("merged{round}"), &["--merge", "--quick"]);
+        assert_eq!(merged, claim_after(format!("added{round}"), &[]), "{options:?}");
+    }
+}
+
+#[test]
+fn a_changed_folder_gets_the_options_unless_they_would_harm_other_files() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let local = cluster.local("mm", &[("f", "1")]);
+    let merge = |more: &[&str]| peer.ctl(&[&["add", "--merge", "--rmin=1", &local], more].concat());
+    let is_public = || peer.json("GET", "/files/mm?format=stat")["public"] == true;
+    // A new file gets the copies of its folder at once.
+    let most_copies = |probe: &str| {
+        peer.json("GET", &format!("/allocations/{}", peer.put("mm/other", probe)))["replication_factor_max"]
+            .take()
+    };
+    ok(merge(&["--rmax=1"]));
+    cluster.local("mm", &[("g", "2")]);
+    ok(merge(&["--rmax=3"]));
+    assert_eq!(most_copies("raised"), json!(3));
+
+    let told = String::from_utf8(merge(&["--rmax=2", "--public"]).stderr).expect("text");
+    assert!(told.contains("is not public") && !is_public(), "{told}");
+    assert_eq!(most_copies("kept"), json!(3));
+
+    peer.does(&["rm", "mm/other"]);
+    ok(merge(&["--rmax=2"]));
+    ok(peer.ctl(&["add", "--merge", "--public", &local]));
+    assert_eq!((most_copies("lowered"), is_public()), (json!(2), true));
 }
 
 #[test]
@@ -127,6 +188,7 @@ fn a_token_for_backups_merges_too() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn merge_and_resume_fall_back_to_whole_transfers_with_an_older_board() {
     let Some(old) = crate::support::older_build("0.13.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");

@@ -1,6 +1,7 @@
 //! An upload that goes into the file tree: entries are noted as its files and folders are finished.
 
 use super::AddOptions;
+use crate::files::renewal::make_added;
 use crate::files::{
     entry_of, new_id, unmarked, FileService, Files, PlacedEntry, QuotaBudget, Subtree, WriteTarget,
 };
@@ -11,7 +12,7 @@ use pinfold_base::input::raw;
 use pinfold_base::types::RenamedPath;
 use pinfold_ipfs::unixfs::{Attributes, ImportedDag};
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{AddedClaim, Claim, EntryId, EntryKind, Lookup as _, Op, StoredCid};
+use pinfold_state::tree::{EntryId, EntryKind, Lookup as _, Op, StoredCid};
 use pinfold_state::{mark_in, Pin};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -117,7 +118,7 @@ impl TreeUpload {
         let mut subtree = self.finished.pop_front().unwrap_or_default();
         let renamed = std::mem::take(&mut subtree.renamed);
         subtree.top.copies = self.has_copies.then(|| pin.factors());
-        let is_named = !options.name.is_empty() && !options.keep.name;
+        let is_named = options.is_named();
         pin.name = self.files.pin_name(
             &self.target,
             if is_named {
@@ -129,22 +130,17 @@ impl TreeUpload {
         let cid = pin.cid;
         let mut ops = Vec::new();
         if self.is_added {
-            let copies = subtree.top.copies.take();
-            // A pin's number never lowers that of its folder, but the one who adds a file may.
-            let above = self.files.copies_at(&self.target)?;
-            subtree.top.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
-            subtree.top.terms.claim = Claim::Added(Box::new(AddedClaim { copies, ..AddedClaim::of(&pin) }));
+            make_added(&mut subtree.top, &pin, self.files.copies_at(&self.target)?);
             subtree.is_named = is_named;
             pin = unmarked(pin);
         } else if !service.local.has_claims() {
             (pin, ops) = self.amend_record(service, pin, options, is_named).await?;
         }
         ops.extend(self.files.claim_ops(&pin)?);
-        // The pin's mark covers only this version of a folder.
-        let folder = Some(subtree.top.id).filter(|_| subtree.top.is_folder() && options.is_public());
         let mut placed = Box::pin(self.files.insert_subtree(ops, subtree, &self.target, true)).await?;
-        if let Some(folder) = folder {
-            service.network.change_publicity(PublicChange::MarkEntry(folder, true)).await?;
+        // The pin's mark covers only this version of a folder. Nobody has asked to publish other files in it.
+        if options.is_public() && placed.entry.is_folder() && !placed.has_other_files {
+            service.network.change_publicity(PublicChange::MarkEntry(placed.entry.id, true)).await?;
         }
         if placed.entry.terms.claim.added().is_some() {
             service.pins.lift_expiry(cid).await?;

@@ -1,0 +1,117 @@
+//! What an upload does to the claim of an entry that is there already: one that it repeats, or a folder that it is merged into.
+
+use super::place::IncomingEntry;
+use super::subtree::own_copies;
+use super::Files;
+use crate::AddOptions;
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_state::tree::{
+    AddedClaim, Claim, Entry, EntrySetting, Lookup as _, NodePath, Op, ReplicationFactors,
+};
+use pinfold_state::Pin;
+
+/// Makes an upload an added entry with what `pin` says, at a place that has the copies `above`.
+pub(super) fn make_added(entry: &mut Entry, pin: &Pin, above: Option<ReplicationFactors>) {
+    let copies = entry.copies.take();
+    // A pin's number never lowers that of its folder, but the one who adds a file may.
+    entry.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
+    entry.terms.claim = Claim::Added(Box::new(AddedClaim { copies, ..AddedClaim::of(pin) }));
+}
+
+impl Files {
+    /// What uploading the same content again changes about the claim of an entry.
+    pub(super) fn renewal(&self, old: &NodePath, arrival: &IncomingEntry) -> Result<Option<Op>> {
+        let id = old.node.id;
+        let known = self.tree.claim_of(old)?.filter(|_| self.service.local.has_claims());
+        let (from, new) = match (known, arrival.added()) {
+            (Some(known), Some(new)) => (known, new),
+            (Some(_), None) => return Ok(Some(Op::Claim(id, Claim::Ordinary))),
+            (None, new) => {
+                return Ok(new
+                    .and_then(|new| new.copies)
+                    .map(|own| Op::Set(id, EntrySetting::Copies(Some(own)))))
+            }
+        };
+        let before = self.as_pin(old, &from)?;
+        let mut to = AddedClaim { expires: None, copies: new.copies.or(before.copies), ..before.clone() };
+        to.metadata.extend(new.metadata.clone());
+        if arrival.is_named {
+            to.name.clone_from(&new.name);
+        }
+        Ok((to != before).then(|| Op::Repin { id, from: Box::new(from), to: Box::new(to) }))
+    }
+
+    /// Gives a folder the options of the upload that has been merged into it, which had so many files.
+    pub(super) async fn renew_folder(
+        &self,
+        folder: &NodePath,
+        arrival: &IncomingEntry,
+        files: u64,
+    ) -> Result<()> {
+        let setting = |copies| Op::Set(folder.node.id, EntrySetting::Copies(copies));
+        let (mut ops, copies) = if arrival.repeats(&folder.node) {
+            (Vec::from_iter(self.renewal(folder, arrival)?), arrival.entry.copies)
+        } else {
+            // Files that the upload is not about must lose no copy.
+            let is_allowed = |own: &ReplicationFactors| {
+                folder.node.files() <= files || own.highest(self.copies(folder)) == *own
+            };
+            (Vec::new(), own_copies(&arrival.entry).filter(is_allowed))
+        };
+        ops.extend(copies.map(|own| setting(Some(own))));
+        // A nightly merge with the same options writes nothing.
+        if ops.iter().all(|op| *op == setting(own_copies(&folder.node))) {
+            return Ok(());
+        }
+        ops.push(Op::Review);
+        self.commit(ops).await?;
+        match folder.node.own_pin() {
+            Some(cid) => self.review_now(cid).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The same for a merge that has sent only what differs. `cid` and `files` describe the client's whole folder.
+    pub async fn finish_merge(
+        &self,
+        folder: &NodePath,
+        cid: Cid,
+        files: u64,
+        options: &AddOptions,
+    ) -> Result<()> {
+        self.check_write(folder)?;
+        self.check_upload(options)?;
+        let options = &options.pin;
+        if !folder.node.is_folder() || folder.above.is_empty() {
+            return Err(Error::invalid(format!(
+                "nothing can be merged into {:?}: name a folder below the top",
+                folder.path()
+            )));
+        }
+        if options.is_public() || options.expire_at.is_some() {
+            return Err(Error::invalid("a manifest cannot set a public mark or an expiry: use POST /add"));
+        }
+        let mut pin = self.service.pins.described(cid, options)?;
+        if folder.access().is_some() {
+            pin.name.clear();
+        }
+        let mut entry = Entry {
+            content: folder.node.content.filter(|content| content.cid.0 == cid),
+            copies: ((options.replication_min, options.replication_max) != (0, 0)).then(|| pin.factors()),
+            ..Entry::default()
+        };
+        self.check_copies(entry.copies)?;
+        let is_added = self.service.local.has_claims() && self.principal.is_admin();
+        if is_added {
+            make_added(&mut entry, &pin, folder.copies());
+        }
+        let arrival =
+            IncomingEntry { is_upload: true, is_named: options.is_named(), ..IncomingEntry::created(entry) };
+        self.renew_folder(folder, &arrival, files).await?;
+        if is_added && folder.node.terms.claim.added().is_some() {
+            self.service.pins.lift_expiry(cid).await?;
+        }
+        Ok(())
+    }
+}
