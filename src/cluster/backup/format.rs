@@ -39,6 +39,9 @@ pub struct SnapshotInfo {
     /// Of the board that took it.
     pub release: String,
     pub cluster: String,
+    /// The ids that the cluster had before its recoveries.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<String>,
     /// The position in the log that everything in the backup is from.
     pub applied: u64,
     pub taken: Timestamp,

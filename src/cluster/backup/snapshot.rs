@@ -68,6 +68,7 @@ impl BackupService {
             },
             release: pinfold_base::VERSION.to_owned(),
             cluster: format!("{:016x}", self.local.consensus().status().cluster_id),
+            ancestors: self.local.ancestors()?,
             applied: tree.0.applied().index,
             taken: Timestamp::now().trunc(),
             left_out: vec![LeftOut::new("boards", BOARDS)],

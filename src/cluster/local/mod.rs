@@ -20,7 +20,7 @@ use pinfold_net::{HostKeys, Key};
 use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
 use pinfold_state::topology::Topology;
-use pinfold_state::{came_as_witness, invitations, version, Member};
+use pinfold_state::{came_as_witness, invitations, recoveries, version, Member};
 use pinfold_tracker::Tracker;
 use std::sync::Arc;
 
@@ -86,6 +86,11 @@ impl LocalPeer {
     /// A state that cannot be read stops the peer, so that counts as having no zones here.
     pub(crate) fn topology(&self) -> Topology {
         Topology::read(&*self.state).unwrap_or_default()
+    }
+
+    /// The ids that this cluster had before its recoveries, as backups write them.
+    pub(crate) fn ancestors(&self) -> Result<Vec<String>> {
+        Ok(recoveries(&*self.state)?.iter().map(|recovery| format!("{:016x}", recovery.from)).collect())
     }
 
     pub(crate) fn member_ids(&self) -> Vec<PeerId> {

@@ -124,6 +124,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
             .as_ref()
             .map(|manifest| manifest.snapshot.cluster.clone())
             .unwrap_or_default(),
+        ancestors: saved.manifest.iter().flat_map(|manifest| manifest.snapshot.ancestors.clone()).collect(),
         no_accounts: args.no_accounts,
         homes: std::mem::take(&mut restoring.scope.homes),
     };

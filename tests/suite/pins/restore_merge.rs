@@ -322,6 +322,57 @@ fn a_new_user_gets_nothing_of_an_earlier_one_of_that_name() {
     assert_eq!(kim.dav(&again.peers[0], "GET kim/diary", &[], "").text(), "kim/diary");
 }
 
+fn recover(peer: &mut Peer) {
+    peer.stop();
+    peer.does(&["state", "recover", "--yes", "--force"]);
+    peer.start(&["daemon"]);
+}
+
+fn with_a_diary() -> Cluster {
+    let cluster = opened();
+    cluster.peers[0].add_user("ann", &["--role", "member"]);
+    cluster.peers[0].put("ann/diary", "dear diary");
+    cluster
+}
+
+fn assert_another_ann_gets_no_diary(peer: &Peer, backup: &str) {
+    peer.does(&["user", "rm", "ann", "--remove-folder"]);
+    peer.does(&["removed", "--empty"]);
+    let ann = peer.add_user("ann", &["--role", "member"]);
+    peer.does(&["restore", "--accounts", backup]);
+    for path in ["ann/diary", "ann%20(2)/diary"] {
+        assert_eq!(ann.dav(peer, &format!("GET {path}"), &[], "").status, 404, "{path}");
+    }
+    assert_eq!(peer.does(&["cat", "ann (2)/diary"]), "dear diary");
+}
+
+#[test]
+fn a_backup_from_before_recoveries_is_still_of_this_cluster() {
+    let mut cluster = with_a_diary();
+    let backup = back_up(&cluster);
+    let peer = &mut cluster.peers[0];
+    recover(peer);
+    recover(peer);
+    peer.does(&["rm", "ann/diary"]);
+    peer.does(&["restore", &backup]);
+    assert_eq!(peer.does(&["cat", "ann/diary"]), "dear diary");
+    assert_another_ann_gets_no_diary(peer, &backup);
+}
+
+#[test]
+fn a_backup_from_after_a_recovery_is_of_the_cluster_that_was_left_behind_too() {
+    let mut cluster = with_a_diary();
+    recover(&mut cluster.peers[0]);
+    let backup = back_up(&cluster);
+    let peer = &mut cluster.peers[0];
+    peer.stop();
+    std::fs::remove_dir_all(peer.folder.join("raft")).expect("the recovered data");
+    std::fs::rename(peer.folder.join("raft.before-recover.0"), peer.folder.join("raft"))
+        .expect("the earlier data");
+    peer.start(&["daemon"]);
+    assert_another_ann_gets_no_diary(peer, &backup);
+}
+
 #[test]
 fn a_list_without_content_does_not_undo_the_pruning_of_a_folder() {
     let cluster = Cluster::of(1);

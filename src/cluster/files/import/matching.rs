@@ -42,11 +42,19 @@ fn is_twin(saved: &Entry, present: &Entry, has_its_name: bool) -> bool {
 }
 
 impl Files {
+    /// Whether a backup is of this cluster. A recovery changes the id, on either side, but keeps the accounts.
+    fn is_own_backup(&self, rules: &TreeRules) -> Result<bool> {
+        let local = &self.service.local;
+        let mut ids = local.ancestors()?;
+        ids.push(format!("{:016x}", local.consensus().status().cluster_id));
+        Ok(ids.iter().any(|id| *id == rules.cluster || rules.ancestors.contains(id)))
+    }
+
     /// The users whose accounts are not those of their name in the backup. In another cluster that is only assumed if the
     /// backup's accounts are declined: people who have lost everything set up their own account before they restore.
     pub(super) fn namesakes(&self, rules: &TreeRules) -> Result<Vec<String>> {
         let local = &self.service.local;
-        if !rules.no_accounts && rules.cluster != format!("{:016x}", local.consensus().status().cluster_id) {
+        if !rules.no_accounts && !self.is_own_backup(rules)? {
             return Ok(Vec::new());
         }
         let mut namesakes = Vec::new();

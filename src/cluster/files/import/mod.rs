@@ -49,6 +49,8 @@ pub struct TreeRules {
     pub unmark: bool,
     /// The id of the cluster that the backup is of.
     pub cluster: String,
+    /// The ids that it had before its recoveries.
+    pub ancestors: Vec<String>,
     /// Whether the backup's accounts were declined.
     pub no_accounts: bool,
     /// The owner of each private folder in the backup, and when that was created.

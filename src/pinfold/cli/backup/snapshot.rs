@@ -92,6 +92,7 @@ fn ask_older(client: &Client) -> Outcome<IncomingSnapshot> {
         format: FORMAT_WITHOUT_LIMITS,
         release,
         cluster: String::new(),
+        ancestors: Vec::new(),
         applied: 0,
         taken: Timestamp::now().trunc(),
         left_out: vec![LeftOut::new("older_board", text)],
