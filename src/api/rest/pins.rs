@@ -117,9 +117,20 @@ impl Rest {
             Some(cids) => {
                 let cids = cids.split(',').map(decode_cid).collect::<Result<Vec<Cid>>>()?;
                 let pins = self.pins(call)?;
+                let is_strong = !local && call.query.get("consistency") == Some("strong");
+                let lagging = if is_strong { pins.lagging().await } else { Default::default() };
                 let status = move |cid: Cid| {
-                    let pins = pins.clone();
-                    async move { pins.status(&cid, local).await }
+                    let (pins, lagging) = (pins.clone(), lagging.clone());
+                    async move {
+                        let mut info = pins.status(&cid, local).await?;
+                        // What such a board has pinned may be the direct pin that a recursive one has replaced.
+                        for (peer, on) in &mut info.peer_map {
+                            if on.status == TrackerStatus::Pinned && lagging.iter().any(|id| **id == **peer) {
+                                on.status = TrackerStatus::PinQueued;
+                            }
+                        }
+                        Ok(info)
+                    }
                 };
                 stream::iter(cids).map(status).buffered(STATUSES_AT_ONCE).boxed()
             }

@@ -375,7 +375,17 @@ impl FileService {
                 continue;
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
-                let kept = as_it_is(old, &pin);
+                let mut kept = as_it_is(old, &pin);
+                // A direct pin lacks what a recursive line asks for. A bare CID asks for no mode.
+                let has_mode = !matches!(entry, ListEntry::Pin { pin, .. } if pin.direct.is_none());
+                if (old.mode, pin.mode) == (PinMode::Direct, PinMode::Recursive)
+                    && (has_mode || !options.keep.mode)
+                {
+                    kept.mode = PinMode::Recursive;
+                    if !pin.origins.is_empty() {
+                        kept.origins.clone_from(&pin.origins);
+                    }
+                }
                 pin = overrides::apply(&kept, &pin, options);
                 if pin == *old {
                     checked.told.unchanged += 1;

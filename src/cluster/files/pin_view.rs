@@ -132,6 +132,11 @@ impl PinView {
         self.reading().status(cid, local).await
     }
 
+    /// The ids of the boards whose statuses may be about an earlier form of a pin.
+    pub async fn lagging(&self) -> Arc<[String]> {
+        self.reading().lagging().await.iter().map(ToString::to_string).collect()
+    }
+
     pub async fn status_all(&self, filter: StatusFilter, local: bool) -> Result<Statuses> {
         Ok(self.visible(self.reading().status_all(filter, local).await?))
     }

@@ -431,6 +431,15 @@ impl PinService {
         self.ask_all(cid, local, &STATUS_ONE).await
     }
 
+    /// The members that do not confirm in time that they know all that this peer knows.
+    pub(crate) async fn lagging(&self) -> Vec<PeerId> {
+        let applied = self.local.consensus.status().applied;
+        let asked = self.local.holder_ids().into_iter().map(|peer| async move {
+            self.local.rpc.ask(peer, &HAS_APPLIED, &applied).await.is_err().then_some(peer)
+        });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+
     /// Retries one CID everywhere (or here).
     ///
     /// # Errors

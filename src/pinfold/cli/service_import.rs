@@ -16,7 +16,7 @@ use hyper::{Method, Uri};
 use libp2p::Multiaddr;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error};
-use pinfold_base::types::{GlobalPinInfo, PublicScope, PublicStatus};
+use pinfold_base::types::{GlobalPinInfo, PinJson, PublicScope, PublicStatus};
 use pinfold_net::public::{ip_of, is_global};
 use pinfold_net::split_p2p;
 use pinfold_tracker::TrackerStatus;
@@ -151,7 +151,10 @@ fn wait_for_content(ctl: &mut Ctl<'_>, mut pending: Vec<Cid>, timeout: Option<Du
         let mut settled = BTreeSet::new();
         for cids in pending.chunks(STATUSES_AT_ONCE) {
             for info in statuses(ctl.client, cids)? {
-                let Some(verdict) = verdict(&info) else { continue };
+                let Some(mut verdict) = verdict(&info) else { continue };
+                if verdict.is_ok() && is_direct(ctl.client, &info.cid)? {
+                    verdict = Err("only its first block is pinned: run `pin add --mode recursive` for it");
+                }
                 settled.extend(info.cid.parse::<Cid>());
                 progress.counter().add(1);
                 if let Err(error) = verdict {
@@ -179,9 +182,15 @@ fn wait_for_content(ctl: &mut Ctl<'_>, mut pending: Vec<Cid>, timeout: Option<Du
     (failed == 0).then_some(()).ok_or(Failure::Found)
 }
 
+/// A pin stays direct if its line was rejected, or if the board runs a release before 0.18.
+fn is_direct(client: &Client, cid: &str) -> Outcome<bool> {
+    Ok(client.ask::<PinJson>(&Method::GET, &format!("/allocations/{cid}"))?.0.mode == "direct")
+}
+
 fn statuses(client: &Client, cids: &[Cid]) -> Outcome<Vec<GlobalPinInfo>> {
     let cids = Vec::from_iter(cids.iter().map(Cid::to_string)).join(",");
-    let (mut answer, mut all) = (client.open(&Method::GET, &format!("/pins?cids={cids}"))?, Vec::new());
+    let (mut answer, mut all) =
+        (client.open(&Method::GET, &format!("/pins?cids={cids}&consistency=strong"))?, Vec::new());
     while let Some(line) = answer.next_line()? {
         let info = serde_json::from_slice(&line);
         all.push(

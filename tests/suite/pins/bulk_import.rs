@@ -492,3 +492,20 @@ fn the_command_takes_a_file_and_standard_input() {
     assert_eq!(out.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&out.stderr).contains("none of 1 lines is a pin"), "{out:?}");
 }
+
+#[test]
+fn a_recursive_line_makes_a_direct_pin_recursive() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let cids = [1, 2, 3, 4].map(cid_of);
+    for cid in &cids {
+        peer.json("POST", &format!("/pins/{cid}?mode=direct"));
+    }
+    let [listed, exported, bare, direct] = &cids;
+    let exported = format!(r#"{{"cid":"{exported}","mode":"recursive"}}"#);
+    for line in [format!("{listed} recursive"), exported, bare.clone(), format!("{direct} direct")] {
+        assert!(peer.fed(&["pin", "import", "-"], line.as_bytes()).status.success());
+    }
+    let modes = cids.map(|cid| peer.json("GET", &format!("/allocations/{cid}"))["mode"].take());
+    assert_eq!(modes, ["recursive", "recursive", "direct", "direct"]);
+}

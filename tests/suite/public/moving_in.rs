@@ -79,6 +79,22 @@ fn the_pins_of_a_service_move_in_with_their_names_and_content() {
 }
 
 #[test]
+fn a_direct_pin_does_not_count_as_fetched() {
+    let (source, home) = (boards(1, &json!({})), boards(1, &json!({ "public": "all" })));
+    let delegate = source.peers[0].go_public("--all");
+    let cid = source.peers[0].does(&["add", "-Q", &source.local("films", &[("first", "a film")])]);
+    let board = &home.peers[0];
+    board.json("POST", &format!("/pins/{cid}?mode=direct&origins={delegate}"));
+    board.wait_status(&cid, "pinned", 1);
+
+    let service = service(std::slice::from_ref(&cid), &delegate);
+    assert!(ok(import(board, &service.url, "secret", &["--wait-timeout", "100s"])).ends_with("1 fetched\n"));
+    drop(source);
+    assert_eq!(board.json("GET", &format!("/allocations/{cid}"))["mode"], "recursive");
+    assert_eq!(board.does(&["cat", &format!("{cid}/first")]), "a film");
+}
+
+#[test]
 fn what_cannot_be_fetched_is_named() {
     let (lost, home) = (cid_of(1), boards(1, &json!({ "public": "all", "pin_timeout": "1s" })));
     let service = service(std::slice::from_ref(&lost), "junk");
