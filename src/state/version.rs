@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 14;
+pub const SPOKEN: u16 = 15;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -61,10 +61,12 @@ pub const SHARED_ADDRESS: u16 = 13;
 pub const ALERTS: u16 = 14;
 /// From this version on boards have zones, and may have no vote.
 pub const ZONES: u16 = 14;
+/// From this version on a folder may go wherever its present contents fit, however deep they once were.
+pub const MEASURED_HEIGHTS: u16 = 15;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 14] = [
+const RELEASES: [((u64, u64), u16); 15] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -79,6 +81,7 @@ const RELEASES: [((u64, u64), u16); 14] = [
     ((0, 14), CLAIM_CHECKS),
     ((0, 15), SHARED_ADDRESS),
     ((0, 17), ALERTS),
+    ((0, 18), MEASURED_HEIGHTS),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -217,8 +220,9 @@ mod tests {
             ("0.15.0", 13),
             ("0.16.0", 13),
             ("0.17.0", 14),
-            ("0.99.0+git", 14),
-            ("7.0.0", 14),
+            ("0.18.0", 15),
+            ("0.99.0+git", 15),
+            ("7.0.0", 15),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -2,8 +2,8 @@
 //! folders above in step.
 
 use super::{
-    is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent, LeaderNote,
-    Lookup, Node, NodePath, Op, Retention,
+    fits_at, is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent,
+    LeaderNote, Lookup, Node, NodePath, Op, Retention,
 };
 use super::{DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT};
 use crate::codec::to_peer;
@@ -330,10 +330,12 @@ impl<'d> TreeEditor<'d> {
             return refuse(Error::conflict(format!("{:?} already exists: choose another name", node.name)));
         }
         let mut trail = to.down(node);
-        if trail.above.len() + trail.node.as_folder().map_or(0, |folder| usize::from(folder.height))
-            > MAX_DEPTH
-        {
+        if !fits_at(self.draft, &trail.node, trail.above.len(), |_| true)? {
             return refuse(too_deep());
+        }
+        if let EntryKind::Folder(folder) = &mut trail.node.entry.body {
+            // The folders above need not inherit a bound that has just been found too high.
+            folder.height = folder.height.min((MAX_DEPTH - trail.above.len()) as u16);
         }
         self.index(&trail.node, true)?;
         self.write(&trail.node)?;
@@ -374,7 +376,7 @@ impl<'d> TreeEditor<'d> {
             if totals.quota.is_some() && !rebuilds {
                 self.sizes.entry(entry.id).or_insert(used);
             }
-            height += 1;
+            height = height.saturating_add(1);
             totals.height = totals.height.max(height);
             totals.files = apply(totals.files, node.files());
             entry.size = apply(entry.size, node.size);

@@ -123,7 +123,7 @@ pub enum EntryKind {
 pub struct Folder {
     /// How many files are below it, at any depth.
     pub files: u64,
-    /// The most levels that it has ever had below it.
+    /// No fewer than the levels below it; removing some does not lower it.
     pub height: u16,
     pub quota: Option<u64>,
     /// Only at the top level; `None` is for all users.

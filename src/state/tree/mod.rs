@@ -18,6 +18,7 @@
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
 //! | `departure` | what the removal of a user does to the tree |
+//! | `depth` | the limit on nesting |
 //! | `transfer` | the tree in an export |
 //! | `load` | building it from one |
 //! | `audit` | whether the rows agree with each other |
@@ -35,6 +36,7 @@ mod change;
 mod claim;
 mod content;
 mod departure;
+mod depth;
 mod dormant;
 mod entry;
 mod link;
@@ -59,6 +61,7 @@ pub use claim::{expiries, AddedClaim, AddedRow, Claim, ClaimEnd};
 pub(super) use content::erase;
 pub use content::pin_of_part;
 pub(super) use departure::forget_user;
+pub use depth::fits_at;
 pub use dormant::DormantSettings;
 pub use entry::{
     ContentRef, Entry, EntryKind, EntryTerms, Folder, FolderForm, RemovalOrigin, ReplicationFactors,

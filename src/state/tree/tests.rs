@@ -234,6 +234,27 @@ fn folders_are_never_inside_themselves_or_too_deep() {
 }
 
 #[test]
+fn a_folder_fits_by_its_present_height_once_all_members_measure_it() {
+    let mut world = World::new();
+    let last = 99 + MAX_DEPTH as EntryId;
+    world.apply([folder(20, ROOT), folder(21, 20), folder(100, ROOT)]);
+    // The deep branch comes after more than a page of its siblings.
+    world.apply((10_000..10_100).chain(100_000..100_100).map(|id| folder(id, 100)));
+    world.apply((101..=last).map(|id| folder(id, id - 1)));
+    world.delete(last);
+    let move_into = |world: &mut World, into| world.try_to([Op::moving(&world.node(100), into, name("x"))]);
+    assert_eq!(move_into(&mut world, 20), Err(Kind::Invalid));
+
+    world.command(Command::Version(crate::RaiseVersion(crate::version::MEASURED_HEIGHTS))).expect("raised");
+    assert_eq!(move_into(&mut world, 21), Err(Kind::Invalid));
+    assert_eq!(move_into(&mut world, 20), Ok(()));
+    assert_eq!(move_into(&mut world, 21), Err(Kind::Invalid));
+    world.delete(last - 1);
+    assert_eq!(move_into(&mut world, 21), Ok(()));
+    world.delete(20);
+}
+
+#[test]
 fn the_audit_misses_no_row() {
     let mut world = World::new();
     world.apply(every_kind().ops);

@@ -370,3 +370,23 @@ fn a_rewind_resets_the_settings_that_a_folder_took_over_at_its_second_move() {
     board.json(peer, &format!("POST /rewind/Docs?to={then}"), "");
     assert_eq!(keep(), before);
 }
+
+#[test]
+fn deeply_nested_folders_do_not_block_a_rewind() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    fill(peer, &["Backups/2026/emptied/photo", "Backups/2026/filled/photo"]);
+    let token = Login::named(peer, &["laptop", "--folder", "Backups", "--append-only"]);
+    let before = now();
+    for name in ["emptied", "filled"] {
+        assert_eq!(moves(&token, peer, &format!("Backups/2026/{name}"), &format!("Backups/{name}")).0, 200);
+        token.json(peer, &format!("POST /files/Backups/{name}{}?parents=true", "/d".repeat(158)), "");
+    }
+    token.json(peer, "DELETE /files/Backups/emptied/d", "");
+
+    peer.does(&["rewind", "Backups", &before]);
+    assert_eq!(peer.names("Backups"), ["2026"]);
+    for name in ["emptied", "filled"] {
+        assert_eq!(peer.names(&format!("Backups/2026/{name}")), ["photo"]);
+    }
+}

@@ -5,10 +5,10 @@
 use crate::files::moving::{readers, PlaceSettings};
 use crate::files::{joined, Files};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath, MAX_DEPTH};
+use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath};
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
-    opens_wider, EntryId, FormerPlace, Lookup as _, Node, NodePath, RemovalOrigin, REMOVED, ROOT,
+    fits_at, opens_wider, EntryId, FormerPlace, Lookup as _, Node, NodePath, RemovalOrigin, REMOVED, ROOT,
 };
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -385,7 +385,9 @@ impl<'f> Timeline<'f> {
         if from.area() == ROOT {
             files.check_movable(from, folder.node.id)?;
         }
-        if to.depth + from.node.as_folder().map_or(0, |own| usize::from(own.height)) > MAX_DEPTH {
+        // What has come into it since leaves by steps of its own.
+        let stays = |node: &Node| !self.is_newer(node) && !self.has_moved(node.id ^ to.mask);
+        if !fits_at(&files.tree, &from.node, to.depth, stays)? {
             return Err(too_deep());
         }
         if opens_wider(readers(from), to.access.as_ref()) && !self.may_open(from, to, has_remnant)? {
