@@ -14,7 +14,7 @@ use pinfold_base::input::value::duration;
 use pinfold_cluster::{KeptOptions, PinOptions};
 use pinfold_state::PinMode;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Prefix of options that become metadata.
 const META: &str = "meta-";
@@ -36,7 +36,7 @@ impl Query {
         // These are hints: what is not a peer id is no hint.
         let peers = self.get("user-allocations").into_iter().flat_map(|peers| peers.split(','));
         let user_allocations = peers.filter_map(|peer| parse_peer_id(peer).ok()).collect();
-        let expire_at = self.expiry()?;
+        let (expire_at, deadline) = self.expiry()?;
         let mut metadata = BTreeMap::new();
         for (name, value) in self.pairs() {
             if let Some(key) = name.strip_prefix(META).filter(|key| !key.is_empty()) {
@@ -55,6 +55,7 @@ impl Query {
             shard_size,
             user_allocations,
             expire_at,
+            deadline,
             metadata,
             pin_update,
             origins: origins.map(parse_origin).collect::<Result<_>>()?,
@@ -89,9 +90,10 @@ impl Query {
         }
     }
 
-    fn expiry(&self) -> Result<Option<Timestamp>> {
+    /// The date, and for a duration also its end by the monotonic clock.
+    fn expiry(&self) -> Result<(Option<Timestamp>, Option<Instant>)> {
         if let Some(text) = self.get("expire-at") {
-            return Timestamp::parse(text).map(Some).map_err(|e| {
+            return Timestamp::parse(text).map(|date| (Some(date), None)).map_err(|e| {
                 let layout = "2006-01-02T15:04:05Z07:00";
                 let why = if text.chars().take(4).all(|c| c.is_ascii_digit()) {
                     e.message().to_owned()
@@ -103,14 +105,14 @@ impl Query {
                 ))
             });
         }
-        let Some(text) = self.get("expire-in") else { return Ok(None) };
+        let Some(text) = self.get("expire-in") else { return Ok((None, None)) };
         let wait = duration(text).map_err(|_| {
             Error::invalid(format!("expire-in cannot be parsed: time: invalid duration {text:?}"))
         })?;
         if wait < MIN_EXPIRY {
             return Err(Error::invalid("expire-in duration too short"));
         }
-        Ok(Some(Timestamp::now().plus(wait)))
+        Ok((Some(Timestamp::now().plus(wait)), Instant::now().checked_add(wait)))
     }
 }
 

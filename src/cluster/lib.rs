@@ -54,6 +54,7 @@ mod rpc;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 pub use accounts::named_tokens::NewToken;
 pub use accounts::users::{AccountService, FolderDisposal};

@@ -20,6 +20,7 @@ use super::public::PublicChange;
 use super::requests::RequestChange;
 use super::roster::RosterChange;
 use super::shared_address::AddressChange;
+use super::timers::TimerChange;
 use super::topology::TopologyChange;
 use super::tree::TreeChange;
 use super::trust::TrustChange;
@@ -290,4 +291,6 @@ families! {
     Alerts(AlertSecret),
     /// Change zones, votes, or the limit between zones.
     Topology(TopologyChange),
+    /// Measure durations, and correct the dates at which they end.
+    Timer(TimerChange),
 }

@@ -41,6 +41,7 @@ mod shared_address;
 pub mod store;
 #[cfg(test)]
 mod tests;
+pub mod timers;
 pub mod topology;
 pub mod transfer;
 pub mod tree;

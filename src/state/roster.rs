@@ -367,6 +367,23 @@ impl SignOuts {
     }
 }
 
+/// Moves the dates of a token that still expires at `from`.
+pub(crate) fn move_token_expiry(
+    draft: &mut Transaction,
+    secret: &Fingerprint,
+    from: i64,
+    to: i64,
+) -> Result<()> {
+    let mut roster = Roster::load(draft)?;
+    let token =
+        roster.tokens.values_mut().find(|token| token.secret == *secret && token.expires == Some(from));
+    let Some(token) = token else { return Ok(()) };
+    token.expires = Some(to);
+    // A token from the future is refused.
+    token.created = token.created.saturating_add(to.saturating_sub(from));
+    draft.put(Table::Meta, ROSTER_KEY.to_vec(), Some(roster.encode()))
+}
+
 fn add<T>(what: &str, all: &mut BTreeMap<String, T>, key: String, new: T) -> Result<()> {
     if all.contains_key(&key) {
         return Err(Error::conflict(format!(

@@ -63,6 +63,8 @@ pub const ALERTS: u16 = 14;
 pub const ZONES: u16 = 14;
 /// From this version on a folder may go wherever its present contents fit, however deep they once were.
 pub const MEASURED_HEIGHTS: u16 = 15;
+/// From this version on an expiry that was given as a duration has a timer.
+pub const TIMERS: u16 = 15;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.

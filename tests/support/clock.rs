@@ -30,7 +30,7 @@ __attribute__((constructor)) static void start(void) {
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = syscall(SYS_clock_gettime, clock, now);
     if (result == 0 && clock == CLOCK_REALTIME && offset) now->tv_sec += offset[0] + offset[1];
-    if (result == 0 && clock == CLOCK_MONOTONIC && offset) now->tv_sec += offset[1];
+    if (result == 0 && (clock == CLOCK_MONOTONIC || clock == CLOCK_BOOTTIME) && offset) now->tv_sec += offset[1];
     return result;
 }
 time_t time(time_t *out) {

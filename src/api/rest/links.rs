@@ -71,6 +71,7 @@ impl Rest {
         let password = new.password.as_deref().map(login::password).transpose()?;
         let options = LinkOptions {
             life: new.life()?,
+            ends_on_date: new.until.is_some(),
             follow: new.follow,
             has_password: password.is_some(),
             upload: new.upload,

@@ -2,6 +2,7 @@
 
 use super::tokens;
 use super::users::AccountService;
+use crate::timers::Timers;
 use crate::Principal;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -9,6 +10,7 @@ use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::{FolderAccess, TokenInfo};
 use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
+use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{EntryId, Lookup as _, ROOT};
 use pinfold_state::version;
 use std::time::Duration;
@@ -121,6 +123,9 @@ impl AccountService {
             expires: new.life.map(|life| now.plus(life).secs),
             last_used: None,
         };
+        if let Some((date, life)) = token.expires.zip(new.life) {
+            Timers(&self.local).start(vec![(TimerTarget::Token(token.secret), date)], life).await?;
+        }
         let grant = Grant { scope, author: by.author.clone() };
         let change = if scope.is_some() || self.local.has_roles() {
             RosterChange::GrantToken { key: key.clone(), token: token.clone(), grant }

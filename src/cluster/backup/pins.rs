@@ -8,6 +8,7 @@ use super::placement::RestorePlacement;
 use super::BackupService;
 use crate::files::add::BlockUpload;
 use crate::files::Files;
+use crate::timers::Timers;
 use crate::Principal;
 use crate::{AddPart, PinOptions};
 use bstr::BString;
@@ -291,6 +292,10 @@ impl PinRestore {
         }
         // Any pin that exists does what a provisional one would.
         ready.retain(|line| !self.rules.provisional || line.existing.is_none());
+        if self.rules.provisional {
+            let expiries = ready.iter().map(|line| (line.pin.cid.into(), line.pin.expire_at.secs)).collect();
+            Timers(&self.service.local).start(expiries, PROVISIONAL_FOR).await?;
+        }
         // Importing would add a plain pin to what only requests keep.
         let is_requested = |line: &PendingLine| {
             self.rules.requests && line.pin.only_requested && !line.is_new() && !line.replaces()

@@ -4,6 +4,7 @@
 //! the next garbage collection does not free, on any holder ([`holder`]).
 
 use super::{folder_body, FileService, Files, PlacedEntry, WriteTarget};
+use crate::timers::Timers;
 use crate::{PinOptions, Principal};
 use bstr::ByteSlice as _;
 use bstr::{BStr, BString};
@@ -458,6 +459,7 @@ impl UploadImport {
             pin.name.clone_from(name);
             return self.service.pins.replace(pin, self.replaced).await.map(|()| None);
         }
+        Timers(&self.service.local).start_for_pins(&[pin.cid], &self.options.pin).await?;
         if let Some(uploader) = self.options.uploader.clone().filter(|_| !pin.expire_at.is_zero()) {
             self.service.local.catch_up().await?;
             let files = self.service.view(uploader);

@@ -21,6 +21,7 @@ mod preview;
 pub use preview::PlannedPin;
 
 use super::{FileService, Files};
+use crate::timers::Timers;
 use crate::Principal;
 use crate::{KeptOptions, PinOptions};
 use cid::Cid;
@@ -265,6 +266,10 @@ impl FileService {
             if checked.expires && !clocks {
                 self.local.check_clock(Some(Timestamp::now())).await?;
                 clocks = true;
+            }
+            if importer.options.deadline.is_some() {
+                let cids = Vec::from_iter(checked.cids().copied());
+                Timers(&self.local).start_for_pins(&cids, &importer.options).await?;
             }
             refused += checked.told.refused;
             lines += checked.told.lines;

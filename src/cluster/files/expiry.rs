@@ -1,9 +1,10 @@
 //! Ends the pins and added entries that have expired, and old versions of names.
 //!
-//! It is the leader's task. The members' clocks decide when to propose; the log decides what is removed.
+//! It is the leader's task. The members' clocks and timers decide when to propose; the log decides what is removed.
 
 use super::FileService;
 use crate::pins::versions::OlderVersion;
+use crate::timers::{TimerReview, Timers};
 use crate::Principal;
 use async_trait::async_trait;
 use futures::TryStreamExt as _;
@@ -18,17 +19,19 @@ pub(super) struct ExpiryJob {
     service: Arc<FileService>,
     /// An applied index, and the earliest expiry of all claims as of then.
     known: Option<(u64, Option<Timestamp>)>,
+    timers: TimerReview,
 }
 
 impl ExpiryJob {
     pub(super) fn new(service: &Arc<FileService>) -> Self {
-        ExpiryJob { service: service.clone(), known: None }
+        ExpiryJob { service: service.clone(), known: None, timers: TimerReview::default() }
     }
 
     async fn expire(&mut self) -> Result<()> {
         let local = &self.service.local;
-        let applied = local.consensus.status().applied;
         let now = local.confirmed_time().await?;
+        self.timers.run(local, now).await?;
+        let applied = local.consensus.status().applied;
         // A state in which nothing has happened since has the same expiries: an idle board stays idle.
         if self.known.is_some_and(|(at, next)| at == applied && next.is_none_or(|expiry| expiry > now)) {
             return Ok(());
@@ -41,7 +44,7 @@ impl ExpiryJob {
             if pin.expire_at.is_zero() || pin.only_requested {
                 continue;
             }
-            if pin.expire_at <= now {
+            if pin.expire_at <= now && !Timers(local).is_running(pin.cid.into(), pin.expire_at.secs)? {
                 let expire = Command::Pin(PinChange::Expire(pin.cid, pin.expire_at));
                 // Nothing is removed of a pin that was prolonged, or is gone already.
                 if let Outcome::Pin(pin) = local.consensus.propose(expire).await? {

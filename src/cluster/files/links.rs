@@ -4,12 +4,14 @@
 use super::access::audited;
 use super::link_addresses::check_life;
 use super::{link_to_pin, new_id, now, FileService, Files, Subtree};
+use crate::timers::Timers;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, FolderAccess, LinkInfo, Role};
 use pinfold_base::{random, runtime};
+use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
     Entry, EntryId, EntryKind, EntrySetting, LinkTarget, LinkTerms, Lookup as _, Node, NodePath, Op, OpBatch,
     RemovalOrigin, Viewer, FIRST_ID, LINKED, ROOT,
@@ -22,6 +24,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinkOptions {
     pub life: Duration,
+    /// Whether its end was given as a date, which stays when the clock is set.
+    pub ends_on_date: bool,
     /// Whether it shows the present content wherever that is moved, instead of keeping one version.
     pub follow: bool,
     /// It then admits nobody until the accounts service has been given the password.
@@ -81,6 +85,18 @@ impl Files {
         self.service.local.has_roles().then(|| Box::new(LinkTerms { author, has_password, upload, follows }))
     }
 
+    pub(super) async fn start_link_timer(
+        &self,
+        id: EntryId,
+        end: Timestamp,
+        options: &LinkOptions,
+    ) -> Result<()> {
+        if options.ends_on_date {
+            return Ok(());
+        }
+        Timers(&self.service.local).start(vec![(TimerTarget::Link(id), end.secs)], options.life).await
+    }
+
     pub async fn share(&self, what: &NodePath, options: LinkOptions) -> Result<LinkInfo> {
         self.check_link(&options)?;
         self.check_write(what)?;
@@ -105,7 +121,9 @@ impl Files {
             subtree = self.outline_of(&what.node, id, true).await?
         }
         subtree.top.origin = Some(what.origin(now(), false));
-        subtree.top.expires = Some(Timestamp::now().plus(options.life).unix_nanos());
+        let end = Timestamp::now().plus(options.life);
+        self.start_link_timer(id, end, &options).await?;
+        subtree.top.expires = Some(end.unix_nanos());
         let mut link = subtree.kept_top();
         let target = LinkTarget { line: what.node.line, id: what.node.id };
         link.terms.link = self.link_terms(&options, follow.then_some(target));

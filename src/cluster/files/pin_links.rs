@@ -73,6 +73,7 @@ impl Files {
         };
         if self.service.local.has_claims() {
             self.check_room_for_link()?;
+            self.start_link_timer(link.id, link.until, &options).await?;
             let mut ops = self.claiming(&link, pin).await?;
             ops.extend(
                 self.link_terms(&options, None).map(|terms| Op::Set(link.id, EntrySetting::Link(terms))),

@@ -2,6 +2,7 @@
 
 use super::Files;
 use crate::pins::amend::{keep_alive, keep_open};
+use crate::timers::Timers;
 use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
@@ -72,6 +73,7 @@ impl Files {
             self.prepare().await?;
         }
         self.check_pinning(cid, &options).await?;
+        Timers(&self.service.local).start_for_pins(&[cid], &options).await?;
         let is_public = options.is_public();
         let pin = match self.repin(cid, &options, None).await? {
             Some(pin) => pin,

@@ -3,6 +3,7 @@
 use super::ages::{AgeMarks, RemovalAges};
 use super::removed::is_placeholder;
 use super::Files;
+use crate::timers::Timers;
 use crate::RequestStatus;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
@@ -10,6 +11,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime;
 use pinfold_base::types::AccessLevel;
+use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
     EntryId, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, LINKED, REMOVED, ROOT,
 };
@@ -117,7 +119,10 @@ impl Files {
         let mut batch = OpBatch::default();
         let mut links = self.visible(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
-            if link.expires.is_none_or(|end| end <= now.wall.unix_nanos()) {
+            let date = link.link_expiry().unwrap_or_default();
+            if link.expires.is_none_or(|end| end <= now.wall.unix_nanos())
+                && !Timers(&self.service.local).is_running(TimerTarget::Link(link.id), date)?
+            {
                 self.push(&mut batch, vec![Op::Discard(link.expected())]).await?;
             }
         }

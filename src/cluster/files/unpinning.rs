@@ -3,6 +3,7 @@
 use super::pinning::{unmarked, ATTEMPTS};
 use super::Files;
 use crate::pins::NOT_PINNED;
+use crate::timers::Timers;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
@@ -260,7 +261,11 @@ impl Files {
             (page, after) = runtime::unblock(move || expiries(&tree, &from)).await?;
             for (id, at) in page {
                 let expiry = Timestamp::from_secs(at);
-                if expiry > now {
+                let has_timer = || match self.tree.node(id)?.and_then(|node| node.keeper) {
+                    Some(cid) => Timers(&self.service.local).is_running(cid.0.into(), at),
+                    None => Ok(false),
+                };
+                if expiry > now || has_timer()? {
                     next = next.into_iter().chain([expiry]).min();
                     continue;
                 }

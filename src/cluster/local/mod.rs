@@ -4,6 +4,7 @@ mod clocks;
 mod figures;
 mod reads;
 mod time;
+mod uptime;
 
 pub use reads::TreeTotals;
 
@@ -47,7 +48,9 @@ impl LocalPeer {
 
     /// Starts answering the other peers.
     pub(crate) fn start(self: &Arc<Self>) {
-        clocks::answers(&self.rpc.answers(self.clone()));
+        let calls = self.rpc.answers(self.clone());
+        clocks::answers(&calls);
+        uptime::answers(&calls);
     }
 
     /// This peer's background jobs.

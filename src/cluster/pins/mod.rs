@@ -25,6 +25,7 @@ use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
 use crate::placement::PlacementService;
 use crate::publishing::PublicNetwork;
+use crate::timers::Timers;
 use crate::{KeptOptions, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
@@ -131,6 +132,7 @@ impl PinService {
             pin.expire_at = expiry;
         }
         check_expiry(&pin)?;
+        Timers(&self.local).copy(source, cid, pin.expire_at.secs).await?;
         Ok(pin)
     }
 

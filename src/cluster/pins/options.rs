@@ -7,6 +7,7 @@ use pinfold_base::types::PinMode;
 use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 /// Options of a pin as a client gives them, before defaults and allocation.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,6 +25,8 @@ pub struct PinOptions {
     /// Priority hints.
     pub user_allocations: Vec<PeerId>,
     pub expire_at: Option<Timestamp>,
+    /// The same moment by the monotonic clock, if the expiry was given as a duration.
+    pub deadline: Option<Instant>,
     pub metadata: BTreeMap<String, String>,
     /// Copy options and allocations of this pin.
     pub pin_update: Option<Cid>,
@@ -73,6 +76,7 @@ impl PinOptions {
             min_boards: 0,
             user_allocations: Vec::new(),
             expire_at: (!expire_at.is_zero()).then_some(expire_at),
+            deadline: None,
             metadata,
             pin_update: None,
             origins,
@@ -91,6 +95,7 @@ impl PinOptions {
             origins,
             replication_min: _,
             replication_max: _,
+            deadline: _,
             min_boards: _,
             user_allocations: _,
             pin_update: _,

@@ -18,6 +18,7 @@
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
 //! | `departure` | what the removal of a user does to the tree |
+//! | `expiry` | moving the dates at which added entries and links end |
 //! | `depth` | the limit on nesting |
 //! | `transfer` | the tree in an export |
 //! | `load` | building it from one |
@@ -39,6 +40,7 @@ mod departure;
 mod depth;
 mod dormant;
 mod entry;
+mod expiry;
 mod link;
 mod load;
 mod marks;
@@ -67,6 +69,7 @@ pub use entry::{
     ContentRef, Entry, EntryKind, EntryTerms, Folder, FolderForm, RemovalOrigin, ReplicationFactors,
     StoredCid, Viewer, MAX_SIZE,
 };
+pub(super) use expiry::{move_added_expiry, move_link_expiry};
 pub use link::{LinkTarget, LinkTerms};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};

@@ -2,9 +2,10 @@
 
 use crate::support;
 
+use pinfold_base::clock::Timestamp;
 use serde_json::{json, Value};
 use support::clock::Clock;
-use support::cluster::{Cluster, Peer};
+use support::cluster::{cid_of, Cluster, Peer};
 use support::files::becomes;
 
 fn holders(peer: &Peer, cid: &str) -> usize {
@@ -169,6 +170,101 @@ fn removed_files_stay_for_thirty_days_whatever_the_clock_said() {
     becomes(false, || removed(peer).contains(&"old".to_owned()));
     until_looked_at(peer);
     assert_eq!(removed(peer).len(), 3, "the two days before the restart count");
+}
+
+/// The whole days from the real time to a date in an answer, rounded.
+fn days_until(date: &Value) -> i64 {
+    let date = Timestamp::parse(date.as_str().expect("a date")).expect("a date");
+    (date.secs - Timestamp::now().secs + DAY / 2).div_euclid(DAY)
+}
+
+#[test]
+fn a_duration_lasts_that_long_when_the_clock_is_set_and_a_date_stays() {
+    let Some((mut cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let local = cluster.local("local", &[("uploaded", "uploaded"), ("added", "added")]);
+    let peer = &mut cluster.peers[0];
+    let expiry =
+        |peer: &Peer, cid: &str| peer.json("GET", &format!("/allocations/{cid}"))["expire_at"].take();
+    clock.set(-30 * DAY);
+    let uploaded = peer.does(&["add", "-Q", "--expire-in", "168h", &format!("{local}/uploaded")]);
+    let added = peer.does(&["add", "-Q", &format!("{local}/added")]);
+    let [pinned, updated, imported, dated, lifted] = [1, 2, 3, 4, 5].map(cid_of);
+    for cid in [&added, &pinned, &lifted] {
+        peer.json("POST", &format!("/pins/{cid}?expire-in=168h"));
+    }
+    peer.json("POST", &format!("/pins/{lifted}"));
+    peer.json("POST", &format!("/pins/{updated}?pin-update={pinned}"));
+    assert!(peer.fed(&["pin", "import", "--expire-in", "168h", "-"], imported.as_bytes()).status.success());
+    peer.json(
+        "POST",
+        &format!("/pins/{dated}?expire-at={}", expiry(peer, &pinned).as_str().expect("a date")),
+    );
+    let days = |peer: &Peer| {
+        [&uploaded, &added, &pinned, &updated, &imported].map(|cid| days_until(&expiry(peer, cid)))
+    };
+
+    clock.pass(2 * DAY);
+    peer.kill();
+    clock.set(0);
+    clock.start(peer);
+    becomes(false, || peer.pinned_cids().contains(&dated));
+    assert_eq!(days(peer), [7; 5]);
+    for offset in [365, 0] {
+        clock.set(offset * DAY);
+        becomes([offset + 7; 5], || days(peer));
+    }
+    assert_eq!(peer.names(""), ["added"]);
+
+    clock.pass(5 * DAY);
+    becomes(vec![lifted], || peer.pinned_cids());
+    peer.stop();
+    peer.does(&["state", "check"]);
+}
+
+#[test]
+fn links_and_tokens_last_for_their_duration_when_the_clock_is_set() {
+    let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let peer = &cluster.peers[0];
+    clock.set(-30 * DAY);
+    let cid = peer.put("note", "milk");
+    peer.does(&["share", "note", "--for", "7d"]);
+    peer.does(&["share", &cid, "--for", "7d"]);
+    peer.does(&[
+        "share",
+        "note",
+        "--until",
+        &Timestamp::from_secs(Timestamp::now().secs + 2 * DAY).to_string(),
+    ]);
+    peer.does(&["token", "add", "laptop", "--for", "7d"]);
+    let days = |path: &str, field: &str| {
+        let mut days = Vec::from_iter(
+            peer.json("GET", path).as_array().expect("a list").iter().map(|one| days_until(&one[field])),
+        );
+        days.sort_unstable();
+        days
+    };
+
+    clock.set(0);
+    becomes([2, 7, 7], || days("/links", "until"));
+    becomes([7], || days("/tokens", "expires"));
+    clock.pass(8 * DAY);
+    until_looked_at(peer);
+    assert_eq!((days("/links", "until"), days("/tokens", "expires")), (vec![], vec![7]));
+}
+
+#[test]
+fn a_duration_outlives_the_leader_that_started_it() {
+    let Some((mut cluster, clock)) = watchful(3, |_| "1GB") else { return };
+    cluster.wait_formed();
+    clock.set(-30 * DAY);
+    let (leader, cid) = (cluster.leader(), cid_of(1));
+    cluster.peers[leader].json("POST", &format!("/pins/{cid}?expire-in=168h"));
+    cluster.peers[leader].kill();
+    clock.set(0);
+    let peer = &cluster.peers[(leader + 1) % 3];
+    becomes(7, || {
+        days_until(&peer.json("GET", &format!("/allocations/{cid}?consistency=strong"))["expire_at"])
+    });
 }
 
 #[test]

@@ -1,0 +1,54 @@
+//! Makes a duration last that long, whatever happens to the date. See decision 50.
+//!
+//! The peer that turns a duration into a date starts a timer, and nothing is deleted for its date while that runs. The
+//! leader corrects dates and removes timers in `review`.
+
+mod review;
+
+pub(crate) use review::TimerReview;
+
+use crate::{LocalPeer, PinOptions};
+use cid::Cid;
+use pinfold_base::error::Result;
+use pinfold_state::timers::{Timer, TimerChange, TimerTarget};
+use pinfold_state::{version, Command};
+use std::time::{Duration, Instant};
+
+pub(crate) struct Timers<'a>(pub(crate) &'a LocalPeer);
+
+impl Timers<'_> {
+    /// Call it before the targets get these dates. In a cluster with older boards, the dates alone count.
+    pub(crate) async fn start(&self, expiries: Vec<(TimerTarget, i64)>, left: Duration) -> Result<()> {
+        if self.0.cluster_version() < version::TIMERS {
+            return Ok(());
+        }
+        let uptime = self.0.uptime()?;
+        for batch in expiries.chunks(Command::MAX_BATCH) {
+            let timers =
+                batch.iter().map(|&(target, date)| Timer { target, date, left, since: vec![uptime] });
+            self.propose(TimerChange::Start(timers.collect())).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts timers for pins if their options have a duration.
+    pub(crate) async fn start_for_pins(&self, cids: &[Cid], options: &PinOptions) -> Result<()> {
+        let Some((date, deadline)) = options.expire_at.zip(options.deadline) else { return Ok(()) };
+        let expiries = cids.iter().map(|cid| ((*cid).into(), date.secs)).collect();
+        self.start(expiries, deadline.saturating_duration_since(Instant::now())).await
+    }
+
+    /// Gives a pin the timer of the one whose expiry it takes over.
+    pub(crate) async fn copy(&self, source: Cid, cid: Cid, date: i64) -> Result<()> {
+        let Some(timer) = Timer::find(&self.0.tree(), source.into(), date)? else { return Ok(()) };
+        self.propose(TimerChange::Start(vec![Timer { target: cid.into(), ..timer }])).await
+    }
+
+    pub(crate) fn is_running(&self, target: TimerTarget, date: i64) -> Result<bool> {
+        Ok(Timer::find(&self.0.tree(), target, date)?.is_some())
+    }
+
+    async fn propose(&self, change: TimerChange) -> Result<()> {
+        Box::pin(self.0.consensus.propose(Command::Timer(change))).await.map(drop)
+    }
+}
