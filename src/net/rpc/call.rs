@@ -109,7 +109,7 @@ impl Call {
 
     /// Receives the next frame as raw bytes, without copying a large body.
     pub async fn recv_bytes(&mut self) -> Result<Option<Bytes>> {
-        if self.channel.lock().pending() > 0 {
+        if !self.finished && self.channel.lock().pending() > 0 {
             self.flush().await?;
         }
         if let Some(outcome) = &self.outcome {
@@ -147,7 +147,12 @@ impl Call {
         }
         self.finished = true;
         self.channel.lock().push_end(&Ok(()));
-        self.flush().await
+        let channel = self.channel.clone();
+        match self.within_idle("sending to", |cx| channel.lock().poll_flush(cx)).await? {
+            // A callee may answer and hang up without waiting for the end mark. Receiving tells how the call has ended.
+            Ok(()) | Err(WireError::Gone) => Ok(()),
+            Err(error) => Err(self.sentence(error)),
+        }
     }
 
     /// Ends the callee's side with the handler's result.

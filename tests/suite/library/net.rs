@@ -830,3 +830,22 @@ fn content_takes_a_connection_of_its_own_if_one_can_be_dialled() {
         });
     }
 }
+
+#[test]
+fn an_answer_that_comes_before_the_end_of_the_request_is_not_lost() {
+    const LENGTH: Method<String, usize> = Method::open("length", LIMIT);
+    block_on(async {
+        let [a, b] =
+            [host().await, host().await].map(|host| Rpc::start(host, Arc::new(Everyone)).expect("rpc"));
+        b.answers(()).one(&LENGTH, |(), _, text| Box::pin(async move { Ok(text.len()) }));
+        let id = a.host().connect_addr(relay(b.host(), 1).0).await.expect("connect");
+        let mut call = a.open(id, &LENGTH).await.expect("a call");
+        // A request of this size leaves at once, without its end mark.
+        call.send(&"x".repeat(100_000)).await.expect("sent");
+        for _ in 0..20 {
+            a.ask(id, &LENGTH, &String::new()).await.expect("a later call is answered");
+        }
+        call.finish().await.expect("finished");
+        assert_eq!(call.need::<usize>().await.expect("the answer"), 100_000);
+    });
+}
