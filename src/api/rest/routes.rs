@@ -132,7 +132,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.remove_file(&call).await;
         GET "/manifest/PATH/.." Member Pinfold Holders "For `pinfold add --merge`: a line about the folder, and one for each entry below it that need not be sent again.",
             |api, call| api.manifest(&call).await;
-        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB.",
+        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB. With `cid`, `files` and the options of `POST /add`, it renews the folder's claim.",
             |api, call| api.touch_files(call).await;
         PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
             |api, call| api.put_preview(call).await;
