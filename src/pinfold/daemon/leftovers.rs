@@ -14,12 +14,9 @@ use std::sync::Arc;
 /// For a peer that has just stopped. Blocks.
 pub(super) fn record(folder: &PeerFolder, state: &Arc<dyn StateStore>, status: &RaftStatus) {
     let covered_by = status.superseded.filter(|notice| notice.covered).map(|notice| notice.into);
-    let former = FormerCluster {
-        cluster_id: status.cluster_id,
-        raft_id: status.raft_id,
-        last: state.applied(),
-        covered_by,
-    };
+    // A board that was given up may have had no majority to apply the end of its log with.
+    let last = status.superseded.is_none().then(|| state.applied());
+    let former = FormerCluster { cluster_id: status.cluster_id, raft_id: status.raft_id, last, covered_by };
     if let Err(error) = LeftoverList::in_folder(folder.path()).record(state, former) {
         log::warn!(target: "service", "cannot record what this peer has pinned, so that stays pinned in IPFS: {error}");
     }
@@ -36,7 +33,7 @@ pub(super) fn record_offline(folder: &PeerFolder, data: &Path) {
         let former = FormerCluster {
             cluster_id: own.cluster_id,
             raft_id: own.raft_id,
-            last: state.applied(),
+            last: Some(state.applied()),
             covered_by: None,
         };
         LeftoverList::in_folder(folder.path()).record(&state, former)

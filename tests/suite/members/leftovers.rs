@@ -101,6 +101,19 @@ fn a_board_that_has_continued_alone_can_be_removed_and_still_be_joined() {
 }
 
 #[test]
+fn an_upload_just_before_a_power_cut_is_a_leftover_too() {
+    let mut cluster = Cluster::of(1);
+    let board = &mut cluster.peers[0];
+    let cid = board.put("letter", "dear");
+    board.kill();
+    board.does(&["state", "cleanup", "-f"]);
+    board.start(&["daemon"]);
+    board.does(&["ipfs", "gc"]);
+    assert_eq!(leftovers(board), ["letter"]);
+    assert_eq!(board.does(&["cat", &cid]), "dear");
+}
+
+#[test]
 fn pins_that_have_lost_their_raft_data_are_kept_and_shown_only_on_a_board() {
     let mut cluster = Cluster::with(1, |_, config| open_to_users(config));
     let board = &mut cluster.peers[0];

@@ -25,8 +25,8 @@ const FORMAT: u8 = 1;
 pub struct FormerCluster {
     pub cluster_id: u64,
     pub raft_id: RaftId,
-    /// The last entry that this board knew.
-    pub last: Applied,
+    /// The last entry of its log, if that is known.
+    pub last: Option<Applied>,
     /// A recovered cluster that has every change that this board knew.
     pub covered_by: Option<u64>,
 }
@@ -38,7 +38,8 @@ impl FormerCluster {
             // The same peers may have founded another cluster under this id.
             return Ok(StateMachine::open(state.clone())?.is_removed(self.raft_id));
         }
-        let covers = |upto: Applied| (upto.term, upto.index) >= (self.last.term, self.last.index);
+        let covers =
+            |upto: Applied| self.last.is_some_and(|last| (upto.term, upto.index) >= (last.term, last.index));
         Ok(self.covered_by == Some(cluster_id)
             || recoveries(&**state)?.iter().any(|recovery| {
                 self.covered_by == Some(recovery.from)
@@ -91,12 +92,25 @@ impl LeftoverList {
         LeftoverList(folder.join("leftovers.ndjson"))
     }
 
-    /// Adds what the tracker has pinned, from a state that is about to be set aside.
+    /// Adds what the tracker has pinned or was to pin, from a state that is about to be set aside.
     pub fn record(&self, state: &Arc<dyn StateStore>, cluster: FormerCluster) -> Result<()> {
         let (pins, tree) = (PinReader::new(state.clone()), Tree(state.clone()));
-        let mut records = TableReader::new(state.clone(), Table::Local);
-        self.append(std::iter::from_fn(|| records.next_row().transpose()).map(|row| {
-            let cid = crate::rpc::cid_of(&row?.0)?;
+        let members = StateMachine::open(state.clone())?.members();
+        let me = members.iter().find(|member| member.raft_id == cluster.raft_id);
+        let rows = |table| {
+            let mut reader = TableReader::new(state.clone(), table);
+            std::iter::from_fn(move || reader.next_row().transpose())
+        };
+        // After a power cut, only the log knows of the latest uploads.
+        let unrecorded = |(key, value): (Vec<u8>, Vec<u8>)| {
+            let pin = Pin::decode(&value)?;
+            let is_new = me.is_some_and(|me| me.is_to_hold(&pin)) && state.get(Table::Local, &key)?.is_none();
+            Ok(is_new.then_some(pin.cid))
+        };
+        let recorded = rows(Table::Local).map(|row| crate::rpc::cid_of(&row?.0));
+        let all = recorded.chain(rows(Table::Pins).filter_map(|row| row.and_then(unrecorded).transpose()));
+        self.append(all.map(|cid| {
+            let cid = cid?;
             let pin = pins
                 .get(&cid)?
                 .map_or(Ok(FormerPin::unknown(cid)), |pin| FormerPin::described(pin, &tree))?;
@@ -180,19 +194,47 @@ impl LeftoverList {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use libp2p::PeerId;
     use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+    use pinfold_state::store::memory::MemoryState;
+    use pinfold_state::{Member, RaftRole, Recovery};
+
+    #[test]
+    fn only_a_cluster_that_has_all_of_a_boards_log_continues_it() {
+        let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
+        let at = |index| Applied { index, term: 1 };
+        let survivor = Member {
+            raft_id: 9,
+            peer_id: PeerId::random(),
+            name: "far".into(),
+            addresses: Vec::new(),
+            role: RaftRole::Voter,
+            version: String::new(),
+            witness: false,
+        };
+        StateMachine::open(state.clone())
+            .unwrap()
+            .recover(at(1), &survivor, Recovery { from: 1, upto: at(5) })
+            .unwrap();
+        for (cluster_id, last, covered_by, expected, why) in [
+            (1, Some(5), None, true, "the recovery had its whole log"),
+            (1, Some(6), None, false, "it has one more change"),
+            (1, None, None, false, "its log may be longer than its state"),
+            (1, None, Some(2), true, "its other entries were only elections"),
+            (7, Some(1), None, false, "an unrelated cluster"),
+            (2, Some(1), None, false, "the same id, but it was never a member"),
+        ] {
+            let former = FormerCluster { cluster_id, raft_id: 3, last: last.map(at), covered_by };
+            assert_eq!(former.is_continued_by(2, &state).unwrap(), expected, "{why}");
+        }
+    }
 
     #[test]
     fn damage_never_attributes_a_pin_to_another_cluster() {
         let folder = tempfile::tempdir().unwrap();
         let list = LeftoverList::in_folder(folder.path());
         let [first, second, third] = [1, 2, 3].map(|n| FormerPin {
-            cluster: Some(FormerCluster {
-                cluster_id: n.into(),
-                raft_id: 1,
-                last: Applied::default(),
-                covered_by: None,
-            }),
+            cluster: Some(FormerCluster { cluster_id: n.into(), raft_id: 1, last: None, covered_by: None }),
             name: "two\nlines".into(),
             ..FormerPin::unknown(cid_of(1, RAW, &[n]))
         });
