@@ -53,6 +53,10 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn session(&self) -> Box<dyn FetchSession>;
     /// These blocks are here now.
     fn notify(&self, cids: &[Cid]);
+    /// The store has refused blocks for lack of room.
+    fn store_is_full(&self) {}
+    /// This block was fetched only to be read.
+    fn will_not_store(&self, _cid: Cid) {}
     /// Whether a fetch may just be waiting for its turn on a slow line.
     fn is_backlogged(&self) -> bool {
         false
@@ -72,6 +76,14 @@ pub trait FetchSession: Send + Sync {
 }
 
 impl Exchange for bitswap::Bitswap {
+    fn store_is_full(&self) {
+        bitswap::Bitswap::store_is_full(self);
+    }
+
+    fn will_not_store(&self, cid: Cid) {
+        bitswap::Bitswap::will_not_store(self, cid);
+    }
+
     fn is_backlogged(&self) -> bool {
         bitswap::Bitswap::is_backlogged(self)
     }
@@ -350,6 +362,10 @@ impl Node {
         }
     }
 
+    async fn fetch_to_read(&self, session: &dyn FetchSession, cid: Cid) -> Result<Bytes> {
+        self.fetch(session, cid).await.inspect(|_| self.exchange.will_not_store(cid))
+    }
+
     /// Stores blocks. Where there is no room for them, garbage makes some.
     pub(super) async fn store(
         &self,
@@ -368,6 +384,7 @@ impl Node {
     /// Collects garbage for whoever finds the store full; whether it is worth trying again. A store that is full of
     /// pins is not searched all the time: that takes long on a large one.
     async fn make_room(&self) -> bool {
+        self.exchange.store_is_full();
         let rest = self.tidied.lock().map_or(Duration::ZERO, |(ended, took)| {
             (took * REST_AFTER_COLLECTION).saturating_sub(ended.elapsed())
         });
@@ -439,7 +456,7 @@ impl Node {
             Ok(Some(block)) => Ok(block),
             Ok(None) if !fetch => Err(Error::not_found(format!("block {cid} is not stored here"))),
             Err(error) if !fetch || error.kind() != Kind::Corrupt => Err(error),
-            Ok(None) | Err(_) => self.fetch(&self.session(FetchPurpose::Read), cid).await,
+            Ok(None) | Err(_) => self.fetch_to_read(&self.session(FetchPurpose::Read), cid).await,
         }
     }
 
@@ -535,7 +552,7 @@ impl BlockGetter for NodeGetter {
         let block = match self.node.blocking(move |node| node.store.get(&wanted)).await {
             Ok(Some(block)) => Ok(block),
             Err(error) if error.kind() != Kind::Corrupt => Err(error),
-            Ok(None) | Err(_) => self.node.fetch(&self.session, wanted).await,
+            Ok(None) | Err(_) => self.node.fetch_to_read(&self.session, wanted).await,
         }?;
         if let Some(outside) = &*self.node.outside.read() {
             outside.was_read(cid, &block);

@@ -336,3 +336,18 @@ fn an_upload_reports_a_far_board_that_is_off_or_has_no_room_for_it() {
     assert!(!is_short("small", b"it fits"));
     assert!(is_short("large", &noise(1, 11_000_000)));
 }
+
+#[test]
+#[ignore = "slow: measures real time"]
+fn a_read_does_not_wait_for_a_neighbour_that_has_only_read_the_block() {
+    let cluster = two_houses(2, &["--no-vote"]);
+    let far = &cluster.peers[2];
+    let flags = ["--wait", "--rmin", "1", "--rmax", "1", "--allocations", &far.id()];
+    // The first file only has the boards connect.
+    for (name, timeout) in [("first", "60"), ("second", "5")] {
+        let cid = far.add_bytes(name, name, &flags);
+        for reader in &cluster.peers[..2] {
+            assert_eq!(reader.does(&["--timeout", timeout, "cat", &cid]), name);
+        }
+    }
+}

@@ -160,6 +160,8 @@ pub struct Client {
     progress: Option<Instant>,
     /// The last blocks from other zones: no longer wanted, and perhaps not stored yet.
     arrivals: VecDeque<Cid>,
+    /// When the store last had no room.
+    full_at: Option<Instant>,
 }
 
 impl Client {
@@ -181,10 +183,23 @@ impl Client {
     pub fn fetches_for(&self, us: &PeerId, peer: &PeerId, cid: &Cid, now: Instant) -> bool {
         let is_receiving = self.progress.is_some_and(|at| now.duration_since(at) < STALL);
         self.zones.near.contains(peer)
+            && self.full_at.is_none_or(|at| now.duration_since(at) >= FAR_STALL)
             && match self.wants.get(cid) {
                 Some(want) => want.without.contains(peer) || us < peer,
                 None => is_receiving && self.arrivals.contains(cid),
             }
+    }
+
+    /// A node that cannot store blocks cannot pass them on, so it fetches for nobody for a while.
+    pub fn store_is_full(&mut self, now: Instant) {
+        self.full_at = Some(now);
+    }
+
+    /// This block was fetched only to be read. Returns whether neighbours may be waiting for it.
+    pub fn will_not_store(&mut self, cid: &Cid) -> bool {
+        let before = self.arrivals.len();
+        self.arrivals.retain(|arrived| arrived != cid);
+        self.arrivals.len() < before
     }
 
     /// Whether nothing is wanted.
@@ -628,6 +643,10 @@ mod tests {
         at_high.client.count(&far, 1, true, now);
         assert!(at_high.client.fetches_for(&high, &low, &cid, now), "it is about to store it");
         assert!(!at_high.client.fetches_for(&high, &low, &cid, now + STALL));
+        assert!(at_high.client.will_not_store(&cid));
+        assert!(!at_high.client.fetches_for(&high, &low, &cid, now), "it has only read it");
+        at_low.client.store_is_full(now);
+        assert!(!at_low.client.fetches_for(&low, &high, &cid, now), "it has no room");
     }
 
     #[test]

@@ -135,6 +135,15 @@ impl Ledger {
         }
     }
 
+    /// Puts all unanswered wants back in line.
+    pub fn requeue(&mut self) {
+        for (cid, wanted) in &mut self.wants {
+            if !std::mem::replace(&mut wanted.queued, true) {
+                self.queue.push_back(*cid);
+            }
+        }
+    }
+
     /// A block has arrived here: puts the want for it (if any) back in line. Says whether there was one.
     pub fn arrived(&mut self, cid: &Cid) -> bool {
         match self.wants.get_mut(cid) {

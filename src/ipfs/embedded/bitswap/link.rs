@@ -604,6 +604,24 @@ impl Shared {
         true
     }
 
+    /// Sends the "don't have" answers that were held back from this zone.
+    pub(super) fn store_is_full(&self) {
+        let State { client, peers, .. } = &mut *self.state.lock();
+        client.store_is_full(Instant::now());
+        for (_, peer) in peers.iter_mut().filter(|(id, _)| client.zones().near.contains(id)) {
+            peer.ledger.requeue();
+            let _ = peer.wake.try_send(());
+        }
+    }
+
+    /// The same for one block.
+    pub(super) fn will_not_store(self: &Arc<Self>, cid: Cid) {
+        let may_be_awaited = self.state.lock().client.will_not_store(&cid);
+        if may_be_awaited {
+            self.arrived(&[cid]);
+        }
+    }
+
     /// The stream to a peer cannot be had: leave it alone for a while.
     fn failed(&self, peer: PeerId) {
         let now = Instant::now();

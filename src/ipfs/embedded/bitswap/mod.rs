@@ -146,6 +146,16 @@ impl Bitswap {
         self.handle.shared.arrived(cids);
     }
 
+    /// Nodes in this zone should not wait for this one to bring blocks from another zone.
+    pub fn store_is_full(&self) {
+        self.handle.shared.store_is_full();
+    }
+
+    /// Nor should they wait for a block that was fetched only to be read.
+    pub fn will_not_store(&self, cid: Cid) {
+        self.handle.shared.will_not_store(cid);
+    }
+
     pub fn set_zones(&self, zones: ZoneMap) {
         self.handle.shared.set_zones(zones);
     }
