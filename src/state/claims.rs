@@ -10,7 +10,7 @@
 use super::codec::FORMAT_9;
 use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, Lookup, ReplicationFactors};
-use super::{Event, Member, Pin, PinRequest};
+use super::{version, Event, Member, Pin, PinRequest};
 use crate::store::{record, Table};
 use cid::Cid;
 use libp2p::PeerId;
@@ -66,11 +66,7 @@ impl ClaimShare {
     /// Gives a pin this number of copies and this mark.
     pub fn describe(self, pin: &mut Pin) {
         ReplicationFactors(pin.replication_min, pin.replication_max) = self.copies;
-        match self.public {
-            mark if mark == pin.mark() => {}
-            Some(mark) => drop(pin.metadata.insert(PUBLIC_KEY.to_owned(), mark.to_string())),
-            None => drop(pin.metadata.remove(PUBLIC_KEY)),
-        }
+        pin.set_mark(self.public);
     }
 }
 
@@ -220,7 +216,17 @@ impl Claims {
         }
         let requested = pin.requests.iter().map(|request| mark_in(&request.metadata));
         let marks = self.shares.all().map(|share| share.public).chain(requested);
-        let public = marks.chain(added.iter().map(|(_, row)| row.public)).max().flatten();
+        let mut public = marks.chain(added.iter().map(|(_, row)| row.public)).max().flatten();
+        let stored = draft.pin(&cid)?;
+        // A board that shares everything would publish the content for the sake of the claims that are left.
+        let was_private = stored.as_ref().and_then(Pin::mark) == Some(false);
+        if public.is_none() && was_private && draft.speaks(version::LASTING_MARKS)? {
+            public = Some(false);
+            let ClaimShares { pin, requests, files } = &mut self.shares;
+            for share in [pin, requests, files].into_iter().flatten() {
+                share.public = public;
+            }
+        }
         let was_everywhere = pin.is_everywhere();
         ClaimShare { copies, public }.describe(pin);
         if pin.is_everywhere() {
@@ -230,7 +236,7 @@ impl Claims {
             pin.allocations.extend(others.collect::<Vec<_>>());
         }
         pin.check().map_err(ApplyError::Answer)?;
-        if draft.pin(&cid)?.as_ref() != Some(pin) {
+        if stored.as_ref() != Some(pin) {
             draft.put_pin(pin)?;
         }
         let is_implied = ClaimShares::implied(draft, pin)? == self.shares;

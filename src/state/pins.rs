@@ -154,6 +154,9 @@ fn put(draft: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
                 "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
             )));
         }
+        if draft.speaks(version::LASTING_MARKS)? {
+            pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
+        }
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
         if claim || is_shared && draft.has_claims()? {
             claims.pin(pin);

@@ -94,6 +94,19 @@ impl Pin {
     pub fn mark(&self) -> Option<bool> {
         mark_in(&self.metadata)
     }
+
+    pub fn set_mark(&mut self, mark: Option<bool>) {
+        match mark {
+            mark if mark == self.mark() => {}
+            Some(mark) => drop(self.metadata.insert(PUBLIC_KEY.to_owned(), mark.to_string())),
+            None => drop(self.metadata.remove(PUBLIC_KEY)),
+        }
+    }
+
+    /// Takes over the mark of what it replaces, unless it has its own.
+    pub fn keep_mark(&mut self, old: Option<bool>) {
+        self.set_mark(self.mark().or(old));
+    }
 }
 
 impl PublicSettings {

@@ -66,7 +66,7 @@ impl PinRequest {
     }
 
     /// Whether a client says the same again, because it heard no answer.
-    pub(super) fn is_repeated_by(&self, other: &PinRequest) -> bool {
+    pub fn is_repeated_by(&self, other: &PinRequest) -> bool {
         let apart = self.created.unix_nanos().abs_diff(other.created.unix_nanos());
         apart <= REPEATED_WITHIN && self.is_alike(other) && !self.is_replaced()
     }

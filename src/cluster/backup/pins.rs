@@ -22,6 +22,8 @@ use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
 use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
 use pinfold_ipfs::{car, unixfs};
 
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::StoredCid;
 use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -237,7 +239,7 @@ impl PinRestore {
         if !self.rules.public {
             remove_public_marks(&mut json);
             for request in &mut pin.requests {
-                request.metadata.remove(PUBLIC_KEY);
+                request.metadata.retain(|key, value| key != PUBLIC_KEY || value != "true");
             }
         }
         let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
@@ -386,8 +388,14 @@ async fn complete(
         // Its holders may have given up on it.
         service.pins.recover(&cid, false).await?;
     }
-    if !line.is_public || stored.mark().is_some() {
+    // The mark may have ended with the plain pin that the requests have replaced.
+    if line.pin.mark().is_none() || service.local.find(&cid)?.is_none_or(|now| now.mark().is_some()) {
         return Ok(false);
+    }
+    if !line.is_public {
+        files.check_pin(cid).await?;
+        let private = PublicChange::MarkPin(StoredCid(cid), false);
+        return service.local.consensus().propose(Command::Public(private)).await.map(|_| false);
     }
     if rules.public {
         files.mark_pin(cid, true).await?;

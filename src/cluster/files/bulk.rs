@@ -595,8 +595,9 @@ fn settle(
     let current = if named.is_empty() { existing.allocations.clone() } else { named };
     allocated(pin, &current, &options.user_allocations, candidates)?;
     let requests = existing.requests.clone();
-    let same =
-        !open && Pin { timestamp: existing.timestamp, requests, ..pin.clone() }.as_stored() == existing;
+    let mut stored = Pin { timestamp: existing.timestamp, requests, ..pin.clone() }.as_stored();
+    stored.keep_mark(existing.mark());
+    let same = !open && stored == existing;
     Ok(if same { PinDecision::Unchanged } else { PinDecision::Ready(Box::new(ready)) })
 }
 

@@ -9,10 +9,11 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
+use pinfold_base::types::PUBLIC_KEY;
 use pinfold_state::tree::{
     AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, ROOT,
 };
-use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinMode, PinRequest, RequestId};
+use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 
 /// How often a change of claims starts over because an entry has changed meanwhile.
 pub(super) const ATTEMPTS: usize = 10;
@@ -144,6 +145,7 @@ impl Files {
             ReplicationFactors(old.replication_min, old.replication_max) = trail.copies().unwrap_or(files);
             let mut new = asked.clone();
             keep_open(&mut new, &old, options.keep);
+            new.keep_mark(old.mark());
             if uploaded_to.is_some() {
                 keep_alive(&mut new, &old);
             }
@@ -199,15 +201,20 @@ impl Files {
     ) -> Result<(Pin, PinRequest)> {
         self.check_pinning(cid, options).await?;
         let mut entry = None;
-        if let Some(old) = instead_of.filter(|old| old.id == 0) {
+        let mut marked = options.clone();
+        if let Some(old) = instead_of {
             self.service.local.catch_up().await?;
-            entry =
-                self.service.local.find(&old.cid)?.filter(|pin| self.is_listed_entry(pin)).map(|pin| pin.cid);
+            if let Some(record) = self.service.local.find(&old.cid)? {
+                entry = (old.id == 0 && self.is_listed_entry(&record)).then_some(record.cid);
+                if let Some(mark) = self.passed_mark(&record, old.id, cid)? {
+                    marked.metadata.entry(PUBLIC_KEY.to_owned()).or_insert_with(|| mark.to_string());
+                }
+            }
         }
         if let Some(old) = entry {
             self.check_pin(old).await?;
         }
-        let made = self.service.pins.request(cid, options, instead_of.filter(|_| entry.is_none())).await?;
+        let made = self.service.pins.request(cid, &marked, instead_of.filter(|_| entry.is_none())).await?;
         if let Some(old) = entry.filter(|old| *old != cid) {
             self.remove_added(old).await?;
         }
@@ -215,6 +222,19 @@ impl Files {
             self.audit_mark(&cid, true).await;
         }
         Ok(made)
+    }
+
+    /// The mark that a request for `cid` takes over from the one that it replaces. Nobody has asked to publish other content,
+    /// so that inherits only a private mark, and only if it is new to the cluster.
+    fn passed_mark(&self, old: &Pin, request: u64, cid: Cid) -> Result<Option<bool>> {
+        if old.cid != cid {
+            let is_new = self.service.local.find(&cid)?.is_none();
+            return Ok(old.mark().filter(|public| !public && is_new));
+        }
+        Ok(match request {
+            0 => ClaimShares::of(&self.tree, old)?.pin.and_then(|plain| plain.public),
+            id => old.requests.iter().find(|known| known.id == id).and_then(|known| mark_in(&known.metadata)),
+        })
     }
 
     /// Whether Kubo's API calls a CID pinned. Like Kubo's MFS, ordinary files do not count.
@@ -236,6 +256,6 @@ impl Files {
 
 /// A pin whose public mark belongs to an added entry, and so not to all files with its content.
 pub(crate) fn unmarked(mut pin: Pin) -> Pin {
-    ClaimShare { copies: pin.factors(), public: None }.describe(&mut pin);
+    pin.set_mark(pin.mark().filter(|public| !public));
     Pin { mode: PinMode::Recursive, ..pin }
 }

@@ -299,7 +299,9 @@ impl Files {
         ops.push(Op::Rekeep(node.id, Some(StoredCid(cid))));
         self.commit(ops).await?;
         self.rekeep_below(node, Some(StoredCid(cid))).await?;
-        Ok(Op::Claim(node.id, Claim::Added(Box::new(added.clone()))))
+        let mut added = Box::new(added.clone());
+        added.unmark();
+        Ok(Op::Claim(node.id, Claim::Added(added)))
     }
 
     /// Takes the unpinned entries off the list of Removed, because their content is about to be collected.

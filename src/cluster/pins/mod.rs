@@ -111,7 +111,7 @@ impl PinService {
         }
     }
 
-    /// A new pin that takes everything from `source` but name and expiry.
+    /// A new pin that takes everything from `source` but name and expiry, and the mark if its own CID has another.
     pub(crate) async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
         let from = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
         if from.kind != PinType::Data {
@@ -125,6 +125,14 @@ impl PinService {
             only_requested: false,
             ..from
         };
+        if pin.mark().is_some() {
+            self.local.catch_up().await?;
+            let own = self.local.find(&cid)?.and_then(|old| old.mark());
+            if own.is_some() && own != pin.mark() {
+                // A public mark stays with the claim that has it.
+                pin.set_mark(own.filter(|public| !public));
+            }
+        }
         if !options.name.is_empty() {
             pin.name.clone_from(&options.name);
         }
@@ -208,13 +216,14 @@ impl PinService {
     }
 
     /// Commits a pin and answers it as stored, with the precise time.
-    pub(crate) async fn commit(&self, pin: Pin) -> Result<Pin> {
+    pub(crate) async fn commit(&self, mut pin: Pin) -> Result<Pin> {
         let change = if self.local.has_claims() {
             PinChange::Claim(vec![pin.clone()])
         } else {
             PinChange::Put(Box::new(pin.clone()))
         };
         self.local.consensus.propose(Command::Pin(change)).await?;
+        pin.keep_mark(self.local.find(&pin.cid)?.and_then(|stored| stored.mark()));
         Ok(pin)
     }
 

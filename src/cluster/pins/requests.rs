@@ -23,9 +23,10 @@ impl PinService {
     ) -> Result<(Pin, PinRequest)> {
         self.local.check_writable()?;
         let mut pin = self.described(cid, options)?;
+        let mut known = Vec::new();
         match self.local.find(&cid)? {
             // It has holders, and the leader adds more if the request needs them.
-            Some(old) => pin.allocations = old.allocations,
+            Some(old) => (pin.allocations, known) = (old.allocations, old.requests),
             None => pin = self.placed(pin, None, &[]).await?,
         }
         let request = PinRequest {
@@ -35,6 +36,9 @@ impl PinService {
             created: Timestamp::now(),
             replaced: Timestamp::ZERO,
         };
+        // A repetition adds no request, so ending the one that it repeats would leave none.
+        let instead_of = instead_of
+            .filter(|old| !known.iter().any(|known| known.id == old.id && known.is_repeated_by(&request)));
         pin.requests = vec![request.clone()];
         let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
         self.local.consensus.propose(Command::Request(change)).await?;

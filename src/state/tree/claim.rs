@@ -100,6 +100,13 @@ impl AddedClaim {
         pin.expire_at = self.expires.map_or(Timestamp::ZERO, Timestamp::from_secs);
     }
 
+    /// Removes a public mark. A private one stays.
+    pub fn unmark(&mut self) {
+        if mark_in(&self.metadata) == Some(true) {
+            self.metadata.remove(PUBLIC_KEY);
+        }
+    }
+
     pub(super) fn check(&self) -> Result<()> {
         let mut pin = Pin::new(Cid::default(), Timestamp::ZERO);
         self.describe(&mut pin);

@@ -11,7 +11,7 @@ use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
 use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::store::Table;
-use crate::{names, requests, Command, Event, Pin, PinMode, RequestId};
+use crate::{names, requests, version, Command, Event, Pin, PinMode, RequestId};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Error;
@@ -27,16 +27,18 @@ pub(crate) fn erase(draft: &mut Transaction, cid: &Cid) -> ApplyResult<Vec<Event
     editor.finish()
 }
 
-/// The pin that takes over one file from the pin of a folder, on the same holders.
+/// The pin that takes over one file from the pin of a folder, on the same holders, and private if that is.
 pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
-    Pin {
+    let mut part = Pin {
         // The pins of private files have no names.
         name: if whole.name.is_empty() { String::new() } else { raw::shown(name) },
         replication_min: whole.replication_min,
         replication_max: whole.replication_max,
         allocations: whole.allocations.clone(),
         ..Pin::new(file, whole.timestamp)
-    }
+    };
+    part.set_mark(whole.mark().filter(|public| !public));
+    part
 }
 
 impl TreeEditor<'_> {
@@ -174,7 +176,12 @@ impl TreeEditor<'_> {
             // A CID too long to be pinned contains its content.
             new.entry.keeper = new.cid().filter(|own| check_cid(own).is_ok()).map(StoredCid);
             if let Some(StoredCid(own)) = new.keeper {
-                self.keep(pin_of_part(&whole, own, &old.name))?;
+                let mut part = pin_of_part(&whole, own, &old.name);
+                // The folder's mark says nothing about content that has a pin of its own.
+                if !self.draft.speaks(version::LASTING_MARKS)? || self.draft.pin(&own)?.is_some() {
+                    part.set_mark(None);
+                }
+                self.keep(part)?;
             }
             self.rewrite(&old, &new)?;
         }

@@ -333,6 +333,11 @@ pub trait Lookup {
         Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::CLAIMS)
     }
 
+    /// Whether the cluster version is at least this one.
+    fn speaks(&self, least: u16) -> Result<bool> {
+        Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= least)
+    }
+
     /// Whether the cluster version has roles, and what came with them.
     fn has_roles(&self) -> Result<bool> {
         Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::ROLES)

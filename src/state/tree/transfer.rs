@@ -50,7 +50,7 @@ impl EntryRecord {
     /// Removes the public mark that an added entry has as a pin.
     pub fn unmark(&mut self) {
         if let Claim::Added(added) = &mut self.claim {
-            added.metadata.remove(pinfold_base::types::PUBLIC_KEY);
+            added.unmark();
         }
     }
 

@@ -1,5 +1,7 @@
 //! Pins, requests and files with the same content: an action ends or changes only the claims that it is about.
 
+mod marks;
+
 use crate::support;
 
 use serde_json::{json, Value};
