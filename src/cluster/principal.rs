@@ -5,6 +5,7 @@ use pinfold_base::input::login::fold;
 use pinfold_base::types::{AccessLevel, FolderAccess, Role};
 use pinfold_state::roster::{Author, Roster, TokenScope};
 use pinfold_state::tree::Viewer;
+use sha2::{Digest as _, Sha256};
 use std::net::IpAddr;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -48,6 +49,15 @@ impl Principal {
             author,
             address: None,
         })
+    }
+
+    /// A number that is the same for all requests of one user, or of one token that has no user or is limited to a folder.
+    pub(crate) fn actor(&self) -> u64 {
+        let name = self.author.user.as_ref().filter(|_| self.scope.is_none()).unwrap_or(&self.author.name);
+        // The visitors of an upload link have no name, like programs on the board.
+        let folder = self.scope.map_or(0, |scope| scope.folder);
+        let hash = Sha256::new().chain_update(folder.to_be_bytes()).chain_update(name).finalize();
+        u64::from_be_bytes(std::array::from_fn(|at| hash[at]))
     }
 
     pub fn is_admin(&self) -> bool {

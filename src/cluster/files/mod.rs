@@ -297,6 +297,11 @@ impl Files {
         if self.principal.is_append_only() {
             ops.insert(0, Op::Protect);
         }
+        let places =
+            |op: &Op| matches!(op, Op::Put { rebuilds: false, .. } | Op::Move { .. } | Op::Remove { .. });
+        if ops.iter().any(places) && self.service.local.cluster_version() >= version::SUCCESSION {
+            ops.insert(0, Op::Actor(self.principal.actor()));
+        }
         // The folder's pin is withheld from now on, until its other files have pins of their own.
         let is_bundled = |id| self.tree.node(id).is_ok_and(|node| node.is_some_and(|node| node.is_bundled()));
         if ops.iter().any(|op| matches!(op, Op::Remove { what, .. } if self.service.network.shares_everything() && is_bundled(what.id))) {

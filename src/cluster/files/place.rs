@@ -1,7 +1,7 @@
 //! Giving something a name that may be taken. Every upload, move, copy and restore ends here.
 
 use super::moving::PlaceSettings;
-use super::{joined, Files};
+use super::{joined, new_id, Files};
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
@@ -246,6 +246,12 @@ impl Files {
         let from = if arrival.is_new { None } else { self.tree.trail(entry.id)? };
         let mut leaves = None;
         if let Some(from) = from {
+            if !existed
+                && target.taken != OnConflict::Replace
+                && self.returns_as_copy(&from, target.folder)?
+            {
+                entry.line = new_id()?;
+            }
             let to = conditions(&from.node, &folder, &settings);
             leaves = self.judge_move(&from, &to)?.then(|| Box::new(from.clone()));
         }

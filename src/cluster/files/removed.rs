@@ -198,12 +198,20 @@ impl Files {
                 }
             }
         }
+        let own = current.as_ref().map(|node| node.id);
         let mut all = Vec::from_iter(current);
         let is_version = |(origin, node): &(RemovalOrigin, Node)| {
             !is_placeholder(origin, node) && !node.terms.claim.is_unpinned() && node.terms.remnant.is_none()
         };
         for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
-            all.extend(self.allowed(node, AccessLevel::Read)?.filter(is_version).map(|(_, node)| node));
+            let Some((origin, node)) = self.allowed(node, AccessLevel::Read)?.filter(is_version) else {
+                continue;
+            };
+            // A copy can have the same line. What was replaced at its place is its own.
+            let there = self.tree.child(origin.folder, &Name::new(&node.name)?.key)?;
+            if there.is_none_or(|there| there.line != node.line || Some(there.id) == own) {
+                all.push(node);
+            }
         }
         Ok(all)
     }

@@ -52,6 +52,22 @@ impl Files {
             .map(drop)
     }
 
+    /// Whether a file from Removed becomes another file in a folder, because the one that it belongs to lives on.
+    pub(super) fn returns_as_copy(&self, removed: &NodePath, folder: EntryId) -> Result<bool> {
+        let node = &removed.node;
+        if node.folder != REMOVED || node.is_folder() {
+            return Ok(false);
+        }
+        let original =
+            node.terms.remnant.as_ref().map(|remnant| self.tree.trail(remnant.of)).transpose()?.flatten();
+        let namesake = self.tree.child(folder, &Name::new(&node.name)?.key)?;
+        let latest =
+            self.tree.versions(node.line)?.into_iter().find(|version| version.terms.remnant.is_none());
+        Ok(original.is_some_and(|original| original.area() == ROOT)
+            || namesake.is_some_and(|namesake| namesake.line == node.line)
+            || latest.and_then(|latest| latest.entry.origin).is_some_and(|origin| origin.replaced))
+    }
+
     /// The folder that a removed one is merged into. An earlier version is not, nor one that is still a pin or a token's folder.
     fn merges_with(&self, removed: &Node, folder: EntryId) -> Result<Option<Node>> {
         let roster = self.service.local.accounts().roster()?;

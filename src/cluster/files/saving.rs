@@ -8,8 +8,9 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    EntryId, EntryKind, Lookup as _, MoveRecord, Node, NodePath, Op, Tree, REMOVED, ROOT,
+    EntryId, EntryKind, FormerPlace, Lookup as _, MoveRecord, Node, NodePath, Op, Tree, REMOVED, ROOT,
 };
+use pinfold_state::version;
 use std::time::Duration;
 
 /// Between renaming the old file and deleting it, the new one may be uploaded.
@@ -20,6 +21,8 @@ const DELETED_WITHIN: Duration = Duration::from_secs(10);
 const RECENT_MOVES: usize = 2_000;
 /// How many of the latest removals are searched.
 const RECENT_REMOVALS: usize = 100;
+/// In the name of the folder that macOS makes beside a file while saving it.
+const SCRATCH_FOLDER: &str = ".sb-";
 
 fn ago(span: Duration) -> i64 {
     now().saturating_sub(span.as_nanos() as i64)
@@ -58,16 +61,42 @@ fn succeeding(old: &Node, new: Node) -> Result<Vec<Op>> {
 }
 
 impl Files {
-    /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it did.
-    pub(super) async fn remove_as_version(&self, old: &NodePath) -> Result<bool> {
-        if old.node.version == 0 || !has_versions(&old.node) {
-            return Ok(false);
+    /// Whether `new` has taken the name of `old` in one save: both were handled by the caller, in one folder, within `span`.
+    fn is_one_save(&self, old: &Node, new: &Node, span: Duration) -> Result<bool> {
+        let is_callers = |file: &Node| match file.terms.placed {
+            Some(placed) => placed.actor == self.principal.actor() && placed.at >= ago(span),
+            None => self.service.local.cluster_version() < version::SUCCESSION,
+        };
+        let is_here = |folder: EntryId| -> Result<bool> {
+            let is_scratch = |inner: Node| inner.folder == new.folder && inner.name.contains(SCRATCH_FOLDER);
+            Ok(folder == new.folder || self.tree.node(folder)?.is_some_and(is_scratch))
+        };
+        let is_written_here = match self.recent_place(new)? {
+            Some(former) => former.restored.is_none() && is_here(former.folder)?,
+            None => true,
+        };
+        Ok(is_callers(old)
+            && is_callers(new)
+            && is_written_here
+            && is_here(old.origin.as_ref().map_or(old.folder, |origin| origin.folder))?)
+    }
+
+    /// The place that a file has just left.
+    fn recent_place(&self, file: &Node) -> Result<Option<FormerPlace>> {
+        if file.version == 0 {
+            return Ok(None);
         }
         let from = self.service.local.state.applied().index.saturating_sub(RECENT_MOVES as u64);
-        let former = self.tree.last_place(old.node.id, from, RECENT_MOVES)?;
-        let Some(former) =
-            former.filter(|former| former.restored.is_none() && former.until >= ago(RENAMED_WITHIN))
-        else {
+        let former = self.tree.last_place(file.id, from, RECENT_MOVES)?;
+        Ok(former.filter(|former| former.restored.unwrap_or(former.until) >= ago(RENAMED_WITHIN)))
+    }
+
+    /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it did.
+    pub(super) async fn remove_as_version(&self, old: &NodePath) -> Result<bool> {
+        if !has_versions(&old.node) {
+            return Ok(false);
+        }
+        let Some(former) = self.recent_place(&old.node)?.filter(|former| former.restored.is_none()) else {
             return Ok(false);
         };
         let new = self.tree.child(former.folder, &Name::new(&former.name)?.key)?;
@@ -75,6 +104,12 @@ impl Files {
         let Some(new) = self.writable_file(new.id)?.filter(|new| new.access() == old.access()) else {
             return Ok(false);
         };
+        // No program shares the name under which it sets a file aside.
+        if !self.is_one_save(&old.node, &new.node, RENAMED_WITHIN)?
+            || self.tree.is_shared_as_named(&old.node)?
+        {
+            return Ok(false);
+        }
         self.commit_unless_changed(
             [vec![self.removal(&old.node, true)], succeeding(&old.node, new.node)?].concat(),
         )
@@ -97,6 +132,9 @@ impl Files {
                 && !old.terms.claim.is_unpinned()
         };
         let Some(old) = removed.iter().rfind(was_there) else { return Ok(()) };
+        if !self.is_one_save(old, &new.node, DELETED_WITHIN + upload)? {
+            return Ok(());
+        }
         // A file that has had the name since then is the one that continues it.
         let (tree, since, folder, name) =
             (self.tree.clone(), old.terms.removed_in, new.node.folder, old.name.clone());

@@ -1,9 +1,10 @@
 //! What operations do to entries. Everything goes through `attach` and `detach`, which keep the indexes and the totals of the
 //! folders above in step.
 
+use super::succession::Arrival;
 use super::{
     fits_at, is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent,
-    LeaderNote, Lookup, Node, NodePath, Op, Retention,
+    LeaderNote, Lookup, Node, NodePath, Op, PlacedBy, Retention,
 };
 use super::{DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT};
 use crate::codec::to_peer;
@@ -39,6 +40,9 @@ pub(super) struct TreeEditor<'d> {
     pub(super) marked_lines: BTreeSet<EntryId>,
     /// Whether the command comes from an append-only token.
     protects: bool,
+    actor: Option<u64>,
+    /// By line, the entry that this command has just replaced, until its successor arrives.
+    pub(super) replaced: BTreeMap<EntryId, EntryId>,
 }
 
 pub(super) fn refuse<T>(error: Error) -> ApplyResult<T> {
@@ -63,6 +67,8 @@ impl<'d> TreeEditor<'d> {
             sizes: BTreeMap::new(),
             marked_lines: BTreeSet::new(),
             protects: false,
+            actor: None,
+            replaced: BTreeMap::new(),
         })
     }
 
@@ -82,12 +88,13 @@ impl<'d> TreeEditor<'d> {
                         trail.node.name
                     )));
                 }
+                let arrival = Arrival::of_move(&trail, line);
                 self.note_move(&trail, line)?;
                 self.unmark_if_hidden(&trail, folder)?;
                 let mut entry = self.detach(trail)?.entry;
                 (entry.name, entry.line) = (name, line);
                 self.carry_rights(&mut entry, folder)?;
-                self.attach(Node { folder, key, entry }, false)
+                self.arrive(Node { folder, key, entry }, false, arrival)
             }
             Op::Remove { what, replaced } => self.remove(self.seen(what)?, replaced),
             Op::Discard(what) => {
@@ -134,6 +141,10 @@ impl<'d> TreeEditor<'d> {
                 self.protects = true;
                 Ok(())
             }
+            Op::Actor(actor) => {
+                self.actor = Some(actor);
+                Ok(())
+            }
             Op::Spend(link, bytes) => self.spend(link, bytes),
             Op::ForgetMove { index, id } => Ok(self.draft.replace(rows::moved(index, id), None)?),
             Op::NoteMove(id, former) => Ok(self.note_former(id, &former)?),
@@ -158,6 +169,9 @@ impl<'d> TreeEditor<'d> {
         origin.at = at;
         if self.unmark(&trail.node)? && replaced {
             self.marked_lines.insert(trail.node.line);
+        }
+        if replaced && trail.area() == ROOT {
+            self.replaced.insert(trail.node.line, trail.node.id);
         }
         let stay = if trail.area() == ROOT {
             Retention::of(&trail, self.protects)
@@ -298,7 +312,11 @@ impl<'d> TreeEditor<'d> {
         Ok(self.rewrite(&old, &trail.node)?)
     }
 
-    pub(super) fn attach(&mut self, mut node: Node, rebuilds: bool) -> ApplyResult<()> {
+    pub(super) fn attach(&mut self, node: Node, rebuilds: bool) -> ApplyResult<()> {
+        self.arrive(node, rebuilds, Arrival::Joins)
+    }
+
+    fn arrive(&mut self, mut node: Node, rebuilds: bool, arrival: Arrival) -> ApplyResult<()> {
         let is_open = |to: &NodePath| {
             let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
             to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)
@@ -321,6 +339,8 @@ impl<'d> TreeEditor<'d> {
             node.entry.terms.retention = Retention::default();
             node.entry.terms.remnant = None;
         }
+        let actor = self.actor.filter(|_| node.body == EntryKind::File && !rebuilds);
+        node.entry.terms.placed = actor.zip(self.at).map(|(actor, at)| PlacedBy { actor, at });
         let is_dated = self.has_claims && node.folder == REMOVED;
         node.entry.terms.removed_in = self.draft.batch.applied.filter(|_| is_dated).unwrap_or_default().index;
         if let (EntryKind::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
@@ -343,7 +363,7 @@ impl<'d> TreeEditor<'d> {
         if self.has_claims && trail.area() == ROOT {
             self.restrict(&mut trail)?;
             self.check_copies(&trail)?;
-            self.relink(&trail.node)?;
+            self.relink(&trail, arrival)?;
             self.inherit_mark(&trail.node)?;
         }
         self.count(&mut trail, true, rebuilds)?;

@@ -152,6 +152,8 @@ pub enum Op {
     },
     /// Records a place that a restored entry has had.
     NoteMove(EntryId, Box<FormerPlace>),
+    /// Names the [actor](super::PlacedBy::actor) of the rest of this command. Needs [`version::SUCCESSION`].
+    Actor(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,6 +238,7 @@ impl Op {
             | Op::Review
             | Op::Note { .. }
             | Op::Protect
+            | Op::Actor(_)
             | Op::Spend(..)
             | Op::ForgetMove { .. }
             | Op::End(..)
@@ -268,6 +271,7 @@ impl Op {
             | Op::NoteMove(..)
             | Op::Set(_, EntrySetting::Remnant(_) | EntrySetting::Dormant(_) | EntrySetting::Emptied(_))
             | Op::Note { note: LeaderNote::Check | LeaderNote::Paths, .. } => version::CLAIM_CHECKS,
+            Op::Actor(_) => version::SUCCESSION,
             _ => version::FILES,
         }
     }

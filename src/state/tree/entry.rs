@@ -4,7 +4,7 @@
 //! to the end. Times are nanoseconds since 1970, by the proposer's clock.
 
 use super::{Claim, DormantSettings, EntryId, LinkTerms, Remnant, Retention, FIRST_ID};
-use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_7, FORMAT_9};
+use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_14, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
@@ -100,6 +100,17 @@ pub struct EntryTerms {
     pub remnant: Option<Box<Remnant>>,
     #[serde(skip)]
     pub dormant: Option<Box<DormantSettings>>,
+    /// Only files have it, from cluster version 15 on. Exports leave it out, since it matters for minutes.
+    #[serde(skip)]
+    pub placed: Option<PlacedBy>,
+}
+
+/// Who last wrote, moved or removed a file, and when.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacedBy {
+    /// Stands for a user or token, and is only compared.
+    pub actor: u64,
+    pub at: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -303,7 +314,11 @@ impl Entry {
             link,
             remnant,
             dormant,
+            placed,
         } = &self.terms;
+        if placed.is_some() {
+            return record::encode(FORMAT_14, &(self, &self.terms, remnant, dormant, placed));
+        }
         if remnant.is_some() || dormant.is_some() {
             return record::encode(FORMAT_11, &(self, &self.terms, remnant, dormant));
         }
@@ -323,8 +338,11 @@ impl Entry {
                 })
             }
             Some(&FORMAT_10) => record::decode(FORMAT_10, row).map(|(entry, terms)| Entry { terms, ..entry }),
-            _ => record::decode(FORMAT_11, row).map(|(entry, terms, remnant, dormant)| Entry {
-                terms: EntryTerms { remnant, dormant, ..terms },
+            Some(&FORMAT_11) => record::decode(FORMAT_11, row).map(|(entry, terms, remnant, dormant)| {
+                Entry { terms: EntryTerms { remnant, dormant, ..terms }, ..entry }
+            }),
+            _ => record::decode(FORMAT_14, row).map(|(entry, terms, remnant, dormant, placed)| Entry {
+                terms: EntryTerms { remnant, dormant, placed, ..terms },
                 ..entry
             }),
         };

@@ -3,10 +3,11 @@
 //! These types are their own encoding.
 
 use super::apply::{refuse, TreeEditor};
-use super::{rows, EntryId, Lookup as _, Node, LINKED, ROOT};
+use super::succession::Arrival;
+use super::{rows, EntryId, Lookup as _, Node, NodePath, Tree, LINKED};
 use crate::draft::ApplyResult;
 use crate::roster::Author;
-use pinfold_base::error::Error;
+use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,19 +27,34 @@ pub struct LinkTarget {
     pub id: EntryId,
 }
 
+impl Tree {
+    /// Whether a link that follows an entry was made under its present name.
+    pub fn is_shared_as_named(&self, node: &Node) -> Result<bool> {
+        for (key, _) in self.rows(&rows::links(node.line), b"", usize::MAX)? {
+            if self.node(rows::split_id(&key)?.0)?.is_some_and(|link| link.name == node.name) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
 impl TreeEditor<'_> {
-    /// Points the links that have lost their entry to the version that has arrived.
-    pub(super) fn relink(&mut self, arrived: &Node) -> ApplyResult<()> {
+    /// Points the links that have lost their entry to the one that has arrived, if that continues it.
+    pub(super) fn relink(&mut self, to: &NodePath, arrival: Arrival) -> ApplyResult<()> {
+        let arrived = &to.node;
         // The first version of a new file has no links.
         if arrived.line == arrived.id && arrived.version == 0 {
             return Ok(());
         }
+        let arrival = self.replaced.remove(&arrived.line).map_or(arrival, Arrival::Replaces);
         for (key, _) in self.draft.rows(&rows::links(arrived.line), b"", usize::MAX)? {
             let mut link = self.indexed(rows::split_id(&key)?.0)?.node;
-            let Some(target) = link.entry.terms.link.as_mut().and_then(|terms| terms.follows.as_mut()) else {
+            let entry = &mut *link.entry;
+            let Some(target) = entry.terms.link.as_mut().and_then(|terms| terms.follows.as_mut()) else {
                 continue;
             };
-            if self.draft.trail(target.id)?.is_none_or(|trail| trail.area() != ROOT) {
+            if self.continues(to, arrival, target.id, entry.origin.as_deref())? {
                 target.id = arrived.id;
                 self.write(&link)?;
             }

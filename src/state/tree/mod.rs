@@ -17,6 +17,7 @@
 //! | `moves` | where entries were before they were moved |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
+//! | `succession` | whether an entry continues the one that a link has lost |
 //! | `departure` | what the removal of a user does to the tree |
 //! | `expiry` | moving the dates at which added entries and links end |
 //! | `depth` | the limit on nesting |
@@ -51,6 +52,7 @@ mod readers;
 mod release;
 mod retention;
 mod rows;
+mod succession;
 #[cfg(test)]
 pub(super) mod tests;
 pub mod transfer;
@@ -66,8 +68,8 @@ pub(super) use departure::forget_user;
 pub use depth::fits_at;
 pub use dormant::DormantSettings;
 pub use entry::{
-    ContentRef, Entry, EntryKind, EntryTerms, Folder, FolderForm, RemovalOrigin, ReplicationFactors,
-    StoredCid, Viewer, MAX_SIZE,
+    ContentRef, Entry, EntryKind, EntryTerms, Folder, FolderForm, PlacedBy, RemovalOrigin,
+    ReplicationFactors, StoredCid, Viewer, MAX_SIZE,
 };
 pub(super) use expiry::{move_added_expiry, move_link_expiry};
 pub use link::{LinkTarget, LinkTerms};

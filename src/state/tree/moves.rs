@@ -211,7 +211,7 @@ impl Tree {
     }
 }
 
-fn decode(key: &[u8], row: &[u8]) -> Result<MoveRecord> {
+pub(super) fn decode(key: &[u8], row: &[u8]) -> Result<MoveRecord> {
     let (index, rest) = rows::split_id(key)?;
     Ok(MoveRecord { index, id: rows::split_id(rest)?.0, former: FormerPlace::decode(row)? })
 }

@@ -1,5 +1,7 @@
 //! Share links that follow a file, have a password or an end date, or take uploads.
 
+mod succession;
+
 use crate::support;
 
 use serde_json::json;

@@ -57,6 +57,8 @@ pub(super) struct Timeline<'f> {
     folder_remnants: Vec<EntryId>,
     /// Newer folders that count as old, because they hold older entries of which no earlier place is known.
     adopted: HashSet<EntryId>,
+    /// The lines that have begun since, with a version that was restored as a copy.
+    copied_lines: HashSet<EntryId>,
     /// Whether the rewound folder has moved to another top-level folder since.
     has_changed_top: bool,
     fates: HashMap<EntryId, PastState>,
@@ -80,7 +82,7 @@ fn former_of(node: &Node, origin: Option<&RemovalOrigin>, mask: EntryId) -> Form
 impl<'f> Timeline<'f> {
     pub(super) fn read(files: &'f Files, top: &NodePath, time: i64) -> Result<Timeline<'f>> {
         let top_then = files.ancestors_at(top.node.id, time)?.pop().map(|folder| folder.id);
-        let (past, remnants, folder_remnants, adopted, lost) = Default::default();
+        let (past, remnants, folder_remnants, adopted, copied_lines, lost) = Default::default();
         let spot = PastPlace {
             node: top.node.clone(),
             mask: 0,
@@ -93,12 +95,29 @@ impl<'f> Timeline<'f> {
         };
         let has_changed_top = top_then.is_some_and(|then| then != spot.top);
         let fates = HashMap::from([(top.node.id, PastState::Kept(Rc::new(spot)))]);
-        let mut timeline =
-            Timeline { files, time, past, remnants, folder_remnants, adopted, has_changed_top, fates, lost };
-        let mut copies = Vec::new();
+        let mut timeline = Timeline {
+            files,
+            time,
+            past,
+            remnants,
+            folder_remnants,
+            adopted,
+            copied_lines,
+            has_changed_top,
+            fates,
+            lost,
+        };
+        let (mut copies, mut copied) = (Vec::new(), HashSet::new());
         for moved in files.tree.moves() {
             let moved = moved?;
             let FormerPlace { copy_of, until, .. } = moved.former;
+            if copied.remove(&moved.id) {
+                timeline.copied_lines.insert(moved.former.line);
+            }
+            // The settings are recorded when the line changes.
+            if moved.former.restored > Some(time) && moved.former.settings.is_some() {
+                copied.insert(moved.id);
+            }
             copies.extend(copy_of.filter(|_| until > time).map(|original| (until, original, moved.id)));
             if moved.former.restored.unwrap_or(moved.former.until) > time {
                 let settings = moved.former.settings.clone();
@@ -108,6 +127,9 @@ impl<'f> Timeline<'f> {
                     first.settings = settings;
                 }
             }
+        }
+        for id in copied {
+            timeline.copied_lines.extend(files.tree.node(id)?.map(|copy| copy.line));
         }
         // A restore from a backup can have put older entries into newer folders.
         let places: Vec<_> =
@@ -235,7 +257,7 @@ impl<'f> Timeline<'f> {
 
     /// Whether a newer file has replaced one that existed at the time, or may have, and that is deleted for good.
     pub(super) fn has_lost_predecessor(&self, file: &Node) -> Result<bool> {
-        if file.line == file.id || is_clutter(&file.name) {
+        if file.line == file.id || self.copied_lines.contains(&file.line) || is_clutter(&file.name) {
             return Ok(false);
         }
         let versions = self.files.tree.versions(file.line)?;
