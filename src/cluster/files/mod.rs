@@ -263,8 +263,11 @@ impl Files {
 
     /// A folder and those that were above it at a time, from the inside out.
     fn ancestors_at(&self, folder: EntryId, time: i64) -> Result<Vec<Node>> {
-        let history = self.moves.get_or_init(|| self.tree.move_history()).as_ref().map_err(Error::clone)?;
-        history.ancestors_at(&self.tree, folder, time)
+        self.move_history()?.ancestors_at(&self.tree, folder, time)
+    }
+
+    fn move_history(&self) -> Result<&MoveHistory> {
+        self.moves.get_or_init(|| self.tree.move_history()).as_ref().map_err(Error::clone)
     }
 
     pub fn check_write(&self, trail: &NodePath) -> Result<()> {

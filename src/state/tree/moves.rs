@@ -120,14 +120,19 @@ impl MoveHistory {
     pub fn ancestors_at(&self, tree: &Tree, mut id: EntryId, time: i64) -> Result<Vec<Node>> {
         let mut ancestors = Vec::new();
         while let Some(node) = tree.node(id)?.filter(|_| !is_area(id) && ancestors.len() <= MAX_DEPTH) {
-            let then = self.of(tree, id)?.into_iter().find(|former| former.until >= time);
-            id = then
-                .map(|former| former.folder)
-                .or(node.origin.as_ref().map(|origin| origin.folder))
-                .unwrap_or(node.folder);
+            id = self.folder_at(tree, &node, time)?;
             ancestors.push(node);
         }
         Ok(ancestors)
+    }
+
+    /// The folder that an entry was in at a time.
+    pub fn folder_at(&self, tree: &Tree, node: &Node, time: i64) -> Result<EntryId> {
+        let then = self.of(tree, node.id)?.into_iter().find(|former| former.until >= time);
+        Ok(then
+            .map(|former| former.folder)
+            .or(node.origin.as_ref().map(|origin| origin.folder))
+            .unwrap_or(node.folder))
     }
 
     /// The places that an entry has left, oldest first.

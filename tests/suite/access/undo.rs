@@ -390,3 +390,32 @@ fn deeply_nested_folders_do_not_block_a_rewind() {
         assert_eq!(peer.names(&format!("Backups/2026/{name}")), ["photo"]);
     }
 }
+
+#[test]
+fn a_rewind_names_nothing_that_left_a_folder_while_that_was_private() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    let (ann, tim) = (member(peer, "ann"), member(peer, "tim"));
+    fill(
+        peer,
+        &["Family/taken", "ann/Trip/secret1", "ann/Trip/secret2", "ann/Trip/secret3", "ann/Trip/secret4"],
+    );
+    let before = now();
+    for (from, to) in [("secret1", "Trip/notes"), ("secret2", "kept"), ("secret3", "gone")] {
+        assert_eq!(moves(&ann, peer, &format!("ann/Trip/{from}"), &format!("ann/{to}")).0, 200);
+    }
+    for request in ["DELETE /files/ann/gone", "POST /removed/empty", "DELETE /files/ann/Trip/secret4"] {
+        ann.json(peer, request, "");
+    }
+    for (from, to) in [("ann/Trip", "Family/Trip"), ("Family/taken", "ann/taken")] {
+        assert_eq!(moves(&ann, peer, from, to).0, 200);
+    }
+    let plan = |login: &Login, folder: &str| {
+        login.json(peer, &format!("POST /rewind/{folder}?to={before}&dry-run=true"), "").to_string()
+    };
+    for folder in ["Family/Trip", "Family", ""] {
+        assert!(!plan(&tim, folder).contains("secret"), "{}", plan(&tim, folder));
+    }
+    assert!(plan(&tim, "Family").contains("Family/taken"));
+    assert_eq!(plan(&ann, "Family/Trip").matches("secret").count(), 4);
+}

@@ -8,7 +8,8 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath};
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
-    fits_at, opens_wider, EntryId, FormerPlace, Lookup as _, Node, NodePath, RemovalOrigin, REMOVED, ROOT,
+    fits_at, opens_wider, EntryId, FormerPlace, Lookup as _, Node, NodePath, RemovalOrigin, Viewer, REMOVED,
+    ROOT,
 };
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -345,11 +346,18 @@ impl<'f> Timeline<'f> {
     fn choose(
         &mut self,
         folder: &PastPlace,
-        former: FormerPlace,
+        mut former: FormerPlace,
         candidates: Vec<(NodePath, EntryId)>,
     ) -> Result<PastState> {
         let mut refusal = None;
         let is_displaced = former.until != i64::MAX;
+        if is_displaced && !self.knows_name(&former, &candidates)? {
+            // What was only renamed out of the caller's sight keeps its present name.
+            match candidates.iter().find(|(trail, _)| trail.node.folder == folder.node.id) {
+                Some((trail, _)) => former.name.clone_from(&trail.node.name),
+                None => return Ok(PastState::Elsewhere),
+            }
+        }
         let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
         for (trail, mask) in candidates.iter().filter(|(_, mask)| is_displaced || *mask == folder.mask) {
             let is_top = folder.node.id == ROOT;
@@ -394,6 +402,30 @@ impl<'f> Timeline<'f> {
             ));
         }
         Ok(PastState::Elsewhere)
+    }
+
+    /// Whether the caller can see an entry under its former name, or could when it left that place.
+    fn knows_name(&self, former: &FormerPlace, candidates: &[(NodePath, EntryId)]) -> Result<bool> {
+        let (files, principal) = (self.files, &self.files.principal);
+        // At the top level an entry's own permissions decide.
+        if former.folder == ROOT || principal.viewer == Viewer::Board {
+            return Ok(true);
+        }
+        let mut was_hidden = false;
+        for (trail, _) in candidates {
+            if trail.node.name == former.name && files.right(trail)? >= AccessLevel::Read {
+                return Ok(true);
+            }
+            // Its folder may have been opened since.
+            was_hidden |= trail.node.origin.as_ref().is_some_and(|origin| {
+                origin.folder == former.folder && !principal.sees(origin.access.as_ref())
+            });
+        }
+        let above = files.ancestors_at(former.folder, former.until)?;
+        let Some(top) = above.last().filter(|_| !was_hidden) else { return Ok(false) };
+        Ok(files.move_history()?.folder_at(&files.tree, top, former.until)? == ROOT
+            && principal.sees(top.own_access())
+            && principal.scope.is_none_or(|scope| above.iter().any(|folder| folder.id == scope.folder)))
     }
 
     /// Refuses a return that the caller may not make; otherwise whether it leaves a remnant.
