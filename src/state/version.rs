@@ -69,6 +69,8 @@ pub const TIMERS: u16 = 15;
 pub const LASTING_MARKS: u16 = 15;
 /// From this version on files know who gave them their places, and a link passes only to the successor of its file.
 pub const SUCCESSION: u16 = 15;
+/// From this version on the times and modes that an append-only token overwrites are kept for a rewind.
+pub const FORMER_ATTRIBUTES: u16 = 15;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.

@@ -98,7 +98,7 @@ impl Files {
         };
         if is_due
             && self.service.local.has_claims()
-            && (!self.tree.is_empty(REMOVED)? || self.tree.has_moves()?)
+            && (!self.tree.is_empty(REMOVED)? || self.tree.has_history()?)
         {
             let to = Some(record::encode(FORMAT, &marks.0));
             self.commit(vec![Op::Note { note: LeaderNote::Ages, from, to }]).await?;

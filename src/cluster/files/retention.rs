@@ -88,13 +88,19 @@ impl Files {
         self.ages(ages, SAFE_FOR.max(self.or_default(None)).max(self.or_default(longest))).await
     }
 
-    /// Forgets the moves that no rewind could make use of any more.
-    async fn expire_moves(&self, now: &RetentionClock, batch: &mut OpBatch) -> Result<()> {
+    /// Forgets the moves and former attributes that no rewind could make use of any more.
+    async fn expire_history(&self, now: &RetentionClock, batch: &mut OpBatch) -> Result<()> {
         let mut moves = runtime::unblocked(self.tree.moves());
         while let Some(moved) = moves.try_next().await? {
             // A remnant may stand in for an entry that is gone.
             if now.marks.age(moved.index) >= self.or_default(moved.former.keep) {
                 self.push(batch, vec![Op::ForgetMove { index: moved.index, id: moved.id }]).await?;
+            }
+        }
+        let mut attributes = runtime::unblocked(self.tree.former_attributes());
+        while let Some(record) = attributes.try_next().await? {
+            if now.marks.age(record.index) >= self.or_default(record.former.keep) {
+                self.push(batch, vec![Op::ForgetAttributes { id: record.id, index: record.index }]).await?;
             }
         }
         Ok(())
@@ -108,7 +114,7 @@ impl Files {
 
     /// Discards links that have ended, and removed things that are too old or too many.
     pub(super) async fn expire(&self, ages: &RemovalAges) -> Result<()> {
-        if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_moves()? {
+        if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_history()? {
             return Ok(());
         }
         let settings = &self.service.local.settings;
@@ -126,7 +132,7 @@ impl Files {
                 self.push(&mut batch, vec![Op::Discard(link.expected())]).await?;
             }
         }
-        self.expire_moves(&now, &mut batch).await?;
+        self.expire_history(&now, &mut batch).await?;
         let is_version = |origin: &RemovalOrigin, node: &Node| {
             origin.replaced
                 && !node.terms.retention.is_protected

@@ -147,6 +147,9 @@ impl<'d> TreeEditor<'d> {
             }
             Op::Spend(link, bytes) => self.spend(link, bytes),
             Op::ForgetMove { index, id } => Ok(self.draft.replace(rows::moved(index, id), None)?),
+            Op::ForgetAttributes { id, index } => {
+                Ok(self.draft.replace(rows::attributes_until(id, index), None)?)
+            }
             Op::NoteMove(id, former) => Ok(self.note_former(id, &former)?),
             Op::Check => Ok(rows::ask_for_check(self.draft)?),
             Op::PinOwn { id, kept_by, record } => {
@@ -268,6 +271,9 @@ impl<'d> TreeEditor<'d> {
         match (setting, &mut entry.body) {
             (EntrySetting::Modified(at) | EntrySetting::Emptied(at), _) => entry.modified = at,
             (EntrySetting::Mode(mode), _) => entry.mode = Some(mode),
+            (EntrySetting::Attributes { modified, mode }, _) => {
+                (entry.modified, entry.mode) = (modified, mode)
+            }
             (EntrySetting::Copies(copies), _) => {
                 entry.copies = copies;
                 if let Claim::Added(added) = &mut entry.terms.claim {
@@ -308,6 +314,9 @@ impl<'d> TreeEditor<'d> {
         trail.node.check().map_err(ApplyError::Answer)?;
         self.check_pins(&trail.node)?;
         self.loosened.extend(old.preview.map(|cid| (cid.0, false)));
+        if self.protects && trail.area() == ROOT {
+            self.note_attributes(&old, &trail)?;
+        }
         self.tell("changed", &trail);
         Ok(self.rewrite(&old, &trail.node)?)
     }

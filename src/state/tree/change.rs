@@ -154,6 +154,11 @@ pub enum Op {
     NoteMove(EntryId, Box<FormerPlace>),
     /// Names the [actor](super::PlacedBy::actor) of the rest of this command. Needs [`version::SUCCESSION`].
     Actor(u64),
+    /// Drops a record of [former attributes](super::FormerAttributes). Needs [`version::FORMER_ATTRIBUTES`].
+    ForgetAttributes {
+        id: EntryId,
+        index: u64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,6 +183,11 @@ pub enum EntrySetting {
     Dormant(Box<DormantSettings>),
     /// When a folder in Removed was emptied by restoring what it had.
     Emptied(i64),
+    /// Needs [`version::FORMER_ATTRIBUTES`].
+    Attributes {
+        modified: i64,
+        mode: Option<u32>,
+    },
 }
 
 /// A change that people can see.
@@ -239,6 +249,7 @@ impl Op {
             | Op::Note { .. }
             | Op::Protect
             | Op::Actor(_)
+            | Op::ForgetAttributes { .. }
             | Op::Spend(..)
             | Op::ForgetMove { .. }
             | Op::End(..)
@@ -272,6 +283,9 @@ impl Op {
             | Op::Set(_, EntrySetting::Remnant(_) | EntrySetting::Dormant(_) | EntrySetting::Emptied(_))
             | Op::Note { note: LeaderNote::Check | LeaderNote::Paths, .. } => version::CLAIM_CHECKS,
             Op::Actor(_) => version::SUCCESSION,
+            Op::ForgetAttributes { .. } | Op::Set(_, EntrySetting::Attributes { .. }) => {
+                version::FORMER_ATTRIBUTES
+            }
             _ => version::FILES,
         }
     }

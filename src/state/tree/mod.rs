@@ -15,6 +15,7 @@
 //! | `readers` | who may read it there |
 //! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |
+//! | `attributes` | the times and modes that an append-only token has overwritten |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
 //! | `succession` | whether an entry continues the one that a link has lost |
@@ -32,6 +33,7 @@
 //! It must never: normalise a name while applying, or leave an entry without a pin for its content, unless it was unpinned.
 
 mod apply;
+mod attributes;
 mod audit;
 mod bundle;
 mod change;
@@ -57,6 +59,7 @@ mod succession;
 pub(super) mod tests;
 pub mod transfer;
 
+pub use attributes::{AttributeRecord, FormerAttributes};
 pub use audit::TreeAudit;
 pub use bundle::{split_folders, unsettled, Bundle};
 pub use change::{EntrySetting, ExpectedEntry, FileEvent, Op, OpBatch, TreeChange};

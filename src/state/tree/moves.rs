@@ -191,8 +191,9 @@ impl Tree {
             .transpose()
     }
 
-    pub fn has_moves(&self) -> Result<bool> {
-        Ok(!self.rows(rows::MOVED, b"", 1)?.is_empty())
+    /// Whether any move or former attribute is recorded.
+    pub fn has_history(&self) -> Result<bool> {
+        Ok(!self.rows(rows::MOVED, b"", 1)?.is_empty() || !self.rows(rows::ATTRIBUTES, b"", 1)?.is_empty())
     }
 
     /// The recorded moves in the order of the log. Blocks, and ends after an error.

@@ -12,6 +12,7 @@
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
 //! | `t/l`, line, id | nothing: this link follows a version of that file |
 //! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) place of an entry that was moved |
+//! | `t/o`, id, log index | the [`FormerAttributes`](super::FormerAttributes) of an entry |
 //! | `t/n`, number | a [`LeaderNote`] |
 
 use super::{EntryId, Node, REMOVED};
@@ -32,6 +33,7 @@ pub(super) const KEEPER: &[u8] = b"t/k";
 pub(super) const SPLIT: &[u8] = b"t/s";
 pub(super) const LINK: &[u8] = b"t/l";
 pub(super) const MOVED: &[u8] = b"t/m";
+pub(super) const ATTRIBUTES: &[u8] = b"t/o";
 
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 
@@ -123,6 +125,14 @@ pub(super) fn links(line: EntryId) -> Vec<u8> {
 
 pub(super) fn moved(index: u64, id: EntryId) -> Vec<u8> {
     [MOVED, &index.to_be_bytes(), &id.to_be_bytes()].concat()
+}
+
+pub(super) fn attributes(id: EntryId) -> Vec<u8> {
+    [ATTRIBUTES, &id.to_be_bytes()].concat()
+}
+
+pub(super) fn attributes_until(id: EntryId, index: u64) -> Vec<u8> {
+    [&attributes(id)[..], &index.to_be_bytes()].concat()
 }
 
 /// The id at the start of a key or value, and the rest.

@@ -419,3 +419,30 @@ fn a_rewind_names_nothing_that_left_a_folder_while_that_was_private() {
     assert!(plan(&tim, "Family").contains("Family/taken"));
     assert_eq!(plan(&ann, "Family/Trip").matches("secret").count(), 4);
 }
+
+#[test]
+fn a_rewind_undoes_the_times_and_modes_of_an_append_only_token() {
+    let mut cluster = opened();
+    let peer = &mut cluster.peers[0];
+    let laptop = Login::named(peer, &["laptop", "--folder", "Backups", "--append-only"]);
+    fill(peer, &["Backups/deleted", "Backups/kept", "Backups/resent"]);
+    let manifest = |peer: &Peer| peer.lines("/manifest/Backups").split_off(1);
+    support::files::becomes(3, || manifest(peer).len());
+    let (intact, before) = (manifest(peer), now());
+
+    assert_eq!(laptop.dav(peer, "PUT Backups/resent", &[("X-OC-Mtime", "1")], "Backups/resent").status, 204);
+    for value in [1, 0] {
+        let mut entries = intact[..2].to_vec();
+        for entry in &mut entries {
+            (entry["mode"], entry["modified"]) = (value.into(), value.into());
+        }
+        laptop.json(peer, "PATCH /manifest/Backups", &json!(entries).to_string());
+    }
+    laptop.json(peer, "DELETE /files/Backups/deleted", "");
+    peer.kill();
+    peer.start(&["daemon"]);
+
+    let rewind = || peer.json("POST", &format!("/rewind/Backups?to={before}"))["restored"].take();
+    assert_eq!([rewind(), rewind()], [3, 0]);
+    support::files::becomes(intact, || manifest(peer));
+}

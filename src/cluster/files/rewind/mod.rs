@@ -51,7 +51,10 @@ impl Files {
         }
         let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(PlannedStep::shown).collect();
         Ok(RewindReport {
-            restored: steps.iter().map(|step| u64::from(step.returning.is_some())).sum(),
+            restored: steps
+                .iter()
+                .map(|step| u64::from(step.returning.is_some() || step.resets_attributes))
+                .sum(),
             removed: steps.iter().map(|step| step.removed_files).sum(),
             unlisted: (listed.len().saturating_sub(MAX_LISTED) + skipped.len().saturating_sub(MAX_LISTED))
                 as u64,

@@ -25,6 +25,8 @@ pub(super) struct PlannedStep {
     pub(super) removed_files: u64,
     /// It only frees a name, for an entry that has its own turn.
     is_interim: bool,
+    /// It only brings back a time and mode.
+    pub(super) resets_attributes: bool,
     /// The top-level folder that it changes, and by how many bytes that grows.
     growth: (EntryId, i128),
     /// The step that brings back the folder around it.
@@ -42,6 +44,7 @@ impl PlannedStep {
     pub(super) fn shown(&self) -> Option<RewindStep> {
         let from = self.returning.as_ref().and_then(|returning| returning.from.clone());
         let action = match (&self.returning, &from) {
+            (None, _) if self.resets_attributes => "restore",
             (None, _) => "remove",
             (Some(_), None) => "restore",
             (Some(_), Some(_)) => "move",
@@ -102,6 +105,7 @@ pub(super) fn plan(files: &Files, top: NodePath, time: i64) -> Result<RewindPlan
         is_surplus: false,
         after: None,
     }];
+    planner.reset_attributes(&top.node, &open[0])?;
     while let Some(folder) = open.pop() {
         planner.visit(&folder, &mut open)?;
     }
@@ -260,6 +264,7 @@ impl RewindPlanner<'_> {
                     if wanted.get(&node.key).is_some_and(is_same) {
                         wanted.remove(&node.key);
                     }
+                    self.reset_attributes(&node, &inside)?;
                     open.extend(node.is_folder().then_some(inside));
                     blockers.extend(is_blocking.then_some((node.key, None)));
                 }
@@ -279,8 +284,20 @@ impl RewindPlanner<'_> {
             if matches!(blocker, Some(None)) {
                 name = name.or_numbered(spot.node.is_folder(), is_free)?;
             }
-            self.bring_back(&spot, name, blocker.flatten().unwrap_or_default(), folder, open);
+            self.bring_back(&spot, name, blocker.flatten().unwrap_or_default(), folder, open)?;
         }
+        Ok(())
+    }
+
+    /// Adds the step that gives an entry which stays its time and mode back, if it needs one.
+    fn reset_attributes(&mut self, node: &Node, inside: &PendingFolder) -> Result<()> {
+        self.steps.extend(self.timeline.old_attributes(node, inside.mask)?.map(|op| PlannedStep {
+            ops: vec![op],
+            path: inside.path.clone(),
+            resets_attributes: true,
+            after: inside.after,
+            ..PlannedStep::default()
+        }));
         Ok(())
     }
 
@@ -315,8 +332,8 @@ impl RewindPlanner<'_> {
         replacing: PlannedStep,
         folder: &PendingFolder,
         open: &mut Vec<PendingFolder>,
-    ) {
-        let (node, Some(trip)) = (&spot.node, &spot.return_trip) else { return };
+    ) -> Result<()> {
+        let (node, Some(trip)) = (&spot.node, &spot.return_trip) else { return Ok(()) };
         let path = joined(&folder.path, &name.text);
         let version = node.version.wrapping_add(u64::from(self.parked.remove(&node.id).is_some()));
         let mut ops = replacing.ops;
@@ -326,6 +343,7 @@ impl RewindPlanner<'_> {
             name,
         ));
         ops.extend(trip.former.settings.iter().flat_map(|then| resetting(node, then, folder.id == ROOT)));
+        ops.extend(self.timeline.old_attributes(node, spot.mask)?);
         let charged =
             node.terms.retention.charge.filter(|(top, _)| *top == spot.top).map_or(0, |(_, bytes)| bytes);
         let is_there = trip.from.as_ref().is_some_and(|(_, top)| *top == spot.top);
@@ -351,6 +369,7 @@ impl RewindPlanner<'_> {
             after: folder.after,
             ..PlannedStep::default()
         });
+        Ok(())
     }
 
     /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on those.

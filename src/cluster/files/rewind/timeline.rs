@@ -8,8 +8,8 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath};
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
-    fits_at, opens_wider, EntryId, FormerPlace, Lookup as _, Node, NodePath, RemovalOrigin, Viewer, REMOVED,
-    ROOT,
+    fits_at, opens_wider, EntryId, EntrySetting, FormerPlace, Lookup as _, Node, NodePath, Op, RemovalOrigin,
+    Viewer, REMOVED, ROOT,
 };
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -250,6 +250,15 @@ impl<'f> Timeline<'f> {
 
     pub(super) fn has_moved(&self, id: EntryId) -> bool {
         self.past.contains_key(&id)
+    }
+
+    /// What gives an entry, or its copy with this mask, the time and mode that an append-only token has overwritten since.
+    pub(super) fn old_attributes(&self, node: &Node, mask: EntryId) -> Result<Option<Op>> {
+        let then = self.files.tree.attributes_at(node.id ^ mask, self.time)?;
+        let then = then.filter(|then| (then.modified, then.mode) != (node.modified, node.mode));
+        Ok(then.map(|then| {
+            Op::Set(node.id, EntrySetting::Attributes { modified: then.modified, mode: then.mode })
+        }))
     }
 
     pub(super) fn is_newer(&self, node: &Node) -> bool {
