@@ -3,6 +3,8 @@
 //!
 //! Every content has a size of its own, by which listings identify it.
 
+mod leaks;
+
 use super::{try_seeds, Failure};
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::dice::Dice;
@@ -12,7 +14,7 @@ use pinfold_base::input::percent;
 use serde_json::{json, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-const STEPS: usize = 30;
+const STEPS: usize = 45;
 const PEOPLE: [&str; 5] = ["ann", "tim", "laptop", "boss", "gus"];
 const LAPTOP: usize = 2;
 const BOSS: usize = 3;
@@ -46,6 +48,10 @@ enum Kind {
     Restore,
     Rewind,
     Empty,
+    Share,
+    Save,
+    RestoreVersion,
+    Pin,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -60,8 +66,30 @@ struct Step {
 fn draw(dice: &mut Dice) -> Vec<Step> {
     use Kind::*;
     let kinds = [
-        Write, Overwrite, MakeFolder, Move, Move, Move, Move, MoveOver, Rename, Copy, Remove, Remove, Remove,
-        Restore, Restore, Rewind, Empty,
+        Write,
+        Overwrite,
+        MakeFolder,
+        Move,
+        Move,
+        Move,
+        Move,
+        MoveOver,
+        Rename,
+        Copy,
+        Remove,
+        Remove,
+        Remove,
+        Restore,
+        Restore,
+        Rewind,
+        Empty,
+        Share,
+        Share,
+        Save,
+        Save,
+        Save,
+        RestoreVersion,
+        Pin,
     ];
     let mut who = 0;
     let mut step = || {
@@ -98,6 +126,7 @@ struct Household {
     times: Vec<Timestamp>,
     last_path: String,
     commands: Vec<String>,
+    exposure: leaks::Exposure,
 }
 
 impl Household {
@@ -137,12 +166,22 @@ impl Household {
                     .expect("a token"),
             )
         };
-        let (written, protected, examined, times, last_path, commands) = Default::default();
+        let (written, protected, examined, times, last_path, commands, exposure) = Default::default();
         let (logins, allowed) = (PEOPLE.map(login).into(), vec![BTreeSet::new(); PEOPLE.len()]);
-        let mut home =
-            Household { cluster, logins, written, allowed, protected, examined, times, last_path, commands };
+        let mut home = Household {
+            cluster,
+            logins,
+            written,
+            allowed,
+            protected,
+            examined,
+            times,
+            last_path,
+            commands,
+            exposure,
+        };
         for folder in FOLDERS {
-            for name in ["a", "b"] {
+            for name in ["a".to_owned(), leaks::name(home.written)] {
                 home.write(&board, &format!("{folder}/{name}.txt")).expect("written");
             }
         }
@@ -210,13 +249,25 @@ impl Household {
             .filter_map(|(_, content)| *content)
             .collect();
         let (path, request, body) = match step.kind {
+            Kind::Share | Kind::Save | Kind::RestoreVersion | Kind::Pin => {
+                let path = pick(0, &|_, is_folder| !is_folder)?;
+                let (content, other) = (tree[&path]?, folder(1)?);
+                self.last_path.clone_from(&path);
+                return match step.kind {
+                    Kind::Share => self.share(step.who, &path, content),
+                    Kind::Save => self.save(step, &path, content, &other),
+                    Kind::RestoreVersion => self.restore_version(step, &path, content),
+                    _ => self.pin(step, &path),
+                };
+            }
             Kind::Write | Kind::Overwrite => {
                 let path = match step.kind {
-                    Kind::Write => format!("{}/{}.txt", folder(0)?, self.written),
+                    Kind::Write => format!("{}/{}.txt", folder(0)?, leaks::name(self.written)),
                     _ => pick(0, &|_, is_folder| !is_folder)?,
                 };
                 let content = self.write(&login, &path)?;
                 self.commands.push(format!("{}: PUT {path} ({content} bytes)", PEOPLE[step.who]));
+                self.exposure.note_write(&path, tree.get(&path).copied().flatten(), content);
                 self.last_path = path;
                 return Some([content].into());
             }
@@ -277,10 +328,20 @@ impl Household {
                 (any.clone(), request, String::new())
             }
         };
-        let (status, answer) = login.ask(self.peer(), &request, &body);
-        self.commands.push(format!("{}: {request} {body} -> {status} {}", PEOPLE[step.who], answer.trim()));
+        let answer = self.ask(step.who, &request, &body);
+        if let Some(content) = tree[&any].filter(|_| answer.is_some() && step.kind == Kind::MoveOver) {
+            self.exposure.note_write(&path, tree[&path], content);
+        }
         self.last_path = path;
-        (status < 300).then_some(plain)
+        answer.map(|_| plain)
+    }
+
+    /// The answer to a request, unless that was refused.
+    fn ask(&mut self, who: usize, request: &str, body: &str) -> Option<Value> {
+        let (status, answer) = self.logins[who].ask(self.peer(), request, body);
+        self.commands.push(format!("{}: {request} {body} -> {status} {}", PEOPLE[who], answer.trim()));
+        self.exposure.answers[who].push_str(&answer);
+        (status < 300).then(|| serde_json::from_str(&answer).unwrap_or_default())
     }
 
     /// Fails if somebody can read something new that was not put before them in plain view.
@@ -289,6 +350,7 @@ impl Household {
             let tree = self.tree(login);
             self.allowed[who].extend(tree.values().flatten().filter(|content| plain.contains(content)));
             let removed = self.removed(login, ".txt");
+            self.check_names(who, &tree, &removed)?;
             let removed =
                 removed.iter().filter(|item| item["kind"] == "file").filter_map(|item| item["size"].as_u64());
             let mut listed: Vec<Content> = tree.values().flatten().copied().chain(removed).collect();
@@ -315,7 +377,8 @@ impl Household {
             }
         }
         self.times.push(Timestamp::now());
-        Ok(())
+        self.check_links()?;
+        self.check_marks()
     }
 
     /// The token deletes every file. The admin restores whatever would still be in Removed in a year, and must then have all
