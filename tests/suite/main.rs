@@ -10,6 +10,7 @@ mod support;
 mod access {
     mod links;
     mod model;
+    mod revoking;
     mod roles;
     mod tokens;
     mod undo;

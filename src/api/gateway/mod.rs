@@ -25,6 +25,7 @@ use super::{precise_status, Backend};
 use crate::http::access::AccessFile;
 use crate::http::access_control::{principal, AccessControl, RouteAccess};
 use crate::http::auth::{AuthError, Caller};
+use crate::http::recheck::while_allowed;
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
 use answer::{moved, GatewayRequest};
@@ -248,8 +249,10 @@ impl Gateway {
             head: request.method() == Method::HEAD,
             origin,
         };
-        let answer = self.content(&self.cluster.files().view(principal(request.extensions())), &asked).await;
-        let mut response = answer.unwrap_or_else(GatewayError::response);
+        let (files, root) =
+            (self.cluster.files().view(principal(request.extensions())), asked.path.root.to_string());
+        let answer = self.content(&files, &asked).await.unwrap_or_else(GatewayError::response);
+        let mut response = while_allowed(answer, files, move |files| files.check_named(&root));
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Other letters do not survive in a header.
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {

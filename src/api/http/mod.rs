@@ -10,6 +10,7 @@
 //! | `access` | access logs in files |
 //! | `access_control` | who is let in, the same at every listener |
 //! | `auth`, `browsers`, `cors` | who may ask, under which names, and from which web pages |
+//! | `recheck` | responses that end with the right to them |
 //! | `local_user` | whether a program that connects runs as our own user |
 //! | `routes`, `middleware`, `query` | APIs whose routes are a table |
 //! | `prefix` | the path that a reverse proxy puts before ours |
@@ -33,6 +34,7 @@ mod message;
 pub mod middleware;
 pub mod prefix;
 pub mod query;
+pub mod recheck;
 pub mod routes;
 pub mod server;
 pub mod stream;

@@ -38,6 +38,7 @@ mod pins;
 mod put;
 mod repo;
 mod responses;
+mod transfers;
 
 use super::query::{decode, Query};
 use super::Backend;
@@ -385,7 +386,9 @@ impl Service for Proxy {
         }
         let (parts, body) = request.into_parts();
         let response = match self.check_private(&parts).await {
-            Ok(()) => Box::pin(self.answer(Request::from_parts(parts, body))).await,
+            Ok(()) => {
+                self.answer_revocably(parts, body).await.unwrap_or_else(|error| responses::refuse(&error))
+            }
             Err(error) => responses::refuse_with(StatusCode::FORBIDDEN, error.message()),
         };
         Caller::bind(caller, response)

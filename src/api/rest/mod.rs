@@ -27,6 +27,7 @@ mod public;
 mod reach;
 mod removed;
 mod repair;
+mod revocation;
 mod routes;
 mod session;
 mod shared;
@@ -187,13 +188,13 @@ impl RoutedApi for Rest {
             self.cluster.local().consensus().read_index().await?;
         }
         if TREE_ROUTES.contains(&call.word(0)) {
-            let answer = (route.answer)(self, call).await;
+            let answer = self.answer_revocably(route, call).await;
             return answer.or_else(|error| Ok(self.failed(super::precise_status(error.kind()), &error)));
         }
         let files = self.files(&call);
         call.words().try_for_each(|word| files.check_named(word))?;
         let is_account = ["users", "tokens"].contains(&call.word(0));
-        match (route.answer)(self, call).await {
+        match self.answer_revocably(route, call).await {
             Err(error) if is_account && error.kind() == Kind::Conflict => {
                 Ok(self.failed(StatusCode::CONFLICT, &error))
             }

@@ -23,6 +23,7 @@
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `actions` | what a caller may do with an entry |
 //! | `pin_view`, `reading` | the pin list and the blocks, as far as a caller may have them |
+//! | `read_grant` | whether a running download may go on |
 //! | `scope` | what a token for one folder sees |
 //! | `public` | marks for the public network |
 //! | `copies` | how many copies files have |
@@ -62,6 +63,7 @@ mod pinning;
 mod place;
 mod public;
 mod quota;
+mod read_grant;
 mod reading;
 mod removed;
 mod renewal;
@@ -89,6 +91,7 @@ pub use pin_view::PinView;
 pub(super) use pinning::unmarked;
 pub use place::{OnConflict, PlacedEntry, WriteTarget};
 pub(super) use quota::QuotaBudget;
+pub use read_grant::ReadGrant;
 pub use removed::RemovedItem;
 pub(super) use subtree::Subtree;
 pub use write::Checksums;

@@ -1,0 +1,45 @@
+//! The commands that carry content, and so may run for long.
+
+use super::{Proxy, ProxyBackend};
+use crate::http::access_control::principal;
+use crate::http::recheck::while_allowed;
+use crate::http::{long_query, Body, Request, Response};
+use crate::query::{decode, Query};
+use hyper::http::request::Parts;
+use pinfold_base::error::Result;
+use pinfold_base::input::path::TreePath;
+
+const DOWNLOADS: [&str; 9] =
+    ["cat", "get", "ls", "refs", "block/get", "dag/get", "dag/export", "files/read", "files/ls"];
+
+/// Whether a path names one of these commands, with or without an argument after it.
+fn is_one_of(commands: &[&str], path: &str) -> bool {
+    let mut rests =
+        commands.iter().filter_map(|command| path.strip_prefix("/api/v0/")?.strip_prefix(command));
+    rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Proxy {
+    /// Answers a request. A download ends when its caller may no longer read it.
+    pub(super) async fn answer_revocably(&self, parts: Parts, body: Body) -> Result<Response> {
+        let path = decode(parts.uri.path(), false).unwrap_or_default();
+        if !is_one_of(&DOWNLOADS, &path) {
+            return Ok(Box::pin(self.answer(Request::from_parts(parts, body))).await);
+        }
+        let files = self.cluster.files().view(principal(&parts.extensions));
+        let query = Query::parse(&long_query::query(&parts)).ok();
+        let mut named: Vec<String> =
+            query.iter().flat_map(|query| query.all("arg")).map(str::to_owned).collect();
+        let is_in_tree = is_one_of(&["files"], &path) && matches!(self.origin, ProxyBackend::Embedded(_));
+        let grant = match named.first().filter(|_| is_in_tree).map(|text| TreePath::parse(text)) {
+            Some(Ok(file)) => Some(files.read_grant(&file, false).await?),
+            _ => None,
+        };
+        named.push(path);
+        let response = Box::pin(self.answer(Request::from_parts(parts, body))).await;
+        Ok(while_allowed(response, files, move |files| match &grant {
+            Some(grant) => grant.check(),
+            None => named.iter().try_for_each(|text| files.check_named(text)),
+        }))
+    }
+}

@@ -1,0 +1,40 @@
+//! Which right each download of this API depends on.
+
+use super::shared::over;
+use super::{Rest, RestCall};
+use crate::http::recheck::while_allowed;
+use crate::http::routes::Route;
+use crate::http::Response;
+use pinfold_base::error::Result;
+
+impl Rest {
+    /// Answers a call. A download ends when its link is revoked, or its caller may no longer read it.
+    pub(super) async fn answer_revocably(&self, route: &Route<Rest>, call: RestCall) -> Result<Response> {
+        let files = self.files(&call);
+        match (route.method, call.word(0)) {
+            ("GET", "shared") => {
+                let (service, word) = (self.cluster.files().clone(), call.word(1).to_owned());
+                Ok(while_allowed((route.answer)(self, call).await?, files, move |_| {
+                    let link = service.link_id(&word)?.ok_or_else(over)?;
+                    service.visit(link)?.map(drop).ok_or_else(over)
+                }))
+            }
+            ("GET", "ipfs") => {
+                let root = call.word(1).to_owned();
+                Ok(while_allowed((route.answer)(self, call).await?, files, move |files| {
+                    files.check_named(&root)
+                }))
+            }
+            ("GET" | "PROPFIND", "files" | "dav" | "manifest") => {
+                // Each route refuses a bad path in its own words.
+                let Ok(path) = call.tree_path() else { return (route.answer)(self, call).await };
+                let is_recursive = matches!(call.query.get("format"), Some("tar" | "zip"))
+                    || call.query.get("search").is_some()
+                    || route.method == "PROPFIND" && !matches!(call.header("depth"), Some("0" | "1"));
+                let grant = files.read_grant(&path, is_recursive).await?;
+                Ok(while_allowed((route.answer)(self, call).await?, files, move |_| grant.check()))
+            }
+            _ => (route.answer)(self, call).await,
+        }
+    }
+}

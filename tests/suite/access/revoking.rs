@@ -1,0 +1,83 @@
+//! Revoking a link or the access to a folder ends the transfers that are running.
+
+use crate::support::cluster::Cluster;
+use crate::support::logins::{opened, Login};
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+
+/// More than the sockets of a connection hold.
+const SIZE: usize = 16 << 20;
+
+/// A board with `Club/film`, and that file's CID.
+fn with_film() -> (Cluster, String) {
+    let cluster = opened();
+    cluster.peers[0].does(&["mkdir", "Club"]);
+    let cid = cluster.peers[0].put("Club/film", vec![7; SIZE]);
+    (cluster, cid)
+}
+
+fn status(stream: &mut TcpStream) -> String {
+    let mut line = [0; 12];
+    stream.read_exact(&mut line).expect("a status");
+    String::from_utf8_lossy(&line[9..]).into_owned()
+}
+
+fn paused(login: &Login, at: SocketAddr, request: &str) -> TcpStream {
+    let mut stream = login.begin(at, request, 0);
+    assert_eq!(status(&mut stream), "200", "{request}");
+    stream
+}
+
+fn arrives(mut stream: TcpStream) -> bool {
+    std::io::copy(&mut stream, &mut std::io::sink()).expect("an end") >= SIZE as u64
+}
+
+#[test]
+fn downloads_end_with_their_link() {
+    let (cluster, cid) = with_film();
+    let peer = &cluster.peers[0];
+    let downloads = [
+        (&["Club"][..], "?format=zip"),
+        (&["--follow", "Club"], "?format=tar"),
+        (&["Club/film"], ""),
+        (&[&cid], ""),
+    ];
+    let arrived = downloads.map(|(what, query)| {
+        let link = peer.report(&[&["share"], what].concat()).1;
+        let [id, path] = ["id", "path"].map(|field| link[field].as_str().expect(field));
+        let download = paused(&Login::remote(), peer.rest(), &format!("GET {path}{query}"));
+        peer.does(&["share", "rm", id]);
+        arrives(download)
+    });
+    assert_eq!(arrived, [false; 4]);
+}
+
+#[test]
+fn transfers_end_with_the_access_to_their_folder() {
+    let (cluster, cid) = with_film();
+    let peer = &cluster.peers[0];
+    let (ann, tim) = (peer.add_user("ann", &["--role", "guest"]), peer.add_user("tim", &[]));
+    let mut upload = tim.begin(peer.rest(), "PUT /dav/Club/late", SIZE + 1);
+    upload.write_all(&vec![8; SIZE]).expect("sent");
+    let downloads = [
+        (peer.rest(), "GET /files/Club?format=zip"),
+        (peer.rest(), "GET /files?format=tar"),
+        (peer.rest(), "GET /dav/Club/film"),
+        (peer.rest(), "GET /ipfs/CID"),
+        (peer.gateway(), "GET /ipfs/CID"),
+        (peer.proxy(), "POST /api/v0/cat?arg=CID"),
+        (peer.proxy(), "POST /api/v0/files/read?arg=/Club/film"),
+    ]
+    .map(|(at, request)| paused(&tim, at, &request.replace("CID", &cid)));
+    let allowed = paused(&ann, peer.rest(), "GET /files/Club/film");
+
+    peer.does(&["access", "Club", "--read", "ann"]);
+    assert_eq!(downloads.map(arrives), [false; 7]);
+    upload.write_all(&[8]).expect("sent");
+    assert!(status(&mut upload).starts_with('4'));
+    assert_eq!(peer.names("Club"), ["film"]);
+
+    peer.put("Club/film", "another version");
+    peer.does(&["mv", "Club", "Society"]);
+    assert!(arrives(allowed));
+}
