@@ -4,6 +4,7 @@ use super::path::dns_label;
 use cid::Cid;
 use hyper::header::{HeaderMap, HOST};
 use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::public::names::is_domain;
 
 /// Longest part of a host name, bytes.
 const MAX_LABEL: usize = 63;
@@ -25,6 +26,12 @@ pub(super) fn of(headers: &HeaderMap) -> Option<(&str, &str)> {
     let host = headers.get("x-forwarded-host").or_else(|| headers.get(HOST))?.to_str().ok()?;
     let bare = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|b| b.is_ascii_digit()));
     Some((host, bare.map_or(host, |(bare, _)| bare)))
+}
+
+/// The host, if it is a name that can have a DNSLink.
+pub(super) fn domain(headers: &HeaderMap) -> Option<String> {
+    let name = of(headers)?.1.trim_end_matches('.').to_ascii_lowercase();
+    (is_domain(&name) && !name.ends_with(".local")).then_some(name)
 }
 
 /// What the host says about the content. `names` are those below which contents have origins.

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `host`, `path` | which content is meant, and where its path leads |
 //! | `answer` | files, folders, blocks, and the headers by which copies are kept |
-//! | `names` | IPNS and DNSLink |
+//! | `names`, `sites` | IPNS and DNSLink; which hosts are websites |
 //! | `page` | folders as pages |
 //! | `redirects` | `_redirects` of a site |
 //!
@@ -19,6 +19,7 @@ mod names;
 mod page;
 mod path;
 mod redirects;
+mod sites;
 
 use super::query::{decode, Query};
 use super::{precise_status, Backend};
@@ -66,6 +67,7 @@ struct Gateway {
 
     access_control: AccessControl,
     hosts: Vec<String>,
+    sites: sites::KnownSites,
     fetch: bool,
     limit: Duration,
 }
@@ -138,6 +140,7 @@ pub(super) async fn start(
 
         access_control,
         hosts: config.subdomain_hosts.clone(),
+        sites: Default::default(),
         fetch: !config.no_fetch,
         limit: config.retrieval_timeout,
     };
@@ -176,6 +179,14 @@ impl Gateway {
             return Ok(moved(StatusCode::TEMPORARY_REDIRECT, &with_query(&clean)));
         }
         let place = host::place(request.headers(), &self.hosts);
+        let names_content = matches!(path.split('/').nth(1), Some("ipfs" | "ipns"));
+        if let Some(domain) =
+            host::domain(request.headers()).filter(|_| names_content && place == HostName::Plain)
+        {
+            if Box::pin(self.sites.is_site(&self.cluster, &domain)).await {
+                return Box::pin(self.website(request, &query)).await;
+            }
+        }
         let (content, origin) = match place {
             HostName::Content(cid, middleware) => {
                 host::fits(&cid)?;

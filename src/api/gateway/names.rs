@@ -80,11 +80,10 @@ impl Gateway {
     /// The website of a host that has a DNSLink.
     pub(super) async fn website(&self, request: &Request, query: &Query) -> Result<Response, GatewayError> {
         let not_found = || GatewayError::new(StatusCode::NOT_FOUND, "404 page not found");
-        let (host, bare) = host::of(request.headers()).ok_or_else(not_found)?;
-        let name = Some(bare.to_ascii_lowercase())
-            .filter(|name| names::is_domain(name) && !name.ends_with(".local"));
-        let name = name.ok_or_else(not_found)?;
+        let (host, _) = host::of(request.headers()).ok_or_else(not_found)?;
+        let name = host::domain(request.headers()).ok_or_else(not_found)?;
         self.cluster.network().look_up(&name, false).await.map_err(|_| not_found())?;
+        self.sites.remember(&name, true);
         let target = self.target(request, &name).await.map_err(|error| unresolved(&name, &error))?;
         Ok(self
             .changing(

@@ -245,3 +245,25 @@ fn the_gateway_serves_names_by_path_subdomain_and_host() {
         |name: &str| get(board, "127.0.0.1", &format!("/ipns/{name}/a/page")).header("Cache-Control");
     assert_eq!([cached(&key), cached("my-site.test")], [Some("public, max-age=1800".into()), None]);
 }
+
+#[test]
+fn the_domain_of_a_site_serves_only_that_site() {
+    let mut home = boards(1, &json!({}));
+    let site = home.local("site", &[("ipfs/guide", "a guide"), ("ipns", "a note")]);
+    let board = &mut home.peers[0];
+    let (root, diary) = (board.does(&["add", "-Q", &site]), board.put("diary", "dear diary"));
+    board.stop();
+    board.spawn_with(&["daemon"], |command| {
+        _ = command.env("IPFS_NS_MAP", format!("site.test:/ipfs/{root},diary.test:/ipfs/{diary}"))
+    });
+    board.wait_ready();
+    for path in [&format!("/ipfs/{diary}"), "/ipns/diary.test"] {
+        let statuses =
+            ["site.test", "Site.Test.:8080", "gateway.test"].map(|host| get(board, host, path).status);
+        assert_eq!(statuses, [404, 404, 200], "{path}");
+    }
+    assert_eq!(
+        ["/ipfs/guide", "/ipns"].map(|path| get(board, "site.test", path).text()),
+        ["a guide", "a note"]
+    );
+}

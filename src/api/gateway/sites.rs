@@ -1,0 +1,43 @@
+//! Whether a host is a website, which shows nothing but what its DNSLink names.
+
+use parking_lot::Mutex;
+use pinfold_base::error::Kind;
+use pinfold_base::runtime;
+use pinfold_cluster::Cluster;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+/// How long a result holds. Without that, a gateway under an ordinary domain would ask DNS for every request.
+const REMEMBERED: Duration = Duration::from_secs(60);
+/// Longest wait for DNS: the gateway has to work without the Internet.
+const LOOKUP: Duration = Duration::from_secs(3);
+const MAX_HOSTS: usize = 256;
+
+#[derive(Default)]
+pub(super) struct KnownSites(Mutex<HashMap<String, (bool, Instant)>>);
+
+impl KnownSites {
+    pub(super) async fn is_site(&self, cluster: &Cluster, domain: &str) -> bool {
+        let known = self.0.lock().get(domain).copied();
+        if let Some((is_site, _)) = known.filter(|(_, at)| at.elapsed() < REMEMBERED) {
+            return is_site;
+        }
+        let is_site = match runtime::timeout(LOOKUP, "DNS", cluster.network().look_up(domain, false)).await {
+            Ok(_) => true,
+            // An outage must not turn a site into a gateway for everything.
+            Err(error) => error.kind() != Kind::NotFound && known.is_some_and(|(was_site, _)| was_site),
+        };
+        self.remember(domain, is_site);
+        is_site
+    }
+
+    pub(super) fn remember(&self, domain: &str, is_site: bool) {
+        let mut hosts = self.0.lock();
+        hosts.insert(domain.to_owned(), (is_site, Instant::now()));
+        if hosts.len() > MAX_HOSTS {
+            // The oldest goes, and sites go last.
+            let least = hosts.values().min().copied();
+            hosts.retain(|_, known| Some(*known) != least);
+        }
+    }
+}
