@@ -301,7 +301,7 @@ complete -c pinfold -n "__pinfold_at ''" -a quota -d 'Shows or limits the size o
 complete -c pinfold -n "__pinfold_at ''" -a keep -d 'Shows or sets for how long what is removed from a folder can be restored'
 complete -c pinfold -n "__pinfold_at ''" -a access -d 'Shows or sets who may use a top-level folder'
 complete -c pinfold -n "__pinfold_at ''" -a login -d 'Connects this computer\'s commands to a cluster'
-complete -c pinfold -n "__pinfold_at ''" -a logout -d 'Deletes the token that `login` has stored'
+complete -c pinfold -n "__pinfold_at ''" -a logout -d 'Revokes the token that `login` has stored'
 complete -c pinfold -n "__pinfold_at ''" -a user -d 'Manages who may sign in'
 complete -c pinfold -n "__pinfold_at ''" -a token -d 'Manages tokens for programs'
 complete -c pinfold -n "__pinfold_at ''" -a audit -d 'Shows who changed users, tokens, boards, settings and sharing, or deleted for good'

@@ -281,7 +281,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.visitor(&call).await;
         POST "/session" Anyone Pinfold AllPeers "Signs in and sets a cookie; JSON with `name`, `password`, `stay`.",
             |api, call| api.sign_in(call).await;
-        DELETE "/session" Guest Pinfold AllPeers "Signs out; `everywhere=true` on all devices.",
+        DELETE "/session" Guest Pinfold AllPeers "Signs out; `everywhere=true` on all devices. A token of `pinfold login` is revoked, and its links stay.",
             |api, call| api.sign_out(&call).await;
         GET "/certificate" Anyone Pinfold Holders "The fingerprints of this `board`'s certificate, of the one for the `cluster`'s name, and of the `authority`.",
             |api, _| api.fingerprints().await;

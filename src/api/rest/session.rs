@@ -83,6 +83,9 @@ impl Rest {
     }
 
     pub(super) async fn sign_out(&self, call: &RestCall) -> Result<Response> {
+        if self.cluster.accounts().log_out(&call.principal).await? {
+            return Ok(no_content());
+        }
         let caller = call.caller.as_ref().filter(|caller| caller.is_person());
         let caller = caller.ok_or_else(|| Error::invalid("nobody is signed in"))?;
         let ended = match (switch(call, "everywhere")?, caller.session()) {

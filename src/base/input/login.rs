@@ -6,6 +6,9 @@ use crate::error::{Error, Result};
 use icu_normalizer::ComposingNormalizerBorrowed;
 use std::borrow::Cow;
 
+/// What the name of a token begins with if `pinfold login` has made it.
+pub const LOGIN_TOKEN_PREFIX: &str = "login-";
+
 /// Longest name, characters.
 pub const MAX_NAME: usize = 64;
 /// Shortest new password, characters.

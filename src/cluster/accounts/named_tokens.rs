@@ -164,6 +164,18 @@ impl AccountService {
         Ok(Some(TokenScope { folder, is_append_only: new.append_only }))
     }
 
+    /// Revokes the caller's token and keeps its links, if `pinfold login` has made it. Returns whether it has.
+    pub async fn log_out(&self, by: &Principal) -> Result<bool> {
+        let roster = self.local.accounts().roster()?;
+        let own = roster.tokens.iter().find(|(_, token)| Some(token.secret) == by.author.token);
+        let own = own.filter(|(key, _)| key.starts_with(login::LOGIN_TOKEN_PREFIX) && by.scope.is_none());
+        let Some((key, token)) = own else { return Ok(false) };
+        self.files.view(by.clone()).detach_links_from_token().await?;
+        self.secrets.change_roster(RosterChange::RemoveToken { key: key.clone() }).await?;
+        self.audit(by, &format!("revoked the token {:?} by logging out", token.name)).await;
+        Ok(true)
+    }
+
     pub async fn remove_token(&self, by: &Principal, name: &str) -> Result<()> {
         self.local.check_writable()?;
         let key = fold(name);

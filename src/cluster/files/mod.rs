@@ -19,6 +19,7 @@
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
 //! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
 //! | `link_access` | what the visitor of a link may see or upload |
+//! | `token_links` | links that outlast a logout |
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `actions` | what a caller may do with an entry |
@@ -76,6 +77,7 @@ mod scope;
 mod settings;
 mod split;
 mod subtree;
+mod token_links;
 mod unpinning;
 mod upgrade;
 mod write;

@@ -87,7 +87,7 @@ impl LocalPeer {
     }
 
     /// A state that cannot be read stops the peer, so that counts as having no zones here.
-    pub(crate) fn topology(&self) -> Topology {
+    pub fn topology(&self) -> Topology {
         Topology::read(&*self.state).unwrap_or_default()
     }
 

@@ -280,7 +280,7 @@ commands! {
         [url: String]
     }
 
-    Logout = command("logout", Programs::P, CommandSide::Client, "Deletes the token that `login` has stored") => {}
+    Logout = command("logout", Programs::P, CommandSide::Client, "Revokes the token that `login` has stored") => {}
 
     UserAdd = command("add", Programs::P, CommandSide::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)

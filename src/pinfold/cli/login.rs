@@ -11,6 +11,7 @@ use super::{questions, secrets};
 use hyper::Method;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context as _, Result};
+use pinfold_base::input::login::LOGIN_TOKEN_PREFIX;
 use pinfold_base::input::percent;
 use pinfold_base::password::MAX_PASSWORD;
 use pinfold_base::tls::{self, ServerTrust};
@@ -21,6 +22,8 @@ use std::io::{stderr, Write as _};
 const MAX_CERTIFICATE: u64 = 64 << 10;
 /// Characters of this machine's name that go into the token's.
 const MAX_HOSTNAME: usize = 24;
+/// How long the cluster may take to revoke a token.
+const LOGOUT_SECONDS: u64 = 20;
 
 pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outcome {
     let endpoint = endpoint(&args.url, globals)?;
@@ -51,7 +54,7 @@ pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outc
     };
     let previous = SavedLogin::load().ok().flatten().filter(|previous| previous.url == login.url);
     login.save().inspect_err(|_| revoke(&login))?;
-    previous.iter().for_each(revoke);
+    previous.iter().filter(|previous| !end_login(previous, trust.clone(), globals)).for_each(revoke);
     let SavedLogin { url, token_name, .. } = &login;
     writeln!(
         encoding.text_out(),
@@ -65,21 +68,34 @@ pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outc
     encoding.print_json(&json!({ "url": url, "user": user, "token_name": token_name }))
 }
 
-pub(super) fn logout(encoding: Encoding) -> Outcome {
+/// Has the cluster revoke a login's token and keep its links. Returns whether the token has ended.
+fn end_login(login: &SavedLogin, trust: ServerTrust, globals: &Globals) -> bool {
+    let Ok(endpoint) = login.endpoint() else { return false };
+    let globals = Globals { timeout: globals.timeout.or(Some(LOGOUT_SECONDS)), ..globals.clone() };
+    let client = Client::at(endpoint, trust, Some(format!("Bearer {}", login.token)), &globals);
+    match client.call(&Method::DELETE, "/session") {
+        Err(Failure::Api(error)) => error.code == 401,
+        answer => answer.is_ok(),
+    }
+}
+
+pub(super) fn logout(globals: &Globals, encoding: Encoding) -> Outcome {
     let (path, login) = (SavedLogin::path()?, SavedLogin::load().ok().flatten());
     if path.exists() {
         std::fs::remove_file(&path).context(format!("removing {}", path.display()))?;
     }
+    let is_revoked = login.as_ref().is_some_and(|login| end_login(login, login.trust(), globals));
     let name = login.map(|login| login.token_name);
     match &name {
+        Some(name) if is_revoked => writeln!(encoding.text_out(), "Logged out. The token {} is revoked.", plain(name))?,
         Some(name) => writeln!(
             encoding.text_out(),
-            "Logged out. The token {} stays valid until you revoke it on the page, under People.",
+            "Logged out, but the cluster did not confirm it. The token {} stays valid until you revoke it on the page, under People.",
             plain(name)
         )?,
         None => writeln!(encoding.text_out(), "You are not logged in.")?,
     }
-    encoding.print_json(&json!({ "token_name": name }))
+    encoding.print_json(&json!({ "token_name": name, "revoked": is_revoked }))
 }
 
 /// The page's address as people copy or type it. Without a scheme it is HTTPS.
@@ -146,5 +162,5 @@ fn token_name() -> Result<String> {
     let host = system.nodename().to_string_lossy();
     let host: String =
         host.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').take(MAX_HOSTNAME).collect();
-    Ok(format!("login-{host}-{}", data_encoding::HEXLOWER.encode(&random::bytes::<3>()?)))
+    Ok(format!("{LOGIN_TOKEN_PREFIX}{host}-{}", data_encoding::HEXLOWER.encode(&random::bytes::<3>()?)))
 }

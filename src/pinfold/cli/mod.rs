@@ -210,7 +210,7 @@ impl Invocation {
         self.program_name.client_reader(&self.globals).listens();
         match &self.command {
             Parsed::Login(args) => return login::login(args, &self.globals, encoding),
-            Parsed::Logout(_) => return login::logout(encoding),
+            Parsed::Logout(_) => return login::logout(&self.globals, encoding),
             _ => {}
         }
         if let Some(done) = backup::on_behalf(self.globals.config.as_deref(), &self.command, encoding) {

@@ -16,7 +16,10 @@ pub(super) async fn report(folder: &PeerFolder, cluster: &Cluster, by: &Principa
     let roster = local.accounts().roster()?;
     let people =
         roster.users.values().map(|user| &user.name).chain(roster.tokens.values().map(|token| &token.name));
-    let redactor = Redactor::new(people.chain([&by.author.name]), &local.consensus().members());
+    // Zones are often named after addresses.
+    let topology = local.topology();
+    let zones = topology.places.values().map(|place| &place.zone);
+    let redactor = Redactor::new(people.chain(zones).chain([&by.author.name]), &local.consensus().members());
     let workers = local.workers().statuses().into_iter().filter(|worker| worker.errors > 0).map(|worker| {
         format!(
             "{}: {} of {} rounds failed: {}\n",

@@ -33,3 +33,14 @@ fn it_has_the_checks_and_the_log_but_no_secrets_or_private_names() {
         assert!(!text.contains(private), "{private}: {text}");
     }
 }
+
+#[test]
+fn it_names_no_zone() {
+    let cluster = Cluster::of(2);
+    let peer = &cluster.peers[0];
+    for zone in ["hushlane", "hushstreet"] {
+        peer.does(&["peers", "zone", &cluster.peers[1].id(), zone]);
+    }
+    let (status, text) = Login::default().ask(peer, "GET /diagnostics", "");
+    assert!(status == 200 && !text.contains("hush"), "{text}");
+}

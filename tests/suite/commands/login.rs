@@ -1,6 +1,9 @@
 //! `pinfold login` on a laptop.
 
 use crate::support::boards::Boards;
+use crate::support::cluster::{ok, pinfold};
+use crate::support::logins::{opened, Login, PASSWORD};
+use std::fs::File;
 
 const BOARD: usize = 1;
 const LAPTOP: usize = 2;
@@ -48,4 +51,41 @@ fn after_a_login_commands_need_no_flags() {
     });
     boards.ok(LAPTOP, "pinfold logout");
     refused("pinfold ls", "connection refused");
+}
+
+#[test]
+fn a_logout_revokes_the_token_and_keeps_its_links() {
+    let mut cluster = opened();
+    let laptop = cluster.local("laptop", &[("password", PASSWORD)]);
+    let peer = &mut cluster.peers[0];
+    peer.add_user("ann", &["--role", "member"]);
+    peer.put("plan", "a plan");
+    let run = |words: &[&str]| {
+        let password = File::open(format!("{laptop}/password")).expect("a file");
+        ok(pinfold()
+            .envs([("HOME", &laptop), ("XDG_CONFIG_HOME", &laptop)])
+            .args(words)
+            .stdin(password)
+            .output()
+            .expect("it ends"))
+    };
+    let url = peer.url();
+    let log_in = || run(&["login", &url, "--user", "ann", "--password-stdin"]);
+    // The second login replaces the first.
+    let links = [(); 2].map(|()| {
+        log_in();
+        let address = run(&["--host", &url, "share", "plan"]);
+        format!("GET {}", address[address.find("/shared/").expect("a link")..].trim())
+    });
+    let statuses = || links.each_ref().map(|link| Login::remote().status(peer.rest(), link));
+    run(&["logout"]);
+    assert_eq!(peer.json("GET", "/tokens"), serde_json::json!([]));
+    assert_eq!(statuses(), [200; 2]);
+
+    log_in();
+    peer.does(&["user", "rm", "ann"]);
+    assert_eq!(statuses(), [404; 2]);
+    peer.stop();
+    assert!(run(&["logout"]).contains("did not confirm"));
+    assert!(run(&["logout"]).contains("not logged in"));
 }

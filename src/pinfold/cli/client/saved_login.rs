@@ -59,11 +59,11 @@ impl SavedLogin {
         durable::write_private(&path, format!("{:#}\n", serde_json::json!(self)).as_bytes())
     }
 
-    pub(super) fn endpoint(&self) -> Result<Endpoint> {
+    pub fn endpoint(&self) -> Result<Endpoint> {
         parse_host(&self.url, false)
     }
 
-    pub(super) fn trust(&self) -> ServerTrust {
+    pub fn trust(&self) -> ServerTrust {
         // A damaged certificate matches no server.
         let der = |text: &Option<String>| {
             text.as_ref().map(|text| BASE64.decode(text.as_bytes()).unwrap_or_default())

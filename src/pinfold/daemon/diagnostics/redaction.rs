@@ -11,8 +11,8 @@ const HIDDEN: &str = "…";
 const OPAQUE: usize = 20;
 
 pub(super) struct Redactor {
-    /// The folded words of the names of users and tokens.
-    people: HashSet<String>,
+    /// The folded words of the names of users, tokens and zones.
+    names: HashSet<String>,
     /// Names by peer id.
     boards: HashMap<String, String>,
 }
@@ -22,9 +22,9 @@ fn runs(text: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Redactor {
-    pub(super) fn new<'n>(people: impl Iterator<Item = &'n String>, members: &[Member]) -> Redactor {
+    pub(super) fn new<'n>(names: impl Iterator<Item = &'n String>, members: &[Member]) -> Redactor {
         Redactor {
-            people: people.flat_map(|name| runs(name)).map(fold).collect(),
+            names: names.flat_map(|name| runs(name)).map(fold).collect(),
             boards: members.iter().map(|member| (member.peer_id.to_string(), member.name.clone())).collect(),
         }
     }
@@ -63,7 +63,7 @@ impl Redactor {
                 .any(|section| word.starts_with(section));
         word.contains(['/', '@'])
             || is_host_or_file && !is_setting
-            || runs(word).any(|run| run.len() >= OPAQUE || self.people.contains(&fold(run)))
+            || runs(word).any(|run| run.len() >= OPAQUE || self.names.contains(&fold(run)))
     }
 }
 
