@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`error`], [`advice`] | errors with a kind and a message; the commands that messages suggest |
 //! | [`runtime`], [`worker`] | the event loop, its sockets and timers; background jobs |
+//! | [`budget`] | the memory that requests share |
 //! | [`clock`], [`log`], [`meter`] | times; logging; counters for Prometheus |
 //! | [`types`] | what server, command line and peers exchange as JSON |
 //! | [`input`] | one parser for each kind of user input, shared by all interfaces |
@@ -19,6 +20,7 @@
 //! The threads of the event loop and of the blocking pool, which start on first use.
 
 pub mod advice;
+pub mod budget;
 pub mod clock;
 pub mod durable;
 pub mod error;

@@ -44,6 +44,7 @@ mod listeners {
     mod gateway;
     mod kubo_cluster;
     mod machine;
+    mod memory;
     mod node_ipfs_cli;
     mod node_rpc;
     mod one_address;

@@ -22,6 +22,7 @@ pub(super) use properties::of_server;
 
 use super::serving::blocks::BlockReader;
 use super::serving::entries;
+use crate::http::memory;
 use crate::http::middleware::Call;
 use crate::http::query::decode;
 use crate::http::{full, Response};
@@ -82,6 +83,10 @@ pub(super) async fn answer(method: &str, files: Files, call: Call) -> Response {
         let dav = DavCall { files, path: TreePath::of(call.path.iter().skip(1))?, root, call };
         if !["GET", "PROPFIND"].contains(&method) {
             dav.files.prepare().await?;
+        }
+        if method == "COPY" {
+            let files = dav.files.find(&dav.path)?.map_or(0, |source| source.node.files());
+            dav.call.memory.reserve(memory::for_copy(files)).await?;
         }
         match method {
             "GET" => dav.get().await,

@@ -2,6 +2,7 @@
 
 use super::conditions::{covers, WriteExtent};
 use super::{locks, xml, DavCall, DavResult, DRIVE};
+use crate::http::memory;
 use crate::http::middleware::Call;
 use crate::http::{streamed, Response};
 use crate::serving::entries::{http_date, length, tag};
@@ -218,6 +219,7 @@ impl DavCall {
         if requested.is_single {
             return Ok(response);
         }
+        self.call.memory.reserve(memory::DOWNLOAD).await?;
         let below = if depth.is_none() { self.files.walk(&found.node) } else { self.files.list(&found.node) };
         let others = below.map_ok(move |(inside, node)| {
             let href = inside.split('/').fold(href.clone(), |href, name| href + "/" + &escaped(name));

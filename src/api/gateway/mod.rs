@@ -26,6 +26,7 @@ use super::{precise_status, Backend};
 use crate::http::access::AccessFile;
 use crate::http::access_control::{principal, AccessControl, RouteAccess};
 use crate::http::auth::{AuthError, Caller};
+use crate::http::memory::{RequestMemory, DOWNLOAD};
 use crate::http::recheck::while_allowed;
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
@@ -39,6 +40,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::{content, percent};
 use pinfold_cluster::Cluster;
 use pinfold_config::{GatewayConfig, HttpListener};
+use pinfold_state::tree::Viewer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -262,6 +264,13 @@ impl Gateway {
         };
         let (files, root) =
             (self.cluster.files().view(principal(request.extensions())), asked.path.root.to_string());
+        let memory = RequestMemory::of(request.extensions());
+        if *files.viewer() != Viewer::Board && files.principal().author.name.is_empty() {
+            memory.mark_as_visitor();
+        }
+        if let Err(error) = memory.reserve(DOWNLOAD).await {
+            return self.failure(&error);
+        }
         let answer = self.content(&files, &asked).await.unwrap_or_else(GatewayError::response);
         let mut response = while_allowed(answer, files, move |files| files.check_named(&root));
         response.headers_mut().insert("ipfs-uri", header(&uri));

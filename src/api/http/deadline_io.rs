@@ -18,6 +18,7 @@
 //! It must never: change, hold back or drop any other byte of what the client sent.
 
 use super::long_query::{LineBudget, LineTail, LongQuery, SHOWN};
+use super::memory::must_give_way;
 use bytes::{Buf, Bytes};
 use futures::io::{AsyncRead, AsyncWrite};
 use parking_lot::Mutex;
@@ -34,6 +35,8 @@ use std::time::{Duration, Instant};
 const TE_LINE: &[u8] = b"TE: trailers\r\n";
 /// As much of a header line as is looked at: enough for `transfer-encoding` and for a 64-bit length.
 const LINE_LOOK: usize = 48;
+/// A client that takes none of its answer for this long gives way to requests that wait for memory.
+const GIVE_WAY: Duration = Duration::from_secs(10);
 
 /// Both directions of a connection, whatever is underneath (TCP, TLS, Unix).
 pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -55,6 +58,8 @@ pub(super) struct Timeouts {
 pub(super) struct ConnectionState {
     in_flight: AtomicUsize,
     opaque: AtomicBool,
+    /// Whether its last request came from somebody who has not logged in.
+    pub(super) is_visitor: AtomicBool,
     idle_since: Mutex<Instant>,
     /// Since when a request under way waits for its client: for bytes of its body, and for it to take its answer.
     waiting: [Mutex<Option<Instant>>; 2],
@@ -71,6 +76,7 @@ impl ConnectionState {
         ConnectionState {
             in_flight: AtomicUsize::new(0),
             opaque: AtomicBool::new(false),
+            is_visitor: AtomicBool::new(false),
             idle_since: Mutex::new(Instant::now()),
             waiting: [Mutex::default(), Mutex::default()],
             long_query: Mutex::default(),
@@ -296,6 +302,7 @@ pub(super) struct DeadlineIo {
     head_began: Option<Instant>,
     reading: Deadline,
     writing: Deadline,
+    giving_way: Deadline,
 }
 
 impl DeadlineIo {
@@ -320,6 +327,7 @@ impl DeadlineIo {
             head_began: None,
             reading: Deadline::default(),
             writing: Deadline::default(),
+            giving_way: Deadline::default(),
         }
     }
 
@@ -452,7 +460,16 @@ impl DeadlineIo {
         self.connection.waits(ANSWER, result.is_pending());
         if result.is_ready() {
             self.writing.clear();
+            self.giving_way.clear();
             return result;
+        }
+        while self.giving_way.poll(cx, || Instant::now() + GIVE_WAY) {
+            if must_give_way(self.connection.is_visitor.load(Ordering::Relaxed)) {
+                return Poll::Ready(Err(timed_out(
+                    "the client is not reading the answer, and others need its memory",
+                )));
+            }
+            self.giving_way.clear();
         }
         let limit = self.patience.write;
         if self.writing.poll(cx, || Instant::now() + limit) {

@@ -7,6 +7,7 @@ use super::access_control::{AccessControl, RouteAccess};
 use super::auth::Caller;
 use super::browsers::{AllowedOrigins, ReadableBy};
 use super::cors::Cors;
+use super::memory::RequestMemory;
 use super::query::{decode, Query};
 use super::routes::{Route, RouteOrigin, Routes, ServedBy};
 use super::{empty, full, is_https, prefix, Body, RemoteAddress, Request, Response};
@@ -40,6 +41,7 @@ pub struct Call {
     pub remote: RemoteAddress,
     pub https: bool,
     pub body: Body,
+    pub memory: RequestMemory,
 }
 
 impl Call {
@@ -174,12 +176,16 @@ impl Middleware {
             *response.headers_mut() = cors.preflight(&asked);
             return response;
         }
+        let memory = RequestMemory::of(request.extensions());
         let answer = match (redirect, path) {
             (Some(redirect), _) => Ok(redirect),
             (None, Ok(path)) => respond(api, route, path, request, caller.clone()).await,
             (None, Err(error)) => Err(error),
         };
-        let mut response = self.dressed(answer.unwrap_or_else(|error| failure(api, &error)));
+        let mut response = self.dressed(answer.unwrap_or_else(|error| match memory.was_refused() {
+            true => api.failed(StatusCode::SERVICE_UNAVAILABLE, &error),
+            false => failure(api, &error),
+        }));
         cors.apply(&method, &asked, response.headers_mut());
         Caller::bind(caller, response)
     }
@@ -235,9 +241,13 @@ async fn respond<A: RoutedApi>(
         parts.extensions.get::<RemoteAddress>().copied().unwrap_or(RemoteAddress(None)),
     );
     let principal = super::access_control::principal(&parts.extensions);
+    let memory = RequestMemory::of(&parts.extensions);
+    if route.who == RouteAccess::Linked {
+        memory.mark_as_visitor();
+    }
     api.respond(
         route,
-        Call { path, query, headers: parts.headers, head, caller, principal, remote, https, body },
+        Call { path, query, headers: parts.headers, head, caller, principal, remote, https, body, memory },
     )
     .await
 }

@@ -6,6 +6,7 @@
 //! | `server`, `deadline_io`, `listen`, `tls` | the server and its limits |
 //! | `encryption` | which connections use TLS, and with whose certificate |
 //! | `long_query` | queries too long for an address |
+//! | `memory` | a request's share of the memory budget |
 //! | `message` | requests, answers, the trait of an API |
 //! | `access` | access logs in files |
 //! | `access_control` | who is let in, the same at every listener |
@@ -30,6 +31,7 @@ pub mod endpoint;
 mod listen;
 mod local_user;
 pub mod long_query;
+pub mod memory;
 mod message;
 pub mod middleware;
 pub mod prefix;

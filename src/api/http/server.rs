@@ -16,6 +16,7 @@ use super::deadline_io::{ConnectionState, DeadlineIo, Duplex, Timeouts};
 use super::encryption::{insist, Encryption};
 use super::listen::{Listener, Socket, BACKLOG};
 use super::long_query::LineBudget;
+use super::memory::RequestMemory;
 use super::message::Encrypted;
 use super::{Body, LoggedUser, RemoteAddress, Response, ResponseBody, Service};
 use bytes::Bytes;
@@ -35,6 +36,7 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::pin::{pin, Pin};
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -535,6 +537,8 @@ async fn answer(
     let mut line = AccessLine::new(&**service, remote, &request);
     let (mut parts, incoming) = request.into_parts();
     parts.extensions.insert(RemoteAddress(remote));
+    let memory = RequestMemory::default();
+    parts.extensions.insert(memory.clone());
     let body = Body::new(incoming, shared.limits.body_timeout, parts.headers.contains_key(EXPECT));
     let headers: usize =
         parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
@@ -562,6 +566,8 @@ async fn answer(
             }
         }
     };
+    running.0.is_visitor.store(memory.is_visitor(), Ordering::Relaxed);
+    memory.mark_refusal(&mut response);
     if running.0.is_opaque() {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -569,13 +575,14 @@ async fn answer(
         line.status = response.status().as_u16();
         line.user = response.extensions().get::<LoggedUser>().map(|u| u.0.clone());
     }
-    response.map(|inner| TrackedBody { inner, line, _running: running })
+    response.map(|inner| TrackedBody { inner, line, memory, _running: running })
 }
 
 /// An answer's body that knows when it ends: for the access log, and for who is idle.
 struct TrackedBody {
     inner: ResponseBody,
     line: Option<AccessLine>,
+    memory: RequestMemory,
     _running: BusyGuard,
 }
 
@@ -591,7 +598,7 @@ impl hyper::body::Body for TrackedBody {
         if let (Poll::Ready(Some(Ok(frame))), Some(line)) = (&poll, &mut this.line) {
             line.bytes += frame.data_ref().map_or(0, |d| d.len() as u64);
         }
-        poll
+        poll.map_ok(|frame| frame.map_data(|piece| this.memory.until_sent(piece)))
     }
 
     fn is_end_stream(&self) -> bool {

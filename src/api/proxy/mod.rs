@@ -12,6 +12,7 @@
 //! | `repo` | `repo/stat`, `repo/gc` |
 //! | `put` | `block/put`, `dag/put` with `pin=true` |
 //! | `import` | `dag/import` into a daemon |
+//! | `transfers` | the memory and the rights of uploads and downloads |
 //! | `paths` | what clients name |
 //! | `forward` | everything else, to the daemon and back, streaming |
 //! | `node` | everything else, answered by the embedded node |

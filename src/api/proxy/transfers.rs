@@ -2,6 +2,7 @@
 
 use super::{Proxy, ProxyBackend};
 use crate::http::access_control::principal;
+use crate::http::memory::{for_upload, RequestMemory, DOWNLOAD};
 use crate::http::recheck::while_allowed;
 use crate::http::{long_query, Body, Request, Response};
 use crate::query::{decode, Query};
@@ -11,6 +12,7 @@ use pinfold_base::input::path::TreePath;
 
 const DOWNLOADS: [&str; 9] =
     ["cat", "get", "ls", "refs", "block/get", "dag/get", "dag/export", "files/read", "files/ls"];
+const UPLOADS: [&str; 5] = ["add", "block/put", "dag/put", "dag/import", "files/write"];
 
 /// Whether a path names one of these commands, with or without an argument after it.
 fn is_one_of(commands: &[&str], path: &str) -> bool {
@@ -20,9 +22,13 @@ fn is_one_of(commands: &[&str], path: &str) -> bool {
 }
 
 impl Proxy {
-    /// Answers a request. A download ends when its caller may no longer read it.
+    /// Answers a request within the memory budget. A download ends when its caller may no longer read it.
     pub(super) async fn answer_revocably(&self, parts: Parts, body: Body) -> Result<Response> {
         let path = decode(parts.uri.path(), false).unwrap_or_default();
+        let memory = RequestMemory::of(&parts.extensions);
+        if is_one_of(&UPLOADS, &path) {
+            memory.reserve(for_upload(&parts.headers)).await?;
+        }
         if !is_one_of(&DOWNLOADS, &path) {
             return Ok(Box::pin(self.answer(Request::from_parts(parts, body))).await);
         }
@@ -35,6 +41,10 @@ impl Proxy {
             Some(Ok(file)) => Some(files.read_grant(&file, false).await?),
             _ => None,
         };
+        // What Kubo sends only passes through the connection's buffer.
+        if matches!(self.origin, ProxyBackend::Embedded(_)) {
+            memory.reserve(DOWNLOAD).await?;
+        }
         named.push(path);
         let response = Box::pin(self.answer(Request::from_parts(parts, body))).await;
         Ok(while_allowed(response, files, move |files| match &grant {

@@ -126,7 +126,10 @@ impl Rest {
             }
             (Some("zip"), _) => {
                 let name = archived_name(call.query.get("as"), ".zip", path);
-                let plan = zip::ZipPlan::of_dag(&GetterSource(blocks.clone()), name, entry).await?;
+                drop(entries);
+                let source = GetterSource(blocks.clone());
+                let list = |plan: zip::ZipPlan| plan.with_dag(&source, name.clone(), entry.clone());
+                let plan = zip::ZipPlan::build(&call.memory, 0, list).await?;
                 labelled(zip::send(blocks, plan, call.head).await?, zip::MEDIA)
             }
             (Some("json"), NodeKind::File | NodeKind::Symlink) => {

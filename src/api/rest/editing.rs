@@ -3,6 +3,7 @@
 use super::files::stat;
 use super::{answer, form, no_content, switch, Rest, RestCall};
 use crate::http::access_control::RouteAccess;
+use crate::http::memory;
 use crate::http::Response;
 use crate::serving::preview::{picture_type, SMALL};
 use pinfold_base::error::{Error, Result};
@@ -81,7 +82,10 @@ impl Rest {
             Some(Source::Move(from)) => {
                 return answer(&placement(&files.rename(found(&from)?, &target()?).await?))
             }
-            Some(Source::Copy(from)) => files.copy(&found(&from)?, &target()?, true).await?.path,
+            Some(Source::Copy(from)) => {
+                call.memory.reserve(memory::for_copy(found(&from)?.node.files())).await?;
+                files.copy(&found(&from)?, &target()?, true).await?.path
+            }
             None if switch(&call, "parents")? => {
                 files.make_folders(&path, FolderForm::default()).await.map(|()| path.to_string())?
             }

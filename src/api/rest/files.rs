@@ -12,6 +12,7 @@
 use super::content::{kind_name, labelled, with_entries, KIND};
 use super::sorting::{PageRequest, SortedPage};
 use super::{answer, switch, Rest, RestCall};
+use crate::http::memory;
 use crate::http::{streamed, Response};
 use crate::query::decode_cid;
 use crate::serving::blocks::BlockReader;
@@ -169,8 +170,10 @@ impl Rest {
             false => stream::iter([Ok((trail.node.name.clone(), trail.node.clone()))]).boxed(),
         };
         if let Some(request) = PageRequest::of(&call.query)? {
+            call.memory.reserve(memory::DOWNLOAD + request.memory()).await?;
             return sorted_listing(files, &trail.node, stat, request.select(entries).await?);
         }
+        call.memory.reserve(memory::DOWNLOAD).await?;
         let entries = entries.map_ok(|(name, node)| info(name, &node));
         let mut response =
             with_entries(&stat, entries.take(call.query.number("limit")?.unwrap_or(usize::MAX)).boxed())?;
@@ -188,6 +191,7 @@ impl Rest {
                 switch(call, "download")?,
             ),
             Some("tar") => {
+                call.memory.reserve(memory::ARCHIVE).await?;
                 let below = selected(files, node, call);
                 let archive = entries::archive(
                     BlockReader::of_entry(files, node)?,
@@ -204,12 +208,15 @@ impl Rest {
             }
             Some("zip") => {
                 let below =
-                    selected(files, node, call).try_filter(|(_, node)| ready(is_listed(node))).boxed();
-                let plan = entries::zip_plan(entries::listed(name, node), below).await?;
+                    || selected(files, node, call).try_filter(|(_, node)| ready(is_listed(node))).boxed();
+                let expected = if call.query.get("only").is_some() { 0 } else { node.files() };
+                let list = |plan| entries::zip_plan(plan, entries::listed(name, node), below());
+                let plan = zip::ZipPlan::build(&call.memory, expected, list).await?;
                 let archive = zip::send(BlockReader::of_entry(files, node)?, plan, call.head).await?;
                 (labelled(archive, zip::MEDIA), format!("{name}.zip"), true)
             }
             Some("preview") => {
+                call.memory.reserve(memory::DOWNLOAD).await?;
                 let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
                 let mut response = preview::send(
                     BlockReader::of_entry(files, node)?,

@@ -1,6 +1,7 @@
 //! `/links`: creating and revoking share links.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
+use crate::http::memory;
 use crate::http::Response;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -78,7 +79,11 @@ impl Rest {
         };
         let link = if let Some(file) = &new.file {
             let files = self.editing(&call).await?;
-            files.share(&files.get(&TreePath::parse(file)?)?, options).await?
+            let what = files.get(&TreePath::parse(file)?)?;
+            if !options.follow && options.upload.is_none() {
+                call.memory.reserve(memory::for_copy(what.node.files())).await?;
+            }
+            files.share(&what, options).await?
         } else {
             let path = new.path.ok_or_else(|| Error::invalid("parameter path is missing"))?;
             let path = ContentPath::parse(&path)

@@ -9,7 +9,7 @@ use futures::stream::{self, StreamExt as _};
 use pinfold_base::error::{Error, Result};
 use serde::Serialize;
 
-const MAX_BODY: usize = 4 << 20;
+pub(super) const MAX_BODY: usize = 4 << 20;
 
 fn lines(items: &[impl Serialize]) -> Result<Bytes> {
     let mut text = Vec::new();

@@ -19,6 +19,7 @@ mod garbage;
 mod links;
 mod machine;
 mod manifest;
+mod memory;
 mod moves;
 mod names;
 mod peers;
@@ -187,6 +188,7 @@ impl RoutedApi for Rest {
         if route.method == "GET" && call.query.strong()? {
             self.cluster.local().consensus().read_index().await?;
         }
+        call.memory.reserve(memory::needed(route.method, &call)).await?;
         if TREE_ROUTES.contains(&call.word(0)) {
             let answer = self.answer_revocably(route, call).await;
             return answer.or_else(|error| Ok(self.failed(super::precise_status(error.kind()), &error)));

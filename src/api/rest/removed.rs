@@ -3,6 +3,7 @@
 use super::content::kind_name;
 use super::editing::placement;
 use super::{answer, no_content, switch, Rest, RestCall};
+use crate::http::memory;
 use crate::http::{Body, Response};
 use crate::serving::entries::kind;
 use bytes::Bytes;
@@ -20,6 +21,8 @@ use std::collections::VecDeque;
 
 /// Results of a listing by default, and at most.
 const LIMITS: [usize; 2] = [100, 10_000];
+/// Bytes of memory for a result and its JSON.
+const LISTED_ITEM: usize = 768;
 
 fn id(text: &str) -> Result<u64> {
     u64::from_str_radix(text, 16)
@@ -39,6 +42,7 @@ impl Rest {
         let (files, limit) =
             (self.files(call), call.query.number("limit")?.unwrap_or(LIMITS[0]).min(LIMITS[1]));
         self.cluster.local().consensus().check_version(pinfold_state::version::FILES)?;
+        call.memory.reserve(memory::DOWNLOAD + limit * LISTED_ITEM).await?;
         let search = NameSearch::new(call.query.get("search").unwrap_or_default());
         let mut all = match call.query.get("in") {
             Some(folder) => files.removed_in(id(folder)?)?,
@@ -88,7 +92,9 @@ impl Rest {
     pub(super) async fn rewind(&self, call: &RestCall) -> Result<Response> {
         let to = Timestamp::parse(call.query.get("to").unwrap_or_default()).context("to")?;
         let files = self.editing(call).await?;
-        answer(&files.rewind(&files.get(&call.tree_path()?)?, to, switch(call, "dry-run")?).await?)
+        let folder = files.get(&call.tree_path()?)?;
+        call.memory.reserve(memory::for_copy(folder.node.files())).await?;
+        answer(&files.rewind(&folder, to, switch(call, "dry-run")?).await?)
     }
 
     pub(super) async fn import_tree(&self, call: RestCall) -> Result<Response> {

@@ -7,6 +7,7 @@
 use super::files::shown;
 use super::visitors::upload_page;
 use super::{Rest, RestCall};
+use crate::http::memory;
 use crate::http::middleware::failure;
 use crate::http::{full, streamed, Response};
 use crate::human;
@@ -72,6 +73,7 @@ impl Rest {
                 if !node.is_folder() || call.query.get("format").is_some() {
                     return self.download(&call, &top.files, &node).await;
                 }
+                call.memory.reserve(memory::DOWNLOAD).await?;
                 let inside: Vec<BString> = inside.iter().map(|name| raw::bytes(name)).collect();
                 let entries = shown(&top.files, &node, None)
                     .map(|found| found.map(|(name, node)| listed(&name, &node)));
@@ -79,6 +81,7 @@ impl Rest {
             }
             Some(LinkAccess::Pinned(link, blocks)) => (link, BlockReader::of(blocks, FIRST_BLOCKS)),
         };
+        call.memory.reserve(memory::DOWNLOAD).await?;
         let mut path = ContentPath::from(link.cid);
         path.names = link.path.split('/').filter(|name| !name.is_empty()).map(raw::bytes).collect();
         let title = path.names.last().map(|name| raw::shown(&raw::text(name)));

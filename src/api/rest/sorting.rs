@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 
 /// Most entries of a page.
 const MAX_PAGE: usize = 5_000;
+/// Bytes of memory for an entry of a page, with its key.
+const ENTRY: usize = 1_536;
 /// Bytes of a sort key that come before those of any letter.
 const END: u8 = 0;
 const DOT: u8 = 1;
@@ -67,6 +69,11 @@ impl PageRequest {
                 Error::invalid("parameter after invalid: pass the field next of the previous page")
             })?;
         Ok(Some(PageRequest { column, is_reversed: query.flag("reverse", false)?, after, limit }))
+    }
+
+    /// Bytes that a full page takes.
+    pub(super) fn memory(&self) -> usize {
+        self.limit * ENTRY
     }
 
     /// No key is the beginning of another, so inverting their bytes reverses their order.

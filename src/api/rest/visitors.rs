@@ -4,6 +4,7 @@ use super::shared::{dressed, over, page};
 use super::{answer, no_content, Rest, RestCall, MAX_FORM};
 use crate::http::auth::credentials::{cookies, PresentedCredentials};
 use crate::http::auth::{same, AuthError};
+use crate::http::memory;
 use crate::http::middleware::RoutedApi as _;
 use crate::http::Response;
 use crate::human;
@@ -132,6 +133,7 @@ begin(title)
             ));
         };
         let name = Name::new(call.word(2))?;
+        call.memory.reserve(memory::for_upload(&call.headers)).await?;
         folder.put(name, length, call.body.boxed()).await.map(|()| no_content())
     }
 }

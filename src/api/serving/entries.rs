@@ -6,6 +6,7 @@ use super::file::{self, ServedFile};
 use super::media;
 use super::tar::{ArchiveSource, GetterSource, TarExtensions, TarWriter};
 use super::zip::ZipPlan;
+use crate::http::memory;
 use crate::http::middleware::Call;
 use crate::http::Response;
 use async_trait::async_trait;
@@ -71,6 +72,9 @@ pub(crate) async fn send(blocks: Arc<BlockReader>, entry: &Entry, call: &Call) -
         Err(ConditionOutcome::Malformed) => None,
         Err(instead) => return Ok(instead.response(&tag, "")),
     };
+    if !call.head {
+        call.memory.reserve(memory::for_download(entry.size)).await?;
+    }
     let mut response = match target(entry) {
         Some(target) => file::bytes(Vec::from(raw::bytes(target)).into(), range),
         None => {
@@ -110,10 +114,10 @@ pub(crate) async fn archive(
 
 /// The members of a ZIP archive of `top` and of a walk below it.
 pub(crate) async fn zip_plan(
+    mut plan: ZipPlan,
     top: DirEntry,
     mut below: BoxStream<'static, Result<(String, Node)>>,
 ) -> Result<ZipPlan> {
-    let mut plan = ZipPlan::new();
     plan.add(top.name.as_ref(), &top)?;
     while let Some((path, node)) = below.try_next().await? {
         let entry = listed(&path, &node);

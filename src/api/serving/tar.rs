@@ -153,7 +153,7 @@ impl TarWriter {
                 self.ended = true;
             }
         }
-        Ok((!self.out.is_empty()).then(|| self.out.split().freeze()))
+        Ok((!self.out.is_empty()).then(|| std::mem::take(&mut self.out).freeze()))
     }
 
     async fn begin(

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::budget::{Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::{links_of, BlockGetter};
@@ -15,6 +16,8 @@ use std::sync::Arc;
 
 /// Blocks fetched ahead, over the whole walk.
 const AHEAD: usize = 16;
+/// What a block is taken to need until it has arrived, in bytes.
+const USUAL_BLOCK: usize = 256 << 10;
 /// Most links that may wait: several of the widest nodes, one below the other.
 pub(crate) const MAX_WAITING: usize = 500_000;
 /// Most blocks of one walk; each visited one is remembered in eight bytes.
@@ -22,7 +25,7 @@ const MAX_VISITED: usize = 20_000_000;
 
 struct PendingBlock {
     cid: Cid,
-    fetch: Option<Task<Result<Bytes>>>,
+    fetch: Option<Task<(Result<Bytes>, Reservation)>>,
 }
 
 /// Blocks that were visited, as keyed fingerprints: nobody can construct two that are taken for one.
@@ -79,7 +82,7 @@ impl BlockWalk {
             }
             self.fetch_ahead();
             let block = match fetch {
-                Some(task) => task.await,
+                Some(task) => task.await.0,
                 None => self.blocks.get(&cid).await,
             };
             let block = block.map_err(|e| (cid, e))?;
@@ -101,8 +104,13 @@ impl BlockWalk {
                 return;
             }
             if next.fetch.is_none() && !self.visited.contains(&next.cid) {
+                let Some(mut memory) = BUDGET.try_reserve(Priority::ReadAhead, USUAL_BLOCK) else { return };
                 let (blocks, cid) = (self.blocks.clone(), next.cid);
-                next.fetch = Some(runtime::spawn(async move { blocks.get(&cid).await }));
+                next.fetch = Some(runtime::spawn(async move {
+                    let block = blocks.get(&cid).await;
+                    memory.cover(block.as_ref().map_or(0, Bytes::len));
+                    (block, memory)
+                }));
                 self.ahead += 1;
             }
         }

@@ -1,15 +1,17 @@
 //! A file's tree to its bytes, in order, at constant memory.
 //!
 //! The reader keeps a queue of pieces that are still to come, each with the range of content that its parent says it
-//! holds. The first few are being fetched ([`READ_AHEAD`] blocks, [`READ_AHEAD_BYTES`] of content); when the front is
-//! an inner node its children take its place. Pieces outside of the wanted range are never fetched. A piece that does
-//! not hold exactly as many bytes as its parent said is damage, not a shorter file.
+//! holds. The first few are being fetched ([`READ_AHEAD`] blocks, [`READ_AHEAD_BYTES`] of content) if the memory
+//! budget allows; when the front is an inner node its children take its place. Pieces outside of the wanted range are never
+//! fetched. A piece that does not hold exactly as many bytes as its parent said is damage, not a shorter file.
 
+use super::node::MAX_BLOCK;
 use super::read::Node;
 use super::BlockGetter;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
+use pinfold_base::budget::{Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use smol::Task;
@@ -32,7 +34,7 @@ struct FilePart {
     /// Where its content lies in the file.
     span: Range<u64>,
     level: usize,
-    fetch: Option<Task<Result<Bytes>>>,
+    fetch: Option<(Task<Result<Bytes>>, Reservation)>,
 }
 
 struct FileReader {
@@ -93,7 +95,7 @@ impl FileReader {
             self.fetch_ahead();
             let Some(piece) = self.waiting.pop_front() else { return Ok(None) };
             let block = match piece.fetch {
-                Some(task) => task.await?,
+                Some((task, _memory)) => task.await?,
                 None => self.getter.get(&piece.cid).await?,
             };
             let node = Node::read(&piece.cid, block)?;
@@ -105,8 +107,10 @@ impl FileReader {
         let mut bytes = 0;
         for piece in self.waiting.iter_mut().take(self.ahead) {
             if piece.fetch.is_none() {
+                let size = (piece.span.end - piece.span.start).min(MAX_BLOCK as u64) as usize;
+                let Some(memory) = BUDGET.try_reserve(Priority::ReadAhead, size) else { break };
                 let (getter, cid) = (self.getter.clone(), piece.cid);
-                piece.fetch = Some(runtime::spawn(async move { getter.get(&cid).await }));
+                piece.fetch = Some((runtime::spawn(async move { getter.get(&cid).await }), memory));
             }
             bytes += piece.span.end - piece.span.start;
             if bytes >= READ_AHEAD_BYTES {

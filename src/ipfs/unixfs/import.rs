@@ -13,6 +13,7 @@ use super::proto::{put_bytes_head, put_number};
 use super::{BlockSink, ImportedDag};
 use crate::Block;
 use bytes::Bytes;
+use pinfold_base::budget::{Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use smol::Task;
@@ -35,7 +36,7 @@ pub struct FileImporter {
     /// Bytes of head room in front of each chunk (0 for raw leaves).
     head: usize,
     /// Leaves being hashed, in order.
-    hashing: VecDeque<Task<Result<(Block, ImportedDag)>>>,
+    hashing: VecDeque<(Task<Result<(Block, ImportedDag)>>, Option<Reservation>)>,
     leaves: u64,
     tree: TreeBuilder,
     held: Option<Block>,
@@ -77,6 +78,12 @@ impl FileImporter {
                 self.chunk.resize(self.head, 0);
             }
             let taken = data.len().min(self.head + longest - self.chunk.len());
+            let needed = self.chunk.len() + taken + LEAF_TAIL;
+            if needed > self.chunk.capacity() {
+                // Plain doubling would leave a block with up to twice the memory that it needs.
+                self.chunk
+                    .reserve_exact((2 * needed).min(self.head + longest + LEAF_TAIL) - self.chunk.len());
+            }
             self.chunk.extend_from_slice(&data[..taken]);
             let content = &self.chunk[self.head..];
             match self.cuts.find(content, self.looked) {
@@ -104,7 +111,7 @@ impl FileImporter {
             self.chunk.resize(self.chunk.len().max(self.head), 0);
             self.leaf(sink).await?;
         }
-        while let Some(task) = self.hashing.pop_front() {
+        while let Some((task, _memory)) = self.hashing.pop_front() {
             self.emit(task.await?, sink).await?;
         }
         let hold = !self.attributes.is_empty();
@@ -126,13 +133,15 @@ impl FileImporter {
             let leaf = make_leaf(&options, head, chunk)?;
             return self.emit(leaf, sink).await;
         }
-        if self.hashing.len() >= HASHING {
-            if let Some(task) = self.hashing.pop_front() {
+        let memory = BUDGET.try_reserve(Priority::Batching, chunk.len());
+        let at_once = if memory.is_some() { HASHING } else { 1 };
+        while self.hashing.len() >= at_once {
+            if let Some((task, _memory)) = self.hashing.pop_front() {
                 self.emit(task.await?, sink).await?;
             }
         }
         let work = runtime::unblock(move || make_leaf(&options, head, chunk));
-        self.hashing.push_back(runtime::spawn(work));
+        self.hashing.push_back((runtime::spawn(work), memory));
         Ok(())
     }
 

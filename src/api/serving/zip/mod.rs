@@ -73,7 +73,7 @@ fn archive(source: Arc<dyn ArchiveSource>, plan: ZipPlan) -> BoxStream<'static, 
     };
     stream::try_unfold(writer, |mut writer| async move {
         writer.fill().await?;
-        let piece = writer.out.split().freeze();
+        let piece = std::mem::take(&mut writer.out).freeze();
         Ok((!piece.is_empty()).then_some((piece, writer)))
     })
     .boxed()
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn a_file_of_another_size_than_declared_ends_the_archive() {
         let sent = |size| {
-            let mut plan = ZipPlan::new();
+            let mut plan = ZipPlan::default();
             plan.add("a".into(), &entry(NodeKind::File, size))?;
             let announced = plan.length();
             let bytes = block_on(archive(Arc::new(Endless), plan).map_ok(Vec::from).try_concat())?;
@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn endless_nesting_is_refused() {
-        let plan = block_on(ZipPlan::of_dag(&Endless, "top".into(), entry(NodeKind::Directory, 0)));
+        let plan =
+            block_on(ZipPlan::default().with_dag(&Endless, "top".into(), entry(NodeKind::Directory, 0)));
         assert_eq!(plan.err().map(|error| error.kind()), Some(Kind::Invalid));
     }
 }

@@ -1,6 +1,7 @@
 //! The members of an archive. They are listed once, so that a folder may change while its archive is being sent.
 
 use super::records;
+use crate::http::memory::{times, RequestMemory, ARCHIVE};
 use crate::serving::tar::{check_nesting, placed, ArchiveSource};
 use bstr::{BStr, BString, ByteSlice as _};
 use bytes::BytesMut;
@@ -9,14 +10,16 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_ipfs::{DirEntry, NodeKind};
 use serde::{Deserialize, Serialize};
+use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
 
-/// Bytes of memory for the plans of all archives that are being sent. A member takes about 70.
-const BUDGET: usize = 32 << 20;
+/// Most bytes of one plan.
+const MAX_PLAN: usize = 32 << 20;
+/// What a member usually takes of that.
+const USUAL_MEMBER: usize = 70;
 /// Plans grow by this many bytes, so that none is ever copied.
 const CHUNK: usize = 32 << 10;
-
-static IN_USE: AtomicUsize = AtomicUsize::new(0);
 
 pub(super) struct ZipMember {
     pub(super) index: usize,
@@ -71,6 +74,7 @@ pub(super) struct Cursor {
     previous: BString,
 }
 
+#[derive(Default)]
 pub(crate) struct ZipPlan {
     chunks: Vec<Vec<u8>>,
     count: usize,
@@ -78,16 +82,12 @@ pub(crate) struct ZipPlan {
     /// Bytes of the members with their headers, and of the central directory.
     members_length: u64,
     directory_length: u64,
-    /// Its share of `in_use`, which must not exceed `budget`.
+    /// Bytes of the chunks, and how many of them the request's memory covers.
+    size: usize,
     reserved: usize,
-    in_use: &'static AtomicUsize,
-    budget: usize,
-}
-
-impl Drop for ZipPlan {
-    fn drop(&mut self) {
-        self.in_use.fetch_sub(self.reserved, Ordering::Relaxed);
-    }
+    memory: RequestMemory,
+    /// Set to the size that the budget had no room for.
+    denied: Arc<AtomicUsize>,
 }
 
 fn internal(error: impl std::fmt::Display) -> Error {
@@ -102,26 +102,37 @@ fn written(write: impl FnOnce(&mut BytesMut)) -> u64 {
 }
 
 impl ZipPlan {
-    pub(crate) fn new() -> ZipPlan {
-        ZipPlan::within(&IN_USE, BUDGET)
-    }
-
-    fn within(in_use: &'static AtomicUsize, budget: usize) -> ZipPlan {
-        ZipPlan {
-            chunks: Vec::new(),
-            count: 0,
-            previous: BString::default(),
-            members_length: 0,
-            directory_length: 0,
-            reserved: 0,
-            in_use,
-            budget,
+    /// Has `list` fill a plan of about `expected` members. One that outgrows the budget is dropped, waits for more, and starts over.
+    pub(crate) async fn build<F>(
+        memory: &RequestMemory,
+        expected: u64,
+        list: impl Fn(ZipPlan) -> F,
+    ) -> Result<ZipPlan>
+    where
+        F: Future<Output = Result<ZipPlan>>,
+    {
+        let mut wanted = times(expected, USUAL_MEMBER);
+        loop {
+            let reserved = wanted.clamp(CHUNK, MAX_PLAN);
+            memory.reserve(ARCHIVE + reserved).await?;
+            let plan = ZipPlan { reserved, memory: memory.clone(), ..ZipPlan::default() };
+            let denied = plan.denied.clone();
+            let listed = list(plan).await;
+            wanted = 2 * denied.load(Ordering::Relaxed);
+            if wanted == 0 {
+                return listed.inspect(|plan| _ = memory.try_reserve(ARCHIVE + plan.size));
+            }
         }
     }
 
-    /// The plan for UnixFS content, which is called `name` in the archive.
-    pub(crate) async fn of_dag(source: &dyn ArchiveSource, name: BString, top: DirEntry) -> Result<ZipPlan> {
-        let (mut plan, mut levels) = (ZipPlan::new(), Vec::new());
+    /// Adds UnixFS content, which is called `name` in the archive.
+    pub(crate) async fn with_dag(
+        self,
+        source: &dyn ArchiveSource,
+        name: BString,
+        top: DirEntry,
+    ) -> Result<ZipPlan> {
+        let (mut plan, mut levels) = (self, Vec::new());
         let mut next = Some((name, top));
         loop {
             if let Some((path, entry)) = next.take() {
@@ -191,17 +202,15 @@ impl ZipPlan {
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<()> {
-        self.reserved += bytes;
-        let in_use = self.in_use.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if self.reserved > self.budget {
+        self.size += bytes;
+        if self.size > MAX_PLAN {
             return Err(Error::too_large(
                 "this folder has too many files for one ZIP archive: download it in parts, or with format=tar",
             ));
         }
-        if in_use > self.budget {
-            return Err(Error::unavailable(
-                "this board is busy with other ZIP archives: try again later, or use format=tar",
-            ));
+        if self.size > self.reserved && !self.memory.try_reserve(ARCHIVE + self.size) {
+            self.denied.store(self.size, Ordering::Relaxed);
+            return Err(Error::unavailable("the archive has to wait for memory"));
         }
         Ok(())
     }
@@ -255,7 +264,7 @@ mod tests {
     fn members_come_back_from_all_chunks() {
         let paths: Vec<String> =
             (0..3_000).map(|n| format!("top/{}/{n}\\{}", n / 7, "x".repeat(n % 50))).collect();
-        let mut plan = ZipPlan::new();
+        let mut plan = ZipPlan::default();
         paths.iter().for_each(|path| plan.add(path.as_str().into(), &file(3)).expect("added"));
         assert!(plan.chunks.len() > 2);
         let mut cursor = Cursor::default();
@@ -265,27 +274,28 @@ mod tests {
     }
 
     #[test]
-    fn all_plans_share_one_budget() {
-        static SHARED: AtomicUsize = AtomicUsize::new(0);
-        let plan = || ZipPlan::within(&SHARED, 2 * CHUNK);
-        let refusal = |mut plan: ZipPlan| {
-            (0..)
-                .find_map(|n| plan.add(format!("{n}").as_str().into(), &file(1)).err())
-                .map(|error| error.kind())
+    fn a_plan_has_a_largest_size() {
+        let mut plan = ZipPlan { size: MAX_PLAN, ..ZipPlan::default() };
+        assert_eq!(plan.add("a".into(), &file(1)).map_err(|error| error.kind()), Err(Kind::TooLarge));
+    }
+
+    #[test]
+    fn a_plan_without_room_starts_over_with_more() {
+        let list = |plan: ZipPlan| async move {
+            if plan.reserved >= 3 * CHUNK {
+                return Ok(plan);
+            }
+            plan.denied.store(plan.reserved + CHUNK, Ordering::Relaxed);
+            Err(Error::unavailable("no room"))
         };
-        let mut other = plan();
-        other.add("a".into(), &file(1)).expect("added");
-        assert_eq!(refusal(plan()), Some(Kind::Unavailable));
-        drop(other);
-        assert_eq!(refusal(plan()), Some(Kind::TooLarge));
-        assert_eq!(SHARED.load(Ordering::Relaxed), 0);
+        assert!(pinfold_base::runtime::block_on(ZipPlan::build(&RequestMemory::default(), 0, list)).is_ok());
     }
 
     #[test]
     fn sizes_cannot_overflow_the_length() {
-        let mut plan = ZipPlan::new();
+        let mut plan = ZipPlan::default();
         plan.add("a".into(), &file(1 << 62)).expect("added");
         assert!(plan.add("b".into(), &file(1 << 62)).is_err());
-        assert!(ZipPlan::new().add("c".into(), &file(u64::MAX)).is_err());
+        assert!(ZipPlan::default().add("c".into(), &file(u64::MAX)).is_err());
     }
 }

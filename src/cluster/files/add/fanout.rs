@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_allocator::domain::{self, FailureDomain};
+use pinfold_base::budget::{self, Priority, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::Shortfall;
@@ -24,8 +25,10 @@ use std::time::{Duration, Instant};
 
 /// A batch of blocks is sent when it holds this many bytes …
 pub(super) const BATCH_BYTES: usize = 2 << 20;
-/// … or this many blocks.
+/// … or this many blocks …
 const BATCH_BLOCKS: usize = 512;
+/// … or this many bytes for which the memory budget had no room.
+const UNRESERVED_BYTES: usize = 192 << 10;
 /// Batches waiting per holder.
 pub(super) const BATCHES_AHEAD: usize = 3;
 /// Boards that have an upload before it is acknowledged, unless fewer copies are wanted.
@@ -91,6 +94,7 @@ pub(super) struct BlockFanout {
     far: Vec<FarHolder>,
     batch: Vec<Block>,
     bytes: usize,
+    unreserved: usize,
     last: [Option<cid::Cid>; 2],
     /// When the first batch was sent.
     began: Option<Instant>,
@@ -160,15 +164,22 @@ impl StoredUpload {
 
 #[async_trait]
 impl BlockSink for BlockFanout {
-    async fn put(&mut self, block: Block) -> Result<()> {
+    async fn put(&mut self, mut block: Block) -> Result<()> {
         // Runs of equal blocks (a file of zeros) are sent once.
         if self.needs.is_none() || self.last.contains(&Some(block.cid)) {
             return Ok(());
         }
         self.last = [self.last[1], Some(block.cid)];
         self.bytes += block.data.len();
+        match BUDGET.try_reserve(Priority::Batching, block.data.len()) {
+            Some(memory) => block.data = budget::attach(block.data, memory),
+            None => self.unreserved += block.data.len(),
+        }
         self.batch.push(block);
-        if self.bytes >= BATCH_BYTES || self.batch.len() >= BATCH_BLOCKS {
+        if self.bytes >= BATCH_BYTES
+            || self.batch.len() >= BATCH_BLOCKS
+            || self.unreserved >= UNRESERVED_BYTES
+        {
             self.send().await?;
         }
         Ok(())
@@ -199,6 +210,7 @@ impl BlockFanout {
             far: Vec::new(),
             batch: Vec::new(),
             bytes: 0,
+            unreserved: 0,
             last: [None, None],
             began: None,
             delay: Duration::ZERO,
@@ -308,6 +320,7 @@ impl BlockFanout {
         let Some(needs) = self.needs.filter(|_| !self.batch.is_empty()) else { return Ok(()) };
         let began = self.begin(needs).await?;
         let batch = Arc::new(std::mem::take(&mut self.batch));
+        self.unreserved = 0;
         let sent_before = self.sent;
         self.sent += std::mem::take(&mut self.bytes) as u64;
         let steps = self.holders.iter().map(|holder| {

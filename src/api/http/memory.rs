@@ -1,0 +1,151 @@
+//! A request's share of the peer's memory budget, from before its work begins until its response has been sent.
+//!
+//! The sizes here are what a request needs with its smallest buffers. Larger ones are reserved block by block.
+
+use super::Response;
+use bytes::Bytes;
+use hyper::header::{HeaderMap, HeaderValue, CONTENT_LENGTH, RETRY_AFTER};
+use hyper::http::Extensions;
+use hyper::StatusCode;
+use parking_lot::Mutex;
+use pinfold_base::budget::{self, Priority, Reservation, BUDGET};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The block that is being sent and the end of the one before, or the pages of a listing.
+pub const DOWNLOAD: usize = 576 << 10;
+/// Blocks and a listing at once.
+pub const ARCHIVE: usize = 768 << 10;
+/// One block at each step from the socket to the disk.
+const UPLOAD: usize = 2 << 20;
+/// What the shortest transfer needs besides its content.
+const OVERHEAD: usize = 32 << 10;
+/// An entry of a folder that is being copied or rewound.
+const PACKED_ENTRY: usize = 256;
+
+/// Long, because a user's own parallel transfers may be what they are waiting for.
+const USER_WAIT: Duration = Duration::from_secs(600);
+const VISITOR_WAIT: Duration = Duration::from_secs(30);
+const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("10");
+
+static WAITING_USERS: AtomicUsize = AtomicUsize::new(0);
+static WAITING_VISITORS: AtomicUsize = AtomicUsize::new(0);
+
+/// Counts a request while it waits.
+struct WaitGuard(&'static AtomicUsize);
+
+impl Drop for WaitGuard {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Whether somebody is waiting to whom a stalled client has to give way. A user never does to a visitor.
+pub(super) fn must_give_way(is_visitor: bool) -> bool {
+    WAITING_USERS.load(Ordering::Relaxed) > 0 || is_visitor && WAITING_VISITORS.load(Ordering::Relaxed) > 0
+}
+
+/// Bytes for so many things of one size.
+pub fn times(count: u64, each: usize) -> usize {
+    usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(each)
+}
+
+pub fn for_download(size: u64) -> usize {
+    times(size, 1).saturating_add(OVERHEAD).min(DOWNLOAD)
+}
+
+pub fn for_upload(headers: &HeaderMap) -> usize {
+    times(body_length(headers), 2).saturating_add(OVERHEAD).min(UPLOAD)
+}
+
+pub fn for_copy(files: u64) -> usize {
+    times(files, PACKED_ENTRY)
+}
+
+/// A body of unknown length may have any.
+pub fn body_length(headers: &HeaderMap) -> u64 {
+    headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok()).unwrap_or(u64::MAX)
+}
+
+/// An extension of every request. Clones share one reservation.
+#[derive(Clone)]
+pub struct RequestMemory(Arc<Mutex<MemoryShare>>);
+
+struct MemoryShare {
+    reservation: Reservation,
+    priority: Priority,
+    was_refused: bool,
+}
+
+impl Default for RequestMemory {
+    fn default() -> RequestMemory {
+        let share = MemoryShare { reservation: BUDGET.empty(), priority: Priority::User, was_refused: false };
+        RequestMemory(Arc::new(Mutex::new(share)))
+    }
+}
+
+impl RequestMemory {
+    pub fn of(request: &Extensions) -> RequestMemory {
+        request.get().cloned().unwrap_or_default()
+    }
+
+    pub fn mark_as_visitor(&self) {
+        self.0.lock().priority = Priority::Visitor;
+    }
+
+    /// Makes the share this large, if that needs no waiting.
+    pub fn try_reserve(&self, bytes: usize) -> bool {
+        let share = &mut *self.0.lock();
+        share.reservation.try_resize(share.priority, bytes)
+    }
+
+    /// Makes the share this large. While it waits it has none, or requests could wait for each other.
+    pub async fn reserve(&self, bytes: usize) -> Result<()> {
+        if self.try_reserve(bytes) {
+            return Ok(());
+        }
+        self.0.lock().reservation = BUDGET.empty();
+        let priority = self.0.lock().priority;
+        let (limit, waiting) =
+            if self.is_visitor() { (VISITOR_WAIT, &WAITING_VISITORS) } else { (USER_WAIT, &WAITING_USERS) };
+        waiting.fetch_add(1, Ordering::Relaxed);
+        let _waiting = WaitGuard(waiting);
+        let granted =
+            runtime::timeout(limit, "memory", async { Ok(BUDGET.reserve(priority, bytes).await) }).await;
+        let mut share = self.0.lock();
+        let Ok(Some(reservation)) = granted else {
+            share.was_refused = true;
+            return Err(Error::unavailable("this board is busy with other transfers: try again in a moment"));
+        };
+        share.reservation = reservation;
+        Ok(())
+    }
+
+    pub(super) fn is_visitor(&self) -> bool {
+        self.0.lock().priority == Priority::Visitor
+    }
+
+    pub fn was_refused(&self) -> bool {
+        self.0.lock().was_refused
+    }
+
+    /// Gives a refusal the same status in every API.
+    pub(super) fn mark_refusal(&self, response: &mut Response) {
+        if self.was_refused() {
+            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            response.headers_mut().insert(RETRY_AFTER, RETRY_SECONDS);
+        }
+    }
+
+    /// Counts a piece of the response until the client has taken it, which may be long after the body has ended.
+    pub(super) fn until_sent(&self, piece: Bytes) -> Bytes {
+        if piece.len() <= OVERHEAD {
+            return piece;
+        }
+        self.0.lock().reservation.cover(piece.len());
+        budget::attach(piece, self.clone())
+    }
+}

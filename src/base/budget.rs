@@ -1,0 +1,225 @@
+//! The memory that all requests of a peer share. See decision 52.
+//!
+//! There is one count of bytes in use, and each [`Priority`] may raise it to its own ceiling. So buffers that only add speed
+//! go first, visitors wait next, and small requests of users last. Nobody may wait for memory while holding some.
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use parking_lot::Mutex;
+
+pub static BUDGET: MemoryBudget = MemoryBudget::new();
+
+/// The largest reservation that anybody may wait for, in bytes.
+pub const MAX_RESERVATION: usize = 33 * MIB;
+const MIB: usize = 1 << 20;
+/// A waiting visitor occupies a connection that a user may need.
+const MAX_WAITING_VISITORS: usize = 128;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// Blocks that are fetched before the client needs them.
+    ReadAhead,
+    /// Blocks of an upload that are hashed or flushed together.
+    Batching,
+    /// Somebody who has not logged in.
+    Visitor,
+    User,
+}
+
+impl Priority {
+    /// How much may be in use in all, with a reservation of this size.
+    fn ceiling(self, bytes: usize) -> usize {
+        match self {
+            Priority::ReadAhead => 12 * MIB,
+            Priority::Batching => 28 * MIB,
+            Priority::Visitor => 50 * MIB,
+            Priority::User if bytes > MIB => 60 * MIB,
+            Priority::User if bytes > MIB / 8 => 64 * MIB,
+            Priority::User => 68 * MIB,
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct MemoryBudget(Mutex<BudgetState>);
+
+#[derive(Default)]
+struct BudgetState {
+    used: usize,
+    /// Oldest first.
+    users: Vec<Waiter>,
+    visitors: Vec<Waiter>,
+}
+
+struct Waiter {
+    bytes: usize,
+    grant: oneshot::Sender<Reservation>,
+}
+
+/// Bytes of a budget, until it is dropped.
+pub struct Reservation {
+    budget: &'static MemoryBudget,
+    bytes: usize,
+}
+
+impl BudgetState {
+    /// Takes `more` bytes for a reservation that has `held`, if they fit.
+    fn take(&mut self, priority: Priority, held: usize, more: usize) -> bool {
+        let is_next = priority == Priority::User || self.users.iter().all(|user| user.grant.is_canceled());
+        let fits = is_next && self.used.saturating_add(more) <= priority.ceiling(held.saturating_add(more));
+        if fits {
+            self.used += more;
+        }
+        fits
+    }
+
+    /// Those who are still waiting.
+    fn queue(&mut self, priority: Priority) -> &mut Vec<Waiter> {
+        let queue = if priority == Priority::User { &mut self.users } else { &mut self.visitors };
+        queue.retain(|waiter| !waiter.grant.is_canceled());
+        queue
+    }
+}
+
+impl MemoryBudget {
+    pub const fn new() -> MemoryBudget {
+        MemoryBudget(Mutex::new(BudgetState { used: 0, users: Vec::new(), visitors: Vec::new() }))
+    }
+
+    /// A reservation of nothing, which can grow.
+    pub fn empty(&'static self) -> Reservation {
+        Reservation { budget: self, bytes: 0 }
+    }
+
+    pub fn try_reserve(&'static self, priority: Priority, bytes: usize) -> Option<Reservation> {
+        let mut reservation = self.empty();
+        reservation.try_resize(priority, bytes).then_some(reservation)
+    }
+
+    /// Waits for so many bytes, or for [`MAX_RESERVATION`] if that is less. `None` if too many are waiting already.
+    pub async fn reserve(&'static self, priority: Priority, bytes: usize) -> Option<Reservation> {
+        let bytes = bytes.min(MAX_RESERVATION);
+        let granted = {
+            let mut state = self.0.lock();
+            if state.take(priority, 0, bytes) {
+                return Some(Reservation { budget: self, bytes });
+            }
+            let queue = state.queue(priority);
+            if priority != Priority::User && queue.len() >= MAX_WAITING_VISITORS {
+                return None;
+            }
+            let (grant, granted) = oneshot::channel();
+            queue.push(Waiter { bytes, grant });
+            granted
+        };
+        granted.await.ok()
+    }
+
+    fn release(&'static self, bytes: usize) {
+        if bytes == 0 {
+            return;
+        }
+        let mut admitted = Vec::new();
+        let mut state = self.0.lock();
+        state.used -= bytes;
+        for priority in [Priority::User, Priority::Visitor] {
+            let mut queue = std::mem::take(state.queue(priority));
+            admitted.extend(queue.extract_if(.., |waiter| state.take(priority, 0, waiter.bytes)));
+            *state.queue(priority) = queue;
+        }
+        // A grant that nobody takes is released, which needs the lock.
+        drop(state);
+        for Waiter { bytes, grant } in admitted {
+            let _ = grant.send(Reservation { budget: self, bytes });
+        }
+    }
+}
+
+impl Reservation {
+    /// Shrinks, or grows if that needs no waiting. Returns whether it has this size now.
+    pub fn try_resize(&mut self, priority: Priority, bytes: usize) -> bool {
+        if bytes <= self.bytes {
+            self.budget.release(self.bytes - bytes);
+        } else if !self.budget.0.lock().take(priority, self.bytes, bytes - self.bytes) {
+            return false;
+        }
+        self.bytes = bytes;
+        true
+    }
+
+    /// Grows to at least this size whatever the ceilings say, for memory that is in use already.
+    pub fn cover(&mut self, bytes: usize) {
+        if bytes > self.bytes {
+            self.budget.0.lock().used += bytes - self.bytes;
+            self.bytes = bytes;
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.budget.release(self.bytes);
+    }
+}
+
+/// The same bytes, which keep a reservation until their last clone is dropped.
+pub fn attach(data: Bytes, reservation: impl Send + 'static) -> Bytes {
+    struct Reserved<R>(Bytes, R);
+
+    impl<R> AsRef<[u8]> for Reserved<R> {
+        fn as_ref(&self) -> &[u8] {
+            &self.0
+        }
+    }
+
+    Bytes::from_owner(Reserved(data, reservation))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Priority::{Batching, ReadAhead, User, Visitor};
+    use super::*;
+    use futures::FutureExt as _;
+
+    fn fill(budget: &'static MemoryBudget, priority: Priority, each: usize) -> Vec<Reservation> {
+        std::iter::from_fn(|| budget.try_reserve(priority, each)).collect()
+    }
+
+    #[test]
+    fn each_priority_leaves_room_for_the_next() {
+        static OWN: MemoryBudget = MemoryBudget::new();
+        let held = [
+            (ReadAhead, MIB),
+            (Batching, MIB),
+            (Visitor, MIB),
+            (User, 2 * MIB),
+            (User, MIB),
+            (User, MIB / 8),
+        ]
+        .map(|(priority, each)| fill(&OWN, priority, each));
+        assert!(held.iter().all(|some| !some.is_empty()));
+        let data = attach(Bytes::from_static(b"data"), held).slice(1..);
+        assert!(OWN.try_reserve(User, 1).is_none());
+        drop(data);
+        assert_eq!(OWN.0.lock().used, 0);
+    }
+
+    #[test]
+    fn a_user_goes_before_visitors_and_giving_up_leaks_nothing() {
+        static OWN: MemoryBudget = MemoryBudget::new();
+        let waiting = |priority, bytes| {
+            let mut asking = OWN.reserve(priority, bytes).boxed();
+            assert!((&mut asking).now_or_never().is_none());
+            asking
+        };
+        let mut held = fill(&OWN, Visitor, MIB);
+        let visitors: Vec<_> = (0..MAX_WAITING_VISITORS).map(|_| waiting(Visitor, MIB)).collect();
+        assert!(matches!(OWN.reserve(Visitor, MIB).now_or_never(), Some(None)));
+        drop(waiting(User, MAX_RESERVATION));
+        let user = waiting(User, usize::MAX);
+        held.truncate(20);
+        assert!(matches!(user.now_or_never(), Some(Some(_))));
+        drop((visitors, held));
+        assert_eq!(OWN.0.lock().used, 0);
+    }
+}
