@@ -87,6 +87,8 @@ impl Files {
             ..Pin::new(root, Timestamp::now())
         };
         ReplicationFactors(new.replication_min, new.replication_max) = old.factors();
+        // Or a board that shares everything would publish what is left of a private folder.
+        new.set_mark(old.mark().filter(|public| !public));
         let mut upload = BlockUpload::beside(&self.service, &new)?;
         for block in blocks {
             upload.sink().put(block).await?;
