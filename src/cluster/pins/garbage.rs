@@ -12,7 +12,7 @@ use cid::Cid;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::advice::here;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use pinfold_state::{Pin, PinMode, PinReader, PinType};
@@ -25,6 +25,8 @@ use std::time::{Duration, Instant};
 const SETTLING: Duration = Duration::from_secs(10);
 /// Between two looks at that.
 const LOOK: Duration = Duration::from_millis(50);
+/// How long a collection waits for one that is running.
+const WAIT_FOR_TURN: Duration = Duration::from_secs(60);
 /// Pins that an IPFS daemon is asked for at once, before it collects.
 const PINS_AT_ONCE: usize = 8;
 /// Statuses that are read in one go.
@@ -108,7 +110,7 @@ impl PinService {
         }
         if self.local.ipfs.embedded().is_some() {
             self.wait_until_none("unpin_queued,unpinning").await?;
-            return self.local.ipfs.gc().await;
+            return self.collect_in_turn().await;
         }
         // Kubo asks nobody what is wanted: what was just uploaded has to be pinned there first.
         let turn = self.uploads.try_write_arc().ok_or_else(|| {
@@ -119,6 +121,18 @@ impl PinService {
         self.check_no_last_copies().await?;
         let removed = self.local.ipfs.gc().await?;
         Ok(removed.inspect(move |_| _ = &turn).boxed())
+    }
+
+    /// A full store collects by itself, which is just when people ask for a collection too.
+    async fn collect_in_turn(&self) -> Result<BoxStream<'static, Result<Cid>>> {
+        let deadline = Instant::now() + WAIT_FOR_TURN;
+        loop {
+            match self.local.ipfs.gc().await {
+                Err(error) if error.kind() == Kind::Conflict && Instant::now() < deadline => {}
+                started => return started,
+            }
+            runtime::sleep(LOOK).await;
+        }
     }
 
     /// Waits until the tracker has nothing more to do of these kinds, but not for ever.
