@@ -139,13 +139,13 @@ impl Worker for Notifier {
 
     async fn work(&mut self) -> Result<()> {
         let (cluster, delay) = (self.cluster.clone(), self.delay);
-        let turns = Vec::from_iter(self.groups().map(Recipients::is_our_turn));
+        let had_turn = Vec::from_iter(self.groups().map(Recipients::is_our_turn)).contains(&true);
         if !cluster.events().has_subscribers() {
             self.subscribers = None;
         } else if self.subscribers.is_none() {
             self.subscribers = Some(AlertTracker::from_now(&cluster.events().expired()));
         }
-        if !turns.contains(&true) && self.subscribers.is_none() {
+        if !had_turn && self.subscribers.is_none() {
             return Ok(());
         }
         match cluster.health().content_health().await {
@@ -154,6 +154,8 @@ impl Worker for Notifier {
             Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
+        // The survey can take seconds, in which a board that has come back may have taken over.
+        let turns = Vec::from_iter(self.groups().map(Recipients::is_our_turn));
         let now = Overview::of(cluster.health().consensus_health(), self.content.clone());
         let expired = cluster.events().expired();
         self.tell_subscribers(&now, &expired);
