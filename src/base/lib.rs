@@ -20,6 +20,7 @@
 //! The threads of the event loop and of the blocking pool, which start on first use.
 
 pub mod advice;
+pub mod boot;
 pub mod budget;
 pub mod clock;
 pub mod durable;

@@ -22,6 +22,7 @@ pub mod public;
 pub mod removable;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted;
+pub mod slow_disk;
 pub mod unixfs;
 mod wanted;
 
@@ -63,13 +64,15 @@ pub struct NodeRun {
 pub struct StoreUnavailable {
     pub cause: String,
     pub since: Instant,
+    /// The store is being opened, and that is making progress.
+    pub is_opening: bool,
 }
 
 #[derive(Clone, Debug)]
 pub struct PinTask {
     pub cid: Cid,
     pub mode: PinMode,
-    /// A recursively pinned CID that shares most of its content: lets Kubo use `pin/update`.
+    /// A recursively pinned CID that shares most of its content, which then need not be read again.
     pub update_from: Option<Cid>,
     /// Nodes that are likely to have it, with `/p2p/<id>`; connected to first, best effort.
     pub providers: Vec<Multiaddr>,
@@ -259,6 +262,16 @@ pub trait Ipfs: Send + Sync + 'static {
     /// held nowhere meanwhile, but nothing of it is forgotten. Asked often: it must not wait.
     fn away(&self) -> Option<StoreUnavailable> {
         None
+    }
+    fn is_opening(&self) -> bool {
+        self.away().is_some_and(|away| away.is_opening)
+    }
+    /// Returns when the first attempt to open the store has ended, even if its disk is missing.
+    ///
+    /// # Errors
+    /// When the peer cannot run: bad settings, an address in use, a newer format.
+    async fn opened(&self) -> Result<()> {
+        Ok(())
     }
     /// The node inside this process, if it is that and there; it can be asked more.
     fn embedded(&self) -> Option<embedded::EmbeddedNode> {

@@ -33,6 +33,7 @@ use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_ipfs::{Ipfs, IpfsPin, PendingWrite, PinTask, StoreUnavailable};
 use pinfold_state::store::{StateStore, Table, WriteBatch};
+use pinfold_state::tree::{Lookup as _, StoredCid, Tree};
 use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -212,6 +213,10 @@ impl Tracker {
         let asked = runtime::timeout(ASK_IPFS, "IPFS", self.inner.ipfs.pin_state(cid)).await;
         let state = match asked {
             Ok(state) => state,
+            // Its disk is spinning up, and no other program changes its pins.
+            Err(error) if error.kind() == Kind::Timeout && self.inner.ipfs.embedded().is_some() => {
+                return Ok(found)
+            }
             Err(error) => {
                 let silence = self.inner.presence.silence();
                 return Ok(found.while_silent(Some(&silence.unwrap_or_else(|| Outage::begins(&error)))));
@@ -278,6 +283,7 @@ impl Tracker {
     pub fn held(&self, key: &[u8]) -> Result<Option<bool>> {
         let (pin, record) = (self.inner.pin(key)?, self.inner.record(key)?);
         Ok(match plan::settled_status(pin.as_ref(), &self.inner.me, record.as_ref()) {
+            TrackerStatus::Pinned if self.inner.ipfs.is_opening() => None,
             TrackerStatus::Pinned if self.away().is_some() => Some(false),
             TrackerStatus::Pinned if self.inner.presence.silence().is_some() => None,
             TrackerStatus::Pinned => Some(true),
@@ -365,6 +371,19 @@ impl Inner {
 
     pub(super) fn pin(&self, key: &[u8]) -> Result<Option<Pin>> {
         self.store.get(Table::Pins, key)?.map(|v| Pin::decode(&v)).transpose()
+    }
+
+    /// The pin of an added folder that this one is about to replace, if this peer has it whole.
+    fn replaced_by(&self, pin: &Cid) -> Result<Option<Cid>> {
+        let tree = Tree(self.store.clone());
+        for keeper in tree.keepers(pin)? {
+            let bundle = tree.bundle(&keeper)?;
+            if bundle.next == Some(StoredCid(*pin)) && !bundle.is_splitting() {
+                let is_whole = self.record(&bundle.pin.0.to_bytes())?.is_some_and(|record| record.is_held());
+                return Ok(is_whole.then_some(bundle.pin.0));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) fn put_record(&self, key: &[u8], record: Option<&TrackerRecord>) -> Result<()> {
@@ -725,8 +744,9 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
             return Ok((FinishedJob::Pinned(pin.mode), receipt));
         }
     }
+    let pruned_from = if pin.is_only_filed() { inner.replaced_by(&pin.cid)? } else { None };
     // The nodes of the other members are not named: the cluster keeps all IPFS nodes connected.
-    let (update_from, providers) = (pin.pin_update, pin.origins);
+    let (update_from, providers) = (pruned_from.or(pin.pin_update), pin.origins);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
     let moved = Arc::new(LastProgress::new(inner.now()));
     let running = inner.board.begin(&job.key);

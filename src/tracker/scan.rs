@@ -278,6 +278,14 @@ pub(super) async fn repair(
     found: Option<&async_channel::Sender<StatusRow>>,
 ) -> Result<()> {
     look(inner, None).await?;
+    retry(inner, found).await
+}
+
+/// The same from the records alone.
+pub(super) async fn retry(
+    inner: &Arc<Inner>,
+    found: Option<&async_channel::Sender<StatusRow>>,
+) -> Result<()> {
     let mut after = None;
     loop {
         let worker = inner.clone();

@@ -57,6 +57,8 @@ pub(super) struct IpfsComparison {
     inner: Arc<Inner>,
     calendar: ScanSchedule,
     known: NodeState,
+    /// The run of the embedded node, and the revision of its pins, at the last comparison.
+    compared: Option<(NodeRun, u64)>,
 }
 
 impl IpfsComparison {
@@ -64,7 +66,7 @@ impl IpfsComparison {
         let recover = inner.cluster.pin_recover_interval;
         let again = Backoff::new(COMPARE_AGAIN.min(recover), recover);
         let calendar = ScanSchedule { repair: Instant::now(), look: None, again, repaired: None };
-        IpfsComparison { inner, calendar, known: NodeState::default() }
+        IpfsComparison { inner, calendar, known: NodeState::default(), compared: None }
     }
 
     /// Waits until the node answers, and plans a repair if it may have lost pins meanwhile.
@@ -114,6 +116,7 @@ impl Worker for IpfsComparison {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_none() {
+            let _ = self.inner.ipfs.opened().await;
             scan::adopt(&self.inner).await;
             // What was left undone by the last run, from records alone; then, with IPFS up, against IPFS.
             report(scan::catch_up(&self.inner).await);
@@ -133,8 +136,17 @@ impl Worker for IpfsComparison {
 
     async fn work(&mut self) -> Result<()> {
         let repairs = self.calendar.repair <= Instant::now();
-        let done =
-            if repairs { scan::repair(&self.inner, None).await } else { scan::mend(&self.inner).await };
+        let revision =
+            self.known.run.clone().zip(self.inner.ipfs.embedded().map(|node| node.pins_revision()));
+        // Listing the same pins again would only keep the disk awake.
+        let is_unchanged = revision.is_some() && revision == self.compared;
+        let done = match (repairs, is_unchanged) {
+            (true, true) => scan::retry(&self.inner, None).await,
+            (true, false) => scan::repair(&self.inner, None).await,
+            (false, true) => Ok(()),
+            (false, false) => scan::mend(&self.inner).await,
+        };
+        self.compared = revision.filter(|_| done.is_ok());
         let cluster = &self.inner.cluster;
         self.calendar.note(repairs, &done, cluster.pin_recover_interval, cluster.ipfs_sync_interval);
         done

@@ -269,8 +269,11 @@ fn an_unpin_after_a_repeated_pin_reaches_ipfs() {
 fn what_was_never_pinned_here_is_never_unpinned() {
     let bench = Bench::new(config());
     // Our pin cannot begin, however long this test is held up.
-    bench.ipfs.script().away =
-        Some(StoreUnavailable { cause: "the disk is unplugged".into(), since: Instant::now() });
+    bench.ipfs.script().away = Some(StoreUnavailable {
+        cause: "the disk is unplugged".into(),
+        since: Instant::now(),
+        is_opening: false,
+    });
     bench.pin(1, PinMode::Recursive);
     bench.wait("the pin in the queue", || bench.tracker.waiting_pins() == 1);
     bench.unpin(1);

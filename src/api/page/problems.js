@@ -29,7 +29,7 @@ function remedies({ concern, peer }, { replace, remove }) {
     case "logins": return [["Open People", () => location.assign("#/people")]];
     case "undelivered": return [["Change the alerts", changeAlerts]];
     case "name": return [["Change the name", press("change-address")]];
-    case "leaderless": case "separated": case "lost": case "short": case "versions": case "backlog": return [];
+    case "leaderless": case "separated": case "lost": case "short": case "versions": case "backlog": case "opening": return [];
     default: return undefined;
   }
 }

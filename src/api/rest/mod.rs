@@ -122,6 +122,7 @@ impl Rest {
                         | ProblemKind::Ungrouped
                         | ProblemKind::Votes
                         | ProblemKind::Leftovers
+                        | ProblemKind::Opening
                 )
             };
             overview.attention.retain(|item| !is_new(item.concern));

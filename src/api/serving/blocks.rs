@@ -8,8 +8,8 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
 use pinfold_cluster::files::Files;
+use pinfold_ipfs::slow_disk;
 use pinfold_ipfs::unixfs::{hash, BlockGetter};
 use pinfold_state::tree::Node;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +60,7 @@ impl BlockGetter for BlockReader {
         let mut asking = self.from.get(cid);
         for limit in [self.limit, UNDER_WAY] {
             let late = async {
-                runtime::sleep(limit).await;
+                slow_disk::until_overdue(&*self.from, cid, limit).await;
                 None
             };
             if let Some(answer) = smol::future::or(async { Some((&mut asking).await) }, late).await {
@@ -84,7 +84,7 @@ impl BlockGetter for BlockReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pinfold_base::Kind;
+    use pinfold_base::{runtime, Kind};
     use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
     use std::time::Instant;
 

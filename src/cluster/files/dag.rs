@@ -10,7 +10,6 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{too_deep, MAX_DEPTH};
 use pinfold_base::input::raw;
-use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::PbNode;
 use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, ImportedDag};
@@ -144,7 +143,7 @@ impl BlockGetter for TimeoutGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         match inline_content(cid) {
             Some(content) => Ok(Bytes::copy_from_slice(content)),
-            None => runtime::timeout(FETCH, &format!("fetching the block {cid}"), self.0.get(cid)).await,
+            None => pinfold_ipfs::slow_disk::get_within(&*self.0, cid, FETCH).await,
         }
     }
 

@@ -46,7 +46,7 @@ impl FileService {
     /// `None` unless the link is open.
     pub fn visit(self: &Arc<Self>, link: EntryId) -> Result<Option<LinkAccess>> {
         if let Some(pinned) = self.linked(link)? {
-            return Ok(Some(LinkAccess::Pinned(pinned, self.local.ipfs().block_reader(true)?)));
+            return Ok(Some(LinkAccess::Pinned(pinned, pinfold_ipfs::slow_disk::reader(self.local.ipfs())?)));
         }
         let files = self.view(Principal::stranger());
         let (Some(top), Some(node)) = (files.linked(link)?, files.tree.node(link)?) else { return Ok(None) };

@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::BlockGetter;
-use pinfold_ipfs::Ipfs;
+use pinfold_ipfs::{slow_disk, Ipfs};
 use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
 use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, REMOVED, ROOT};
 use pinfold_state::{Command, Event};
@@ -34,7 +34,7 @@ fn has_content(node: &Node, cid: &Cid) -> bool {
 impl Files {
     /// Reads the content of an entry, and of those below it.
     pub fn reader(&self, _found: &Node) -> Result<Arc<dyn BlockGetter>> {
-        self.service.local.ipfs().block_reader(true)
+        slow_disk::reader(self.service.local.ipfs())
     }
 
     /// The IPFS node, for a request that names content only in these texts.
@@ -43,6 +43,7 @@ impl Files {
         for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
             self.check_content(cid).await?;
         }
+        slow_disk::wait_for_store(&**self.service.local.ipfs()).await;
         Ok(self.service.local.ipfs().clone())
     }
 

@@ -74,6 +74,6 @@ impl HealthService {
         at_risk::answers(&calls);
         peers::answers(&calls);
         let workers = &self.local.workers;
-        vec![workers.start(ping::Pinger(self.clone())), workers.start(alerts::AlertCheck(self.clone()))]
+        vec![workers.start(ping::Pinger::new(self.clone())), workers.start(alerts::AlertCheck(self.clone()))]
     }
 }

@@ -58,6 +58,8 @@ pub enum ProblemKind {
     Votes,
     /// A board holds content of an earlier membership, about which an admin has to decide.
     Leftovers,
+    /// A board is still opening its block store.
+    Opening,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -248,6 +250,11 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
             format!("{called} is silent: check its power and network; {remedy}"),
             &command,
         );
+    }
+    for store in content.stores.iter().filter(|store| store.opening) {
+        let what =
+            format!("{} serves no files yet, because {}: leave it switched on", store.peername, store.error);
+        add(ProblemKind::Opening, &store.peer, what, "overview");
     }
     for (concern, group, what, command) in [
         (

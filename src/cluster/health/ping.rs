@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
+use pinfold_ipfs::slow_disk::OpenedSignal;
 use pinfold_state::version;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,16 @@ impl HealthService {
 }
 
 /// Pings everybody. Nothing else may delay it: a ping that comes late makes this peer look dead.
-pub(super) struct Pinger(pub(super) Arc<HealthService>);
+pub(super) struct Pinger {
+    service: Arc<HealthService>,
+    opened: OpenedSignal,
+}
+
+impl Pinger {
+    pub(super) fn new(service: Arc<HealthService>) -> Self {
+        Pinger { opened: OpenedSignal::new(&service.local.ipfs), service }
+    }
+}
 
 #[async_trait]
 impl Worker for Pinger {
@@ -79,12 +89,13 @@ impl Worker for Pinger {
     async fn wait(&mut self, last: Option<Round>) {
         let Some(last) = last else { return };
         // Rounds begin at this interval, however long one takes.
-        let rest = self.0.local.settings.ping_interval.saturating_sub(last.took);
-        smol::future::or(runtime::doze(rest.max(SHORTEST_PAUSE)), self.0.naming.changed.wait()).await;
+        let rest = self.service.local.settings.ping_interval.saturating_sub(last.took);
+        let news = smol::future::or(self.service.naming.changed.wait(), self.opened.wait());
+        smol::future::or(runtime::doze(rest.max(SHORTEST_PAUSE)), news).await;
     }
 
     async fn work(&mut self) -> Result<()> {
-        self.0.ping_all().await;
+        self.service.ping_all().await;
         Ok(())
     }
 }

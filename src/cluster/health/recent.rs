@@ -21,7 +21,7 @@ struct SurveyInputs {
     applied: u64,
     /// The members, and whether each answered.
     boards: Vec<(PeerId, bool)>,
-    /// Those that seem connected, but have not answered just now. They may be unplugged, or only slow.
+    /// Those that seem connected, but cannot report their copies now: they are unplugged, slow, or opening their store.
     late: Vec<PeerId>,
 }
 
@@ -50,7 +50,8 @@ impl HealthService {
         let begun = Instant::now();
         let members = consensus.members();
         let boards = members.iter().map(|m| (m.peer_id, consensus.answers(m))).collect();
-        let is_late = |m: &&Member| !m.witness && consensus.answers(m) && !answering.contains(&m.peer_id);
+        let can_tell = |peer| answering.contains(&peer) && !self.metrics.is_opening(&peer);
+        let is_late = |m: &&Member| !m.witness && consensus.answers(m) && !can_tell(m.peer_id);
         let late = Vec::from_iter(members.iter().filter(is_late).map(|m| m.peer_id));
         let seen = SurveyInputs { applied: consensus.status().applied, boards, late };
         if let Some(look) = last.as_ref().filter(|look| look.is_good(&seen, begun)) {

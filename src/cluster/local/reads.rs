@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_ipfs::{unixfs, FilePage};
+use pinfold_ipfs::{unixfs, FilePage, StoreUnavailable};
 use pinfold_state::public::PublicSettings;
 use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
 use pinfold_state::{ClaimShare, ClaimShares, Pin, PinReader};
@@ -48,6 +48,11 @@ impl LocalPeer {
             sizes[n] = size;
         }
         sizes
+    }
+
+    /// Why this board's content cannot be read at present.
+    pub fn store_outage(&self) -> Option<StoreUnavailable> {
+        self.ipfs.away()
     }
 
     pub(crate) fn tree(&self) -> Tree {

@@ -6,7 +6,7 @@ use crate::rpc::Handlers;
 use futures::future::join_all;
 use nix::time::ClockId;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::random;
+use pinfold_base::{boot, random};
 use pinfold_net::rpc::Method;
 use pinfold_state::timers::Uptime;
 use std::sync::LazyLock;
@@ -15,9 +15,8 @@ use std::time::Duration;
 const UPTIME: Method<(), Uptime> = Method::of_members("cluster.uptime", Duration::from_secs(2));
 
 /// Where the kernel does not tell, every start counts as a reboot.
-static BOOT_ID: LazyLock<Result<String>> = LazyLock::new(|| {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").or_else(|_| Ok(random::id()?.to_string()))
-});
+static BOOT_ID: LazyLock<Result<String>> =
+    LazyLock::new(|| boot::id().map_or_else(|| Ok(random::id()?.to_string()), |id| Ok(id.to_owned())));
 
 pub(super) fn answers(calls: &Handlers<'_, LocalPeer>) {
     calls.one(&UPTIME, |local, _, ()| Box::pin(async move { local.uptime() }));

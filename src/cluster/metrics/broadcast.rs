@@ -208,10 +208,14 @@ impl MetricsService {
     pub(crate) async fn until_settled(&self, fewest: i32) {
         // On every peer: nobody is chosen.
         let Ok(fewest) = usize::try_from(fewest) else { return };
+        let needs_own_store = self.local.ipfs.is_opening() && self.candidates().len() < fewest;
+        if needs_own_store {
+            pinfold_ipfs::slow_disk::wait_for_store(&*self.local.ipfs).await;
+        }
         let until = Instant::now() + SETTLE;
         while self.candidates().len() < fewest
             && self.local.holder_ids().len() >= fewest
-            && self.is_settling()
+            && (needs_own_store || self.is_settling())
             && Instant::now() < until
         {
             runtime::sleep(LOOK).await;

@@ -140,9 +140,12 @@ impl Worker for MetricReporter {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
+        let is_disk = matches!(self.informer.measure, MetricSource::Disk(_));
+        if is_disk {
+            let _ = self.service.local.ipfs.opened().await;
+        }
         let Some(last) = last else { return };
         let tracker = self.service.local.tracker();
-        let is_disk = matches!(self.informer.measure, MetricSource::Disk(_));
         let refused = async {
             if !is_disk || last.failed {
                 std::future::pending::<()>().await;

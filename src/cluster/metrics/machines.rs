@@ -5,17 +5,13 @@
 //! `machine` in `informer.tags` takes its place.
 
 use super::MetricsService;
-use crate::monitor::{machine_id, Monitor, CONTENT_AWAY};
+use crate::monitor::{machine_id, Monitor, CONTENT_AWAY, STORE_OPENING};
 use crate::MetricSource;
 use libp2p::PeerId;
 use pinfold_allocator::domain::FailureDomain;
 use pinfold_state::topology::Topology;
-use std::sync::LazyLock;
 
 const MACHINE_TAG: &str = "machine";
-
-static BOOT_ID: LazyLock<Option<String>> =
-    LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok());
 
 pub(super) fn domain_of(monitor: &Monitor, topology: &Topology, peer: &PeerId) -> FailureDomain {
     let zone = &topology.of(peer).zone;
@@ -48,6 +44,14 @@ impl MetricsService {
         self.readings.lock().is_full(peer)
     }
 
+    /// Whether a member last reported that it is opening its block store.
+    pub(crate) fn is_opening(&self, peer: &PeerId) -> bool {
+        self.readings
+            .lock()
+            .reading(CONTENT_AWAY, peer, self.readings.now_ms())
+            .is_some_and(|away| away.weight == STORE_OPENING)
+    }
+
     /// Whether a member answers, has its disk, and last reported room for so many bytes.
     pub(crate) fn can_take(&self, peer: &PeerId, bytes: u64) -> bool {
         let answers = *peer == self.local.me || self.local.rpc.host().answers(peer);
@@ -63,7 +67,7 @@ impl MetricsService {
             MetricSource::Tags(tags) => tags.get(MACHINE_TAG),
             _ => None,
         });
-        let name = tag.or(BOOT_ID.as_ref());
+        let name = tag.map(String::as_str).or(pinfold_base::boot::id());
         name.map(|name| format!("{:016x}", machine_id(name.as_bytes()))).unwrap_or_default()
     }
 }

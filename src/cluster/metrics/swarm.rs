@@ -97,7 +97,8 @@ impl Worker for SwarmConnector {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_none() {
-            return runtime::sleep(self.pause).await;
+            runtime::sleep(self.pause).await;
+            return drop(self.service.local.ipfs.opened().await);
         }
         smol::future::or(runtime::sleep(self.pause), self.service.new_node.wait()).await;
     }

@@ -31,6 +31,8 @@ pub const FREE_SPACE: &str = "freespace";
 pub const DRAINED: &str = "drained";
 /// Metric of a peer whose content cannot be had: since how many milliseconds. It goes with the ping as well.
 pub const CONTENT_AWAY: &str = "content-away";
+/// The weight of that reading while the store is being opened.
+pub const STORE_OPENING: i64 = 1;
 
 /// A metric as a peer sends it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

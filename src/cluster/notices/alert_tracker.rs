@@ -109,6 +109,7 @@ fn is_told(concern: ProblemKind) -> bool {
         | ProblemKind::Ungrouped
         | ProblemKind::Votes
         | ProblemKind::Leftovers
+        | ProblemKind::Opening
         | ProblemKind::Other => false,
     }
 }
@@ -178,6 +179,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | ProblemKind::Ungrouped
         | ProblemKind::Votes
         | ProblemKind::Leftovers
+        | ProblemKind::Opening
         | ProblemKind::Other => return None,
     };
     Some(Notice::new(concern, NoticeState::Over, board, what, own("overview")))

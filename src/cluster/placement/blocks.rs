@@ -50,6 +50,10 @@ impl BlockGetter for OnlyStored {
     async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
         self.blocks.size(cid).await
     }
+
+    async fn is_coming(&self, cid: &Cid) -> bool {
+        self.blocks.is_coming(cid).await
+    }
 }
 
 impl PlacementService {

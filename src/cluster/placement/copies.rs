@@ -31,6 +31,9 @@ pub struct StoreOf {
     pub limit: u64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
+    /// Whether it is still being opened. `error` then has the progress.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub opening: bool,
 }
 
 impl StoreOf {
@@ -145,7 +148,8 @@ impl PlacementService {
             let asked = self.local.rpc.ask(member.peer_id, &repos::STAT.within(STORE), &()).await;
             let error = asked.as_ref().err().map(ToString::to_string).unwrap_or_default();
             let (used, limit) = asked.unwrap_or_default();
-            StoreOf { peer: member.peer_id.to_string(), peername: member.name, used, limit, error }
+            let opening = !error.is_empty() && self.metrics.is_opening(&member.peer_id);
+            StoreOf { peer: member.peer_id.to_string(), peername: member.name, used, limit, error, opening }
         }))
         .await
     }

@@ -9,7 +9,7 @@
 mod unpinned;
 
 use super::blocks::{BlockStore, Hash};
-use super::node::Node;
+use super::node::{Node, Unfinished};
 use super::pins::PinTable;
 use super::walk::DagWalk;
 use crate::unixfs::hash::{inline_content, RAW};
@@ -21,6 +21,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -42,11 +43,31 @@ pub(super) enum PartialContent {
 }
 
 /// Ends the collection's protection however the collection ends.
-struct CollectionGuard(BlockStore);
+struct CollectionGuard<'a>(&'a Node);
 
-impl Drop for CollectionGuard {
+impl CollectionGuard<'_> {
+    async fn begin(node: &Node) -> Result<CollectionGuard<'_>> {
+        node.store.begin_collection()?;
+        let guard = CollectionGuard(node);
+        node.barrier.begin_marking().await;
+        node.store.commit().await?;
+        node.blocking(|node| node.store.verify_index()).await?;
+        Ok(guard)
+    }
+
+    /// Adds the pins that the listing may have missed.
+    async fn end_marking(&self, mut live: DagWalk, what: &str) -> Result<DagWalk> {
+        for root in self.0.barrier.end_marking() {
+            live = reach(&self.0.store, live, root, what).await?;
+        }
+        Ok(live)
+    }
+}
+
+impl Drop for CollectionGuard<'_> {
     fn drop(&mut self) {
-        self.0.end_collection();
+        self.0.barrier.end_marking();
+        self.0.store.end_collection();
     }
 }
 
@@ -59,11 +80,13 @@ pub(super) async fn collect(
     removed: async_channel::Sender<Result<Cid>>,
 ) -> Result<u64> {
     let Node { store, pins, .. } = node;
-    store.begin_collection()?;
-    let _collecting = CollectionGuard(store.clone());
-    store.commit().await?;
-    node.blocking(|node| node.store.verify_index()).await?;
-    let (mut live, guard) = unpinned::mark(node, wanted, partial, mark(store, pins).await?).await?;
+    let unfinished = Unfinished(node);
+    // A running upload is spared, and may still fail.
+    node.has_garbage.store(store.has_leases(), Ordering::SeqCst);
+    node.uploaded.reset();
+    let collecting = CollectionGuard::begin(node).await?;
+    let pinned = collecting.end_marking(mark(store, pins).await?, "collected").await?;
+    let (mut live, guard) = unpinned::mark(node, wanted, partial, pinned).await?;
     let mut after: Option<Vec<u8>> = None;
     loop {
         let reader = store.clone();
@@ -92,13 +115,18 @@ pub(super) async fn collect(
     }
     // The pins that needed a lost block may be gone by now.
     store.losses().suspect.notify();
-    store.compact().await
+    let left = store.compact().await?;
+    unfinished.finish();
+    Ok(left)
 }
 
 /// Collects at intervals, for as long as it is polled. One that failed is said and tried again the next time.
 pub(super) async fn collect_every(node: &Node, interval: Duration) {
     loop {
         runtime::sleep(interval).await;
+        if !node.may_have_garbage() {
+            continue;
+        }
         let removed = async {
             let mut removed = 0u64;
             let mut collection = node.gc().await?;
@@ -141,12 +169,13 @@ pub enum PinnedBy {
 /// Removes single blocks by the rules of a collection: never one that a pin reaches or somebody is at work with.
 pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
     let Node { store, pins, .. } = node;
-    store.begin_collection()?;
-    let _collecting = CollectionGuard(store.clone());
-    store.commit().await?;
+    // The space comes back with the next collection.
+    let _uncompacted = Unfinished(node);
+    let collecting = CollectionGuard::begin(node).await?;
     let wanted: Vec<Hash> =
         cids.iter().filter(|cid| inline_content(cid).is_none()).map(|cid| *cid.hash()).collect();
     let (held, live) = holders(store, pins, &wanted).await?;
+    let live = collecting.end_marking(live, "removed").await?;
     let (live, _) = unpinned::mark(node, node.wanted(), PartialContent::Keep, live).await?;
     let (reader, asked) = (store.clone(), cids.clone());
     let present = runtime::unblock(move || {

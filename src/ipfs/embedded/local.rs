@@ -86,6 +86,10 @@ impl BlockGetter for LocalGetter {
     async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
         self.0.size(*cid).await
     }
+
+    async fn is_coming(&self, _cid: &Cid) -> bool {
+        true
+    }
 }
 
 impl EmbeddedNode {
@@ -129,6 +133,21 @@ impl EmbeddedNode {
     /// Walks all pins and reports those that lack a block. Returns how many do.
     pub async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
         self.node.find_incomplete(pace).await
+    }
+
+    /// Whether anything has happened since the last collection that can leave garbage. A start counts.
+    pub fn may_have_garbage(&self) -> bool {
+        self.node.may_have_garbage()
+    }
+
+    /// Whether a write has found the store full since then.
+    pub fn was_full_since(&self, then: Instant) -> bool {
+        self.node.refused_at.lock().is_some_and(|at| at > then)
+    }
+
+    /// Changes with every pin and unpin.
+    pub fn pins_revision(&self) -> u64 {
+        self.node.store.pins_revision()
     }
 
     /// Blocks that are known to be damaged or missing.

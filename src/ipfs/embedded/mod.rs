@@ -22,16 +22,18 @@ mod node;
 mod pins;
 mod public_source;
 mod repair;
+mod shortcuts;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod uploaded;
 mod walk;
 
 use super::unixfs::{self, BlockGetter};
 use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, WantedContent};
 use async_trait::async_trait;
 use bitswap::Bitswap;
-pub use blocks::{survey, Lease, PendingWrite};
+pub use blocks::{survey, Lease, OpeningProgress, PendingWrite};
 pub use node::FetchSession;
 use pinfold_base::error::Result;
 use pinfold_base::input::content::ContentPath;
@@ -131,14 +133,15 @@ pub struct EmbeddedNode {
 impl EmbeddedNode {
     /// Opens the folder and starts the node's own swarm.
     pub async fn open(config: EmbeddedConfig) -> Result<EmbeddedNode> {
-        let store = EmbeddedNode::open_store(&config).await?;
+        let store = EmbeddedNode::open_store(&config, Arc::default()).await?;
         EmbeddedNode::open_on(store, config).await
     }
 
     /// The first half of [`EmbeddedNode::open`], which has to do with the disk.
-    pub async fn open_store(config: &EmbeddedConfig) -> Result<BlockStore> {
+    pub async fn open_store(config: &EmbeddedConfig, progress: Arc<OpeningProgress>) -> Result<BlockStore> {
         let mut store = StoreConfig::new(config.folder.clone(), config.storage_max);
         store.segment_size = config.segment_size;
+        store.progress = progress;
         runtime::unblock(move || {
             pinfold_base::durable::make_folder(&store.folder)?;
             store.reserve = StoreConfig::reserve_in(&store.folder);
@@ -177,7 +180,9 @@ impl EmbeddedNode {
             Arc::new(runtime::spawn(async move { gc::collect_every(&node, interval).await }))
         });
         let repairer = node.clone();
-        let repairing = runtime::spawn(async move { repairer.repair_lost().await });
+        let repairing = runtime::spawn(async move {
+            futures::join!(repairer.repair_lost(), repairer.uploaded.expire());
+        });
         Ok(EmbeddedNode {
             node,
             host,

@@ -5,6 +5,8 @@
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
 use super::pins::PinTable;
 use super::public_source::{FallbackSession, FetchPurpose, PublicSourceSlot};
+use super::shortcuts::CollectionBarrier;
+use super::uploaded::UploadedDags;
 use super::walk::{DagWalk, ReadPolicy};
 use super::{bitswap, gc, RootSources};
 use crate::damage::DamageReporter;
@@ -23,6 +25,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::PinMode;
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,6 +60,10 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn store_is_full(&self) {}
     /// This block was fetched only to be read.
     fn will_not_store(&self, _cid: Cid) {}
+    /// Whether this block is being fetched, and every neighbour has said that it lacks it.
+    fn is_unavailable(&self, _cid: &Cid) -> bool {
+        true
+    }
     /// Whether a fetch may just be waiting for its turn on a slow line.
     fn is_backlogged(&self) -> bool {
         false
@@ -82,6 +89,10 @@ impl Exchange for bitswap::Bitswap {
 
     fn will_not_store(&self, cid: Cid) {
         bitswap::Bitswap::will_not_store(self, cid);
+    }
+
+    fn is_unavailable(&self, cid: &Cid) -> bool {
+        bitswap::Bitswap::is_unavailable(self, cid)
     }
 
     fn is_backlogged(&self) -> bool {
@@ -113,6 +124,12 @@ pub(super) struct Node {
     pub(super) outside: PublicSourceSlot,
     pub(super) sources: Arc<RootSources>,
     pub(super) reporter: DamageReporter,
+    pub(super) uploaded: Arc<UploadedDags>,
+    pub(super) barrier: Arc<CollectionBarrier>,
+    /// Cleared by a collection, and set by whatever leaves blocks without a pin, except for uploads.
+    pub(super) has_garbage: Arc<AtomicBool>,
+    /// When the store last refused blocks for lack of room.
+    pub(super) refused_at: Arc<Mutex<Option<Instant>>>,
     /// Notified when no block is lost any more.
     pub(super) all_back: Arc<Notify>,
     /// No progress for this long is the end of a pin or a read.
@@ -123,6 +140,21 @@ pub(super) struct Node {
     collecting: Arc<smol::lock::Mutex<()>>,
     /// When the last collection for want of room ended, and how long it took.
     tidied: Arc<Mutex<Option<(Instant, Duration)>>>,
+}
+
+/// Work that leaves garbage behind if it fails or is cancelled.
+pub(super) struct Unfinished<'a>(pub(super) &'a Node);
+
+impl Unfinished<'_> {
+    pub(super) fn finish(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        self.0.note_garbage();
+    }
 }
 
 impl Node {
@@ -136,6 +168,10 @@ impl Node {
             outside: PublicSourceSlot::default(),
             sources: Arc::default(),
             reporter: DamageReporter::default(),
+            uploaded: Arc::default(),
+            barrier: Arc::default(),
+            has_garbage: Arc::new(AtomicBool::new(true)),
+            refused_at: Arc::default(),
             all_back: Arc::default(),
             wanted: Arc::default(),
             collecting: Arc::default(),
@@ -168,8 +204,18 @@ impl Node {
     pub(super) async fn unpin(&self, cid: Cid) -> Result<()> {
         self.pins.set(&cid, None).await?;
         self.sources.forget(&cid);
-        self.store.litter();
+        self.note_garbage();
         Ok(())
+    }
+
+    pub(super) fn note_garbage(&self) {
+        self.store.litter();
+        self.has_garbage.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether a collection that nobody waits for is worth its reading. Writes that ended in a pin do not count.
+    pub(super) fn may_have_garbage(&self) -> bool {
+        self.has_garbage.load(Ordering::SeqCst) || self.uploaded.has_unpinned()
     }
 
     /// See [`crate::Ipfs::stage_pin`].
@@ -179,6 +225,7 @@ impl Node {
             PinMode::Direct => IpfsPin::Direct,
         };
         if self.pin_state(task.cid).await? == wanted {
+            self.uploaded.note_pinned(&task.cid);
             // After a crash the peer may learn of a pin again only after its damage was reported.
             if self.store.losses().count() > 0 {
                 self.report_if_incomplete(task.cid, task.mode).await?;
@@ -200,9 +247,20 @@ impl Node {
         let (cid, mode) = (task.cid, task.mode);
         let losses = self.store.losses();
         let generation = losses.generation();
-        // Until the pin is set, or given up.
-        let _lease = self.fetch_dag(task, progress, reading).await?;
-        self.pins.set(&cid, Some(mode)).await?;
+        let (unfinished, lease) = (Unfinished(self), self.lease().await);
+        let base = task.update_from;
+        let session = self.session(FetchPurpose::Pin(Arc::new(task)));
+        let is_pinned = mode == PinMode::Recursive
+            && reading == ReadPolicy::Linkable
+            && Box::pin(self.pin_with_shortcuts(&session, cid, base, lease.id(), &progress)).await?;
+        if is_pinned {
+            self.uploaded.note_pinned(&cid);
+            self.sources.forget(&cid);
+            unfinished.finish();
+        } else {
+            self.fetch_dag(&session, (cid, mode), reading, lease.id(), &progress).await?;
+            self.pins.set(&cid, Some(mode)).await?;
+        }
         if losses.generation() != generation {
             // A block may have been lost behind the walk, while there was no pin to miss it.
             self.report_if_incomplete(cid, mode).await?;
@@ -213,21 +271,53 @@ impl Node {
         Ok(())
     }
 
+    /// Pins recursively; false if what it has [skipped](super::shortcuts) has to be walked after all.
+    async fn pin_with_shortcuts(
+        &self,
+        session: &FallbackSession,
+        root: Cid,
+        base: Option<Cid>,
+        lease: LeaseId,
+        progress: &PinProgress,
+    ) -> Result<bool> {
+        let epoch = self.epoch();
+        if let Some(base) = base {
+            if self.is_part_of([root, base], session, lease, progress).await? {
+                return self.pin_unvisited(root, epoch, Some(base)).await;
+            }
+        }
+        let walk = DagWalk::skipping(self.uploaded.clone(), epoch);
+        let has_skipped = self.fetch_all(session, root, walk, lease, progress).await?;
+        if has_skipped {
+            return self.pin_unvisited(root, epoch, None).await;
+        }
+        self.pins.set(&root, Some(PinMode::Recursive)).await.map(|()| true)
+    }
+
     /// Stores all blocks of a pin durably; they stay at least as long as the lease.
     pub(super) async fn bring(&self, task: PinTask, progress: PinProgress) -> Result<Lease> {
-        let lease = self.fetch_dag(task, progress, ReadPolicy::Linkable).await?;
+        let (_unpinned, lease, dag) = (Unfinished(self), self.lease().await, (task.cid, task.mode));
+        let session = self.session(FetchPurpose::Pin(Arc::new(task)));
+        self.fetch_dag(&session, dag, ReadPolicy::Linkable, lease.id(), &progress).await?;
         self.store.sync().await.map(|()| lease)
     }
 
-    async fn fetch_dag(&self, task: PinTask, progress: PinProgress, reading: ReadPolicy) -> Result<Lease> {
-        let (cid, mode, lease) = (task.cid, task.mode, self.lease().await);
-        let session = self.session(FetchPurpose::Pin(Arc::new(task)));
+    async fn fetch_dag(
+        &self,
+        session: &FallbackSession,
+        (root, mode): (Cid, PinMode),
+        reading: ReadPolicy,
+        lease: LeaseId,
+        progress: &PinProgress,
+    ) -> Result<()> {
         match mode {
-            PinMode::Recursive => self.fetch_all(&session, cid, reading, lease.id(), &progress).await?,
-            PinMode::Direct => self.fetch_one(&session, cid, lease.id(), &progress).await?,
+            PinMode::Recursive => {
+                _ = self.fetch_all(session, root, DagWalk::reading(reading), lease, progress).await?
+            }
+            PinMode::Direct => self.fetch_one(session, root, lease, progress).await?,
         }
-        self.sources.forget(&cid);
-        Ok(lease)
+        self.sources.forget(&root);
+        Ok(())
     }
 
     fn session(&self, purpose: FetchPurpose) -> FallbackSession {
@@ -236,10 +326,14 @@ impl Node {
 
     /// Somebody begins to work on blocks that belong together.
     pub(super) async fn lease(&self) -> Lease {
-        self.blocking(|node| node.store.lease()).await
+        // A holder accepts an upload at once, even while all blocking threads wait for the disk to spin up.
+        match self.store.try_lease() {
+            Some(lease) => lease,
+            None => self.blocking(|node| node.store.lease()).await,
+        }
     }
 
-    async fn fetch_one(
+    pub(super) async fn fetch_one(
         &self,
         session: &FallbackSession,
         cid: Cid,
@@ -261,21 +355,26 @@ impl Node {
 
     /// Brings the whole DAG here: what is stored is walked on a blocking thread, what is missing is asked for, at most
     /// [`WINDOW`] blocks at once, and walked on when it comes. More are asked for while those that came are written.
+    /// Returns whether the walk has skipped any blocks.
     async fn fetch_all(
         &self,
         session: &FallbackSession,
         root: Cid,
-        reading: ReadPolicy,
+        mut walk: DagWalk,
         lease: LeaseId,
         progress: &PinProgress,
-    ) -> Result<()> {
-        let mut walk = DagWalk::reading(reading);
+    ) -> Result<bool> {
         walk.begin(root);
         let mut fetching = FuturesUnordered::new();
         let mut wanted = HashSet::new();
         let mut arrived: Vec<(Cid, Bytes)> = Vec::new();
         let mut writing: Option<BoxFuture<'_, Result<()>>> = None;
         loop {
+            // A slow holder learns of the pin before the end of the upload reaches it.
+            if walk.may_skip(&root) {
+                progress(walk.reached().max(1));
+                return Ok(true);
+            }
             if writing.is_none() && !arrived.is_empty() {
                 writing = Some(self.take_in(lease, std::mem::take(&mut arrived)).boxed());
             }
@@ -315,7 +414,7 @@ impl Node {
             };
             let first = arrived.len();
             match next {
-                Ok(None) => return Ok(()),
+                Ok(None) => return Ok(walk.has_skipped()),
                 Ok(Some(block)) => arrived.push(block?),
                 Err(_) if self.exchange.is_backlogged() => continue,
                 Err(_) => return Err(self.nobody_has(session, &root, wanted.iter().next().unwrap_or(&root))),
@@ -325,7 +424,7 @@ impl Node {
             }
             for (cid, block) in &arrived[first..] {
                 // A repair, which reads only branches, fetches what was whole before.
-                if *cid == root && reading != ReadPolicy::Branches {
+                if *cid == root && walk.policy() != ReadPolicy::Branches {
                     self.sources.record(root, session.root_source());
                 }
                 wanted.remove(cid);
@@ -385,6 +484,7 @@ impl Node {
     /// pins is not searched all the time: that takes long on a large one.
     async fn make_room(&self) -> bool {
         self.exchange.store_is_full();
+        *self.refused_at.lock() = Some(Instant::now());
         let rest = self.tidied.lock().map_or(Duration::ZERO, |(ended, took)| {
             (took * REST_AFTER_COLLECTION).saturating_sub(ended.elapsed())
         });
@@ -429,23 +529,29 @@ impl Node {
         let checks: Vec<_> = (0..blocks.len().div_ceil(share))
             .map(|n| {
                 let blocks = blocks.clone();
-                let store = self.store.clone();
+                let (store, uploaded) = (self.store.clone(), self.uploaded.clone());
                 let check = move || {
                     let part = &blocks[n * share..((n + 1) * share).min(blocks.len())];
-                    part.iter().try_for_each(|block| {
+                    let outlines = part.iter().map(|block| {
                         block.verify()?;
-                        store.discard_if_damaged(&block.cid)
-                    })
+                        store.discard_if_damaged(&block.cid)?;
+                        Ok(uploaded.outline(block))
+                    });
+                    outlines.collect::<Result<Vec<_>>>()
                 };
                 runtime::spawn(runtime::unblock(check))
             })
             .collect();
+        let mut outlines = Vec::with_capacity(blocks.len());
         for check in checks {
-            check.await?;
+            outlines.extend(check.await?);
         }
         let cids: Vec<Cid> = blocks.iter().map(|b| b.cid).collect();
         let records = blocks.iter().map(|b| (b.cid, b.data.clone())).collect();
+        let (unfinished, epoch) = (Unfinished(self), self.epoch());
         self.store(lease, records, Durability::Flushed).await?;
+        self.uploaded.record(epoch, outlines);
+        unfinished.finish();
         self.exchange.notify(&cids);
         Ok(())
     }
@@ -562,5 +668,9 @@ impl BlockGetter for NodeGetter {
 
     async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
         self.node.size(*cid).await
+    }
+
+    async fn is_coming(&self, cid: &Cid) -> bool {
+        !self.node.exchange.is_unavailable(cid)
     }
 }

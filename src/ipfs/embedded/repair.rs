@@ -148,6 +148,7 @@ impl Node {
         if incomplete == 0 && self.store.losses().count() > 0 {
             self.store.dismiss_lost(generation).await?;
         }
+        self.store.losses().note_searched();
         Ok(incomplete)
     }
 
@@ -160,7 +161,7 @@ impl Node {
         let losses = self.store.losses();
         loop {
             losses.suspect.wait().await;
-            if self.reporter.is_connected() && losses.take_search() && losses.count() == 0 {
+            if self.reporter.is_connected() && losses.is_search_due() && losses.count() == 0 {
                 if let Err(error) = self.find_incomplete(Pace::Gentle).await {
                     log::warn!("cannot find out which pins lack a block: {error}");
                 }

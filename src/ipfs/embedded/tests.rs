@@ -1,5 +1,7 @@
 //! Pins, reads and collections of the embedded node over an exchange in memory.
 
+mod shortcuts;
+
 use super::blocks::{Durability, StoreConfig};
 use super::node::{Exchange, FetchSession};
 use super::*;

@@ -5,13 +5,16 @@
 //! blocks that the walk takes for one.
 
 use super::blocks::{BlockStore, Hash, LeaseId};
+use super::shortcuts::Epoch;
+use super::uploaded::UploadedDags;
 use crate::unixfs::hash::inline_content;
 use crate::unixfs::{links_of, may_link, LINKING};
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
 /// Blocks visited in one step on a blocking thread, before progress is told and cancellation noticed.
 const STEP: usize = 2_000;
@@ -19,6 +22,8 @@ const STEP: usize = 2_000;
 const HASHING_STEP: usize = 32;
 /// Most links that may wait: several of the widest nodes that fit into a block, one below the other.
 const MAX_WAITING: usize = 500_000;
+/// Leaves that a walk remembers if it only wants to avoid reading them twice.
+const RECENT_LEAVES: usize = 50_000;
 
 /// Which blocks a walk reads. Of the others it only asks whether they are in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,13 +44,20 @@ pub(crate) struct DagWalk {
     reached: u64,
     /// What was visited since the beginning of an attempt.
     attempt: Option<Vec<u64>>,
+    /// Oldest first; `None` if no leaf is ever forgotten.
+    recent_leaves: Option<VecDeque<u64>>,
+    /// DAGs that need no visit.
+    uploaded: Option<(Arc<UploadedDags>, Epoch)>,
+    has_skipped: bool,
 }
 
 impl DagWalk {
+    /// A walk that remembers every block.
     pub(crate) fn new() -> Self {
-        DagWalk::reading(ReadPolicy::Linkable)
+        DagWalk { recent_leaves: None, ..DagWalk::reading(ReadPolicy::Linkable) }
     }
 
+    /// A walk that forgets old leaves, so it cannot tell what is garbage.
     pub(super) fn reading(reading: ReadPolicy) -> Self {
         DagWalk {
             reading,
@@ -54,7 +66,29 @@ impl DagWalk {
             waiting: Vec::new(),
             reached: 0,
             attempt: None,
+            recent_leaves: Some(VecDeque::new()),
+            uploaded: None,
+            has_skipped: false,
         }
+    }
+
+    /// The same, but it leaves out what has been uploaded in this epoch.
+    pub(super) fn skipping(uploaded: Arc<UploadedDags>, epoch: Epoch) -> Self {
+        DagWalk { uploaded: Some((uploaded, epoch)), ..DagWalk::reading(ReadPolicy::Linkable) }
+    }
+
+    pub(super) fn policy(&self) -> ReadPolicy {
+        self.reading
+    }
+
+    pub(super) fn may_skip(&self, cid: &Cid) -> bool {
+        let width = self.uploaded.as_ref().and_then(|(uploaded, epoch)| uploaded.width_of(cid, *epoch));
+        // A collection must be able to walk every pin.
+        width.is_some_and(|width| self.waiting.len() + width <= MAX_WAITING)
+    }
+
+    pub(super) fn has_skipped(&self) -> bool {
+        self.has_skipped
     }
 
     pub(crate) fn begin(&mut self, root: Cid) {
@@ -148,16 +182,25 @@ impl DagWalk {
                 self.follow(&cid, &Bytes::copy_from_slice(content))?;
                 continue;
             }
+            if self.may_skip(&cid) {
+                self.has_skipped = true;
+                self.reached += 1;
+                continue;
+            }
             if let Some(lease) = lease {
                 store.touch(lease, cid.hash());
             }
             if self.reading == ReadPolicy::Branches && store.is_dag_pb_leaf(&cid) {
                 self.reached += 1;
+                self.note_leaf(&cid);
                 continue;
             }
             if !hashes && !may_link(&cid) {
                 match store.size(&cid)? {
-                    Some(_) => self.reached += 1,
+                    Some(_) => {
+                        self.reached += 1;
+                        self.note_leaf(&cid);
+                    }
                     None => missing.push(cid),
                 }
                 continue;
@@ -183,6 +226,20 @@ impl DagWalk {
         self.follow(cid, block)
     }
 
+    /// Forgets the oldest leaf once there are too many.
+    fn note_leaf(&mut self, cid: &Cid) {
+        let fingerprint = self.fingerprint(cid.hash(), may_link(cid).then(|| cid.codec()));
+        let Some(recent) = &mut self.recent_leaves else { return };
+        // A stored leaf is complete, however the attempt ends.
+        if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.last() == Some(&fingerprint)) {
+            attempt.pop();
+        }
+        recent.push_back(fingerprint);
+        for oldest in recent.drain(..recent.len().saturating_sub(RECENT_LEAVES)) {
+            self.visited.remove(&oldest);
+        }
+    }
+
     fn follow(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
         let links = links_of(cid, block).map_err(|error| match error.kind() {
             Kind::Corrupt => {
@@ -194,6 +251,9 @@ impl DagWalk {
             return Err(Error::too_large(format!(
                 "block {cid}: more than {MAX_WAITING} links are waiting to be followed: this DAG is too wide to pin"
             )));
+        }
+        if links.is_empty() {
+            self.note_leaf(cid);
         }
         self.waiting.extend(links.into_iter().rev());
         Ok(())

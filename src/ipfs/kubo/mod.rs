@@ -343,6 +343,10 @@ impl BlockGetter for KuboGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         self.kubo.get_block(cid, self.fetch).await
     }
+
+    async fn is_coming(&self, cid: &Cid) -> bool {
+        self.kubo.get_block(cid, false).await.is_ok()
+    }
 }
 
 #[async_trait]

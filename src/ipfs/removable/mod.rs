@@ -13,6 +13,7 @@
 //!
 //! | what happens | what is seen | then |
 //! |---|---|---|
+//! | opening takes long | its progress | away, but the time of grace does not run |
 //! | unmounted, or not mounted at the start | path, identity | away |
 //! | plug pulled | the device is gone, or the file system says so | away |
 //! | a write fails | the store says so | closed and opened again, away while that fails |
@@ -26,8 +27,9 @@ pub mod mounts;
 
 pub use mark::StoreLocation;
 
-use super::embedded::{EmbeddedConfig, EmbeddedNode};
-use super::unixfs::BlockGetter;
+use super::embedded::{EmbeddedConfig, EmbeddedNode, OpeningProgress};
+use super::slow_disk::{wait_for_store, SPIN_UP};
+use super::unixfs::{BlockGetter, ImportSettings};
 use super::{
     Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite, PinProgress, PinTask, RepoStat,
     StoreUnavailable, WantedContent,
@@ -53,7 +55,11 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts to open a store that cannot be opened.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// A look that takes longer means that the disk hangs.
-const HANGS: Duration = Duration::from_secs(15);
+const HANGS: Duration = SPIN_UP;
+/// An opening that takes longer is reported, and the peer starts without waiting for it.
+const SLOW_OPENING: Duration = Duration::from_millis(500);
+/// An opening without progress for this long counts as a disk that hangs. One commit of a large index can take minutes.
+const STALLED_OPENING: Duration = Duration::from_secs(600);
 /// How long a node whose disk is gone may take to close; what then still hangs is left behind.
 const CLOSING: Duration = Duration::from_secs(15);
 
@@ -67,6 +73,9 @@ pub struct RemovableNode(Arc<Inner>);
 struct Inner {
     place: StoreLocation,
     settings: Settings,
+    import: ImportSettings,
+    /// The result of [`Ipfs::opened`].
+    first_opening: smol::lock::OnceCell<Result<()>>,
     state: Mutex<State>,
     /// Closed at each change of the state.
     changes: Mutex<Vec<async_channel::Sender<()>>>,
@@ -82,6 +91,7 @@ struct State {
     node: Option<EmbeddedNode>,
     trouble: Option<Error>,
     since: Instant,
+    opening: Option<Arc<OpeningProgress>>,
     /// How often it was opened.
     opened: u64,
     closed: bool,
@@ -103,35 +113,50 @@ enum DiskProbe {
 }
 
 impl RemovableNode {
-    /// Opens the node, or waits for its disk.
+    /// Opens the node. A slow or missing disk is waited for in the background.
     ///
     /// # Errors
     /// Whatever is not the disk's fault: settings, addresses in use, damage.
-    pub async fn start(place: StoreLocation, settings: Settings) -> Result<RemovableNode> {
-        let state = State { node: None, trouble: None, since: Instant::now(), opened: 0, closed: false };
+    pub async fn start(
+        place: StoreLocation,
+        settings: Settings,
+        import: ImportSettings,
+    ) -> Result<RemovableNode> {
+        let state = State {
+            node: None,
+            trouble: None,
+            since: Instant::now(),
+            opening: Some(Arc::default()),
+            opened: 0,
+            closed: false,
+        };
         let inner = Arc::new(Inner {
             place,
             settings,
+            import,
+            first_opening: smol::lock::OnceCell::new(),
             state: Mutex::new(state),
             changes: Mutex::default(),
             wanted: Mutex::default(),
             listener: Mutex::default(),
             watch: Mutex::default(),
         });
-        match inner.open().await {
-            Ok(node) => inner.arrive(node),
-            Err((FailureCause::Disk, error)) => inner.depart(error),
-            Err((FailureCause::Node, error)) => return Err(error),
-        }
-        *inner.watch.lock() = Some(runtime::spawn(watch(Arc::downgrade(&inner))));
-        Ok(RemovableNode(inner))
+        *inner.watch.lock() = Some(runtime::spawn(open_and_watch(inner.clone())));
+        let node = RemovableNode(inner);
+        let slow = async {
+            runtime::sleep(SLOW_OPENING).await;
+            log::info!(target: "embedded", "opening the block store in the background");
+            Ok(())
+        };
+        smol::future::or(node.opened(), slow).await?;
+        Ok(node)
     }
 
     fn node(&self) -> Result<EmbeddedNode> {
         let state = self.0.state.lock();
         match &state.node {
             Some(node) => Ok(node.clone()),
-            None => Err(state.cause()),
+            None => Err(state.cause(&self.0.place)),
         }
     }
 
@@ -163,6 +188,13 @@ pub fn check_mounted(folder: &std::path::Path) -> Result<()> {
             missing.point.display()
         ))),
     }
+}
+
+fn hanging(place: &StoreLocation) -> Error {
+    Error::unavailable(format!(
+        "the disk with the blocks ({}) does not answer: see `dmesg`",
+        place.blocks.display()
+    ))
 }
 
 fn unplugged(place: &StoreLocation) -> Error {
@@ -206,14 +238,41 @@ enum FailureCause {
 }
 
 impl State {
-    fn cause(&self) -> Error {
-        self.trouble.clone().unwrap_or_else(|| Error::unavailable("the IPFS node is closed"))
+    fn is_opening(&self) -> bool {
+        self.opening.as_ref().is_some_and(|progress| progress.stalled_for() < STALLED_OPENING)
+    }
+
+    fn cause(&self, place: &StoreLocation) -> Error {
+        match &self.opening {
+            Some(progress) if self.is_opening() => {
+                Error::unavailable(format!("the block store is still being opened ({progress})"))
+            }
+            Some(_) => hanging(place),
+            None => self.trouble.clone().unwrap_or_else(|| Error::unavailable("the IPFS node is closed")),
+        }
     }
 }
 
 impl Inner {
+    /// Opens the node again, and reports the progress if that takes long.
+    async fn reopen(&self) -> Result<EmbeddedNode, (FailureCause, Error)> {
+        let progress = Arc::<OpeningProgress>::default();
+        let report = async {
+            // A disk that fails slowly, again and again, must not keep others from replacing its copies.
+            runtime::sleep(SLOW_OPENING).await;
+            while progress.stalled_for() >= SLOW_OPENING {
+                runtime::sleep(SLOW_OPENING).await;
+            }
+            self.state.lock().opening = Some(progress.clone());
+            std::future::pending().await
+        };
+        smol::future::or(self.open(progress.clone()), report)
+            .await
+            .inspect_err(|_| self.state.lock().opening = None)
+    }
+
     /// Opens the store and the node, if the store is this peer's.
-    async fn open(&self) -> Result<EmbeddedNode, (FailureCause, Error)> {
+    async fn open(&self, progress: Arc<OpeningProgress>) -> Result<EmbeddedNode, (FailureCause, Error)> {
         let disk = |error| (FailureCause::Disk, error);
         let place = self.place.clone();
         let (found, apart) = runtime::unblock(move || {
@@ -236,7 +295,7 @@ impl Inner {
         };
         runtime::unblock(move || mark::settle(&place, &found)).await.map_err(blame)?;
         let config = (self.settings)().await.map_err(blame)?;
-        let store = EmbeddedNode::open_store(&config).await.map_err(blame)?;
+        let store = EmbeddedNode::open_store(&config, progress).await.map_err(blame)?;
         EmbeddedNode::open_on(store, config).await.map_err(|error| (FailureCause::Node, error))
     }
 
@@ -258,7 +317,7 @@ impl Inner {
         if let Some(listener) = self.listener.lock().clone() {
             node.report_damage_to(listener);
         }
-        state.node = Some(node);
+        (state.node, state.opening) = (Some(node), None);
         state.opened += 1;
         drop(state);
         self.changes.lock().clear();
@@ -272,6 +331,7 @@ impl Inner {
             return;
         }
         let left = state.node.take();
+        state.opening = None;
         if left.is_some() || state.opened == 0 && state.trouble.is_none() {
             state.since = Instant::now();
         }
@@ -339,6 +399,19 @@ impl Inner {
     }
 }
 
+async fn open_and_watch(inner: Arc<Inner>) {
+    let progress = inner.state.lock().opening.clone().unwrap_or_default();
+    match inner.open(progress).await {
+        Ok(node) => inner.arrive(node),
+        Err((FailureCause::Disk, error)) => inner.depart(error),
+        Err((FailureCause::Node, error)) => return drop(inner.first_opening.set(Err(error)).await),
+    }
+    let _ = inner.first_opening.set(Ok(())).await;
+    let weak = Arc::downgrade(&inner);
+    drop(inner);
+    watch(weak).await;
+}
+
 /// Looks at the disk for as long as the node is wanted.
 async fn watch(inner: Weak<Inner>) {
     let mut pause = LOOK;
@@ -358,10 +431,7 @@ async fn watch(inner: Weak<Inner>) {
         let seen = match seen {
             Some(seen) => seen,
             None => {
-                let shown = inner.place.blocks.display();
-                inner.depart(Error::unavailable(format!(
-                    "the disk with the blocks ({shown}) does not answer: see `dmesg`"
-                )));
+                inner.depart(hanging(&inner.place));
                 look.await
             }
         };
@@ -378,7 +448,7 @@ async fn watch(inner: Weak<Inner>) {
             Some(DiskProbe::Doubtful(error)) => inner.depart(error),
             None => {}
         }
-        match inner.open().await {
+        match inner.reopen().await {
             Ok(node) => inner.arrive(node),
             // Requests from before still hold the store.
             Err((_, error)) if error.kind() == Kind::Conflict => {}
@@ -405,8 +475,16 @@ impl Ipfs for RemovableNode {
         let state = self.0.state.lock();
         match &state.node {
             Some(_) => None,
-            None => Some(StoreUnavailable { cause: state.cause().message().to_owned(), since: state.since }),
+            None => Some(StoreUnavailable {
+                cause: state.cause(&self.0.place).message().to_owned(),
+                since: state.since,
+                is_opening: state.is_opening(),
+            }),
         }
+    }
+
+    async fn opened(&self) -> Result<()> {
+        self.0.first_opening.wait().await.clone()
     }
 
     async fn id(&self) -> Result<IpfsId> {
@@ -478,6 +556,7 @@ impl Ipfs for RemovableNode {
     }
 
     async fn lease(&self) -> Result<Option<Lease>> {
+        wait_for_store(self).await;
         self.writable()?.lease().await
     }
 
@@ -516,6 +595,7 @@ impl Ipfs for RemovableNode {
     }
 
     async fn resolve(&self, path: &ContentPath) -> Result<Cid> {
+        wait_for_store(self).await;
         self.node()?.resolve(path).await
     }
 
@@ -523,8 +603,8 @@ impl Ipfs for RemovableNode {
         self.node()?.block_reader(fetch)
     }
 
-    async fn import_settings(&self) -> Result<super::unixfs::ImportSettings> {
-        self.node()?.import_settings().await
+    async fn import_settings(&self) -> Result<ImportSettings> {
+        Ok(self.0.import.clone())
     }
 
     async fn close(&self) {

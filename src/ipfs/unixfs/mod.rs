@@ -72,6 +72,10 @@ pub trait BlockGetter: Send + Sync + 'static {
     async fn size(&self, _cid: &Cid) -> Result<Option<u64>> {
         Ok(None)
     }
+    /// Whether a `get` that has not returned may only be waiting for a disk, here or on another board.
+    async fn is_coming(&self, _cid: &Cid) -> bool {
+        false
+    }
 }
 
 /// A finished file or folder.

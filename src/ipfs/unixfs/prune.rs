@@ -8,7 +8,8 @@ use crate::Block;
 use cid::Cid;
 use futures::future::BoxFuture;
 use pinfold_base::error::{Error, Result};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
 
 /// Deepest nesting of folders and their shards that is followed.
 const MAX_LEVELS: usize = 256;
@@ -23,14 +24,25 @@ pub enum PrunedFolder {
     Part(Vec<Block>),
 }
 
-/// The files and folders that must stay, by their CIDs as bytes.
+/// The files and folders that must stay, as keyed fingerprints of their CIDs.
 #[derive(Default)]
-pub struct NeededCids(HashMap<Vec<u8>, bool>);
+pub struct NeededCids {
+    keys: RandomState,
+    is_covered: BTreeMap<u64, bool>,
+}
 
 impl NeededCids {
     /// `is_covered` if it is in a folder that must stay as a whole.
     pub fn add(&mut self, cid: &Cid, is_covered: bool) {
-        *self.0.entry(cid.to_bytes()).or_default() |= is_covered;
+        *self.is_covered.entry(self.keys.hash_one(cid)).or_default() |= is_covered;
+    }
+
+    pub fn contains(&self, cid: &Cid) -> bool {
+        self.is_covered.contains_key(&self.keys.hash_one(cid))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.is_covered.is_empty()
     }
 }
 
@@ -63,7 +75,7 @@ pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> R
 }
 
 /// Those of the needed files and folders that are not in a folder. Reads no more of it than it takes to find the others.
-pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<HashSet<Cid>> {
+pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<NeededCids> {
     let mut search = Pruner::new(blocks, needed);
     let mut unread = if search.cover(&root) { Vec::new() } else { vec![root] };
     let mut seen = HashSet::new();
@@ -73,13 +85,13 @@ pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> 
             links.into_iter().map(|link| link.cid).filter(|cid| !search.cover(cid) && seen.insert(*cid)),
         );
     }
-    let uncovered = search.needed.0.iter().filter(|(_, is_covered)| !**is_covered);
-    Ok(uncovered.filter_map(|(cid, _)| Cid::try_from(cid.as_slice()).ok()).collect())
+    search.needed.is_covered.retain(|_, is_covered| !*is_covered);
+    Ok(search.needed)
 }
 
 impl<'a> Pruner<'a> {
     fn new(blocks: &'a dyn BlockGetter, needed: NeededCids) -> Self {
-        let uncovered = needed.0.values().filter(|is_covered| !**is_covered).count();
+        let uncovered = needed.is_covered.values().filter(|is_covered| !**is_covered).count();
         Pruner { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 }
     }
 
@@ -130,7 +142,9 @@ impl<'a> Pruner<'a> {
 
     /// Whether something is needed. If so, it is kept from now on.
     fn cover(&mut self, cid: &Cid) -> bool {
-        let Some(is_covered) = self.needed.0.get_mut(&cid.to_bytes()) else { return false };
+        let Some(is_covered) = self.needed.is_covered.get_mut(&self.needed.keys.hash_one(cid)) else {
+            return false;
+        };
         self.uncovered -= usize::from(!std::mem::replace(is_covered, true));
         true
     }
@@ -162,6 +176,7 @@ mod tests {
     use super::*;
     use async_trait::async_trait;
     use bytes::Bytes;
+    use std::collections::HashMap;
 
     #[derive(Default)]
     struct Blocks(HashMap<Cid, Bytes>);

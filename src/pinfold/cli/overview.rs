@@ -29,6 +29,7 @@ pub(crate) fn text(all: &Overview) -> String {
             format!("{} of {} free", bytes(limit.saturating_sub(*used)), bytes(*limit))
         }
         Some(StoreOf { used, error, .. }) if error.is_empty() => format!("{} used", bytes(*used)),
+        Some(StoreOf { opening: true, .. }) => "opening".to_owned(),
         _ => "?".to_owned(),
     };
     let state = |member: &MemberHealth| match (member.connected, member.silent_since) {
@@ -154,6 +155,7 @@ mod tests {
             members: vec![member("cellar", true), member("attic", false), member("shed", true)],
         };
         let store = |name: &str, used| StoreOf {
+            opening: false,
             peer: format!("id-{name}"),
             peername: name.into(),
             used,

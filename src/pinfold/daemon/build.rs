@@ -107,6 +107,13 @@ fn informers(config: &Config) -> Vec<Informer> {
     [disk, tags, queue, pins].into_iter().flatten().collect()
 }
 
+fn import_settings(section: &config::EmbeddedSection) -> ImportSettings {
+    match section.import_profile {
+        config::ImportProfile::V0 => ImportSettings::default(),
+        config::ImportProfile::V1 => ImportSettings::v1_2025(),
+    }
+}
+
 /// The IPFS node of this peer. `keys` are those of an embedded one.
 pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) -> Result<Arc<dyn Ipfs>> {
     if config.consensus.witness {
@@ -117,6 +124,7 @@ pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) 
         IpfsSection::Embedded(section) => {
             let data = config.resolve(folder, &section.data_folder);
             let (section, blocks, keys) = (section.clone(), data.clone(), keys.clone());
+            let import = import_settings(&section);
             let settings = move || {
                 let (section, data, keys) = (section.clone(), data.clone(), keys.clone());
                 let made = pinfold_base::runtime::unblock(move || {
@@ -126,10 +134,7 @@ pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) 
                         announce: section.announce_multiaddress.clone(),
                         storage_max: section.storage_max.limit(),
                         pin_timeout: section.pin_timeout,
-                        import: match section.import_profile {
-                            config::ImportProfile::V0 => ImportSettings::default(),
-                            config::ImportProfile::V1 => ImportSettings::v1_2025(),
-                        },
+                        import: import_settings(&section),
                         gc_interval: (!section.gc_interval.is_zero()).then_some(section.gc_interval),
                         ..EmbeddedConfig::new(data.clone(), Identity::of_node(&data)?)
                     })
@@ -137,7 +142,7 @@ pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) 
                 futures::FutureExt::boxed(made)
             };
             let place = StoreLocation { blocks, home: folder.path().to_owned() };
-            Ok(Arc::new(RemovableNode::start(place, Arc::new(settings)).await?))
+            Ok(Arc::new(RemovableNode::start(place, Arc::new(settings), import).await?))
         }
     }
 }

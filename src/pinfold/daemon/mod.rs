@@ -26,6 +26,7 @@ mod named_files;
 mod nearby;
 mod notify;
 mod offline;
+mod opening;
 mod process;
 mod reconnect;
 mod recover;

@@ -52,7 +52,7 @@ impl LongOperation {
         if !is_heard() {
             return LongOperation(None);
         }
-        notify(&format!("STATUS={what}\n{}", more_time()));
+        still_working(what);
         let until = Instant::now() + limit;
         LongOperation(Some(runtime::spawn(async move {
             while Instant::now() + ASK_AGAIN < until {
@@ -61,6 +61,11 @@ impl LongOperation {
             }
         })))
     }
+}
+
+/// Shows `what` as the unit's status, and asks for more time once.
+pub(super) fn still_working(what: &str) {
+    notify(&format!("STATUS={what}\n{}", more_time()));
 }
 
 fn more_time() -> String {

@@ -10,8 +10,8 @@ use super::restart::{restart, RecoveryOrder};
 use super::signals::StopSignals;
 use super::upgrade::{self, UpgradeOutcome};
 use super::{
-    build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, process,
-    reconnect, say, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
+    build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, opening,
+    process, reconnect, say, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
@@ -89,13 +89,14 @@ pub fn run(options: DaemonOptions) -> Result<()> {
         });
         let Some(peer) = peer.await else { return Ok(()) };
         let mut peer = peer?;
-        let mut ending = match &options.mode {
+        let mut ending = match (peer.become_ready(&mut stop).await, &options.mode) {
+            (Err(ending), _) => ending,
             // To leave at this stop would undo what it was started for.
-            RunMode::Join(join) if join.once => {
+            (Ok(()), RunMode::Join(join)) if join.once => {
                 peer.config.cluster.leave_on_shutdown = false;
                 StopReason::Signal("it has joined".into())
             }
-            _ => peer.wait(&mut stop).await,
+            (Ok(()), _) => peer.wait(&mut stop).await,
         };
         if matches!(ending, StopReason::Superseded(_)) && peer.cluster.recovery().must_wait().await {
             ending = Box::pin(peer.stand_by(&mut stop)).await;
@@ -249,6 +250,10 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
     ipfs.heed(Arc::new(NotYetKnown));
+    if state.applied().index == 0 && log_end.index == 0 {
+        // A peer whose settings cannot work must not become a member.
+        opening::wait(&*ipfs).await?;
+    }
 
     let entry = StartContext {
         folder: &folder,
@@ -361,7 +366,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let how = config.notifications.clone().unwrap_or_default();
     let telling = workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().to_owned()));
     let certificates = certificates::watch(&cluster, &config, &folder);
-    let mut peer = RunningPeer {
+    Ok(RunningPeer {
         folder,
         config,
         host,
@@ -381,14 +386,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
             .chain([runtime::spawn(watch), telling, state_check])
             .chain(certificates)
             .collect(),
-    };
-    if !peer.consensus.status().removed {
-        let holds = matches!(peer.config.ipfs, IpfsSection::Embedded(_)) && !peer.config.consensus.witness;
-        let stat = if holds { peer.ipfs.repo_stat().await.ok() } else { None };
-        peer.announce(&identity, stat.map(|stat| stat.storage_max.saturating_sub(stat.repo_size)));
-        peer.tasks.extend(watchdog::show(me, peer.cluster.clone(), peer.state.clone()));
-    }
-    Ok(peer)
+    })
 }
 
 /// Takes the folder, waiting for whoever has it: a limited time for a person, and as long as it takes under systemd, where
@@ -422,10 +420,24 @@ async fn lock_within(folder: &PeerFolder, what: &str, patience: Duration) -> Res
 }
 
 impl RunningPeer {
+    /// Waits for the block store and announces the peer, unless it has to stop first.
+    async fn become_ready(&mut self, stop: &mut StopSignals) -> Result<(), StopReason> {
+        let opened = async { opening::wait(&*self.ipfs).await.map_err(StopReason::Failed) };
+        smol::future::or(opened, async { Err(self.wait(stop).await) }).await?;
+        if !self.consensus.status().removed {
+            let holds =
+                matches!(self.config.ipfs, IpfsSection::Embedded(_)) && !self.config.consensus.witness;
+            let stat = if holds { self.ipfs.repo_stat().await.ok() } else { None };
+            self.announce(stat.map(|stat| stat.storage_max.saturating_sub(stat.repo_size)));
+            self.tasks.extend(watchdog::show(self.host.peer_id(), self.cluster.clone(), self.state.clone()));
+        }
+        Ok(())
+    }
+
     /// Says that it is ready and where everything is.
-    fn announce(&self, identity: &Identity, room: Option<u64>) {
+    fn announce(&self, room: Option<u64>) {
         let members = self.consensus.members();
-        let me = identity.peer_id();
+        let me = self.host.peer_id();
         log::info!(target: "cluster", "IPFS Cluster v{} listening on:", pinfold_base::VERSION);
         for address in self.host.addresses() {
             log::info!(target: "cluster", "        {}", address.with(Protocol::P2p(me)));
@@ -512,7 +524,12 @@ impl RunningPeer {
                 changed.await;
             }
         };
-        let watch = smol::future::or(watch, async { StopReason::Failed(self.damage.found().await) });
+        let unusable_store = async {
+            let Err(error) = opening::outcome(&*self.ipfs).await else { return std::future::pending().await };
+            error
+        };
+        let failure = smol::future::or(self.damage.found(), unusable_store);
+        let watch = smol::future::or(watch, async { StopReason::Failed(failure.await) });
         smol::future::or(self.until_asked(stop), watch).await
     }
 

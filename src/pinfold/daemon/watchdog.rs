@@ -175,8 +175,10 @@ pub(super) fn line(me: PeerId, cluster: &Cluster, state: &Arc<dyn StateStore>) -
     let witness = health.members.iter().any(|m| m.peer == me && m.role == "witness");
     let witness = if witness { "witness, " } else { "" };
     let full = state.full().map_or("", |_| "; the disk is nearly full, no new pins");
+    let store = cluster.local().store_outage().filter(|store| store.is_opening);
+    let opening = store.map(|store| format!("; {}", store.cause)).unwrap_or_default();
     format!(
-        "ready: {witness}{role}, {here} of {} peers here, {} pins{full}",
+        "ready: {witness}{role}, {here} of {} peers here, {} pins{full}{opening}",
         health.members.len(),
         state.count(Table::Pins)
     )

@@ -2,16 +2,17 @@
 //!
 //! Such a peer tells with each ping since when, by its own monotonic clock, and takes that back as soon as the disk is
 //! there. Whoever leads treats its copies as those of a peer that has been silent for so long: after the time of grace
-//! others make new ones. Allocation leaves it out at once.
+//! others make new ones. Allocation leaves it out at once. That time does not run while the peer is opening its store.
 
 use crate::monitor::liveness::Presence;
-use crate::monitor::{MetricReading, Monitor, CONTENT_AWAY};
+use crate::monitor::{MetricReading, Monitor, CONTENT_AWAY, STORE_OPENING};
 use crate::placement::PlacementService;
 use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
+use pinfold_ipfs::slow_disk::OpenedSignal;
 use pinfold_ipfs::StoreUnavailable;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +36,15 @@ impl PlacementService {
 }
 
 fn reading(away: &StoreUnavailable, ttl_ms: u64) -> MetricReading {
-    let value = away.since.elapsed().as_millis().to_string();
-    MetricReading { name: CONTENT_AWAY.into(), value, weight: 0, partitionable: false, ttl_ms }
+    let (millis, weight) =
+        if away.is_opening { (0, STORE_OPENING) } else { (away.since.elapsed().as_millis(), 0) };
+    MetricReading {
+        name: CONTENT_AWAY.into(),
+        value: millis.to_string(),
+        weight,
+        partitionable: false,
+        ttl_ms,
+    }
 }
 
 fn presence(away: Duration, grace: Duration) -> Presence {
@@ -52,11 +60,18 @@ fn presence(away: Duration, grace: Duration) -> Presence {
 pub(crate) struct AwayReporter {
     service: Arc<PlacementService>,
     was_away: bool,
+    opened: OpenedSignal,
 }
 
 impl AwayReporter {
     pub(crate) fn new(service: &Arc<PlacementService>) -> Self {
-        AwayReporter { service: service.clone(), was_away: false }
+        let ipfs = &service.local.ipfs;
+        // The first ping reports an opening, which may be over before the first round here.
+        AwayReporter {
+            service: service.clone(),
+            was_away: ipfs.is_opening(),
+            opened: OpenedSignal::new(ipfs),
+        }
     }
 }
 
@@ -68,7 +83,7 @@ impl Worker for AwayReporter {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            runtime::doze(LOOK).await;
+            smol::future::or(runtime::doze(LOOK), self.opened.wait()).await;
         }
     }
 
@@ -103,7 +118,7 @@ mod tests {
         assert_eq!(presence(s(29), s(30)), Presence::Silent);
         assert_eq!(presence(s(30), s(30)), Presence::Gone);
         assert_eq!(presence(s(0), s(0)), Presence::Gone, "without grace at once");
-        let away = StoreUnavailable { cause: "gone".into(), since: Instant::now() };
+        let away = StoreUnavailable { cause: "gone".into(), since: Instant::now(), is_opening: false };
         let told = reading(&away, 30_000);
         assert!(told.value.parse::<u64>().is_ok_and(|ms| ms < 10_000) && told.ttl_ms == 30_000);
     }

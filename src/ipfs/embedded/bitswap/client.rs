@@ -220,6 +220,11 @@ impl Client {
         self.wants.contains_key(cid)
     }
 
+    /// Whether this block is wanted, and every peer has said that it lacks it.
+    pub fn is_unavailable(&self, cid: &Cid) -> bool {
+        self.wants.get(cid).is_some_and(|want| self.peers.keys().all(|peer| want.without.contains(peer)))
+    }
+
     /// Peers that have news in their outbox since the last call.
     pub fn woken(&mut self) -> Vec<PeerId> {
         let mut woken = std::mem::take(&mut self.woken);

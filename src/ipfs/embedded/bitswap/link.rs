@@ -281,6 +281,10 @@ impl Shared {
         self.state.lock().client.is_backlogged(Instant::now())
     }
 
+    pub(super) fn is_unavailable(&self, cid: &Cid) -> bool {
+        self.state.lock().client.is_unavailable(cid)
+    }
+
     /// Keeps messages to or from another zone within its limit.
     async fn pace(&self, peer: &PeerId, bytes: usize, direction: fn(&mut State) -> &mut Pacer) {
         let delay = {

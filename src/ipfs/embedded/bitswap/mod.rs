@@ -165,6 +165,11 @@ impl Bitswap {
         self.handle.shared.is_backlogged()
     }
 
+    /// Whether this block is being fetched, and every peer has said that it lacks it.
+    pub fn is_unavailable(&self, cid: &Cid) -> bool {
+        self.handle.shared.is_unavailable(cid)
+    }
+
     pub fn stats(&self) -> Stats {
         self.handle.shared.stats()
     }

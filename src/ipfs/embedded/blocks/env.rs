@@ -4,8 +4,9 @@
 //! resized: it is address space, not memory or disk, and a fixed map needs no moment without readers.
 
 use super::dir_handle::DirHandle;
+use super::readers::{Reader, ReaderPool};
 use heed::types::Bytes;
-use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
+use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, MdbError, RwTxn, WithoutTls};
 use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Kind, Result};
 use rustix::fs::OFlags;
@@ -32,6 +33,7 @@ pub(crate) type Table = Database<'static, Bytes, Bytes>;
 
 #[derive(Clone)]
 pub(crate) struct Tables {
+    readers: Arc<ReaderPool>,
     env: Env<WithoutTls>,
     held: Arc<DirHandle>,
     /// So that content can still be removed when others have filled the disk.
@@ -82,6 +84,7 @@ impl Tables {
         let (blocks, segments) = (open("blocks")?, open("segments")?);
         let (meta, pins) = (open("meta")?, open("pins")?);
         Ok(Tables {
+            readers: Arc::default(),
             env,
             spare: Arc::new(ReservedSpace::behind(held.file(FILE, OFlags::RDWR).ok())),
             held: held.clone(),
@@ -94,8 +97,8 @@ impl Tables {
     }
 
     /// A read transaction; short ones only.
-    pub(crate) fn read(&self) -> Result<RoTxn<'_, WithoutTls>> {
-        self.env.read_txn().map_err(|e| self.note("reading the index", e))
+    pub(crate) fn read(&self) -> Result<Reader<'_>> {
+        self.readers.take(&self.env).map_err(|e| self.note("reading the index", e))
     }
 
     /// Changes the tables, durably, or not at all; one at a time, others wait. `work` runs again when room was made.
@@ -109,7 +112,13 @@ impl Tables {
         }
         loop {
             let mut txn = self.env.write_txn().map_err(|e| self.note("writing the index", e))?;
-            let Err(error) = work(self, &mut txn).and_then(|()| txn.commit()) else { return Ok(()) };
+            let committed = work(self, &mut txn).and_then(|()| txn.commit());
+            self.readers.invalidate();
+            let Err(error) = committed else {
+                // Begins the next reader while the disk is awake.
+                drop(self.read());
+                return Ok(());
+            };
             let mut error = lmdb(doing)(error);
             if error.kind() == Kind::Io && self.held.free().is_some_and(|free| free < FULL) {
                 error = Error::full(format!("{error} (the disk is full)"));

@@ -150,6 +150,10 @@ impl Leases {
         self.litter
     }
 
+    pub(super) fn is_any_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     /// Whether a block must stay.
     pub(super) fn protects(&self, hash: &Hash) -> bool {
         let fingerprint = self.keys.hash_one(hash);

@@ -97,9 +97,13 @@ impl LossTracker {
         self.search_is_due.store(true, SeqCst);
     }
 
-    /// Whether the pins have to be searched even if the list is empty; true once.
-    pub(crate) fn take_search(&self) -> bool {
-        self.search_is_due.swap(false, SeqCst)
+    /// Whether the pins have to be searched even if the list is empty.
+    pub(crate) fn is_search_due(&self) -> bool {
+        self.search_is_due.load(SeqCst)
+    }
+
+    pub(crate) fn note_searched(&self) {
+        self.search_is_due.store(false, SeqCst);
     }
 
     pub(super) fn note_damage(&self, blocks: u64) {

@@ -29,6 +29,8 @@ mod leases;
 mod lost;
 mod notes;
 mod pin_rows;
+mod progress;
+mod readers;
 mod rebuild;
 mod recover;
 mod segment;
@@ -39,6 +41,7 @@ mod writer;
 
 pub(crate) use leases::LeaseId;
 pub use pin_rows::PendingWrite;
+pub use progress::OpeningProgress;
 
 use crate::embedded::bitswap::BlockSource;
 use crate::unixfs::node::MAX_BLOCK;
@@ -85,6 +88,7 @@ pub struct StoreConfig {
     pub reserve: u64,
     /// Size at which a new segment is begun; less than 4 GiB.
     pub segment_size: u64,
+    pub progress: Arc<OpeningProgress>,
 }
 
 impl StoreConfig {
@@ -100,6 +104,7 @@ impl StoreConfig {
             storage_max: storage_max.into(),
             reserve: Self::RESERVE,
             segment_size: Self::SEGMENT,
+            progress: Arc::default(),
         }
     }
 }
@@ -175,8 +180,8 @@ struct Shared {
     folder: Arc<DirHandle>,
     /// The first write that the disk refused for another reason than room.
     trouble: Mutex<Option<Error>>,
-    /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it every minute, and
-    /// each read of the index makes the kernel write its lock file to the card.
+    /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it every minute, which
+    /// must not wake the disk.
     incident: OnceLock<Vec<u8>>,
     tables: Tables,
     /// Written but not yet in the index.
@@ -207,7 +212,7 @@ impl BlockStore {
         pinfold_base::durable::make_folder(&folder)?;
         let held = Arc::new(DirHandle::open(&folder)?);
         let lock = lock_folder(&held)?;
-        let (tables, index_fault) = rebuild::open_index(&held)?;
+        let (tables, index_fault) = rebuild::open_index(&held, &config.progress)?;
         // LMDB flushes its file, not the name; whoever made it may have been killed before this.
         held.sync().context(format!("flushing the folder {}", folder.display()))?;
         // The index was opened at the path, everything else in the folder that is held.
@@ -416,6 +421,11 @@ impl BlockStore {
         Lease { shared: Arc::downgrade(&self.shared), id: self.shared.leases.lock().begin() }
     }
 
+    /// The same, unless it would have to wait for a collection.
+    pub(crate) fn try_lease(&self) -> Option<Lease> {
+        Some(Lease { shared: Arc::downgrade(&self.shared), id: self.shared.leases.try_lock()?.begin() })
+    }
+
     /// A lease on everything that is put without one.
     pub(crate) fn open_lease(&self) -> Lease {
         Lease { shared: Arc::downgrade(&self.shared), id: self.shared.leases.lock().begin_open() }
@@ -449,6 +459,10 @@ impl BlockStore {
 
     pub(crate) fn end_collection(&self) {
         self.shared.leases.lock().end_collection();
+    }
+
+    pub(crate) fn has_leases(&self) -> bool {
+        self.shared.leases.lock().is_any_running()
     }
 
     /// A pin was removed: what it reached may be garbage.

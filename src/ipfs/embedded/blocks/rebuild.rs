@@ -4,10 +4,12 @@
 use super::digest::{DigestedTable, IndexCheck};
 use super::dir_handle::DirHandle;
 use super::env::{lmdb, Tables, FILE};
+use super::progress::{OpeningProgress, OpeningStep};
 use super::recover::{check_format, VERSION};
 use super::BlockStore;
 use crate::embedded::pins::mode_of;
 use cid::Cid;
+use pinfold_base::boot;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_state::store::pages::{self, PageFile};
 use rustix::fs::OFlags;
@@ -15,33 +17,46 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
 /// Exists while the store is open, and has the kernel's boot id. If that is still the same at the next opening, the process
-/// has crashed or has found damage; after a power cut it differs.
+/// has crashed; after a power cut it differs.
 const RUNNING: &str = "running";
+/// Follows the boot id when the next opening has to verify the index.
+const SUSPECT: &str = "suspect";
 
-fn boot_id() -> Vec<u8> {
-    std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+fn write_running(folder: &DirHandle, suffix: &str) -> std::io::Result<()> {
+    let text = [boot::id().unwrap_or_default(), suffix].concat();
+    // In place, which also works on a full disk.
+    let mut file = folder.file(RUNNING, OFlags::WRONLY | OFlags::CREATE)?;
+    file.write_all(text.as_bytes())?;
+    file.set_len(text.len() as u64)
 }
 
-pub(super) fn note_closed(folder: &DirHandle) {
-    let _ = folder.remove(RUNNING);
+pub(super) fn note_closed(folder: &DirHandle, had_trouble: bool) {
+    let _ = if had_trouble { write_running(folder, SUSPECT) } else { folder.remove(RUNNING) };
 }
 
-/// Notes that the store is open; whether it was left so since the machine started. A full disk must not stop the opening.
+/// Notes that the store is open; whether the index is suspect. A damaged index can crash the process, but then it does so again, so
+/// a single crash or kill is no reason. A full disk must not stop the opening.
 fn note_opened(folder: &DirHandle) -> bool {
-    let (id, mut noted) = (boot_id(), Vec::new());
-    let _ = folder.file(RUNNING, OFlags::RDONLY).and_then(|file| file.take(64).read_to_end(&mut noted));
-    if noted != id {
-        let file = folder.file(RUNNING, OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC);
-        let _ = file.and_then(|mut file| file.write_all(&id));
+    let mut noted = String::new();
+    let read = folder.file(RUNNING, OFlags::RDONLY).and_then(|file| file.take(64).read_to_string(&mut noted));
+    match read.ok().and_then(|_| noted.strip_prefix(boot::id().unwrap_or_default())) {
+        Some(SUSPECT) => true,
+        Some(_) => write_running(folder, SUSPECT).is_err(),
+        None => {
+            let _ = write_running(folder, "");
+            false
+        }
     }
-    noted == id
 }
 
 /// Opens the index, or an empty one in place of one that is damaged; then also what was wrong with that.
 ///
 /// A large index takes minutes to read on a hard disk, so it is verified only where there is a reason.
-pub(super) fn open_index(folder: &Arc<DirHandle>) -> Result<(Tables, Option<String>)> {
-    let has_crashed = note_opened(folder);
+pub(super) fn open_index(
+    folder: &Arc<DirHandle>,
+    progress: &OpeningProgress,
+) -> Result<(Tables, Option<String>)> {
+    let is_suspect = note_opened(folder);
     let size = folder.size_of(FILE).unwrap_or(0);
     if size == 0 {
         return Ok((Tables::open(folder)?, None));
@@ -52,10 +67,11 @@ pub(super) fn open_index(folder: &Arc<DirHandle>) -> Result<(Tables, Option<Stri
     pages::refuse_other_words(&path)?;
     let mut pins = Vec::new();
     let fault = match PageFile::open(&path, None) {
-        Ok(_) if size > pages::VERIFIED && !has_crashed => None,
+        Ok(_) if size > pages::VERIFIED && !is_suspect => None,
         Ok(pages) => {
-            let (mut check, mut format) = (IndexCheck::default(), None);
+            let (mut check, mut format, mut rows) = (IndexCheck::default(), None, 0);
             let report = pages.walk(&[], &mut |table, key, value| {
+                count_row(&mut rows, progress);
                 check.row(table, key, value);
                 format = format.take().or((table == "meta" && key == VERSION).then(|| value.to_vec()));
             });
@@ -65,13 +81,18 @@ pub(super) fn open_index(folder: &Arc<DirHandle>) -> Result<(Tables, Option<Stri
             let fault =
                 report.faults.into_iter().next().or(check.verdict().err().map(|error| error.to_string()));
             if fault.is_some() {
-                pins = intact_pins(&pages);
+                pins = intact_pins(&pages, progress);
             }
             fault
         }
         Err(fault) => Some(fault),
     };
-    let Some(fault) = fault else { return Ok((Tables::open(folder)?, None)) };
+    let Some(fault) = fault else {
+        if is_suspect {
+            let _ = write_running(folder, "");
+        }
+        return Ok((Tables::open(folder)?, None));
+    };
     log::error!(
         "the block index {} is damaged ({fault}): rebuilding it from the block files",
         path.display()
@@ -84,9 +105,18 @@ pub(super) fn open_index(folder: &Arc<DirHandle>) -> Result<(Tables, Option<Stri
     Ok((tables, Some(fault)))
 }
 
-fn intact_pins(pages: &PageFile) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let mut pins = Vec::new();
+fn count_row(rows: &mut u64, progress: &OpeningProgress) {
+    const REPORTED_EVERY: u64 = 1_000;
+    *rows += 1;
+    if rows.is_multiple_of(REPORTED_EVERY) {
+        progress.advance(OpeningStep::CheckingIndex { rows: *rows });
+    }
+}
+
+fn intact_pins(pages: &PageFile, progress: &OpeningProgress) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let (mut pins, mut rows) = (Vec::new(), 0);
     pages.walk(&[], &mut |table, key, value| {
+        count_row(&mut rows, progress);
         if table == "pins" && Cid::try_from(key).is_ok() && mode_of(key, value).is_ok() {
             pins.push((key.to_vec(), value.to_vec()));
         }
@@ -95,14 +125,15 @@ fn intact_pins(pages: &PageFile) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Reads all rows of an open index, in one transaction.
-pub(super) fn check(tables: &Tables) -> Result<IndexCheck> {
+pub(super) fn check(tables: &Tables, progress: &OpeningProgress) -> Result<IndexCheck> {
     let error = lmdb("reading the block index");
     let txn = tables.read()?;
-    let mut check = IndexCheck::default();
+    let (mut check, mut rows) = (IndexCheck::default(), 0);
     let covered = DigestedTable::ALL.map(|(name, covered)| (name, covered.of(tables)));
     for (name, table) in covered.into_iter().chain([("pins", &tables.pins)]) {
         for row in table.iter(&txn).map_err(&error)? {
             let (key, value) = row.map_err(&error)?;
+            count_row(&mut rows, progress);
             check.row(name, key, value);
         }
     }
@@ -113,7 +144,7 @@ impl BlockStore {
     /// Verifies the index before anything is concluded from what it lacks. Damage becomes the store's
     /// [trouble](BlockStore::trouble), so that it is opened again.
     pub(crate) fn verify_index(&self) -> Result<()> {
-        match check(&self.shared.tables).and_then(|check| check.verdict()) {
+        match check(&self.shared.tables, &OpeningProgress::default()).and_then(|check| check.verdict()) {
             Err(fault) if fault.kind() == Kind::Corrupt => {
                 let error = Error::corrupt(format!(
                     "the block index is damaged ({fault}): it is being rebuilt from the block files, so try again later"
@@ -123,5 +154,23 @@ impl BlockStore {
             }
             verdict => verdict,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_index_is_suspect_after_trouble_or_two_crashes_in_a_row() {
+        let tmp = tempfile::tempdir().unwrap();
+        let folder = DirHandle::open(tmp.path()).unwrap();
+        assert_eq!([(); 3].map(|()| note_opened(&folder)), [false, false, true]);
+        note_closed(&folder, false);
+        assert!(!note_opened(&folder));
+        note_closed(&folder, true);
+        assert!(note_opened(&folder));
+        std::fs::write(tmp.path().join(RUNNING), "an earlier boot\n").unwrap();
+        assert!(!note_opened(&folder));
     }
 }

@@ -14,6 +14,7 @@ use super::dir_handle::DirHandle;
 use super::env::lmdb;
 use super::lost::LossRecord;
 use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
+use super::progress::OpeningStep;
 use super::segment::{name_of, BlockLocation, Segment, SegmentScan, FILE_HEADER};
 use super::writer::{segment_of, BlockWriter, SegmentUsage, MARK};
 use super::{rebuild, Hash, Shared};
@@ -27,6 +28,9 @@ pub(super) const VERSION: &[u8] = b"version";
 /// The format version that this code writes.
 const FORMAT: &[u8] = &[1];
 const START: u64 = FILE_HEADER as u64;
+/// Reading a header takes a seek, so only the newest files have theirs checked. The others are judged by their length: blocks can be
+/// read without the header, and the scrub finds those that are damaged.
+const CHECKED_HEADERS: usize = 16;
 
 /// What is in the folder, compared with what the index expects.
 #[derive(Default)]
@@ -54,8 +58,20 @@ impl Inventory {
         let mut found = Inventory { mark, highest: mark.0, ..Inventory::default() };
         found.notes.extend(deleted.keys().map(|number| notes::length(DELETED, *number, None)));
         let mut has_removed = false;
-        for number in segment_files(folder)? {
+        let files = segment_files(folder)?;
+        let total = files.len();
+        for (done, number) in files.into_iter().enumerate() {
+            shared.config.progress.advance(OpeningStep::CheckingFiles { done, total });
             let length = folder.size_of(&name_of(number));
+            let is_old = done + CHECKED_HEADERS < total && number < mark.0 && !damaged.contains_key(&number);
+            let is_long_enough = |length: &u64| {
+                known.get(&number).is_some_and(|account| *length >= START + account.bytes.max(1))
+            };
+            if let Some(length) = length.filter(|length| is_old && is_long_enough(length)) {
+                folder.make_private(&name_of(number));
+                found.lengths.insert(number, length);
+                continue;
+            }
             let segment =
                 if deleted.get(&number) == length.as_ref() { None } else { Segment::open(folder, number)? };
             let Some(segment) = segment else {
@@ -139,6 +155,7 @@ impl TailSegment {
             let segment = open_segment(&shared.folder, number)?;
             let mut records = Vec::new();
             let scan = segment.scan(from, |hash, at| {
+                shared.config.progress.advance(OpeningStep::ReadingFile { number, last: number });
                 records.push((hash, at));
                 Ok(())
             })?;
@@ -207,7 +224,7 @@ impl BlockWriter {
         shared.blocks.store(blocks, Ordering::Relaxed);
         let sum = match mark_row(&shared)?.as_deref().and_then(digest::stated_in) {
             Some(sum) => sum,
-            None => rebuild::check(&shared.tables)?.sum,
+            None => rebuild::check(&shared.tables, &shared.config.progress)?.sum,
         };
         let mut writer = BlockWriter::new(shared.clone(), segment, end, sum);
         writer.hold_mark(Some(found.mark));
@@ -220,7 +237,7 @@ impl BlockWriter {
         for (number, length) in found.lengths.range(..newest) {
             let Some(from) = found.unindexed_from(*number) else { continue };
             writer.hold_mark(Some(found.mark.max((*number, from))));
-            let SegmentScan { end, is_readable, .. } = writer.read_through(*number, from)?;
+            let SegmentScan { end, is_readable, .. } = writer.read_through(*number, from, newest)?;
             if found.suspect.contains(number) || !is_readable || end < *length {
                 let shape = notes::shape(*length, open_segment(&shared.folder, *number)?.has_header());
                 examined.push(notes::length(
@@ -233,6 +250,7 @@ impl BlockWriter {
         // Every segment that exists has an account, so that a missing one is noticed.
         writer.account(newest)?;
         for (hash, at) in records {
+            shared.config.progress.advance(OpeningStep::ReadingFile { number: newest, last: newest });
             writer.enter(hash, at)?;
         }
         writer.hold_mark(None);
@@ -251,7 +269,7 @@ impl BlockWriter {
     }
 
     /// Indexes the whole records of an older file that the index lacks.
-    fn read_through(&mut self, number: u32, from: u64) -> Result<SegmentScan> {
+    fn read_through(&mut self, number: u32, from: u64, last: u32) -> Result<SegmentScan> {
         let segment = open_segment(&self.shared.folder, number)?;
         segment.sync().context(format!("flushing block file {number}"))?;
         let room = segment.room().context(format!("block file {number}"))?;
@@ -259,6 +277,7 @@ impl BlockWriter {
             self.account(number)?.hollow = segment.size()?.saturating_sub(room);
         }
         let scan = segment.scan(from, |hash, at| {
+            self.shared.config.progress.advance(OpeningStep::ReadingFile { number, last });
             if self.shared.find(&hash)?.is_none_or(|known| known < at) {
                 self.enter(hash, at)?;
             }
@@ -272,6 +291,7 @@ impl BlockWriter {
     fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
         let mut after = (!segments.is_empty()).then(Vec::new);
         while let Some(from) = after {
+            self.shared.config.progress.advance(OpeningStep::ListingLosses);
             let blocks;
             (blocks, after) = self.shared.indexed_in(segments, &from)?;
             let mut lost: Vec<(Hash, BlockLocation, LossRecord)> = Vec::new();

@@ -232,9 +232,7 @@ impl BlockWriter {
             }
         }
         self.commit_quietly();
-        if self.shared.trouble.lock().is_none() {
-            super::rebuild::note_closed(&self.shared.folder);
-        }
+        super::rebuild::note_closed(&self.shared.folder, self.shared.trouble.lock().is_some());
     }
 
     /// Flushes and answers all who wait for it.
@@ -303,6 +301,7 @@ impl BlockWriter {
             None => Barrier::Commit(pins.commits.load(Ordering::SeqCst) + 1),
         };
         pins.rows.lock().insert(key, (row, barrier));
+        pins.changes.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 

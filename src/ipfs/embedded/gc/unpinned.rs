@@ -35,7 +35,7 @@ pub(super) async fn mark(
 ) -> Result<(DagWalk, Option<Box<dyn ReleaseGuard>>)> {
     let Some(wanted) = wanted else { return Ok((live, None)) };
     let is_after_damage = has_seen_damage(&node.store).await?;
-    let (roots, mut guard) = wanted.wanted().await.inspect_err(|_| node.store.litter())?;
+    let (roots, mut guard) = wanted.wanted().await?;
     let mut marker = Marker { node, wanted, partial, is_after_damage, has_recovered: true };
     let mut pages = roots.chunks(PIN_PAGE);
     while let Some(page) = pages.next().await {
@@ -54,7 +54,7 @@ pub(super) async fn mark(
         for root in guard.must_stay(droppable).await? {
             live = marker.mark_all(live, root).await?;
             // The guard may agree later, without any change in this store.
-            node.store.litter();
+            node.note_garbage();
         }
     }
     if marker.is_after_damage && marker.has_recovered {

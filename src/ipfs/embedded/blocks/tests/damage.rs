@@ -162,3 +162,17 @@ fn a_newer_format_is_refused_and_left_alone() {
     drop(store);
     assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Version);
 }
+
+#[test]
+fn old_block_files_are_not_opened_at_the_start_unless_they_are_too_short() {
+    let folder = memory_folder();
+    let open = || BlockStore::open(StoreConfig { segment_size: 3_000, ..config(folder.path()) }).unwrap();
+    put(&open(), &blocks()).unwrap();
+    edit(&folder.path().join(segment::name_of(1)), |bytes| bytes[0] ^= 1);
+    let store = open();
+    assert_eq!((store.incident(), unreadable(&store)), (Ok(None), Vec::new()));
+    drop(store);
+    edit(&folder.path().join(segment::name_of(2)), |bytes| bytes.truncate(100));
+    let store = open();
+    assert_eq!((store.losses().count(), unreadable(&store)), (1, vec![1]));
+}
