@@ -52,6 +52,8 @@ pub struct CopyRelease {
     pub keeping: Vec<PeerId>,
     /// How many verified copies must remain; never taken as less than one.
     pub fewest: usize,
+    /// Every board keeps the blocks that it has, under another pin. Reading them would protect nothing.
+    pub in_place: bool,
 }
 
 impl CopyRelease {
@@ -72,7 +74,7 @@ pub enum GuardVerdict {
 
 /// Whether a release may go ahead.
 pub fn judge(release: &CopyRelease, evidence: &dyn Fn(&PeerId) -> CopyEvidence) -> GuardVerdict {
-    let CopyRelease { giving_up, keeping, fewest } = release;
+    let CopyRelease { giving_up, keeping, fewest, in_place } = release;
     if giving_up.is_empty() && planted::is(Bug::SplitWithoutCopies) {
         return GuardVerdict::Agreed;
     }
@@ -88,10 +90,28 @@ pub fn judge(release: &CopyRelease, evidence: &dyn Fn(&PeerId) -> CopyEvidence) 
     if keeping.len() < (*fewest).max(1) || !keeping.iter().all(|peer| evidence(peer).is_complete()) {
         return GuardVerdict::Wait;
     }
-    if keeping.iter().all(|peer| evidence(peer) == CopyEvidence::Verified) || planted::is(Bug::RecordsAsProof)
-    {
+    let is_verified = keeping.iter().all(|peer| evidence(peer) == CopyEvidence::Verified);
+    if is_verified || *in_place && giving_up.is_empty() || planted::is(Bug::RecordsAsProof) {
         GuardVerdict::Agreed
     } else {
         GuardVerdict::Verify
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repin::{succession, HolderState, PinPlacement};
+
+    #[test]
+    fn a_successor_is_read_only_if_a_holder_of_the_former_pin_does_not_get_it() {
+        let boards = [(); 3].map(|()| PeerId::random());
+        let pin = PinPlacement { holders: &boards[..2], min: 2, max: 2 };
+        let verdict = |former, evidence| {
+            judge(&succession(&pin, former, &|_| HolderState::Live, &boards), &|_| evidence)
+        };
+        assert_eq!(verdict(&boards[..2], CopyEvidence::Unverified), GuardVerdict::Agreed);
+        assert_eq!(verdict(&boards[..2], CopyEvidence::Coming), GuardVerdict::Wait);
+        assert_eq!(verdict(&boards[1..], CopyEvidence::Unverified), GuardVerdict::Verify);
     }
 }

@@ -311,7 +311,7 @@ pub fn settle(
     let complete: Vec<PeerId> = staying.iter().filter(|peer| evidence(peer).is_complete()).copied().collect();
     let all_but = |keeping: Vec<PeerId>, of: &[PeerId]| {
         let giving_up = of.iter().filter(|peer| !keeping.contains(peer)).copied().collect();
-        CopyRelease { giving_up, keeping, fewest: pin.max }
+        CopyRelease { giving_up, keeping, fewest: pin.max, in_place: false }
     };
     if complete.len() >= pin.max {
         let by_tags = preferred.is_empty();
@@ -332,8 +332,13 @@ pub fn settle(
     let surplus = pin.holders.len().saturating_sub(pin.max);
     let gone = pin.holders.iter().rev().filter(|peer| state_of(peer) == HolderState::Gone);
     let choices = [
-        CopyRelease { giving_up: leaving, keeping: staying.clone(), fewest: pin.min },
-        CopyRelease { giving_up: gone.take(surplus).copied().collect(), keeping: complete, fewest: pin.min },
+        CopyRelease { giving_up: leaving, keeping: staying.clone(), fewest: pin.min, in_place: false },
+        CopyRelease {
+            giving_up: gone.take(surplus).copied().collect(),
+            keeping: complete,
+            fewest: pin.min,
+            in_place: false,
+        },
         // Only for content that nobody has.
         all_but(pool.best(pin.max, &staying, preferred), &staying),
     ];
@@ -352,7 +357,7 @@ pub fn is_held_by(peer: &PeerId, is_everywhere: bool, allocations: &[PeerId]) ->
 pub fn removal(peer: PeerId, holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> CopyRelease {
     let mut keeping = sort(holders, state_of).staying;
     keeping.retain(|holder| *holder != peer);
-    CopyRelease { giving_up: vec![peer], keeping, fewest: 1 }
+    CopyRelease { giving_up: vec![peer], keeping, fewest: 1, in_place: false }
 }
 
 /// The release that ends a move between two peers, both of which are among the `holders`.
@@ -368,5 +373,21 @@ pub fn replacement(
     members: &[PeerId],
 ) -> CopyRelease {
     let fewest = pin.min.min(sort(members, state_of).staying.len());
-    CopyRelease { giving_up: Vec::new(), keeping: sort(pin.holders, state_of).staying, fewest }
+    CopyRelease {
+        giving_up: Vec::new(),
+        keeping: sort(pin.holders, state_of).staying,
+        fewest,
+        in_place: false,
+    }
+}
+
+/// The same for a pin that takes over from the pin of one folder, which `former_holders` have.
+pub fn succession(
+    pin: &PinPlacement<'_>,
+    former_holders: &[PeerId],
+    state_of: &dyn Fn(&PeerId) -> HolderState,
+    members: &[PeerId],
+) -> CopyRelease {
+    let in_place = former_holders.iter().all(|holder| pin.holders.contains(holder));
+    CopyRelease { in_place, ..replacement(pin, state_of, members) }
 }

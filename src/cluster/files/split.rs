@@ -1,8 +1,8 @@
-//! Replacing the pin of an added folder, on the same holders and only after they have verified what stays.
+//! Replacing the pin of an added folder, on the same holders and only after the guard has agreed.
 //!
 //! A folder that has lost files is *pruned*: a pin of what is left takes over. Where its files need different numbers of copies,
 //! or the boards cannot take the few new blocks, it is *split*: each file gets a pin of its own. Both are recorded in the
-//! folder's [`Bundle`] while the holders read, so a new leader carries on.
+//! folder's [`Bundle`] until then, so a new leader carries on.
 
 use super::add::BlockUpload;
 use super::Files;
@@ -132,7 +132,9 @@ impl Files {
         for (keeper, from) in waiting {
             let pin = from.pin.0;
             let successor = from.next.map_or(pin, |next| next.0);
-            let is_verified = Box::pin(self.service.placement.verify_copies(&[successor])).await?;
+            let mut others = from.pins().filter(|other| *other != successor);
+            let replaces = others.next().filter(|_| others.next().is_none() && !from.is_splitting());
+            let is_verified = Box::pin(self.service.placement.confirm_copies(successor, replaces)).await?;
             let to = if from.is_splitting() {
                 self.end_split(&pin, is_verified).await?;
                 Bundle::only(pin)

@@ -70,28 +70,22 @@ fn reported(reports: &HolderReports, peer: &PeerId, cid: &Cid) -> CopyEvidence {
 }
 
 impl PlacementService {
-    /// Has the holders of these pins read and hash their copies, starting now. True once every live holder of every pin
-    /// has, and each pin has its minimum of copies (or one on every live board, if those are fewer). Content that these
-    /// pins cover may then be released elsewhere.
+    /// True once a pin has its minimum of copies (or one on every live board, if those are fewer), and every live holder has read
+    /// and hashed its own. Content that the pin covers may then be released elsewhere. Nothing is read if the pin `replaces`
+    /// another one on all of that one's holders.
     ///
     /// Takes as long as copies are being fetched, repaired or read, which can be hours; dropping the future gives up.
-    /// False if a pin does not exist, or if nothing has advanced for some seconds.
-    pub async fn verify_copies(&self, cids: &[Cid]) -> Result<bool> {
-        for page in cids.chunks(PAGE) {
+    /// False if the pin does not exist, or if nothing has advanced for some seconds.
+    pub(crate) async fn confirm_copies(&self, cid: Cid, replaces: Option<Cid>) -> Result<bool> {
+        let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
             let members = self.local.holder_ids();
-            let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
-                repin::replacement(&pin.subject(), known.holder_state, &members)
-            };
-            if !self.until_agreed(page.to_vec(), |_| true, choose, |_| {}).await?.is_empty() {
-                return Ok(false);
+            match replaces.and_then(|old| MovablePin::on(self.local.find(&old).ok()??, &members)) {
+                Some(old) => repin::succession(&pin.subject(), &old.holders, known.holder_state, &members),
+                None => repin::replacement(&pin.subject(), known.holder_state, &members),
             }
-        }
-        for cid in cids {
-            if self.local.find(cid)?.is_none() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        };
+        Ok(self.until_agreed(vec![cid], |_| true, choose, |_| {}).await?.is_empty()
+            && self.local.find(&cid)?.is_some())
     }
 
     /// Asks the guard whether a board may give up its copies of these pins. Returns those for which it may, each with the
