@@ -1,7 +1,7 @@
 //! The scrub: every board reads and hashes all that it stores, once a month or when asked.
 //!
-//! In the background a pass is cut into hourly slices, and within a slice the disk rests most of the time. Between
-//! slices nothing runs. The position is kept in `scrub.json`, so a pass continues after a restart. The scrub only finds
+//! In the background a pass is cut into daily slices, and within a slice the disk rests most of the time. Between
+//! slices it can sleep. The position is kept in `scrub.json`, so a pass continues after a restart. The scrub only finds
 //! damage: the node and the tracker repair it, as they do when a read finds it. At its end, it asks the leader to check
 //! the claims of all files.
 //!
@@ -102,6 +102,8 @@ struct ScrubState {
     /// Up to when running time has been added to the pass.
     counted: Instant,
     saved: Instant,
+    /// Slices that have begun since the start.
+    windows: u64,
     error: String,
 }
 
@@ -117,8 +119,13 @@ impl Scrubber {
     pub(crate) fn new(folder: &std::path::Path) -> Scrubber {
         let file = folder.join(FILE);
         let now = Instant::now();
-        let state =
-            ScrubState { ledger: ScrubLedger::load(&file), counted: now, saved: now, error: String::new() };
+        let state = ScrubState {
+            ledger: ScrubLedger::load(&file),
+            counted: now,
+            saved: now,
+            windows: 0,
+            error: String::new(),
+        };
         Scrubber { file, state: Mutex::new(state), requested: Notify::default(), saving: Default::default() }
     }
 
@@ -184,6 +191,11 @@ impl PlacementService {
     async fn incident_here(&self) -> Result<String> {
         let Some(node) = self.local.ipfs.embedded() else { return Ok(String::new()) };
         Ok(runtime::unblock(move || node.blocks().incident()).await?.unwrap_or_default())
+    }
+
+    /// Changes when the scrub wakes the disk, which is the time for other daily work on it.
+    pub(crate) fn scrub_window(&self) -> u64 {
+        self.scrubber.state.lock().windows
     }
 
     /// Saves the position and the running time before a shutdown.
@@ -263,11 +275,23 @@ impl PlacementService {
         let scrubber = &self.scrubber;
         self.identify_node().await?;
         let total = self.keys_to_scrub();
+        let at_start = scrubber.pass();
+        if !at_start.has_work() {
+            if total > 0 {
+                scrubber.save().await;
+            }
+            return Ok(());
+        }
+        {
+            let mut state = scrubber.state.lock();
+            // The retry of a slice is no new window.
+            state.windows += u64::from(state.error.is_empty());
+        }
         let is_first_ever = {
             let ledger = &scrubber.state.lock().ledger;
             ledger.finished.is_none() && ledger.pass.done == 0
         };
-        let due = scrubber.pass().due(total);
+        let due = at_start.due(total);
         if let Some(node) = self.local.ipfs.embedded().filter(|_| is_first_ever && due > Some(0)) {
             // Earlier releases dropped damaged blocks without a record. Those should not wait for the end of the pass.
             node.find_incomplete(pace).await?;
@@ -297,6 +321,7 @@ impl PlacementService {
             scrubber.save_if_due().await;
             pace.rest_after(began).await;
         }
+        scrubber.state.lock().ledger.pass.slices = at_start.slices_due();
         if total > 0 {
             scrubber.save().await;
         }
@@ -387,13 +412,14 @@ impl Worker for ScrubWorker {
 
     async fn wait(&mut self, last: Option<Round>) {
         let scrubber = &self.0.scrubber;
+        let _ = self.0.local.ipfs.opened().await;
         if last.is_none() && scrubber.state.lock().ledger.is_failing() {
             // The disk may just have been replaced, and the alert should end with it.
             let _ = self.0.identify_node().await;
         }
         let pause = if last.is_some_and(|last| last.failed) { RETRY } else { Duration::ZERO };
         let pass = scrubber.pass();
-        let wait = if pass.must_end() { pause } else { pass.until_slice() };
+        let wait = if pass.must_end() { pause } else { pass.until_checkpoint() };
         smol::future::or(scrubber.requested.wait(), runtime::sleep(wait)).await;
     }
 

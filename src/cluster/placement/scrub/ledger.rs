@@ -12,7 +12,9 @@ const FORMAT: u32 = 1;
 /// Running time that a pass in the background is spread over. It leaves two days of the month for the last slice.
 const PERIOD: Duration = Duration::from_secs(28 * 24 * 3_600);
 /// Running time between two slices of such a pass.
-const SLICE: Duration = Duration::from_secs(3_600);
+const SLICE: Duration = Duration::from_secs(24 * 3_600);
+/// The running time is saved this often, so that it adds up on a board that loses power every day.
+const CHECKPOINT: Duration = Duration::from_secs(3_600);
 /// A disk is judged by this many passes, including the current one.
 const JUDGED_PASSES: usize = 6;
 /// It is failing if so many of them found damage, …
@@ -28,6 +30,9 @@ pub(super) struct ScrubPass {
     pub(super) done: u64,
     /// Seconds of running time since it began.
     pub(super) seconds: u64,
+    /// How many of its daily slices are done.
+    #[serde(default)]
+    pub(super) slices: u64,
     /// Whether somebody asked for it, so that it runs at full speed.
     pub(super) requested: bool,
 }
@@ -91,9 +96,17 @@ impl ScrubLedger {
 }
 
 impl ScrubPass {
-    /// Running time until the next slice.
-    pub(super) fn until_slice(&self) -> Duration {
-        Duration::from_secs(SLICE.as_secs() - self.seconds % SLICE.as_secs())
+    pub(super) fn until_checkpoint(&self) -> Duration {
+        Duration::from_secs(CHECKPOINT.as_secs() - self.seconds % CHECKPOINT.as_secs())
+    }
+
+    /// How many slices should be done by now.
+    pub(super) fn slices_due(&self) -> u64 {
+        self.seconds / SLICE.as_secs()
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        self.must_end() || self.slices < self.slices_due()
     }
 
     /// Whether all the rest is due now.
@@ -112,16 +125,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_is_spread_evenly_and_ends_within_thirty_days() {
+    fn a_pass_works_once_a_day_and_ends_within_thirty_days() {
         let total = 1_000_000;
         let mut pass = ScrubPass { seconds: 17, ..ScrubPass::default() };
         loop {
-            pass.seconds += pass.until_slice().as_secs();
+            pass.seconds += pass.until_checkpoint().as_secs();
+            if !pass.has_work() {
+                continue;
+            }
             let Some(due) = pass.due(total) else { break };
-            assert!((1_400..1_500).contains(&(due - pass.done)), "{pass:?}");
-            pass.done = due;
+            assert!((35_700..35_720).contains(&(due - pass.done)), "{pass:?}");
+            (pass.done, pass.slices) = (due, pass.slices_due());
         }
-        assert!(pass.seconds < 30 * 24 * 3_600 && total - pass.done < 1_500, "{pass:?}");
+        assert!(pass.seconds < 30 * 24 * 3_600 && total - pass.done < 35_720, "{pass:?}");
         assert_eq!(ScrubPass { requested: true, ..ScrubPass::default() }.due(total), None);
     }
 
