@@ -84,7 +84,9 @@ impl Files {
         }
         pressure.remove(&board);
         // Garbage may be all that is in the way.
-        self.service.pins.gc_stream().count().await;
+        if !self.service.pins.reclaim(board).await? {
+            return Ok(());
+        }
         let Some(excess) = self.low_stores().await.remove(&board) else { return Ok(()) };
         if self.service.is_receiving(board).await {
             return Ok(());

@@ -136,7 +136,7 @@ impl PinService {
     }
 
     /// Waits until the tracker has nothing more to do of these kinds, but not for ever.
-    async fn wait_until_none(&self, statuses: &str) -> Result<()> {
+    pub(super) async fn wait_until_none(&self, statuses: &str) -> Result<()> {
         let filter = StatusFilter::parse(statuses)?;
         let deadline = Instant::now() + SETTLING;
         while self.has_any(filter).await? && Instant::now() < deadline {

@@ -15,6 +15,7 @@ mod garbage;
 pub(crate) mod health;
 pub(crate) mod options;
 mod plain;
+mod reclaim;
 pub(crate) mod repos;
 mod requests;
 pub(crate) mod status;
@@ -50,6 +51,7 @@ pub struct PinService {
     placement: Arc<PlacementService>,
     lanes: amend::PinLocks,
     plain: plain::PlainPins,
+    last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
     /// Uploads share it, a collection of an IPFS daemon that knows nothing of them takes it.
     pub(crate) uploads: Arc<smol::lock::RwLock<()>>,
 }
@@ -68,6 +70,7 @@ impl PinService {
             placement: placement.clone(),
             lanes: Default::default(),
             plain: Default::default(),
+            last_reclaim: Default::default(),
             uploads: Default::default(),
         })
     }
@@ -77,6 +80,7 @@ impl PinService {
         let calls = self.local.rpc.answers(self.clone());
         amend::answers(&calls);
         health::answers(&calls);
+        reclaim::answers(&calls);
         repos::answers(&calls);
         status::answers(&calls);
         garbage::tell(self);

@@ -24,10 +24,10 @@ pub(crate) const STAT: Method<(), (u64, u64)> = Method::of_members("cluster.repo
 /// What else is there to know of it.
 const FACTS: Method<(), RepoFacts> = Method::of_members("cluster.repo_facts", STAT_TIMEOUT);
 /// Collect garbage; CIDs in batches.
-const GC: Method<(), StreamOf<Vec<String>>> =
+pub(super) const GC: Method<(), StreamOf<Vec<String>>> =
     Method::of_holders("cluster.gc", crate::PEER_TIMEOUT).silent_for(GC_IDLE);
 /// A collection may take long between two frames.
-const GC_IDLE: Duration = Duration::from_secs(24 * 3600);
+pub(super) const GC_IDLE: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&STAT, |service, _, ()| {
