@@ -169,11 +169,13 @@ mod public {
 }
 
 mod machine {
+    mod disk_work;
     mod gate;
     mod lifecycle;
     mod pages;
     mod rolling_upgrade;
     mod service;
+    mod slow_store;
     mod systemd;
     mod upgrade;
     mod upgrade_with_files;

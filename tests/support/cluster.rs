@@ -201,6 +201,19 @@ impl Peer {
         });
     }
 
+    /// Waits until a worker has run so many more rounds.
+    pub fn wait_rounds(&self, worker: &str, more: u64) {
+        let rounds = || {
+            let (_, all) = self.report(&["health", "workers"]);
+            let found = all.as_array().expect("workers").iter().find(|found| found["name"] == worker);
+            found.and_then(|found| found["rounds"].as_u64()).unwrap_or_else(|| panic!("no {worker} in {all}"))
+        };
+        let target = rounds() + more;
+        wait_for(worker, PATIENCE, || {
+            Some(rounds()).filter(|done| *done >= target).ok_or_else(|| self.log())
+        });
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("running").id()
     }

@@ -1,4 +1,4 @@
-//! A disk whose flushes take as long as the test wants, for one process: `benches/slow_flush.c`, loaded before libc.
+//! Disks that are as slow as a test wants, by libraries that a process loads before libc.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,47 @@ use std::time::Duration;
 /// Where the additional time of a flush is in the file that the library maps.
 const MORE: u64 = 5 * 8;
 
-/// See the module.
+/// Compiles a library into a folder. `None`, having said so, without a C compiler.
+fn library(at: &Path, source: &str) -> Option<PathBuf> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
+    let library = at.join(source.file_name()?).with_extension("so");
+    if !library.exists() {
+        let mut cc = Command::new("cc");
+        cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source);
+        if !cc.status().is_ok_and(|status| status.success()) {
+            super::skip("there is no C compiler `cc` that makes shared libraries");
+            return None;
+        }
+    }
+    Some(library)
+}
+
+/// A content disk that does not answer while it sleeps.
+pub struct SleepingDisk {
+    library: PathBuf,
+    flag: PathBuf,
+}
+
+impl SleepingDisk {
+    pub fn new(at: &Path) -> Option<SleepingDisk> {
+        Some(SleepingDisk { library: library(at, "tests/support/sleeping_disk.c")?, flag: at.join("asleep") })
+    }
+
+    /// Makes a command work on this disk.
+    pub fn of(&self, command: &mut Command) {
+        command.env("LD_PRELOAD", &self.library).env("DISK_ASLEEP", &self.flag);
+    }
+
+    pub fn sleep(&self) {
+        std::fs::write(&self.flag, "").expect("the flag");
+    }
+
+    pub fn wake(&self) {
+        std::fs::remove_file(&self.flag).expect("the flag");
+    }
+}
+
+/// A disk with slow flushes.
 pub struct SlowDisk {
     library: PathBuf,
     numbers: PathBuf,
@@ -17,16 +57,7 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// As quick as the real one until it is told otherwise. `None`, having said so, without a C compiler.
     pub fn new(at: &Path, name: &str) -> Option<SlowDisk> {
-        let library = at.join("slow_flush.so");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/slow_flush.c");
-        if !library.exists() {
-            let mut cc = Command::new("cc");
-            cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source);
-            if !cc.status().is_ok_and(|status| status.success()) {
-                super::skip("there is no C compiler `cc` that makes shared libraries");
-                return None;
-            }
-        }
+        let library = library(at, "benches/slow_flush.c")?;
         Some(SlowDisk { library, numbers: at.join(format!("{name}.flushes")) })
     }
 

@@ -1,0 +1,138 @@
+//! A block store that takes long to open, and a disk that has to spin up.
+
+use crate::support::cluster::{cid_of, Cluster, Peer, PATIENCE};
+use crate::support::files::becomes;
+use crate::support::slow_disk::SleepingDisk;
+use serde_json::json;
+use std::os::unix::net::UnixDatagram;
+use std::time::Duration;
+
+/// Kills the peer, and starts it on a disk that sleeps. Returns systemd's end of the notifications.
+fn restart_asleep(peer: &mut Peer, disk: &SleepingDisk) -> UnixDatagram {
+    peer.kill();
+    disk.sleep();
+    let path = peer.folder.with_extension("notify");
+    let systemd = UnixDatagram::bind(&path).expect("a socket");
+    systemd.set_read_timeout(Some(PATIENCE)).expect("a time limit");
+    peer.spawn_with(&["daemon"], |command| disk.of(command.env("NOTIFY_SOCKET", &path)));
+    systemd
+}
+
+/// Waits for so many reports of the store's progress, which come a second apart.
+fn wait_for_progress(systemd: &UnixDatagram, reports: usize) {
+    let messages = std::iter::repeat_with(|| {
+        let mut buffer = [0; 4_096];
+        let length =
+            systemd.recv(&mut buffer).unwrap_or_else(|_| crate::support::deadline::missed("no message"));
+        String::from_utf8_lossy(&buffer[..length]).into_owned()
+    });
+    let messages = messages.inspect(|message| assert!(!message.contains("READY=1"), "{message}"));
+    for report in messages.filter(|message| message.contains("checking block file 1 of 1")).take(reports) {
+        assert!(report.contains("EXTEND_TIMEOUT_USEC="), "{report}");
+    }
+}
+
+#[test]
+fn a_board_votes_and_reports_while_its_store_opens_and_keeps_its_copies() {
+    let mut cluster = Cluster::with(2, |_, config| {
+        config["cluster"]["repin_grace"] = json!("5s");
+        config["cluster"]["disable_repinning"] = json!(false);
+        config["cluster"]["monitor_ping_interval"] = json!("2s");
+    });
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let [other, slow] = &mut cluster.peers[..] else { unreachable!("two peers") };
+    let id = slow.id();
+    let cid = slow.add_bytes(
+        "only-here",
+        b"content",
+        &["--rmin", "1", "--rmax", "1", "--allocations", &id, "--wait"],
+    );
+    wait_for_progress(&restart_asleep(slow, &disk), 9);
+
+    slow.json("POST", &format!("/pins/{}", cid_of(1)));
+    slow.json("DELETE", &format!("/pins/{}", cid_of(1)));
+    let overview = other.does(&["overview"]);
+    assert!(
+        overview.contains("p1 serves no files yet") && overview.contains("block file 1 of 1"),
+        "{overview}"
+    );
+    assert!(!overview.contains("no reachable copy"), "{overview}");
+    assert_eq!(other.json("GET", &format!("/allocations/{cid}"))["allocations"], json!([id]));
+
+    disk.wake();
+    slow.wait_ready();
+    assert_eq!(other.read("only-here"), "content");
+    becomes(true, || other.does(&["overview"]).contains("each with all its copies"));
+}
+
+#[test]
+fn reads_and_uploads_wait_for_a_store_that_is_opening() {
+    let mut cluster = Cluster::with(1, |_, config| {
+        config["ipfs_connector"]["embedded"]["import_profile"] = json!("unixfs-v1-2025");
+    });
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let peer = &mut cluster.peers[0];
+    let cid = peer.put("old", "content");
+    let systemd = restart_asleep(peer, &disk);
+    wait_for_progress(&systemd, 1);
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(peer.read("old"), "content"));
+        scope.spawn(|| assert_eq!(peer.put("new", "content"), cid));
+        scope.spawn(|| peer.add_bytes("counted", b"other", &["--rmin", "1", "--rmax", "1"]));
+        wait_for_progress(&systemd, 2);
+        drop(systemd);
+        disk.wake();
+    });
+}
+
+#[test]
+fn a_peer_stops_cleanly_while_its_store_opens() {
+    let mut cluster = Cluster::of(1);
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let peer = &mut cluster.peers[0];
+    wait_for_progress(&restart_asleep(peer, &disk), 1);
+    assert!(peer.stop().0.success(), "{}", peer.log());
+}
+
+#[test]
+fn a_store_of_a_newer_release_ends_the_peer_however_late_that_shows() {
+    let mut cluster = Cluster::of(1);
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let peer = &mut cluster.peers[0];
+    std::fs::write(peer.folder.join("ipfs/00000001.blocks"), "pinfold9 and its records")
+        .expect("a block file");
+    wait_for_progress(&restart_asleep(peer, &disk), 1);
+    disk.wake();
+    let late = peer.wait_end().0;
+    assert!(peer.log().contains("use the newer pinfold"), "{}", peer.log());
+    peer.spawn(&["daemon"]);
+    assert!(!late.success() && peer.wait_end().0 == late, "{late}: {}", peer.log());
+}
+
+#[test]
+#[ignore = "slow: waits for 20 s"]
+fn reads_and_uploads_wait_for_a_disk_that_takes_twenty_seconds_to_spin_up() {
+    let mut cluster = Cluster::of(2);
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let [other, sleepy] = &mut cluster.peers[..] else { unreachable!("two peers") };
+    let only_here = ["--rmin", "1", "--rmax", "1", "--allocations", &sleepy.id(), "--wait"];
+    sleepy.add_bytes("file", b"content", &only_here);
+    sleepy.stop();
+    sleepy.spawn_with(&["daemon"], |command| disk.of(command));
+    sleepy.wait_ready();
+    assert_eq!(other.read("file"), "content");
+    disk.sleep();
+    std::thread::scope(|scope| {
+        // More readers than a peer has threads for, as from a page of thumbnails.
+        for _ in 0..20 {
+            scope.spawn(|| assert_eq!(sleepy.read("file"), "content"));
+        }
+        std::thread::sleep(Duration::from_secs(1));
+        scope.spawn(|| assert_eq!(other.read("file"), "content"));
+        scope.spawn(|| sleepy.put("here", "new"));
+        scope.spawn(|| other.add_bytes("there", b"also new", &only_here));
+        std::thread::sleep(Duration::from_secs(19));
+        disk.wake();
+    });
+    assert!(!sleepy.log().contains("does not answer"), "{}", sleepy.log());
+}
