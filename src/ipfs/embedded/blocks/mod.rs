@@ -341,10 +341,9 @@ impl BlockStore {
     pub fn verify(&self, cid: &Cid) -> Result<Option<Bytes>> {
         let at = self.shared.find(cid.hash())?;
         let place = at.and_then(|at| Some((self.shared.segment(at.segment).ok()?, at)));
-        let evict = || place.iter().for_each(|(segment, at)| segment.evict(cid.hash(), *at));
-        evict();
+        place.iter().for_each(|(segment, at)| segment.reload(cid.hash(), *at));
         let block = self.get(cid);
-        evict();
+        place.iter().for_each(|(segment, at)| segment.evict(cid.hash(), *at));
         block
     }
 

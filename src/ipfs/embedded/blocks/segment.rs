@@ -78,6 +78,12 @@ pub(super) fn record_len(hash: &Hash, data: usize) -> u64 {
     (RECORD_HEADER + hash_len(hash) + data).next_multiple_of(8) as u64
 }
 
+/// The bytes of all pages that a record touches. Linux does not evict a page that a range covers only in part.
+fn pages_of(hash: &Hash, at: BlockLocation) -> Range<u64> {
+    let start = u64::from(at.offset);
+    start / PAGE * PAGE..(start + record_len(hash, at.len as usize)).next_multiple_of(PAGE)
+}
+
 /// What is kept of a block's checksum.
 fn sum_of(data: &[u8]) -> [u8; 3] {
     let [a, b, c, _] = crc32fast::hash(data).to_le_bytes();
@@ -279,10 +285,19 @@ impl Segment {
 
     /// Drops a record from the page cache, so that the next read of it comes from the disk.
     pub(super) fn evict(&self, hash: &Hash, at: BlockLocation) {
-        // Linux keeps the pages that the range covers only in part.
-        let from = u64::from(at.offset) / PAGE * PAGE;
-        let to = (u64::from(at.offset) + record_len(hash, at.len as usize)).next_multiple_of(PAGE);
-        let _ = fadvise(&self.file, from, NonZeroU64::new(to - from), Advice::DontNeed);
+        let pages = pages_of(hash, at);
+        let _ = fadvise(&self.file, pages.start, NonZeroU64::new(pages.end - pages.start), Advice::DontNeed);
+    }
+
+    /// Reads a record from the disk into the page cache. Without read-ahead, which the next eviction would only throw away.
+    pub(super) fn reload(&self, hash: &Hash, at: BlockLocation) {
+        self.evict(hash, at);
+        // Linux reads no more than the device's largest request for one call.
+        const PIECE: u64 = 64 << 10;
+        let pages = pages_of(hash, at);
+        for from in pages.clone().step_by(PIECE as usize) {
+            let _ = fadvise(&self.file, from, NonZeroU64::new(PIECE.min(pages.end - from)), Advice::WillNeed);
+        }
     }
 
     /// As [`Segment::read`], if it is this block's record and what was written, by its sum; `None` also when it has none. The index,
