@@ -17,8 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long the look over the pins may take.
-const LOOK: Duration = Duration::from_secs(6);
 /// What was pinned so long ago, and tried often by each of its holders, is given up by people, not by the boards.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Names that a group has at most.
@@ -144,7 +142,7 @@ impl HealthService {
     }
 
     /// Looks at all pins and stores: seconds of work for a million; see `recent`.
-    pub(super) async fn look_at_content(&self, late: &[PeerId]) -> Result<ContentHealth> {
+    pub(super) async fn look_at_content(&self, late: &[PeerId], limit: Duration) -> Result<ContentHealth> {
         let mut health = ContentHealth {
             pins: self.local.count(),
             files: Some(self.local.tree_totals()?.files),
@@ -156,7 +154,7 @@ impl HealthService {
         let (stores, scrubs, complete) = futures::join!(
             self.placement.stores(),
             self.placement.scrubs(),
-            self.look_at_copies(&mut health, late, &mut lost)
+            self.look_at_copies(&mut health, late, limit, &mut lost)
         );
         for board in stores.iter().filter(|store| store.is_nearly_full()).flat_map(|store| store.peer.parse())
         {
@@ -168,6 +166,11 @@ impl HealthService {
             .into_iter()
             .filter(|board| board.status.error.is_empty() || board.status.total > 0)
             .collect();
+        if self.local.is_witness() {
+            // It gives no names away.
+            health.failed.names = vec![health.failed.group.example.clone()];
+            health.failed.names.retain(|cid| !cid.is_empty());
+        }
         health.complete = complete? && late.is_empty();
         Ok(health)
     }
@@ -177,9 +180,10 @@ impl HealthService {
         &self,
         health: &mut ContentHealth,
         late: &[PeerId],
+        limit: Duration,
         some_lost: &mut Vec<Cid>,
     ) -> Result<bool> {
-        let until = Instant::now() + LOOK;
+        let until = Instant::now() + limit;
         let check = Arc::new(SpreadCheck::new(self));
         health.ungrouped = check.goes_by_tags().then_some(0);
         let unasked = late.to_vec();

@@ -8,6 +8,9 @@ use pinfold_base::error::Result;
 use pinfold_state::Member;
 use std::time::{Duration, Instant};
 
+/// How long a survey may take that a person waits for, and one for alerts.
+const QUICK_LIMIT: Duration = Duration::from_secs(6);
+const FULL_LIMIT: Duration = Duration::from_secs(1_800);
 /// While no pin changes, a look is good for so many times as long as it took, …
 const WORTH: u32 = 10;
 /// … while pins do, for so many: a board that takes many pins has other things to do, …
@@ -41,6 +44,11 @@ impl CachedSurvey {
 }
 
 impl HealthService {
+    /// A new survey with time for all pins.
+    pub(crate) async fn full_content_health(&self) -> Result<ContentHealth> {
+        self.look_at_content(&[], FULL_LIMIT).await
+    }
+
     /// Whether what is pinned has its copies, and how full the stores are, as of a moment ago. Who asks at the same time waits
     /// for one look.
     pub(crate) async fn content_health(&self) -> Result<ContentHealth> {
@@ -61,16 +69,11 @@ impl HealthService {
                 ..look.health.clone()
             });
         }
-        let mut health = self.look_at_content(&seen.late).await?;
+        let mut health = self.look_at_content(&seen.late, QUICK_LIMIT).await?;
         if let Some(backlog) = health.zone_backlog.as_mut().filter(|backlog| backlog.unconfirmed) {
             // A board that cannot be asked still lacks what it lacked.
             let before = last.as_ref().and_then(|look| look.health.zone_backlog).unwrap_or_default();
             (backlog.files, backlog.bytes) = (backlog.files, backlog.bytes).max((before.files, before.bytes));
-        }
-        if self.local.is_witness() {
-            // It gives no names away.
-            health.failed.names = vec![health.failed.group.example.clone()];
-            health.failed.names.retain(|cid| !cid.is_empty());
         }
         let made = Instant::now();
         *last = Some(CachedSurvey { health: health.clone(), seen, made, took: made - begun });

@@ -9,6 +9,7 @@
 //! Programs that follow the events of a board are told the same by that board, whoever tells people.
 
 mod alert_tracker;
+mod full_survey;
 mod ledger;
 mod programs;
 mod recipients;
@@ -16,6 +17,7 @@ mod sending;
 mod smtp;
 mod webhook;
 
+use full_survey::FullSurvey;
 pub use programs::deliver;
 use recipients::Recipients;
 use sending::{Destinations, Notice};
@@ -74,6 +76,7 @@ pub struct Notifier {
     subscribers: Option<AlertTracker>,
     /// The last complete check.
     content: ContentHealth,
+    full_survey: FullSurvey,
     started: Instant,
 }
 
@@ -90,6 +93,7 @@ impl Notifier {
             folder,
             subscribers: None,
             content: ContentHealth::default(),
+            full_survey: FullSurvey::default(),
             started: Instant::now(),
         }
     }
@@ -146,11 +150,22 @@ impl Worker for Notifier {
             self.subscribers = Some(AlertTracker::from_now(&cluster.events().expired()));
         }
         if !had_turn && self.subscribers.is_none() {
+            self.full_survey = FullSurvey::default();
             return Ok(());
         }
         match cluster.health().content_health().await {
             // Half a look would say that something is well again because it was not looked at.
-            Ok(looked) if looked.complete => self.content = looked,
+            Ok(looked) if looked.complete => {
+                (self.content, self.full_survey) = (looked, FullSurvey::default())
+            }
+            Ok(looked) if looked.unanswered.is_empty() => {
+                let cluster = cluster.clone();
+                if let Some(all) =
+                    self.full_survey.poll(async move { cluster.health().full_content_health().await })
+                {
+                    self.content = all;
+                }
+            }
             Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
