@@ -1,6 +1,7 @@
 //! The whole cluster on one screen: boards, content, and what needs attention, each with the command that helps.
 
 use super::HealthService;
+use crate::placement::repin::StrandedPart;
 use crate::recovery::{SeparatedBoard, Separation};
 use crate::{BoardLeftovers, ContentHealth, Principal};
 use pinfold_base::advice::{own, quoted};
@@ -220,6 +221,27 @@ pub fn names<'a>(some: impl IntoIterator<Item = &'a String>, count: u64) -> Stri
     }
 }
 
+/// What to do about a part that fills a store, and the command for it.
+fn stranded_remedy(part: &StrandedPart, health: &ConsensusHealth) -> (String, String) {
+    // Any of them may have it, since failover takes a silent board out of the allocations.
+    let silent = health.members.iter().filter(|member| !member.connected && member.role != "witness");
+    let silent = Vec::from_iter(silent.map(|member| member.label()));
+    if !silent.is_empty() {
+        return (format!("start {}, which may have the rest", silent.join(" and ")), "ls --lost".into());
+    }
+    let remedy = "give it a larger disk, or save what you need of";
+    if !part.files_only {
+        return (format!("{remedy} that pin and remove it"), format!("pin rm {}", part.cid));
+    }
+    let has_path = part.name != part.cid;
+    let command = if has_path {
+        format!("rm {}", quoted(&Path::new("/").join(&part.name)))
+    } else {
+        "ls --lost".into()
+    };
+    (format!("{remedy} it, remove it and empty Removed"), command)
+}
+
 fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> {
     let mut all = Vec::new();
     let mut add = |concern, peer: &str, what: String, command: &str| {
@@ -301,12 +323,13 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
     }
     for store in content.stores.iter().filter(|store| store.is_nearly_full()) {
         if let Some(part) = content.stranded.iter().find(|part| part.peer == store.peer) {
+            let (remedy, command) = stranded_remedy(part, health);
             let what = format!(
                 "the store of {} is nearly full, and keeps its part of {:?} because no board in reach has all of it: \
-                 give it a larger disk, or save what you need of that pin and remove it",
+                 {remedy}",
                 store.peername, part.name
             );
-            add(ProblemKind::Full, &store.peer, what, &format!("pin rm {}", part.cid));
+            add(ProblemKind::Full, &store.peer, what, &command);
             continue;
         }
         let what =

@@ -51,6 +51,22 @@ fn a_full_board_keeps_its_part_of_a_folder_until_the_pin_is_removed() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
+fn the_advice_for_a_part_is_to_start_the_other_board_and_only_then_to_remove_the_files() {
+    let (mut cluster, root) = far_board_with_a_part();
+    let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
+    home.does(&["mkdir", "Photos/new"]);
+    becomes(true, || far.names("Photos").contains(&"new".to_owned()));
+    home.kill();
+    far.says(&["overview"], "has all of it: start p0");
+    far.continue_alone();
+    far.says(&["overview"], " rm /Photos");
+    far.does(&["rm", "/Photos"]);
+    far.does(&["removed", "--empty"]);
+    becomes(false, || far.pinned_cids().contains(&root));
+}
+
+#[test]
 fn a_full_board_drops_its_part_when_a_holder_has_verified_the_whole() {
     let (cluster, ..) = far_board_with_a_part();
     let far = &cluster.peers[1];

@@ -32,6 +32,9 @@ pub struct StrandedPart {
     pub cid: String,
     /// Its path or name, or else its CID.
     pub name: String,
+    /// Whether only ordinary files keep it, which no unpin removes.
+    #[serde(default)]
+    pub files_only: bool,
 }
 
 impl PlacementService {
@@ -47,7 +50,9 @@ impl PlacementService {
         let sizes = self.local.sizes_of(&parts).await;
         let Some((_, (cid, _))) = sizes.into_iter().zip(parts).max() else { return Ok(None) };
         let name = self.name_for(cid, Viewer::Other).await?;
-        Ok(Some(StrandedPart { peer: board.to_string(), cid: cid.to_string(), name }))
+        let (tree, Some(pin)) = (self.local.tree(), self.local.find(&cid)?) else { return Ok(None) };
+        let files_only = pin.is_only_filed() && !runtime::unblock(move || tree.is_listed_entry(&pin)).await?;
+        Ok(Some(StrandedPart { peer: board.to_string(), cid: cid.to_string(), name, files_only }))
     }
 
     /// What a peer that has just been removed held, and no board in reach has; empty if there is nothing. Paths that
