@@ -95,6 +95,11 @@ impl Pin {
         mark_in(&self.metadata)
     }
 
+    /// The mark that other claims and pins of its content inherit. A public one stays with the claim that has it.
+    pub fn private_mark(&self) -> Option<bool> {
+        self.mark().filter(|public| !public)
+    }
+
     pub fn set_mark(&mut self, mark: Option<bool>) {
         match mark {
             mark if mark == self.mark() => {}

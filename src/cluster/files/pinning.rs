@@ -229,7 +229,7 @@ impl Files {
     fn passed_mark(&self, old: &Pin, request: u64, cid: Cid) -> Result<Option<bool>> {
         if old.cid != cid {
             let is_new = self.service.local.find(&cid)?.is_none();
-            return Ok(old.mark().filter(|public| !public && is_new));
+            return Ok(old.private_mark().filter(|_| is_new));
         }
         Ok(match request {
             0 => ClaimShares::of(&self.tree, old)?.pin.and_then(|plain| plain.public),
@@ -256,6 +256,6 @@ impl Files {
 
 /// A pin whose public mark belongs to an added entry, and so not to all files with its content.
 pub(crate) fn unmarked(mut pin: Pin) -> Pin {
-    pin.set_mark(pin.mark().filter(|public| !public));
+    pin.set_mark(pin.private_mark());
     Pin { mode: PinMode::Recursive, ..pin }
 }

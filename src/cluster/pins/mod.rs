@@ -131,10 +131,9 @@ impl PinService {
         };
         if pin.mark().is_some() {
             self.local.catch_up().await?;
-            let own = self.local.find(&cid)?.and_then(|old| old.mark());
-            if own.is_some() && own != pin.mark() {
-                // A public mark stays with the claim that has it.
-                pin.set_mark(own.filter(|public| !public));
+            let differs = |old: &Pin| old.mark().is_some() && old.mark() != pin.mark();
+            if let Some(old) = self.local.find(&cid)?.filter(differs) {
+                pin.set_mark(old.private_mark());
             }
         }
         if !options.name.is_empty() {

@@ -37,7 +37,7 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
         allocations: whole.allocations.clone(),
         ..Pin::new(file, whole.timestamp)
     };
-    part.set_mark(whole.mark().filter(|public| !public));
+    part.set_mark(whole.private_mark());
     part
 }
 

@@ -2,6 +2,7 @@
 
 use super::{add, kubo, record, service};
 use crate::support::cluster::{cid_of, Cluster, Peer};
+use crate::support::files::becomes;
 use crate::support::logins::Login;
 use serde_json::{json, Value};
 
@@ -100,4 +101,25 @@ fn undoing_an_unpin_revives_only_a_private_mark() {
         peer.does(&["removed", "--restore", name]);
         assert_eq!(mark(peer, &cid), (!public).then_some(false));
     }
+}
+
+#[test]
+fn the_pins_that_replace_that_of_a_private_folder_are_private() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let local = cluster.local("diary", &[("a", "first"), ("b", "second"), ("c", "third")]);
+    let whole = peer.does(&["add", "-Q", &local]);
+    peer.does(&["private", &whole]);
+    let marks_after = |old: &String| {
+        becomes(false, || peer.pinned_cids().contains(old));
+        Vec::from_iter(peer.pinned_cids().iter().map(|cid| mark(peer, cid)))
+    };
+
+    peer.does(&["rm", "diary/a"]);
+    peer.does(&["removed", "--empty"]);
+    assert_eq!(marks_after(&whole), [Some(false)], "pruned");
+
+    let pruned = peer.pinned_cids().remove(0);
+    peer.does(&["copies", "diary/b", "1"]);
+    assert_eq!(marks_after(&pruned), [Some(false); 2], "split");
 }
