@@ -128,6 +128,8 @@ pub struct Files {
     principal: Arc<Principal>,
     /// Read when it is first needed.
     moves: Arc<OnceLock<Result<MoveHistory>>>,
+    /// The time of all its changes, if they are to count as one.
+    fixed_time: Option<i64>,
 }
 
 /// The file tree and its uploads. [`FileService::view`] gives it to one caller.
@@ -180,6 +182,7 @@ impl FileService {
             tree: self.local.tree(),
             principal: Arc::new(principal),
             moves: Arc::default(),
+            fixed_time: None,
         }
     }
 }
@@ -298,6 +301,10 @@ impl Files {
         AuditLog(&self.service.local).record(&self.principal, action).await;
     }
 
+    fn change_time(&self) -> i64 {
+        self.fixed_time.unwrap_or_else(now)
+    }
+
     async fn commit(&self, mut ops: Vec<Op>) -> Result<()> {
         if ops.is_empty() {
             return Ok(());
@@ -315,7 +322,12 @@ impl Files {
         if ops.iter().any(|op| matches!(op, Op::Remove { what, .. } if self.service.network.shares_everything() && is_bundled(what.id))) {
             ops.push(Op::Review);
         }
-        self.service.local.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
+        self.service
+            .local
+            .consensus()
+            .propose(Command::Tree(TreeChange { at: self.change_time(), ops }))
+            .await
+            .map(drop)
     }
 
     /// Returns false if an entry is no longer as the operations expect it.

@@ -4,7 +4,7 @@
 //! into a shorter time, leaves a *remnant*: a copy in Removed, as if the entry had been removed where it was.
 
 use super::subtree::own_copies;
-use super::{now, Files};
+use super::Files;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
@@ -92,7 +92,7 @@ impl Files {
             let ops = [Op::put(folder, copy.clone(), true)?].into_iter().chain(settings).collect();
             Ok((copy, ops))
         };
-        let origin = from.removed_from().map_or_else(|| from.origin(now(), false), Box::new);
+        let origin = from.removed_from().map_or_else(|| from.origin(self.change_time(), false), Box::new);
         let top = Entry { origin: Some(origin), ..(*from.node.entry).clone() };
         let (top, mut ops) = copy(if top.is_folder() { STAGED } else { REMOVED }, &top)?;
         if top.is_folder() {

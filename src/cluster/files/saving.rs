@@ -88,7 +88,7 @@ impl Files {
         }
         let from = self.service.local.state.applied().index.saturating_sub(RECENT_MOVES as u64);
         let former = self.tree.last_place(file.id, from, RECENT_MOVES)?;
-        Ok(former.filter(|former| former.restored.unwrap_or(former.until) >= ago(RENAMED_WITHIN)))
+        Ok(former.filter(|former| former.left_at() >= ago(RENAMED_WITHIN)))
     }
 
     /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it did.

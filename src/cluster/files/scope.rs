@@ -80,6 +80,7 @@ impl Files {
             Some(TreePath::parse(&event.path).ok()?.is_within(&TreePath::parse(&folder.path()).ok()?))
         };
         self.principal.sees(event.access.as_ref())
-            && (self.principal.scope.is_none() || self.scope_folder().and_then(is_within) == Some(true))
+            && (self.principal.scope.is_none()
+                || !event.is_transient && self.scope_folder().and_then(is_within) == Some(true))
     }
 }

@@ -1,7 +1,7 @@
 //! Changing the settings of files and folders, and what follows from that for tokens and public marks.
 
 use super::access::audited;
-use super::Files;
+use super::{now, Files};
 use crate::Principal;
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Result};
@@ -71,6 +71,7 @@ impl Files {
                 EntrySetting::Access(access) => {
                     *access = self.checked_access(what, access.take())?;
                     notes.extend(self.keep_tokens(what, access)?);
+                    ops.extend(self.noting_access(what, access.as_ref())?);
                     is_hidden = Viewer::Other.sees(what.access()) && !Viewer::Other.sees(access.as_ref());
                 }
                 _ => {}
@@ -98,6 +99,14 @@ impl Files {
             Box::pin(self.audit(&format!("set the {name} of {subject} to {value}"))).await;
         }
         Ok(notes)
+    }
+
+    /// What records the permissions that `new` replaces, for as long as any earlier move is recorded.
+    fn noting_access(&self, top: &NodePath, new: Option<&FolderAccess>) -> Result<Option<Op>> {
+        let is_due = top.node.folder == ROOT && top.access() != new && self.service.local.checks_claims();
+        let longest = self.tree.area(ROOT)?.terms.longest_keep;
+        let keep = longest.filter(|_| self.or_default(longest) > self.or_default(None));
+        Ok(is_due.then(|| Op::noting_access(&top.node, now(), keep)))
     }
 
     /// Finds or creates the folder of a new token, which permissions know by `name`. With `is_private`, it is for that and the
@@ -141,7 +150,9 @@ impl Files {
                 access.users.insert(name.to_owned(), AccessLevel::Write);
             }
             Box::pin(self.end_marks(&folder)).await?;
-            self.commit(vec![Op::Set(folder.node.id, EntrySetting::Access(access))]).await?;
+            let mut ops = Vec::from_iter(self.noting_access(&folder, access.as_ref())?);
+            ops.push(Op::Set(folder.node.id, EntrySetting::Access(access)));
+            self.commit(ops).await?;
             self.audit(&format!("made {} private for a token", audited(&folder.path(), old))).await;
         }
         Ok(folder.node.id)

@@ -43,6 +43,8 @@ pub(super) struct TreeEditor<'d> {
     actor: Option<u64>,
     /// By line, the entry that this command has just replaced, until its successor arrives.
     pub(super) replaced: BTreeMap<EntryId, EntryId>,
+    /// What this command has moved.
+    moved: BTreeSet<EntryId>,
 }
 
 pub(super) fn refuse<T>(error: Error) -> ApplyResult<T> {
@@ -69,6 +71,7 @@ impl<'d> TreeEditor<'d> {
             protects: false,
             actor: None,
             replaced: BTreeMap::new(),
+            moved: BTreeSet::new(),
         })
     }
 
@@ -93,6 +96,7 @@ impl<'d> TreeEditor<'d> {
                 self.unmark_if_hidden(&trail, folder)?;
                 let mut entry = self.detach(trail)?.entry;
                 (entry.name, entry.line) = (name, line);
+                self.moved.insert(entry.id);
                 self.carry_rights(&mut entry, folder)?;
                 self.arrive(Node { folder, key, entry }, false, arrival)
             }
@@ -443,7 +447,10 @@ impl<'d> TreeEditor<'d> {
 
     fn tell(&mut self, change: &'static str, trail: &NodePath) {
         if trail.area() == ROOT {
-            let event = FileEvent { change, path: trail.path(), access: trail.access().cloned() };
+            let is_transient =
+                change == "removed" && trail.above.iter().any(|folder| self.moved.contains(&folder.id));
+            let event =
+                FileEvent { change, path: trail.path(), access: trail.access().cloned(), is_transient };
             self.events.push(Event::File(Arc::new(event)));
         }
     }

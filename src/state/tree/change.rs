@@ -198,6 +198,9 @@ pub struct FileEvent {
     pub path: String,
     #[serde(skip)]
     pub access: Option<FolderAccess>,
+    /// It leaves a folder that the same command has moved, so nobody has seen it at this path.
+    #[serde(skip)]
+    pub is_transient: bool,
 }
 
 impl Op {

@@ -15,6 +15,7 @@
 //! | `readers` | who may read it there |
 //! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |
+//! | `former_access` | the permissions that a folder had at the time of a move |
 //! | `attributes` | the times and modes that an append-only token has overwritten |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
@@ -44,6 +45,7 @@ mod depth;
 mod dormant;
 mod entry;
 mod expiry;
+mod former_access;
 mod link;
 mod load;
 mod marks;

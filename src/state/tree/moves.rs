@@ -126,9 +126,9 @@ impl MoveHistory {
         Ok(ancestors)
     }
 
-    /// The folder that an entry was in at a time.
+    /// The folder that an entry was in just before a time, or from which it had been removed.
     pub fn folder_at(&self, tree: &Tree, node: &Node, time: i64) -> Result<EntryId> {
-        let then = self.of(tree, node.id)?.into_iter().find(|former| former.until >= time);
+        let then = self.of(tree, node.id)?.into_iter().find(|former| former.left_at() >= time);
         Ok(then
             .map(|former| former.folder)
             .or(node.origin.as_ref().map(|origin| origin.folder))
@@ -146,6 +146,11 @@ impl MoveHistory {
 }
 
 impl FormerPlace {
+    /// When the entry got its next place in the tree.
+    pub fn left_at(&self) -> i64 {
+        self.restored.unwrap_or(self.until)
+    }
+
     fn encode(&self) -> Vec<u8> {
         match self {
             FormerPlace {

@@ -171,9 +171,16 @@ impl Tree {
             };
             let mut moves = Vec::new();
             for former in history.of(&tree, entry.id)? {
-                // The name that it had in a folder is as private as that folder.
+                // The name that it had in a folder is as private as that folder is, and was.
                 let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
-                moves.extend(folder.is_some_and(|access| reader.sees(access.as_ref())).then_some(former));
+                let mut is_shown = folder.is_some_and(|access| reader.sees(access.as_ref()));
+                if is_shown && reader != Viewer::Board {
+                    let inner = if former.folder == ROOT { entry.id } else { former.folder };
+                    if let Some(top) = history.ancestors_at(&tree, inner, former.until)?.pop() {
+                        is_shown = reader.sees(history.access_at(&tree, &top, former.until)?.as_ref());
+                    }
+                }
+                moves.extend(is_shown.then_some(former));
             }
             Ok(EntryRecord {
                 folder: node.folder,

@@ -1,5 +1,7 @@
 //! Moving, restoring and rewinding among people with different rights.
 
+mod hidden;
+
 use crate::support;
 
 use pinfold_base::clock::Timestamp;

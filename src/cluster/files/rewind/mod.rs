@@ -10,7 +10,7 @@
 mod plan;
 mod timeline;
 
-use super::Files;
+use super::{now, Files};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
@@ -36,10 +36,12 @@ impl Files {
         let RewindPlan { mut steps, mut skipped } =
             runtime::unblock(move || plan::plan(&files, top, to.unix_nanos())).await?;
         if !is_dry_run && !steps.is_empty() {
+            // What leaves a folder as that returns was never at the new place, and so is hidden from the tokens there.
+            let at_once = Files { fixed_time: Some(now()), ..self.clone() };
             // A step may need room that a later one makes.
-            let (mut done, refused) = Box::pin(self.take_steps(steps)).await?;
+            let (mut done, refused) = Box::pin(at_once.take_steps(steps)).await?;
             let (late, refused) =
-                Box::pin(self.take_steps(refused.into_iter().map(|(step, _)| step).collect())).await?;
+                Box::pin(at_once.take_steps(refused.into_iter().map(|(step, _)| step).collect())).await?;
             done.extend(late);
             steps = done;
             skipped.extend(

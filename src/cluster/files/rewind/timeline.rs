@@ -120,7 +120,7 @@ impl<'f> Timeline<'f> {
                 copied.insert(moved.id);
             }
             copies.extend(copy_of.filter(|_| until > time).map(|original| (until, original, moved.id)));
-            if moved.former.restored.unwrap_or(moved.former.until) > time {
+            if moved.former.left_at() > time {
                 let settings = moved.former.settings.clone();
                 let first = timeline.past.entry(moved.id).or_insert((until > time).then_some(moved.former));
                 // Only a move that replaces something records the settings, and it need not be the first.
@@ -416,9 +416,16 @@ impl<'f> Timeline<'f> {
     /// Whether the caller can see an entry under its former name, or could when it left that place.
     fn knows_name(&self, former: &FormerPlace, candidates: &[(NodePath, EntryId)]) -> Result<bool> {
         let (files, principal) = (self.files, &self.files.principal);
-        // At the top level an entry's own permissions decide.
-        if former.folder == ROOT || principal.viewer == Viewer::Board {
+        if principal.viewer == Viewer::Board {
             return Ok(true);
+        }
+        let saw = |top: &Node| -> Result<bool> {
+            Ok(principal.sees(files.move_history()?.access_at(&files.tree, top, former.until)?.as_ref()))
+        };
+        // At the top level an entry's own permissions decide.
+        if former.folder == ROOT {
+            let renamed = candidates.first().filter(|(trail, _)| trail.node.name != former.name);
+            return renamed.map_or(Ok(true), |(trail, _)| saw(&trail.node));
         }
         let mut was_hidden = false;
         for (trail, _) in candidates {
@@ -434,6 +441,7 @@ impl<'f> Timeline<'f> {
         let Some(top) = above.last().filter(|_| !was_hidden) else { return Ok(false) };
         Ok(files.move_history()?.folder_at(&files.tree, top, former.until)? == ROOT
             && principal.sees(top.own_access())
+            && saw(top)?
             && principal.scope.is_none_or(|scope| above.iter().any(|folder| folder.id == scope.folder)))
     }
 
@@ -472,7 +480,10 @@ impl<'f> Timeline<'f> {
         };
         let is_own_top = to.top == from.node.id;
         if !is_own_top && top.is_some_and(|top| top.id ^ to.mask == to.top || top.id == to.top) {
-            return Ok(true);
+            // What is newer would go to Removed with the wider rights.
+            let mut below = self.files.tree.walk(from.node.id);
+            let newer = below.find(|found| !found.as_ref().is_ok_and(|(_, node)| !self.is_newer(node)));
+            return Ok(newer.transpose()?.is_none());
         }
         if self.has_changed_top {
             return Ok(false);
