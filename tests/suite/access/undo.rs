@@ -7,8 +7,8 @@ use crate::support;
 use pinfold_base::clock::Timestamp;
 use serde_json::{json, Value};
 use std::process::Output;
-use support::cluster::{ok, Peer};
-use support::logins::{opened, Login, PASSWORD};
+use support::cluster::{ok, Cluster, Peer};
+use support::logins::{open_to_users, opened, Login, PASSWORD};
 
 fn member(peer: &Peer, name: &str) -> Login {
     peer.add_user(name, &["--role", "member"])
@@ -447,4 +447,23 @@ fn a_rewind_undoes_the_times_and_modes_of_an_append_only_token() {
     let rewind = || peer.json("POST", &format!("/rewind/Backups?to={before}"))["restored"].take();
     assert_eq!([rewind(), rewind()], [3, 0]);
     support::files::becomes(intact, || manifest(peer));
+}
+
+#[test]
+fn former_times_expire_with_their_folders_time_in_removed() {
+    let cluster = Cluster::with(1, |_, config| {
+        open_to_users(config);
+        config["cluster"]["state_sync_interval"] = "200ms".into();
+    });
+    let peer = &cluster.peers[0];
+    let laptop = Login::named(peer, &["laptop", "--folder", "Backups", "--append-only"]);
+    let paths = ["Backups/repo/pack", "Backups/tmp/lock"];
+    fill(peer, &paths);
+    peer.does(&["keep", "Backups/tmp", "0s"]);
+    let plan = format!("/rewind/Backups?to={}&dry-run=true", now());
+    for path in paths {
+        assert_eq!(laptop.dav(peer, &format!("PUT {path}"), &[("X-OC-Mtime", "1")], path).status, 204);
+    }
+    support::files::becomes(1, || peer.json("POST", &plan)["restored"].take());
+    assert_eq!(peer.json("POST", &plan)["steps"][0]["path"], paths[0]);
 }
