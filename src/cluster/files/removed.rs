@@ -189,29 +189,22 @@ impl Files {
     pub async fn versions(&self, path: &TreePath) -> Result<Vec<Node>> {
         let (folder, name) = path.split()?;
         let current = self.find(path)?.map(|trail| trail.node);
-        let mut line = current.as_ref().map(|node| node.line);
-        if let (None, Some(folder)) = (line, self.find(&folder)?) {
+        let mut latest = current.clone();
+        if let (None, Some(folder)) = (&current, self.find(&folder)?) {
             let mut removed = self.removed();
             while let Some((origin, node)) = removed.try_next().await? {
                 if origin.folder == folder.node.id && Name::new(&node.name)?.key == name.key {
-                    line = Some(node.line);
+                    latest = Some(node);
                 }
             }
         }
-        let own = current.as_ref().map(|node| node.id);
+        let (tree, Some(latest)) = (self.tree.clone(), latest) else { return Ok(Vec::new()) };
         let mut all = Vec::from_iter(current);
         let is_version = |(origin, node): &(RemovalOrigin, Node)| {
-            !is_placeholder(origin, node) && !node.terms.claim.is_unpinned() && node.terms.remnant.is_none()
+            !is_placeholder(origin, node) && !node.terms.claim.is_unpinned()
         };
-        for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
-            let Some((origin, node)) = self.allowed(node, AccessLevel::Read)?.filter(is_version) else {
-                continue;
-            };
-            // A copy can have the same line. What was replaced at its place is its own.
-            let there = self.tree.child(origin.folder, &Name::new(&node.name)?.key)?;
-            if there.is_none_or(|there| there.line != node.line || Some(there.id) == own) {
-                all.push(node);
-            }
+        for node in runtime::unblock(move || tree.versions_of(&latest)).await? {
+            all.extend(self.allowed(node, AccessLevel::Read)?.filter(is_version).map(|(_, node)| node));
         }
         Ok(all)
     }

@@ -13,9 +13,9 @@ use pinfold_base::runtime;
 use pinfold_base::types::AccessLevel;
 use pinfold_state::timers::TimerTarget;
 use pinfold_state::tree::{
-    EntryId, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, LINKED, REMOVED, ROOT,
+    EntryId, Lineage, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, Tree, LINKED, REMOVED, ROOT,
 };
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 /// A full board takes nothing that was removed more recently; it refuses writes instead.
@@ -25,6 +25,32 @@ const PLAUSIBLE: i64 = 1_793_491_200_000_000_000;
 
 /// The longest time in Removed that a folder can have.
 const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+
+/// How many lines are traced in one pass over the moves.
+const TRACED_LINES: usize = 2_000;
+
+/// Each version has the log index and the time of its removal, and its id. So they sort in the order of the log, which no
+/// clock can change.
+type VersionsByLine = HashMap<EntryId, Vec<(u64, i64, EntryId)>>;
+
+/// The versions that each file has beyond its latest `kept`. Blocks.
+fn surplus_versions(tree: &Tree, mut lines: VersionsByLine, kept: usize) -> Result<HashSet<EntryId>> {
+    lines.retain(|_, versions| versions.len() > kept);
+    let mut surplus = HashSet::new();
+    for some in Vec::from_iter(lines.keys().copied()).chunks(TRACED_LINES) {
+        let lineage = Lineage::read(tree, some, None)?;
+        for mut versions in some.iter().filter_map(|line| lines.remove(line)) {
+            versions.sort_unstable();
+            let mut counts = HashMap::<_, usize>::new();
+            for (.., id) in versions.into_iter().rev() {
+                let count = counts.entry(lineage.file_of(id)).or_default();
+                *count += 1;
+                surplus.extend((*count > kept).then_some(id));
+            }
+        }
+    }
+    Ok(surplus)
+}
 
 /// The time, as far as it matters for Removed.
 #[derive(Clone)]
@@ -139,8 +165,7 @@ impl Files {
                 && !node.terms.claim.is_unpinned()
                 && !is_placeholder(origin, node)
         };
-        // The versions of each file in the order of the log, which no clock can change.
-        let mut versions = HashMap::<EntryId, Vec<(u64, i64, EntryId)>>::new();
+        let mut versions = VersionsByLine::new();
         // A folder with a quota may have as much again in Removed.
         let mut used = HashMap::<EntryId, u64>::new();
         let is_live = |id: EntryId| {
@@ -160,18 +185,14 @@ impl Files {
                 versions.entry(node.line).or_default().push((node.terms.removed_in, origin.at, node.id));
             }
         }
-        for line in versions.values_mut() {
-            line.sort_unstable();
-            line.truncate(line.len().saturating_sub(settings.versions_kept as usize));
-        }
+        let (tree, kept) = (self.tree.clone(), settings.versions_kept as usize);
+        let surplus = runtime::unblock(move || surplus_versions(&tree, versions, kept)).await?;
         let mut removed = self.set_aside(REMOVED, AccessLevel::Read);
         while let Some((origin, node)) = removed.try_next().await? {
-            let place = (node.terms.removed_in, origin.at, node.id);
-            let is_surplus =
-                versions.get(&node.line).is_some_and(|surplus| surplus.binary_search(&place).is_ok())
-                    || settings.versions_kept == 0
-                        && is_placeholder(&origin, &node)
-                        && !node.terms.retention.is_protected;
+            let is_surplus = surplus.contains(&node.id)
+                || settings.versions_kept == 0
+                    && is_placeholder(&origin, &node)
+                    && !node.terms.retention.is_protected;
             let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
                 && now.has_passed(&node, SAFE_FOR);

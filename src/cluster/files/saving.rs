@@ -8,9 +8,9 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    EntryId, EntryKind, FormerPlace, Lookup as _, MoveRecord, Node, NodePath, Op, Tree, REMOVED, ROOT,
+    continues, Arrival, EntryId, EntryKind, FormerPlace, Lookup as _, MoveRecord, Node, NodePath, Op, Tree,
+    REMOVED, ROOT,
 };
-use pinfold_state::version;
 use std::time::Duration;
 
 /// Between renaming the old file and deleting it, the new one may be uploaded.
@@ -21,8 +21,6 @@ const DELETED_WITHIN: Duration = Duration::from_secs(10);
 const RECENT_MOVES: usize = 2_000;
 /// How many of the latest removals are searched.
 const RECENT_REMOVALS: usize = 100;
-/// In the name of the folder that macOS makes beside a file while saving it.
-const SCRATCH_FOLDER: &str = ".sb-";
 
 fn ago(span: Duration) -> i64 {
     now().saturating_sub(span.as_nanos() as i64)
@@ -61,24 +59,12 @@ fn succeeding(old: &Node, new: Node) -> Result<Vec<Op>> {
 }
 
 impl Files {
-    /// Whether `new` has taken the name of `old` in one save: both were handled by the caller, in one folder, within `span`.
-    fn is_one_save(&self, old: &Node, new: &Node, span: Duration) -> Result<bool> {
-        let is_callers = |file: &Node| match file.terms.placed {
-            Some(placed) => placed.actor == self.principal.actor() && placed.at >= ago(span),
-            None => self.service.local.cluster_version() < version::SUCCESSION,
-        };
-        let is_here = |folder: EntryId| -> Result<bool> {
-            let is_scratch = |inner: Node| inner.folder == new.folder && inner.name.contains(SCRATCH_FOLDER);
-            Ok(folder == new.folder || self.tree.node(folder)?.is_some_and(is_scratch))
-        };
-        let is_written_here = match self.recent_place(new)? {
-            Some(former) => former.restored.is_none() && is_here(former.folder)?,
-            None => true,
-        };
-        Ok(is_callers(old)
-            && is_callers(new)
-            && is_written_here
-            && is_here(old.origin.as_ref().map_or(old.folder, |origin| origin.folder))?)
+    /// Asks [`continues`] about a file to which the caller may have given the name of `old` within `span`.
+    fn takes_over(&self, old: &Node, new: &NodePath, span: Duration) -> Result<bool> {
+        let from = self.recent_place(&new.node)?;
+        let arrival =
+            Arrival::TakesName { actor: self.principal.actor(), since: ago(span), from: from.as_ref() };
+        continues(&self.tree, new, arrival, old.id, None)
     }
 
     /// The place that a file has just left.
@@ -105,9 +91,7 @@ impl Files {
             return Ok(false);
         };
         // No program shares the name under which it sets a file aside.
-        if !self.is_one_save(&old.node, &new.node, RENAMED_WITHIN)?
-            || self.tree.is_shared_as_named(&old.node)?
-        {
+        if !self.takes_over(&old.node, &new, RENAMED_WITHIN)? || self.tree.is_shared_as_named(&old.node)? {
             return Ok(false);
         }
         self.commit_unless_changed(
@@ -132,7 +116,7 @@ impl Files {
                 && !old.terms.claim.is_unpinned()
         };
         let Some(old) = removed.iter().rfind(was_there) else { return Ok(()) };
-        if !self.is_one_save(old, &new.node, DELETED_WITHIN + upload)? {
+        if !self.takes_over(old, &new, DELETED_WITHIN + upload)? {
             return Ok(());
         }
         // A file that has had the name since then is the one that continues it.

@@ -169,7 +169,7 @@ impl Files {
             let mut entries = self.added(cid).await?;
             entries.retain(|(trail, _)| ending != ClaimEnd::Removal || trail.area() == ROOT);
             if let Some(name) = name {
-                self.retain_named(&mut entries, name)?;
+                self.retain_named(&mut entries, name).await?;
             }
             match self.end_entries(&entries, ending, went).await {
                 Err(error) if error.kind() == Kind::Conflict && attempts < ATTEMPTS => attempts += 1,
@@ -180,12 +180,14 @@ impl Files {
     }
 
     /// Keeps the entry at this path and its earlier versions, or else the entries with this pin name.
-    fn retain_named(&self, entries: &mut Vec<(NodePath, AddedClaim)>, name: &str) -> Result<()> {
+    async fn retain_named(&self, entries: &mut Vec<(NodePath, AddedClaim)>, name: &str) -> Result<()> {
         match TreePath::parse(name).ok().map(|path| self.find(&path)).transpose()?.flatten() {
-            Some(named) => entries.retain(|(trail, _)| {
-                trail.node.id == named.node.id
-                    || trail.area() == REMOVED && trail.node.line == named.node.line
-            }),
+            Some(NodePath { node, .. }) => {
+                let (tree, named) = (self.tree.clone(), node.id);
+                let versions = runtime::unblock(move || tree.versions_of(&node)).await?;
+                let is_named = |id| id == named || versions.iter().any(|version| version.id == id);
+                entries.retain(|(trail, _)| is_named(trail.node.id));
+            }
             None => entries.retain(|(_, added)| added.name == name),
         }
         Ok(())

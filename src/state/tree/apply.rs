@@ -329,7 +329,7 @@ impl<'d> TreeEditor<'d> {
         self.arrive(node, rebuilds, Arrival::Joins)
     }
 
-    fn arrive(&mut self, mut node: Node, rebuilds: bool, arrival: Arrival) -> ApplyResult<()> {
+    fn arrive(&mut self, mut node: Node, rebuilds: bool, arrival: Arrival<'_>) -> ApplyResult<()> {
         let is_open = |to: &NodePath| {
             let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
             to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)

@@ -3,7 +3,7 @@
 //! These types are their own encoding.
 
 use super::apply::{refuse, TreeEditor};
-use super::succession::Arrival;
+use super::succession::{continues, Arrival};
 use super::{rows, EntryId, Lookup as _, Node, NodePath, Tree, LINKED};
 use crate::draft::ApplyResult;
 use crate::roster::Author;
@@ -41,7 +41,7 @@ impl Tree {
 
 impl TreeEditor<'_> {
     /// Points the links that have lost their entry to the one that has arrived, if that continues it.
-    pub(super) fn relink(&mut self, to: &NodePath, arrival: Arrival) -> ApplyResult<()> {
+    pub(super) fn relink(&mut self, to: &NodePath, arrival: Arrival<'_>) -> ApplyResult<()> {
         let arrived = &to.node;
         // The first version of a new file has no links.
         if arrived.line == arrived.id && arrived.version == 0 {
@@ -54,7 +54,7 @@ impl TreeEditor<'_> {
             let Some(target) = entry.terms.link.as_mut().and_then(|terms| terms.follows.as_mut()) else {
                 continue;
             };
-            if self.continues(to, arrival, target.id, entry.origin.as_deref())? {
+            if continues(self.draft, to, arrival, target.id, entry.origin.as_deref())? {
                 target.id = arrived.id;
                 self.write(&link)?;
             }

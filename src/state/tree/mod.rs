@@ -19,7 +19,8 @@
 //! | `attributes` | the times and modes that an append-only token has overwritten |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
-//! | `succession` | whether an entry continues the one that a link has lost |
+//! | `succession` | whether an entry continues another |
+//! | `lineage` | which versions belong to which of the copies that share a line |
 //! | `departure` | what the removal of a user does to the tree |
 //! | `expiry` | moving the dates at which added entries and links end |
 //! | `depth` | the limit on nesting |
@@ -46,6 +47,7 @@ mod dormant;
 mod entry;
 mod expiry;
 mod former_access;
+mod lineage;
 mod link;
 mod load;
 mod marks;
@@ -77,6 +79,7 @@ pub use entry::{
     ReplicationFactors, StoredCid, Viewer, MAX_SIZE,
 };
 pub(super) use expiry::{move_added_expiry, move_link_expiry};
+pub use lineage::Lineage;
 pub use link::{LinkTarget, LinkTerms};
 pub use load::TreeLoader;
 pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
@@ -85,6 +88,7 @@ pub use readers::opens_wider;
 pub use retention::{Remnant, Retention};
 pub use rows::LeaderNote;
 pub(super) use rows::{ask_for_check, ask_for_paths, ask_for_review, begin_upgrade};
+pub use succession::{continues, Arrival};
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
 pub type EntryId = u64;

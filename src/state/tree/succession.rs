@@ -1,19 +1,28 @@
-//! Whether an entry continues the one that a link has lost. See decision 51.
+//! Whether an entry continues another, and so gets its versions and links. See decision 51.
 //!
 //! A common line does not prove that, because copies can have one: those in restored remnants and from backups, and every
 //! version that an earlier release has restored.
 
-use super::apply::TreeEditor;
-use super::{moves, rows, EntryId, Lookup as _, NodePath, RemovalOrigin, REMOVED, ROOT};
+use super::{moves, rows, EntryId, FormerPlace, Lookup, Node, NodePath, RemovalOrigin, REMOVED, ROOT};
 use crate::version;
 use pinfold_base::error::Result;
 
 /// How many moves are searched for the one that took a file away from the place of an earlier version.
 const SEARCHED_MOVES: usize = 2_000;
+/// In the name of the folder that macOS makes beside a file while saving it.
+const SCRATCH_FOLDER: &str = ".sb-";
 
 /// How an entry has got its place.
 #[derive(Clone, Copy)]
-pub(super) enum Arrival {
+pub enum Arrival<'a> {
+    /// It has taken the name of a file that was renamed or deleted, and is not in that file's line yet.
+    TakesName {
+        /// Who may be saving, and since when.
+        actor: u64,
+        since: i64,
+        /// The place that it has just left, if it was not written under this name.
+        from: Option<&'a FormerPlace>,
+    },
     /// It was written over this entry.
     Replaces(EntryId),
     /// It is new to its line.
@@ -24,8 +33,8 @@ pub(super) enum Arrival {
     Unrelated,
 }
 
-impl Arrival {
-    pub(super) fn of_move(from: &NodePath, line: EntryId) -> Arrival {
+impl Arrival<'_> {
+    pub(super) fn of_move(from: &NodePath, line: EntryId) -> Self {
         match from.top() {
             _ if from.remnant().is_some() => Arrival::Unrelated,
             Some(top) if from.area() == REMOVED => Arrival::Returns(top.terms.removed_in),
@@ -41,53 +50,66 @@ fn last_place(removed: &NodePath) -> Option<RemovalOrigin> {
     Some(RemovalOrigin { folder, ..removed.removed_from()? })
 }
 
-impl TreeEditor<'_> {
-    /// Whether `new` continues the entry `old` of the same line, which was shared at `shared_at`.
-    pub(super) fn continues(
-        &self,
-        new: &NodePath,
-        arrival: Arrival,
-        old: EntryId,
-        shared_at: Option<&RemovalOrigin>,
-    ) -> Result<bool> {
-        let trail = self.draft.trail(old)?;
-        if trail.as_ref().is_some_and(|trail| trail.area() == ROOT) {
-            return Ok(false);
+/// Whether `new` continues the entry `old`. If that is deleted for good, `shared_at` stands for its last place.
+pub fn continues(
+    state: &impl Lookup,
+    new: &NodePath,
+    arrival: Arrival<'_>,
+    old: EntryId,
+    shared_at: Option<&RemovalOrigin>,
+) -> Result<bool> {
+    let trail = state.trail(old)?;
+    let is_recorded = state.speaks(version::SUCCESSION)?;
+    let removed = trail.as_ref().and_then(last_place);
+    let last = removed.as_ref().or(shared_at);
+    let has_its_place = last.is_some_and(|last| {
+        last.path == new.path()
+            || last.folder == new.node.folder && last.path.rsplit('/').next() == Some(&new.node.name)
+    });
+    Ok(match arrival {
+        // One save: by the same user or token, in the same folder, moments apart.
+        Arrival::TakesName { actor, since, from } => {
+            let Some(NodePath { node: old, .. }) = &trail else { return Ok(false) };
+            let is_theirs = |file: &Node| {
+                file.terms.placed.map_or(!is_recorded, |placed| placed.actor == actor && placed.at >= since)
+            };
+            is_theirs(old)
+                && is_theirs(&new.node)
+                && from.is_none_or(|from| from.restored.is_none())
+                && is_beside(state, &new.node, from.map_or(new.node.folder, |from| from.folder))?
+                && is_beside(
+                    state,
+                    &new.node,
+                    old.origin.as_ref().map_or(old.folder, |origin| origin.folder),
+                )?
         }
-        if !self.draft.speaks(version::SUCCESSION)? {
+        _ if trail.as_ref().is_some_and(|trail| trail.area() == ROOT) => false,
+        _ if !is_recorded => true,
+        Arrival::Replaces(replaced) => replaced == old,
+        Arrival::Joins => has_its_place,
+        Arrival::Returns(since) => has_its_place || was_moved(state, new, last, since)?,
+        Arrival::Unrelated => false,
+    })
+}
+
+/// Whether a folder is that of a file, or the one that macOS makes there to save it.
+fn is_beside(state: &impl Lookup, file: &Node, folder: EntryId) -> Result<bool> {
+    let is_scratch = |inner: Node| inner.folder == file.folder && inner.name.contains(SCRATCH_FOLDER);
+    Ok(folder == file.folder || state.node(folder)?.is_some_and(is_scratch))
+}
+
+/// Whether a version has left this place since a log index, and was removed at `to`.
+fn was_moved(state: &impl Lookup, from: &NodePath, to: Option<&RemovalOrigin>, since: u64) -> Result<bool> {
+    let (from, Some(to)) = (&from.node, to) else { return Ok(false) };
+    for (key, row) in state.rows(rows::MOVED, &since.to_be_bytes(), SEARCHED_MOVES)? {
+        let moves::MoveRecord { id, former, .. } = moves::decode(&key, &row)?;
+        let has_left = former.restored.is_none()
+            && (former.line, former.folder, &former.name) == (from.line, from.folder, &from.name);
+        if has_left
+            && state.trail(id)?.and_then(|moved| moved.removed_from()).is_some_and(|end| end.path == to.path)
+        {
             return Ok(true);
         }
-        let removed = trail.as_ref().and_then(last_place);
-        let last = removed.as_ref().or(shared_at);
-        let has_its_place = last.is_some_and(|last| {
-            last.path == new.path()
-                || last.folder == new.node.folder && last.path.rsplit('/').next() == Some(&new.node.name)
-        });
-        Ok(match arrival {
-            Arrival::Replaces(replaced) => replaced == old,
-            Arrival::Joins => has_its_place,
-            Arrival::Returns(since) => has_its_place || self.was_moved(new, last, since)?,
-            Arrival::Unrelated => false,
-        })
     }
-
-    /// Whether a version has left this place since a log index, and was removed at `to`.
-    fn was_moved(&self, from: &NodePath, to: Option<&RemovalOrigin>, since: u64) -> Result<bool> {
-        let (from, Some(to)) = (&from.node, to) else { return Ok(false) };
-        for (key, row) in self.draft.rows(rows::MOVED, &since.to_be_bytes(), SEARCHED_MOVES)? {
-            let moves::MoveRecord { id, former, .. } = moves::decode(&key, &row)?;
-            let has_left = former.restored.is_none()
-                && (former.line, former.folder, &former.name) == (from.line, from.folder, &from.name);
-            if has_left
-                && self
-                    .draft
-                    .trail(id)?
-                    .and_then(|moved| moved.removed_from())
-                    .is_some_and(|end| end.path == to.path)
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
+    Ok(false)
 }

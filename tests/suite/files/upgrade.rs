@@ -136,3 +136,27 @@ fn the_command_line_of_a_release_without_claims_reads_the_overview() {
     let shown = std::process::Command::new(&old).args(["--host", &peer.url(), "overview"]).output();
     assert!(support::cluster::ok(shown.expect("it starts")).contains("with two boards"));
 }
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn a_version_that_an_earlier_release_has_restored_is_another_file() {
+    let Some(old) = older_build("0.17.3") else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut peer = Peer::init_by(&old, folder.path().join("old"), "attic", SECRET);
+    peer.start(&["daemon"]);
+    let [first, second, third] = ["first", "second", "third"].map(|content| peer.put("letter", content));
+    let id = peer.json("GET", "/removed")["results"][0]["id"].take();
+    peer.json("POST", &format!("/removed/{}", id.as_str().expect("an id")));
+    peer.does(&["mv", "letter (2)", "diary"]);
+    let secret = peer.put("diary", "a secret");
+    peer.does(&["mv", "letter", "note"]);
+    peer.does(&["rm", "diary"]);
+
+    peer.stop();
+    peer.start_as(&support::executable::executable(), &["daemon"]);
+    for (path, cids) in [("note", [third, first]), ("diary", [secret, second])] {
+        let versions = peer.json("GET", &format!("/versions/{path}"));
+        let listed = versions.as_array().expect("versions").iter().map(|version| version["cid"].clone());
+        assert_eq!(Vec::from_iter(listed), cids, "{path}");
+    }
+}

@@ -1,7 +1,8 @@
 //! A link shows the file that was shared, and no other.
 
 use super::{path_of, visit};
-use crate::support::cluster::Peer;
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
 use crate::support::logins::{opened, Login};
 use pinfold_base::clock::Timestamp;
 
@@ -53,9 +54,8 @@ fn a_restored_version_is_another_file() {
     check_apart(peer, 2);
 }
 
-#[test]
-fn copies_with_a_common_line_do_not_lead_to_each_other() {
-    let cluster = opened();
+/// Makes `letter` and `letter (2)`, which share a line.
+fn make_copies(cluster: &Cluster) -> &Peer {
     let peer = &cluster.peers[0];
     let backup = cluster.path("backup").display().to_string();
     peer.put("letter", "first");
@@ -63,7 +63,44 @@ fn copies_with_a_common_line_do_not_lead_to_each_other() {
     peer.put("letter", "second");
     Login::default().json(peer, "POST /removed/empty", "");
     peer.does(&["restore", &backup]);
-    check_apart(peer, 1);
+    peer
+}
+
+#[test]
+fn copies_with_a_common_line_do_not_lead_to_each_other() {
+    check_apart(make_copies(&opened()), 1);
+}
+
+#[test]
+fn copies_keep_their_own_versions_when_they_are_moved_or_deleted() {
+    let cluster = opened();
+    let peer = make_copies(&cluster);
+    peer.put("letter", "third");
+    peer.put("letter%20(2)", "dear diary");
+    for step in ["letter note", "letter%20(2) diary", "diary diary~", "PUT diary", "DELETE diary~"] {
+        act(&Login::default(), peer, step);
+    }
+    let lists = || ["note", "diary"].map(|path| versions(peer, path));
+    assert_eq!(lists(), [2, 3]);
+    peer.does(&["rm", "note"]);
+    assert_eq!(lists(), [2, 3]);
+    peer.does(&["mv", "diary", "note"]);
+    assert_eq!(versions(peer, "note"), 3);
+}
+
+#[test]
+fn copies_count_their_versions_apart() {
+    let cluster = Cluster::with(1, |_, config| {
+        config["cluster"]["versions_kept"] = 2.into();
+        config["cluster"]["state_sync_interval"] = "200ms".into();
+    });
+    let peer = make_copies(&cluster);
+    peer.put("letter%20(2)", "dear diary");
+    for content in ["third", "fourth", "fifth"] {
+        peer.put("letter", content);
+    }
+    becomes(3, || versions(peer, "letter"));
+    assert_eq!(versions(peer, "letter%20(2)"), 2);
 }
 
 #[test]
