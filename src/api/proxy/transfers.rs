@@ -3,7 +3,7 @@
 use super::{Proxy, ProxyBackend};
 use crate::http::access_control::principal;
 use crate::http::memory::{for_upload, RequestMemory, DOWNLOAD};
-use crate::http::recheck::while_allowed;
+use crate::http::recheck::{while_allowed, while_readable};
 use crate::http::{long_query, Body, Request, Response};
 use crate::query::{decode, Query};
 use hyper::http::request::Parts;
@@ -47,9 +47,9 @@ impl Proxy {
         }
         named.push(path);
         let response = Box::pin(self.answer(Request::from_parts(parts, body))).await;
-        Ok(while_allowed(response, files, move |files| match &grant {
-            Some(grant) => grant.check(),
-            None => named.iter().try_for_each(|text| files.check_named(text)),
-        }))
+        Ok(match grant {
+            Some(mut grant) => while_allowed(response, files, move |_| grant.check()),
+            None => while_readable(response, files, named),
+        })
     }
 }

@@ -29,7 +29,7 @@ pub enum LinkAccess {
 pub struct SharedEntry {
     /// For listing what is below `top`.
     pub files: Files,
-    top: NodePath,
+    pub(super) top: NodePath,
 }
 
 /// The folder behind an upload link. Its visitors learn nothing of what is in it.

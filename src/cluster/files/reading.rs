@@ -40,11 +40,17 @@ impl Files {
     /// The IPFS node, for a request that names content only in these texts.
     pub async fn ipfs_for(&self, texts: &[String]) -> Result<Arc<dyn Ipfs>> {
         self.principal.check_unlimited()?;
+        self.check_contents(texts).await?;
+        slow_disk::wait_for_store(&**self.service.local.ipfs()).await;
+        Ok(self.service.local.ipfs().clone())
+    }
+
+    /// As [`Files::check_named`], but also for what is inside uploaded folders. That can take a walk through the tree.
+    pub async fn check_contents(&self, texts: &[String]) -> Result<()> {
         for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
             self.check_content(cid).await?;
         }
-        slow_disk::wait_for_store(&**self.service.local.ipfs()).await;
-        Ok(self.service.local.ipfs().clone())
+        Ok(())
     }
 
     /// Reads the blocks of a CID for a backup. It gives up on a block as soon as no reachable board has it.

@@ -81,3 +81,59 @@ fn transfers_end_with_the_access_to_their_folder() {
     peer.does(&["mv", "Club", "Society"]);
     assert!(arrives(allowed));
 }
+
+#[test]
+fn an_archive_ends_when_a_part_of_it_is_moved_out_of_reach() {
+    let (cluster, _) = with_film();
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "Club/Films", "Other"]);
+    peer.does(&["mv", "Club/film", "Club/Films"]);
+    let (ann, tim) = (peer.add_user("ann", &[]), peer.add_user("tim", &[]));
+    let token = Login::named(peer, &["laptop", "--folder", "Club"]);
+    let link = peer.report(&["share", "--follow", "Club"]).1["path"].take();
+    let (link, visitor) = (link.as_str().expect("a path"), Login::remote());
+    let start = |(login, path): (&Login, &str)| {
+        paused(login, peer.rest(), &format!("GET {}", path.replace("LINK", link)))
+    };
+    let limited =
+        [(&token, "/files/Club?format=tar"), (&visitor, "LINK?format=zip"), (&visitor, "LINK/Films/film")]
+            .map(start);
+    let users =
+        [(&tim, "/files/Club?format=zip"), (&tim, "/files?format=tar"), (&ann, "/files/Club?format=tar")]
+            .map(start);
+
+    peer.does(&["mv", "Club/Films", "Other"]);
+    assert_eq!(limited.map(arrives), [false; 3]);
+    peer.does(&["mv", "Other/Films", "ann"]);
+    assert_eq!(users.map(arrives), [false, false, true]);
+}
+
+#[test]
+fn an_archive_outlasts_moves_that_take_nothing_from_its_reader() {
+    let (cluster, _) = with_film();
+    let peer = &cluster.peers[0];
+    let (_, tim) = (peer.add_user("ann", &[]), peer.add_user("tim", &[]));
+    peer.does(&["mkdir", "Club/a", "ann/a", "Taxes"]);
+    peer.does(&["access", "Taxes", "--write", "ann"]);
+    let download = paused(&tim, peer.rest(), "GET /files?format=tar");
+    for (from, to) in [("Club/a", "Club/b"), ("ann/a", "ann/b"), ("Taxes", "Duties")] {
+        peer.does(&["mv", from, to]);
+    }
+    peer.does(&["rm", "Club/b"]);
+    assert!(arrives(download));
+}
+
+#[test]
+fn a_download_by_the_cid_of_a_file_in_an_added_folder_ends_too() {
+    let cluster = opened();
+    let peer = &cluster.peers[0];
+    peer.does(&["add", &cluster.local("Club", &[("film", &"7".repeat(SIZE))])]);
+    let cid = peer.does(&["ls", "--cid", "Club/film"]);
+    let (ann, tim) = (peer.add_user("ann", &[]), peer.add_user("tim", &[]));
+    let downloads = [(peer.rest(), "GET /ipfs/"), (peer.proxy(), "POST /api/v0/cat?arg=")]
+        .map(|(at, request)| paused(&tim, at, &format!("{request}{cid}")));
+    let allowed = paused(&ann, peer.rest(), &format!("GET /ipfs/{cid}"));
+    peer.does(&["access", "Club", "--read", "ann"]);
+    assert!(!downloads.into_iter().any(arrives));
+    assert!(arrives(allowed));
+}
