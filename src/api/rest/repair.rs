@@ -53,6 +53,15 @@ impl Rest {
         self.cluster.placement().delete_leftovers(&call.principal, only).await.map(|()| no_content())
     }
 
+    pub(super) async fn delete_listed_leftovers(&self, mut call: RestCall) -> Result<Response> {
+        let handles: Vec<String> = form(&mut call, r#"["5f0c2a9e41d7b368"]"#).await?;
+        self.cluster
+            .placement()
+            .delete_listed_leftovers(&call.principal, &handles)
+            .await
+            .map(|()| no_content())
+    }
+
     pub(super) async fn diagnostics(&self, call: &RestCall) -> Result<Response> {
         let mut response = Response::new(full(self.listeners()?.control.diagnostics(&call.principal).await?));
         let headers = [

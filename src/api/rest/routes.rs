@@ -49,6 +49,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| answer(&api.cluster.placement().leftovers(&call.principal).await?);
         DELETE "/leftovers" Admin Pinfold Holders "Deletes all of it for good, or only `cid`.",
             |api, call| api.delete_leftovers(&call).await;
+        POST "/leftovers/delete" Admin Pinfold Holders "Deletes only what was listed. The body is an array of up to 500 `handles` from this board's list.",
+            |api, call| api.delete_listed_leftovers(call).await;
         GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
             |api, _| answer(&api.cluster.membership().invitations()?);
         POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`, `zone`, `no-vote`; `token=true` returns the token as well, and with `closed=true` that opens no page.",

@@ -4,7 +4,7 @@ use crate::support::browser::Browser;
 use crate::support::cluster::{Cluster, Peer, SECRET};
 use crate::support::files::becomes;
 use crate::support::kubo::KuboDaemon;
-use crate::support::logins::open_to_users;
+use crate::support::logins::{open_to_users, Login};
 use crate::support::recovery::board_config;
 use serde_json::{json, Value};
 
@@ -111,6 +111,25 @@ fn an_upload_just_before_a_power_cut_is_a_leftover_too() {
     board.does(&["ipfs", "gc"]);
     assert_eq!(leftovers(board), ["letter"]);
     assert_eq!(board.does(&["cat", &cid]), "dear");
+}
+
+#[test]
+fn only_the_leftovers_that_were_listed_are_deleted() {
+    let mut cluster = Cluster::of(1);
+    let board = &mut cluster.peers[0];
+    for name in ["draft", "poem"] {
+        store(board, name, 1);
+    }
+    board.stop();
+    board.does(&["state", "cleanup", "-f"]);
+    board.start(&["daemon"]);
+    becomes(2, || leftovers(board).len());
+    let listed = board.json("GET", "/leftovers")[0].take();
+    let delete =
+        |handles: Value| Login::default().ask(board, "POST /leftovers/delete", &handles.to_string()).0;
+    let first = json!([listed["handles"][0]]);
+    assert_eq!([json!([]), first.clone(), first].map(delete), [204, 204, 404]);
+    assert_eq!(json!(leftovers(board)), json!([listed["pins"][1]["name"]]));
 }
 
 #[test]

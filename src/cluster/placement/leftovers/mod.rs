@@ -35,6 +35,7 @@ use pinfold_state::store::{StateStore, Table};
 use pinfold_state::PinMode;
 use report::Undecided;
 use std::collections::HashSet;
+use std::hash::RandomState;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +51,7 @@ const LATE: Duration = Duration::from_secs(600);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deletion<'a> {
     None,
-    One(&'a Cid),
+    These(&'a [Cid]),
     All,
 }
 
@@ -70,12 +71,14 @@ pub(super) struct Leftovers {
     /// Pins that are settled but still on the list, which a full disk may keep from being rewritten.
     settled: Mutex<HashSet<Fingerprint>>,
     undecided: Mutex<Undecided>,
+    /// Keys the handles of listed leftovers, so that they tell nothing of a private CID.
+    handles: RandomState,
 }
 
 impl Leftovers {
     pub(super) fn new(folder: &Path) -> Arc<Self> {
-        let (turn, settled, undecided) = Default::default();
-        Arc::new(Leftovers { list: LeftoverList::in_folder(folder), turn, settled, undecided })
+        let (turn, settled, undecided, handles) = Default::default();
+        Arc::new(Leftovers { list: LeftoverList::in_folder(folder), turn, settled, undecided, handles })
     }
 
     fn is_settled(&self, cid: &Cid) -> bool {
@@ -198,7 +201,11 @@ impl PlacementService {
             freed.extend(self.deleted_among(&unwanted).await?);
             unwanted.retain(|pin| !freed.contains(&pin.cid));
             for pin in unwanted {
-                let is_chosen = deletion == Deletion::All || deletion == Deletion::One(&pin.cid);
+                let is_chosen = match deletion {
+                    Deletion::None => false,
+                    Deletion::These(cids) => cids.contains(&pin.cid),
+                    Deletion::All => true,
+                };
                 report.deleted += u64::from(is_chosen);
                 if is_chosen || self.is_absent(pin.cid).await? {
                     freed.insert(pin.cid);

@@ -8,12 +8,14 @@ use crate::rpc::{cid_of, Handlers};
 use crate::{AuditLog, Principal};
 use cid::Cid;
 use futures::future::join_all;
+use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_net::rpc::Method;
 use pinfold_state::tree::Viewer;
 use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
+use std::hash::BuildHasher as _;
 use std::time::Duration;
 
 /// How many undecided leftovers do you have, and which are the first so many? Since 0.18.
@@ -22,6 +24,9 @@ const LIST: Method<u32, (u64, Vec<Leftover>)> =
 /// Delete this one, or all of them; how many were deleted. Since 0.18.
 const DELETE: Method<Option<Vec<u8>>, u64> =
     Method::of_holders("cluster.delete_leftovers", Duration::from_secs(600));
+/// Delete these; how many were deleted. Since 0.19.
+const DELETE_THESE: Method<Vec<Vec<u8>>, u64> =
+    Method::of_holders("cluster.delete_these_leftovers", Duration::from_secs(600));
 /// Most leftovers that a board lists.
 const MAX_LISTED: u32 = 500;
 
@@ -43,6 +48,9 @@ pub struct BoardLeftovers {
     pub count: u64,
     /// The first of them.
     pub pins: Vec<Leftover>,
+    /// One for each of `pins`, for `POST /leftovers/delete`. They hold at the board that answers, until it restarts.
+    #[serde(default)]
+    pub handles: Vec<String>,
 }
 
 /// This board's, as of the last round.
@@ -80,7 +88,15 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&DELETE, |service, _, key| {
         Box::pin(async move {
             let cid = key.as_deref().map(cid_of).transpose()?;
-            Ok(service.settle_leftovers(cid.as_ref().map_or(Deletion::All, Deletion::One)).await?.deleted)
+            let deletion = if cid.is_some() { Deletion::These(cid.as_slice()) } else { Deletion::All };
+            Ok(service.settle_leftovers(deletion).await?.deleted)
+        })
+    });
+    calls.one(&DELETE_THESE, |service, _, keys| {
+        Box::pin(async move {
+            let cids =
+                keys.iter().take(MAX_LISTED as usize).map(|key| cid_of(key)).collect::<Result<Vec<_>>>()?;
+            Ok(service.settle_leftovers(Deletion::These(&cids)).await?.deleted)
         })
     });
 }
@@ -91,6 +107,10 @@ impl PlacementService {
         consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member))
     }
 
+    fn leftover_handle(&self, board: PeerId, pin: &Leftover) -> String {
+        format!("{:016x}", self.leftovers.handles.hash_one((board, &pin.cid)))
+    }
+
     /// The boards in reach that have leftovers, each with at most `limit` of them.
     pub(crate) async fn boards_with_leftovers(&self, limit: u32) -> Vec<BoardLeftovers> {
         let asked = self.boards_in_reach().map(|board| async move {
@@ -99,6 +119,7 @@ impl PlacementService {
                 peer: board.peer_id.to_string(),
                 peername: board.name,
                 count,
+                handles: pins.iter().map(|pin| self.leftover_handle(board.peer_id, pin)).collect(),
                 pins,
             })
         });
@@ -115,6 +136,47 @@ impl PlacementService {
         Ok(boards)
     }
 
+    /// Deletes the leftovers that were listed with these handles, and no others.
+    pub async fn delete_listed_leftovers(&self, by: &Principal, handles: &[String]) -> Result<()> {
+        by.check_admin("delete leftovers")?;
+        self.local.check_writable()?;
+        let asked = self.boards_in_reach().map(|board| async move {
+            self.delete_listed_on(board.peer_id, handles).await.map_err(|error| error.context(&board.name))
+        });
+        if self.record_deletions(by, join_all(asked).await).await? == 0 && !handles.is_empty() {
+            return Err(Error::not_found("the list of leftovers is out of date: review them again"));
+        }
+        Ok(())
+    }
+
+    async fn delete_listed_on(&self, board: PeerId, handles: &[String]) -> Result<u64> {
+        let rpc = &self.local.rpc;
+        let (_, mut pins) = rpc.ask(board, &LIST, &MAX_LISTED).await.unwrap_or_default();
+        pins.retain(|pin| handles.contains(&self.leftover_handle(board, pin)));
+        let keys = Vec::from_iter(pins.iter().flat_map(|pin| pin.cid.parse()).map(|cid: Cid| cid.to_bytes()));
+        if keys.is_empty() {
+            return Ok(0);
+        }
+        match rpc.ask(board, &DELETE_THESE, &keys).await {
+            Err(error) if DELETE_THESE.is_unknown(&error) => {}
+            answer => return answer,
+        }
+        let mut deleted = 0;
+        for key in keys {
+            deleted += rpc.ask(board, &DELETE, &Some(key)).await?;
+        }
+        Ok(deleted)
+    }
+
+    /// Audits what the boards have deleted. Returns how many that are, unless a board has failed.
+    async fn record_deletions(&self, by: &Principal, answers: Vec<Result<u64>>) -> Result<u64> {
+        let deleted: u64 = answers.iter().flatten().sum();
+        if deleted > 0 {
+            AuditLog(&self.local).record(by, &format!("deleted leftovers ({deleted})")).await;
+        }
+        answers.into_iter().sum()
+    }
+
     /// Deletes one leftover, or all, on the boards in reach. The next collection frees their space.
     pub async fn delete_leftovers(&self, by: &Principal, only: Option<Cid>) -> Result<()> {
         by.check_admin("delete leftovers")?;
@@ -126,12 +188,7 @@ impl PlacementService {
                 answer => answer.map_err(|error| error.context(&board.name)),
             }
         });
-        let answers = join_all(asked).await;
-        let deleted: u64 = answers.iter().flatten().sum();
-        if deleted > 0 {
-            AuditLog(&self.local).record(by, &format!("deleted leftovers ({deleted})")).await;
-        }
-        answers.into_iter().try_for_each(|answer| answer.map(drop))?;
+        let deleted = self.record_deletions(by, join_all(asked).await).await?;
         match only {
             Some(cid) if deleted == 0 => Err(Error::not_found(here(format!(
                 "{cid} is not a leftover on any board in reach: `pinfold leftovers` lists them"
