@@ -149,6 +149,7 @@ mod pins {
     mod restore_accounts;
     mod restore_damage;
     mod restore_merge;
+    mod restore_race;
     mod restore_releases;
     mod resumed_uploads;
     mod three_states;

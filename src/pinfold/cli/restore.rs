@@ -133,14 +133,22 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
         return preview::run(ctl, &saved, &restoring.scope, permission, &rules);
     }
     restoring.send_the_rest(&saved)?;
-    let Restorer { sender, scope, findings, .. } = restoring;
+    let Restorer { sender, scope, findings, rules: pin_rules, .. } = restoring;
     let sent = sender.finish();
     let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
     report.add_pins(&saved, &scope, &findings, &sent)?;
-    let merged = match is_older_board {
+    let mut merged = match is_older_board {
         true => tree::merge_on_older_board(client, &saved, &rules)?,
         false => tree::merge(client, &saved, &scope, &findings, &rules)?,
     };
+    // A pin that the cluster had for its own files ends with them, which may be just before the saved entries claim it.
+    let mut has_repinned = false;
+    if let Some(first) = merged.as_mut().filter(|first| first.skipped > 0 && !is_older_board) {
+        has_repinned = pin_again(client, &saved, &scope, pin_rules, &sent)?;
+        if has_repinned {
+            first.add_repetition(tree::merge(client, &saved, &scope, &findings, &rules)?.unwrap_or_default());
+        }
+    }
     let mut folders = Vec::new();
     if let Some(mut merged) = merged {
         let TreeReport { restored, skipped, .. } = merged;
@@ -169,7 +177,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     }
     // Pins without content would hold up the boards' queues.
     if saved.has_content() && report.without_content == 0 {
-        copies::wait(client, &sent.stored, &mut report)?;
+        let is_settled = copies::wait(client, &sent.stored, &mut report)?;
+        let doubt = "perhaps content that the cluster deleted during the restore: repeat it";
+        report.missing.extend((has_repinned && !is_settled).then(|| doubt.to_owned()));
     }
     report.left_out = saved.manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
     tell_left_out(&report.left_out)?;
@@ -281,6 +291,25 @@ impl RestoreReport {
         );
         Ok(writeln!(io::stderr(), "the content of {} pins is back", self.content)?)
     }
+}
+
+/// Sends the lines of the entries' pins again; whether any was gone. Their blocks stay until the next garbage collection.
+fn pin_again(
+    client: &Client,
+    saved: &SavedBackup,
+    scope: &RestoreScope,
+    rules: RestoreRules,
+    sent: &SentPins,
+) -> Outcome<bool> {
+    let mut sender = PinSender::new(client, Progress::none());
+    for pin in scope.pins(&saved.list) {
+        let pin = pin?;
+        if sent.stored.contains(&key(&pin.cid)) && scope.interim(&pin).is_some() {
+            sender.push(rules, pin.cid, scope.line(&saved.list, &pin.cid)?, None)?;
+        }
+    }
+    sender.flush()?;
+    Ok(sender.finish().total.added > 0)
 }
 
 /// Whether a backup is from a cluster with a file tree, in which requests are those of the pinning service.

@@ -2,6 +2,7 @@
 
 use pinfold_state::tree::EntryId;
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 
 /// Most changes that are listed; more are counted.
 const MAX_LISTED: usize = 100_000;
@@ -22,7 +23,7 @@ pub struct TreeReport {
     pub folders: Vec<(EntryId, EntryId)>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MergeChange {
     pub kind: ChangeKind,
     pub path: String,
@@ -30,7 +31,7 @@ pub struct MergeChange {
     pub detail: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
     Restored,
@@ -63,6 +64,20 @@ impl MergeChange {
 }
 
 impl TreeReport {
+    /// Takes in a second merge of the same entries, which alone says what is still missing.
+    pub fn add_repetition(&mut self, mut second: TreeReport) {
+        self.changes.retain(|change| change.kind != ChangeKind::Failed);
+        let known: HashSet<&MergeChange> = self.changes.iter().collect();
+        second.changes.retain(|change| !known.contains(change));
+        self.changes.extend(second.changes);
+        self.folders.extend(second.folders);
+        self.folders.sort_by_key(|(saved, _)| *saved);
+        self.folders.dedup_by_key(|(saved, _)| *saved);
+        self.restored += second.restored;
+        self.unlisted = self.unlisted.max(second.unlisted);
+        (self.skipped, self.failed) = (second.skipped, second.failed);
+    }
+
     pub(super) fn add(&mut self, change: MergeChange, lists_all: bool) {
         let is_plain = matches!(change.kind, ChangeKind::Restored | ChangeKind::RestoredToRemoved);
         self.restored +=

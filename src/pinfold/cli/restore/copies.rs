@@ -18,8 +18,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Between two looks at them, at least.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Waits while the holders pin what was restored, and names the pins on which one has failed.
-pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport) -> Outcome {
+/// Waits while the holders pin what was restored, and names the pins on which one has failed. Returns whether none
+/// is still at work.
+pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport) -> Outcome<bool> {
     let mut fewest = u64::MAX;
     let mut deadline = Instant::now() + PATIENCE;
     loop {
@@ -51,7 +52,8 @@ pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport
             writeln!(io::stderr(), "{}", plain(&line))?;
         }
         Ok(())
-    })
+    })?;
+    Ok(fewest == 0)
 }
 
 fn each_with_status(
