@@ -1,0 +1,218 @@
+"""What is measured. Each operation sets its board up, calls `Trial.begin`, and notes one or more rows."""
+import functools
+import json
+import math
+import os
+import time
+from collections.abc import Callable
+
+from . import content, model, stores, system
+from .board import METRICS_PORT, Board, Failed
+from .content import File
+from .model import Cost
+from .trial import Trial
+
+BLOCKS_OF_ONE_FILE = 3_000_000
+# More than the board can cache, or reading it back would not reach the disk.
+UPLOADED_ALBUMS = 3
+SHORT_INTERVALS = {
+    "CLUSTER_STATESYNCINTERVAL": "1s",
+    "CLUSTER_PINRECOVERINTERVAL": "10s",
+    "CLUSTER_MONITORPINGINTERVAL": "2s",
+    "CLUSTER_PUBSUBMON_CHECKINTERVAL": "2s",
+    "CLUSTER_DISK_METRICTTL": "4s",
+    "CLUSTER_METRICS_REPORTINGINTERVAL": "5s",
+    "CLUSTER_RAFT_SNAPSHOTINTERVAL": "10s",
+}
+PAGE_REQUESTS = ("/overview", "/addresses", "/files/?format=json", "/files/photos/000?format=json", "/names?pins=true&limit=1")
+POLL_SECONDS = 2
+
+
+def read_back(cost: Cost) -> str:
+    return f"reads back {cost.read / max(1, cost.written):.1%}"
+
+
+def share_read(trial: Trial) -> Callable[[Cost], str]:
+    return lambda cost: f"reads {cost.charged_read / trial.store.real_bytes:.2%} of the content"
+
+
+def rate(size: int, cost: Cost) -> str:
+    return f"{size / 1e6 / cost.modelled_seconds:.0f} MB/s modelled" if cost.modelled_seconds else "no disk access"
+
+
+def begin_cold(trial: Trial) -> Board:
+    trial.start_and_wait()
+    trial.settle()
+    trial.begin()
+    return trial.board
+
+
+def start(trial: Trial, hides_proc: bool = False) -> None:
+    note = trial.store.ordinary[-2]
+    trial.begin()
+    trial.start(hides_proc=hides_proc)
+    trial.board.wait_for_leader()
+    trial.note("leader")
+    trial.board.wait(lambda: trial.board.read(note))
+    trial.note("first file")
+    trial.note("quiet", ended=trial.board.wait_until_quiet())
+
+
+def cut_power(trial: Trial, hides_proc: bool = False) -> None:
+    trial.start_and_wait(hides_proc=hides_proc).write(File("last.jpg", content.PHOTO))
+    trial.power_cycle()
+
+
+def start_after_power_cut(trial: Trial, hides_proc: bool = False) -> None:
+    cut_power(trial, hides_proc)
+    start(trial, hides_proc)
+
+
+def start_with_slow_disk(trial: Trial) -> None:
+    """Counts cannot tell whether the vote waits for the disk or merely comes while it works."""
+    cut_power(trial)
+    trial.group.limit_reads(trial.board.disk, model.SEEKS_PER_SECOND)
+    trial.begin()
+    trial.start()
+    trial.board.wait_for_leader()
+    trial.note("leader")
+
+
+def add(trial: Trial, files: list[File]) -> None:
+    board = begin_cold(trial)
+    board.wait_until_pinned(board.add(files))
+    trial.note_when_quiet(read_back)
+
+
+def write_to_drive(trial: Trial) -> None:
+    video = File("new.mp4", UPLOADED_ALBUMS * content.ALBUM)
+    board = begin_cold(trial)
+    board.write(video)
+    board.wait_until_pinned(board.cid(video.path))
+    trial.note_when_quiet(lambda cost: f"{read_back(cost)}; {rate(video.size, cost)}")
+
+
+def delete_photo(trial: Trial) -> None:
+    board, path = trial.start_and_wait(), trial.store.photo.path
+    pin = board.cid(path.split("/")[0] if trial.store.layout == "folder" else path)
+    if not board.has_pin(pin):
+        raise Failed(f"{path} lacks the pin that its layout should have")
+    trial.settle()
+    trial.begin()
+    board.ask(f"DELETE /files/{path}")
+    board.ask("POST /removed/empty")
+    board.wait(lambda: not board.has_pin(pin), 0.2)
+    trial.note_when_quiet(share_read(trial))
+
+
+def merge(trial: Trial) -> None:
+    photo = trial.store.photo
+    folder, edited = photo.path.split("/")[0], os.urandom(photo.size)
+    with system.mounted("tmpfs") as source:
+        for file in trial.store.library:
+            file.write_placeholder(source)
+        (source / photo.path).write_bytes(edited)
+        board = begin_cold(trial)
+        board.command("add", "-Q", "--merge", "--replace", folder, "--quick", "--chunker", f"size-{photo.block}", source / folder)
+        trial.note_when_quiet(share_read(trial))
+    # A placeholder that was sent would have replaced its file with zeros.
+    board.read(trial.store.library[0])
+    if board.ask(f"GET /files/{photo.path}") != edited:
+        raise Failed("the merge has not changed the photo")
+
+
+def watch(trial: Trial, poll: Callable[[], object]) -> None:
+    board = trial.board
+    trial.flush()
+    trial.group.drop_cache()
+    trial.begin(trial.limits.window)
+    end = time.monotonic() + trial.limits.window
+    while time.monotonic() < end:
+        poll()
+        time.sleep(POLL_SECONDS)
+    board.pid()
+    trial.flush()
+    trial.note("", share_read(trial))
+
+
+def idle(trial: Trial) -> None:
+    board = trial.start_and_wait(SHORT_INTERVALS)
+
+    def poll() -> None:
+        for path in PAGE_REQUESTS:
+            board.ask(f"GET {path}")
+        board.ask("GET /metrics", port=METRICS_PORT)
+
+    with board.connect() as events:
+        events.request("GET", "/events?files=true")
+        poll()
+        # With such intervals the processor may never rest.
+        board.wait_until_quiet(processor_share=math.inf)
+        watch(trial, poll)
+
+
+def stay_nearly_full(trial: Trial) -> None:
+    board = trial.start_and_wait()
+    board.ask(f"DELETE /files/{trial.store.photo.path}")
+    used = board.get("/health/content")["stores"][0]["used"]
+    board.stop()
+    trial.start_and_wait({"CLUSTER_STATESYNCINTERVAL": "1s", "CLUSTER_EMBEDDED_STORAGEMAX": f"{used * 100 // 96}B"})
+    watch(trial, board.pid)
+
+
+def collect(trial: Trial) -> None:
+    for peer in json.loads(begin_cold(trial).ask("POST /ipfs/gc"))["peer_map"].values():
+        for result in (peer, *peer["keys"]):
+            if result.get("error"):
+                raise Failed(result["error"])
+    trial.flush()
+    trial.note("", share_read(trial))
+
+
+def scrub(trial: Trial) -> None:
+    board = begin_cold(trial)
+    board.ask("POST /scrub")
+    board.wait(lambda: (status := board.get("/scrub")[0])["finished"] and not status["running"], 0.2)
+    trial.note("", lambda cost: f"{share_read(trial)(cost)}; {rate(trial.store.real_bytes, cost)}")
+
+
+def read_small_file(trial: Trial) -> None:
+    begin_cold(trial).read(trial.store.ordinary[-2])
+    trial.note()
+
+
+def read_large_file(trial: Trial) -> None:
+    video = trial.store.ordinary[-1]
+    begin_cold(trial).read(video)
+    trial.note("", functools.partial(rate, video.size))
+
+
+def add_many_files(trial: Trial) -> None:
+    add(trial, content.tiny_files(trial.store.scaled(stores.FILES), leaves=1))
+
+
+def add_many_blocks(trial: Trial) -> None:
+    add(trial, [File("long.bin", trial.store.scaled(BLOCKS_OF_ONE_FILE) * content.TINY_BLOCK, content.TINY_BLOCK)])
+
+
+ON_FILLED_STORE: dict[str, Callable[[Trial], None]] = {
+    "start": start,
+    "power-cut": start_after_power_cut,
+    "power-cut-no-boot-id": functools.partial(start_after_power_cut, hides_proc=True),
+    "power-cut-slow-disk": start_with_slow_disk,
+    "add": functools.partial(add, files=content.albums("new", UPLOADED_ALBUMS)),
+    "write": write_to_drive,
+    "delete": delete_photo,
+    "merge": merge,
+    "idle": idle,
+    "nearly-full": stay_nearly_full,
+    "collect": collect,
+    "scrub": scrub,
+    "read-small": read_small_file,
+    "read-large": read_large_file,
+}
+ON_EMPTY_STORE: dict[str, Callable[[Trial], None]] = {
+    "write": write_to_drive,
+    "add-files": add_many_files,
+    "add-blocks": add_many_blocks,
+}
