@@ -57,8 +57,8 @@ pub(super) struct IpfsComparison {
     inner: Arc<Inner>,
     calendar: ScanSchedule,
     known: NodeState,
-    /// The run of the embedded node, and the revision of its pins, at the last comparison.
-    compared: Option<(NodeRun, u64)>,
+    /// The run of the embedded node whose pins have been compared.
+    compared: Option<NodeRun>,
 }
 
 impl IpfsComparison {
@@ -136,17 +136,16 @@ impl Worker for IpfsComparison {
 
     async fn work(&mut self) -> Result<()> {
         let repairs = self.calendar.repair <= Instant::now();
-        let revision =
-            self.known.run.clone().zip(self.inner.ipfs.embedded().map(|node| node.pins_revision()));
-        // Listing the same pins again would only keep the disk awake.
-        let is_unchanged = revision.is_some() && revision == self.compared;
-        let done = match (repairs, is_unchanged) {
+        let embedded_run = self.known.run.clone().filter(|_| self.inner.ipfs.embedded().is_some());
+        // No other program changes its pins, so listing them again would only keep its disk awake.
+        let is_compared = embedded_run.is_some() && embedded_run == self.compared;
+        let done = match (repairs, is_compared) {
             (true, true) => scan::retry(&self.inner, None).await,
             (true, false) => scan::repair(&self.inner, None).await,
             (false, true) => Ok(()),
             (false, false) => scan::mend(&self.inner).await,
         };
-        self.compared = revision.filter(|_| done.is_ok());
+        self.compared = embedded_run.filter(|_| done.is_ok());
         let cluster = &self.inner.cluster;
         self.calendar.note(repairs, &done, cluster.pin_recover_interval, cluster.ipfs_sync_interval);
         done

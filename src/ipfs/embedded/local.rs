@@ -145,11 +145,6 @@ impl EmbeddedNode {
         self.node.refused_at.lock().is_some_and(|at| at > then)
     }
 
-    /// Changes with every pin and unpin.
-    pub fn pins_revision(&self) -> u64 {
-        self.node.store.pins_revision()
-    }
-
     /// Blocks that are known to be damaged or missing.
     pub fn lost_blocks(&self) -> u64 {
         self.node.store.losses().count()

@@ -27,7 +27,6 @@ pub(super) struct PendingPins {
     pub(super) rows: Mutex<BTreeMap<Vec<u8>, (Option<Vec<u8>>, Barrier)>>,
     pub(super) flushes: AtomicU64,
     pub(super) commits: AtomicU64,
-    pub(super) changes: AtomicU64,
 }
 
 impl PendingPins {
@@ -76,10 +75,6 @@ impl Shared {
 impl BlockStore {
     pub(crate) fn pin_row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         self.shared.pin_row(key)
-    }
-
-    pub(crate) fn pins_revision(&self) -> u64 {
-        self.shared.pins.changes.load(SeqCst)
     }
 
     pub(crate) async fn set_pin_row(&self, key: Vec<u8>, row: Option<Vec<u8>>) -> Result<()> {

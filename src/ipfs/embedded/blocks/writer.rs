@@ -301,7 +301,6 @@ impl BlockWriter {
             None => Barrier::Commit(pins.commits.load(Ordering::SeqCst) + 1),
         };
         pins.rows.lock().insert(key, (row, barrier));
-        pins.changes.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 
