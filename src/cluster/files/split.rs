@@ -88,7 +88,7 @@ impl Files {
         };
         ReplicationFactors(new.replication_min, new.replication_max) = old.factors();
         // Or a board that shares everything would publish what is left of a private folder.
-        new.set_mark(old.mark().filter(|public| !public));
+        new.set_mark(old.private_mark());
         let mut upload = BlockUpload::beside(&self.service, &new)?;
         for block in blocks {
             upload.sink().put(block).await?;
