@@ -27,7 +27,7 @@ use crate::http::access::AccessFile;
 use crate::http::access_control::{principal, AccessControl, RouteAccess};
 use crate::http::auth::{AuthError, Caller};
 use crate::http::memory::{RequestMemory, DOWNLOAD};
-use crate::http::recheck::while_allowed;
+use crate::http::recheck::while_readable;
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
 use answer::{moved, GatewayRequest};
@@ -272,7 +272,7 @@ impl Gateway {
             return self.failure(&error);
         }
         let answer = self.content(&files, &asked).await.unwrap_or_else(GatewayError::response);
-        let mut response = while_allowed(answer, files, move |files| files.check_named(&root));
+        let mut response = while_readable(answer, files, vec![root]);
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Other letters do not survive in a header.
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {

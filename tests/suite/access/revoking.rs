@@ -130,8 +130,12 @@ fn a_download_by_the_cid_of_a_file_in_an_added_folder_ends_too() {
     peer.does(&["add", &cluster.local("Club", &[("film", &"7".repeat(SIZE))])]);
     let cid = peer.does(&["ls", "--cid", "Club/film"]);
     let (ann, tim) = (peer.add_user("ann", &[]), peer.add_user("tim", &[]));
-    let downloads = [(peer.rest(), "GET /ipfs/"), (peer.proxy(), "POST /api/v0/cat?arg=")]
-        .map(|(at, request)| paused(&tim, at, &format!("{request}{cid}")));
+    let downloads = [
+        (peer.rest(), "GET /ipfs/"),
+        (peer.gateway(), "GET /ipfs/"),
+        (peer.proxy(), "POST /api/v0/cat?arg="),
+    ]
+    .map(|(at, request)| paused(&tim, at, &format!("{request}{cid}")));
     let allowed = paused(&ann, peer.rest(), &format!("GET /ipfs/{cid}"));
     peer.does(&["access", "Club", "--read", "ann"]);
     assert!(!downloads.into_iter().any(arrives));
