@@ -49,7 +49,7 @@ export const ownHost = () => new URL((isAtSharedAddress() && addresses.own) || l
  */
 export const pageOf = (peer) => addresses.others.find((other) => other.peer === peer)?.url;
 
-/** @typedef {"ready" | "read-only" | "disk-full" | "no-room" | "silent"} State */
+/** @typedef {"ready" | "read-only" | "disk-full" | "no-room" | "store-opening" | "silent"} State */
 
 /**
  * Asks the board how it is, and sends the event `moved` if another one answers than before.
@@ -61,7 +61,7 @@ async function check() {
     const [reason, board] = [headers.get("x-pinfold-not-ready"), headers.get("x-peer-id") ?? latest.board];
     const hasMoved = latest.board !== null && board !== latest.board;
     // 502 and 504 are a reverse proxy's.
-    const state = reason === "disk-full" || reason === "no-room" ? reason : status === 503 ? "read-only" : status === 502 || status === 504 ? "silent" : "ready";
+    const state = reason === "disk-full" || reason === "no-room" || reason === "store-opening" ? reason : status === 503 ? "read-only" : status === 502 || status === 504 ? "silent" : "ready";
     latest = { state, board };
     if (Number(headers.get("x-pinfold-other-pages") ?? addresses.others.length) !== addresses.others.length) learnAddresses();
     if (hasMoved) for (const news of ["moved", "answering"]) document.dispatchEvent(new Event(news));

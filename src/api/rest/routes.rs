@@ -231,7 +231,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| answer(&api.cluster.metrics().latest(call.word(2)));
         GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive; `X-Peer-Id` is its id.",
             |api, _| Ok(api.health());
-        GET "/health/ready" Anyone Pinfold Holders "204 if the peer can take an upload. Otherwise 503, and `X-Pinfold-Not-Ready` is `no-majority`, `disk-full`, `no-room` or `follower-mode`.",
+        GET "/health/ready" Anyone Pinfold Holders "204 if the peer can take an upload. Otherwise 503, and `X-Pinfold-Not-Ready` is `no-majority`, `disk-full`, `store-opening`, `no-room` or `follower-mode`.",
             |api, _| Ok(api.readiness());
         GET "/health/graph" Reader IpfsCluster AllPeers "Which peers are connected.",
             |api, _| answer(&api.cluster.health().graph().await?);

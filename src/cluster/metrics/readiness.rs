@@ -22,6 +22,8 @@ pub enum NotReady {
     NoMajority,
     /// The disk with its databases. A board whose block store alone is full passes uploads on.
     DiskFull,
+    /// It cannot read any file yet.
+    StoreOpening,
     /// No running board has room for content.
     NoRoom,
 }
@@ -38,6 +40,9 @@ impl NotReady {
             }
             NotReady::DiskFull => {
                 ("disk-full", "this board's disk is full: free some space, or use another board")
+            }
+            NotReady::StoreOpening => {
+                ("store-opening", "this board is still opening its block store: wait, or use another board")
             }
             NotReady::NoRoom => {
                 ("no-room", "no running board has room: delete something for good, or add a board")
@@ -57,6 +62,9 @@ impl MetricsService {
         }
         if self.local.state.full().is_some() {
             return Err(NotReady::DiskFull);
+        }
+        if self.local.ipfs.is_opening() || self.is_opening(&self.local.me) {
+            return Err(NotReady::StoreOpening);
         }
         let alive = self.alive();
         let (monitor, now) = (self.readings.lock(), self.readings.now_ms());

@@ -17,12 +17,15 @@ const FULL_PART: u64 = 100;
 /// A store with less than this part left will be full soon.
 const NEARLY_FULL_PART: u64 = 10;
 
-/// Asks the running daemon.
-pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
+/// Asks the running daemon, and returns its answer.
+pub(super) fn look(
+    folder: &PeerFolder,
+    config: &Config,
+    findings: &mut Vec<Finding>,
+) -> Option<ContentHealth> {
+    let api = OwnApi::of(folder, config, ANSWER).ok()?;
     // An older daemon has no such route.
-    let Ok(api) = OwnApi::of(folder, config, ANSWER) else { return };
-    let Ok(answer) = api.get("/health/content") else { return };
-    let Ok(health) = serde_json::from_value::<ContentHealth>(answer) else { return };
+    let health: ContentHealth = serde_json::from_value(api.get("/health/content").ok()?).ok()?;
     let at = command(folder.path(), "");
     let at = at.trim_end();
     let private = matches!(&config.ipfs, IpfsSection::Embedded(node) if node.network == Network::Private);
@@ -34,6 +37,7 @@ pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Find
     findings.extend(zones(&health, at));
     findings.extend(health.scrubs.iter().filter_map(|board| disk(board, at)));
     findings.extend(health.stores.iter().filter_map(|store| room(store, at, &config.ipfs)));
+    Some(health)
 }
 
 fn zones(health: &ContentHealth, at: &str) -> Option<Finding> {
@@ -137,8 +141,17 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
         findings
             .push(Finding::ok("content", describe(&health.copying, "is being copied", "are being copied")));
     }
-    if !health.unanswered.is_empty() {
-        let what = format!("the copies on {} could not be checked", health.unanswered.join(", "));
+    let mut unanswered = health.unanswered.clone();
+    for StoreOf { peername, error, .. } in health.stores.iter().filter(|store| store.opening) {
+        unanswered.retain(|name| name != peername);
+        findings.push(Finding::warn(
+            "content",
+            format!("on {peername}, {error}"),
+            "wait, and leave that board switched on",
+        ));
+    }
+    if !unanswered.is_empty() {
+        let what = format!("the copies on {} could not be checked", unanswered.join(", "));
         findings.push(Finding::warn("content", what, "check the power and network there"));
     }
     if findings.is_empty() {

@@ -31,6 +31,8 @@ pub(super) struct DaemonReport {
     pub(super) names: BTreeMap<String, String>,
     /// What its IPFS node says of itself, or why it says nothing.
     pub(super) ipfs: Result<String, String>,
+    /// Its block store is still being opened, so its node neither answers nor listens.
+    pub(super) is_opening: bool,
 }
 
 impl DaemonReport {
@@ -123,7 +125,8 @@ pub(super) fn look(
         "if they run and have got new addresses (from another router, say), tell this peer one of them: {}, and start it again",
         command(folder.path(), "config set cluster.peer_addresses=/ip4/ADDRESS/tcp/9096/p2p/PEER-ID")
     );
-    let mut told = DaemonReport { ipfs: ipfs(&id), members: BTreeMap::new(), names: BTreeMap::new() };
+    let mut told =
+        DaemonReport { ipfs: ipfs(&id), is_opening: false, members: BTreeMap::new(), names: BTreeMap::new() };
     let removable = match consensus(&api, (&moved, &recover), &mut told, findings) {
         true => Ok(command(folder.path(), "peers rm")),
         false => Err(recover),
@@ -132,7 +135,8 @@ pub(super) fn look(
     clocks(&api, findings);
     logins::look(&api, config, findings);
     super::public::look(&api, config, findings);
-    content::look(folder, config, findings);
+    let stores = content::look(folder, config, findings).unwrap_or_default().stores;
+    told.is_opening = stores.iter().any(|store| store.opening && id["id"] == store.peer);
     Some(told)
 }
 

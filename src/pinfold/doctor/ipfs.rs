@@ -128,6 +128,7 @@ fn embedded(
             let what = format!("{} should be the folder for blocks, but is a file", blocks.display());
             findings.push(Finding::fail("ipfs", what, format!("mv {0} {0}.aside", quoted(&blocks))));
         }
+        Some(Err(_)) if told.is_some_and(|told| told.is_opening) => {}
         Some(Err(error)) => match removable::look(&place) {
             Err(cause) => findings.push(without_disk(cause.message())),
             Ok(()) => findings.push(Finding::fail(

@@ -126,8 +126,13 @@ pub fn examine(folder: &PeerFolder, env: &Env) -> DoctorReport {
     if let Some(config) = config {
         disk::look(folder, &config, &mut findings);
         data::look(folder, &config, &mut findings);
-        ports::look(&config, running.as_ref(), &mut findings);
-        let told = daemon::look(folder, &config, running.as_ref(), &mut findings);
+        let mut of_daemon = Vec::new();
+        let told = daemon::look(folder, &config, running.as_ref(), &mut of_daemon);
+        // Probing the node's port could take it just when the node binds it.
+        if !told.as_ref().is_some_and(|told| told.is_opening) {
+            ports::look(&config, running.as_ref(), &mut findings);
+        }
+        findings.extend(of_daemon);
         findings.extend(runtime::block_on(async {
             let mut network = peers::look(folder, &config, env, told.as_ref()).await;
             network.extend(ipfs::look(folder, &config, told.as_ref()).await);

@@ -1,5 +1,6 @@
 //! A block store that takes long to open, and a disk that has to spin up.
 
+use crate::support::browser::Browser;
 use crate::support::cluster::{cid_of, Cluster, Peer, PATIENCE};
 use crate::support::files::becomes;
 use crate::support::slow_disk::SleepingDisk;
@@ -86,11 +87,19 @@ fn reads_and_uploads_wait_for_a_store_that_is_opening() {
 }
 
 #[test]
-fn a_peer_stops_cleanly_while_its_store_opens() {
+fn a_peer_whose_store_opens_advises_waiting_and_stops_cleanly() {
     let mut cluster = Cluster::of(1);
     let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
     let peer = &mut cluster.peers[0];
     wait_for_progress(&restart_asleep(peer, &disk), 1);
+    becomes(true, || peer.does(&["overview"]).contains("serves no files yet"));
+    let (status, reason) = peer.request("GET", "/health/ready").expect("an answer");
+    assert!(status == 503 && reason.contains("opening its block store"), "{reason}");
+    let doctor = String::from_utf8_lossy(&peer.ctl(&["doctor"]).stdout).into_owned();
+    assert!(
+        doctor.contains("leave that board switched on") && !doctor.contains("start it again"),
+        "{doctor}"
+    );
     assert!(peer.stop().0.success(), "{}", peer.log());
 }
 
@@ -107,6 +116,26 @@ fn a_store_of_a_newer_release_ends_the_peer_however_late_that_shows() {
     assert!(peer.log().contains("use the newer pinfold"), "{}", peer.log());
     peer.spawn(&["daemon"]);
     assert!(!late.success() && peer.wait_end().0 == late, "{late}: {}", peer.log());
+}
+
+#[test]
+#[ignore = "slow: a browser"]
+fn the_page_shows_the_progress_of_the_store() {
+    let Some(browser) = Browser::open() else { return };
+    let mut cluster = Cluster::of(1);
+    let Some(disk) = SleepingDisk::new(&cluster.path("")) else { return };
+    let peer = &mut cluster.peers[0];
+    peer.put("file", "content");
+    wait_for_progress(&restart_asleep(peer, &disk), 1);
+    browser.visit(&format!("{}/#/boards", peer.url()));
+    browser.wait("document.body.innerText.includes('checking block file 1 of 1')");
+    browser.picture("opening");
+    assert_eq!(
+        browser.run("return ['full', 'read-only'].every((id) => document.getElementById(id).hidden)"),
+        true
+    );
+    disk.wake();
+    browser.wait("!document.body.innerText.includes('block file')");
 }
 
 #[test]
