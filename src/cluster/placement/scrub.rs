@@ -5,7 +5,7 @@
 //! damage: the node and the tracker repair it, as they do when a read finds it. At its end, it asks the leader to check
 //! the claims of all files.
 //!
-//! The embedded node is scrubbed block by block, and its pins are then walked for missing blocks. Kubo cannot list its
+//! The embedded node is scrubbed one block file after the other, and its pins are then walked for missing blocks. Kubo cannot list its
 //! blocks from a position, so it is scrubbed pin by pin.
 
 mod ledger;
@@ -298,12 +298,10 @@ impl PlacementService {
         }
         loop {
             let pass = scrubber.pass();
-            let limit = due.map_or(u64::MAX, |due| due.saturating_sub(pass.done));
-            if limit == 0 {
+            if due.is_some_and(|due| due <= pass.done) {
                 break;
             }
-            let began = Instant::now();
-            let Some((last, count)) = self.scrub_step(pass.after, limit).await? else {
+            let Some((last, count)) = self.scrub_step(pass.after, pace).await? else {
                 if due.is_some() {
                     break;
                 }
@@ -319,7 +317,6 @@ impl PlacementService {
                 current.done += count;
             }
             scrubber.save_if_due().await;
-            pace.rest_after(began).await;
         }
         scrubber.state.lock().ledger.pass.slices = at_start.slices_due();
         if total > 0 {
@@ -335,17 +332,17 @@ impl PlacementService {
         }
     }
 
-    /// Verifies at most `limit` keys after `after`. Returns the last of them and their number; `None` at the end.
-    async fn scrub_step(&self, after: Option<Vec<u8>>, limit: u64) -> Result<Option<(Vec<u8>, u64)>> {
+    /// Verifies the next block file or pin. Returns the position after it and its number of keys; `None` at the end.
+    async fn scrub_step(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {
         if let Some(node) = self.local.ipfs.embedded() {
-            return node.scrub_blocks(after, limit).await;
+            return node.scrub_blocks(after, pace).await;
         }
         // While the node is away no copy counts, and all of them would be skipped.
         self.local.ipfs.id().await?;
         let Some((key, _)) = self.local.state.scan(Table::Local, after.as_deref(), 1)?.pop() else {
             return Ok(None);
         };
-        let cid = cid_of(&key)?;
+        let (cid, began) = (cid_of(&key)?, Instant::now());
         match self.local.tracker().verify(&cid).await {
             Ok(()) => {}
             // The daemon is well, but this DAG cannot be followed. That must not hold up all pins behind it.
@@ -354,6 +351,7 @@ impl PlacementService {
             }
             Err(error) => return Err(error),
         }
+        pace.rest_after(began).await;
         Ok(Some((key, 1)))
     }
 

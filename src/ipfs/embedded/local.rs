@@ -23,9 +23,6 @@ pub use super::gc::{PinnedBy, RemovalOutcome};
 
 /// Blocks of one page of a listing.
 const PAGE: usize = 1_000;
-/// One step of a scrub ends after this many blocks or bytes, which a card reads in about a tenth of a second.
-const SCRUB_BLOCKS: u64 = 64;
-const SCRUB_BYTES: usize = 2 << 20;
 /// Rates are measured over at least this long; asked more often, the last ones are told again.
 const RATE_WINDOW: Duration = Duration::from_millis(500);
 
@@ -150,9 +147,8 @@ impl EmbeddedNode {
         self.node.store.losses().count()
     }
 
-    /// Verifies the next few blocks in the order of their hashes, at most `limit`. Returns the last hash and how many
-    /// there were; `None` at the end.
-    pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, limit: u64) -> Result<Option<(Vec<u8>, u64)>> {
+    /// Verifies the next block file. Returns the position after it and how many blocks it has; `None` at the end.
+    pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {
         if after.is_none() {
             // What was put lately is not in the index yet.
             self.node.store.commit().await?;
@@ -160,26 +156,10 @@ impl EmbeddedNode {
             // A block file may have been put back.
             self.node.store.losses().changed.notify();
         }
-        let store = self.node.store.clone();
-        runtime::unblock(move || {
-            let mut step = None;
-            let mut bytes = 0;
-            for (count, hash) in (1..).zip(store.hashes(after.as_deref(), limit.min(SCRUB_BLOCKS) as usize)?)
-            {
-                match store.verify(&Cid::new_v1(RAW, hash)) {
-                    Ok(block) => bytes += block.map_or(0, |block| block.len()),
-                    // The store has listed it as lost.
-                    Err(error) if error.kind() == pinfold_base::Kind::Corrupt => {}
-                    Err(error) => return Err(error),
-                }
-                step = Some((hash.to_bytes(), count));
-                if bytes >= SCRUB_BYTES {
-                    break;
-                }
-            }
-            Ok(step)
-        })
-        .await
+        // Releases before 0.19 save a block's hash, from which the pass starts over.
+        let previous = after.and_then(|number| number.try_into().ok()).map_or(0, u32::from_be_bytes);
+        let file = self.node.store.scrub_file(previous, pace).await?;
+        Ok(file.map(|(number, blocks)| (number.to_be_bytes().to_vec(), blocks)))
     }
 
     /// Reads every block on this disk; yields each with what is wrong with it. What is damaged is fetched again.

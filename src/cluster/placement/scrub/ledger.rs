@@ -25,7 +25,7 @@ const FAILING_BLOCKS: u64 = 20;
 /// The pass that is under way. There always is one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ScrubPass {
-    /// The last key that was verified: a block's hash, or with Kubo a pin's CID.
+    /// What was verified last: the number of a block file, or with Kubo a pin's CID.
     pub(super) after: Option<Vec<u8>>,
     pub(super) done: u64,
     /// Seconds of running time since it began.

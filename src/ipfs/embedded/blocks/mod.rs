@@ -33,6 +33,7 @@ mod progress;
 mod readers;
 mod rebuild;
 mod recover;
+mod scrub;
 mod segment;
 pub mod survey;
 #[cfg(test)]

@@ -109,7 +109,9 @@ pub(super) struct Segment {
 pub(super) struct SegmentScan {
     /// Where the last whole record ends.
     pub(super) end: u64,
-    /// Bytes before that which belong to no whole record.
+    /// Where the scan can be continued.
+    pub(super) next: u64,
+    /// Bytes before `end` that belong to no whole record.
     pub(super) skipped: u64,
     /// False if the disk refused to give some of it back.
     pub(super) is_readable: bool,
@@ -289,6 +291,10 @@ impl Segment {
         let _ = fadvise(&self.file, pages.start, NonZeroU64::new(pages.end - pages.start), Advice::DontNeed);
     }
 
+    pub(super) fn evict_before(&self, end: u64) {
+        let _ = fadvise(&self.file, 0, NonZeroU64::new(end), Advice::DontNeed);
+    }
+
     /// Reads a record from the disk into the page cache. Without read-ahead, which the next eviction would only throw away.
     pub(super) fn reload(&self, hash: &Hash, at: BlockLocation) {
         self.evict(hash, at);
@@ -372,12 +378,21 @@ impl Segment {
     /// Every whole record from `offset` on, each with its hash checked; damage is skipped.
     pub(super) fn scan(
         &self,
-        mut offset: u64,
+        offset: u64,
+        found: impl FnMut(Hash, BlockLocation) -> Result<()>,
+    ) -> Result<SegmentScan> {
+        self.scan_range(offset..self.size()?, found)
+    }
+
+    /// The same for the records that begin in a range.
+    pub(super) fn scan_range(
+        &self,
+        range: Range<u64>,
         mut found: impl FnMut(Hash, BlockLocation) -> Result<()>,
     ) -> Result<SegmentScan> {
-        let size = self.size()?;
-        let mut scan = SegmentScan { end: offset, skipped: 0, is_readable: true };
-        while offset < size {
+        let (mut offset, size) = (range.start, self.size()?);
+        let mut scan = SegmentScan { end: offset, next: offset, skipped: 0, is_readable: true };
+        while offset < range.end.min(size) {
             let record = self.whole_at(offset, size);
             if let Some((hash, at, next)) = self.unless_bad(record, &mut scan)?.flatten() {
                 scan.skipped += offset - scan.end;
@@ -387,7 +402,7 @@ impl Segment {
             }
             offset = self.next_record(offset + 8, size, &mut scan)?;
         }
-        Ok(scan)
+        Ok(SegmentScan { next: offset.max(range.end), ..scan })
     }
 
     /// The next place where a record may begin, or `end`. Reads page by page, so that a bad sector hides no other.

@@ -176,3 +176,39 @@ fn old_block_files_are_not_opened_at_the_start_unless_they_are_too_short() {
     let store = open();
     assert_eq!((store.losses().count(), unreadable(&store)), (1, vec![1]));
 }
+
+#[test]
+fn the_scrub_lists_exactly_the_blocks_that_cannot_be_read() {
+    type Damage = (&'static str, fn(&Path), bool);
+    let kinds: [Damage; 7] = [
+        ("none", |_| {}, false),
+        ("hash in a head", |path| edit(path, |bytes| bytes[40] ^= 1), false),
+        ("data", |path| edit(path, |bytes| bytes[30_000] ^= 1), true),
+        ("heads and data", |path| edit(path, |bytes| bytes[20_000..25_000].fill(0)), true),
+        ("last record", |path| edit(path, |bytes| bytes.truncate(bytes.len() - 2_056)), true),
+        ("missing", |path| std::fs::remove_file(path).unwrap(), true),
+        (
+            "another file",
+            |path| _ = std::fs::copy(path.with_file_name(segment::name_of(2)), path).unwrap(),
+            true,
+        ),
+    ];
+    for (kind, damage, costs_blocks) in kinds {
+        for dead in [0, 1] {
+            let (folder, _) = closed_store();
+            let store = BlockStore::open(config(folder.path())).unwrap();
+            block_on(store.remove(blocks()[3..3 + dead].iter().map(|(cid, _)| *cid.hash()).collect()))
+                .unwrap();
+            damage(&folder.path().join(segment::name_of(1)));
+            let next = |previous| block_on(store.scrub_file(previous, crate::embedded::Pace::Full)).unwrap();
+            let scrubbed: u64 =
+                std::iter::successors(next(0), |(number, _)| next(*number)).map(|(_, blocks)| blocks).sum();
+            let listed = store.losses().count() as usize;
+            assert_eq!(
+                (scrubbed as usize + dead, listed > 0, listed + dead),
+                (70, costs_blocks, unreadable(&store).len()),
+                "{kind}, {dead} dead"
+            );
+        }
+    }
+}
