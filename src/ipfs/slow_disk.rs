@@ -41,7 +41,7 @@ pub async fn get_within(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) ->
 /// Waits for the store of a peer that has just started, as long as a request can.
 pub async fn wait_for_store(ipfs: &dyn Ipfs) {
     if ipfs.is_opening() {
-        or(async { drop(ipfs.opened().await) }, runtime::sleep(SPIN_UP)).await;
+        Box::pin(or(async { drop(ipfs.opened().await) }, runtime::sleep(SPIN_UP))).await;
     }
 }
 

@@ -234,7 +234,7 @@ impl Proxy {
             Err(cors::TurnedAway) => return responses::plain(StatusCode::FORBIDDEN),
         };
         let done = match ProxyCall::new(argument, parts, body) {
-            Ok(call) => self.intercepted(verb, call).await,
+            Ok(call) => Box::pin(self.intercepted(verb, call)).await,
             Err(error) => Err(error),
         };
         let mut response = done.unwrap_or_else(|error| responses::refuse(&error));
