@@ -18,7 +18,7 @@ use smol::lock::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// States of up to this many pins are read before the start: some tens of milliseconds.
+/// States of up to this many rows are read before the start: some tens of milliseconds. A file takes several.
 const SMALL: u64 = 20_000;
 /// After the start, before a larger one is read: what people wait for comes first.
 const FIRST: Duration = Duration::from_secs(10);
@@ -45,12 +45,16 @@ impl DamageSignal {
     }
 }
 
+fn is_small(state: &dyn StateStore) -> bool {
+    Table::REPLICATED.into_iter().map(|table| state.count(table)).sum::<u64>() <= SMALL
+}
+
 /// Reads a small state before anything is answered from it.
 ///
 /// # Errors
 /// [`Kind::Corrupt`] when it is not what was written.
 pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
-    if state.count(Table::Pins) > SMALL {
+    if !is_small(&**state) {
         return Ok(());
     }
     StateMachine::open(state.clone())?.verify()
@@ -69,7 +73,7 @@ impl Worker for StateCheck {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        let soon = last.map_or_else(|| self.state.count(Table::Pins) > SMALL, |last| last.failed);
+        let soon = last.map_or_else(|| !is_small(&*self.state), |last| last.failed);
         runtime::sleep(if soon { FIRST } else { AGAIN }).await;
     }
 

@@ -6,7 +6,7 @@ use crate::support::files::becomes;
 use crate::support::slow_disk::SleepingDisk;
 use serde_json::json;
 use std::os::unix::net::UnixDatagram;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Kills the peer, and starts it on a disk that sleeps. Returns systemd's end of the notifications.
 fn restart_asleep(peer: &mut Peer, disk: &SleepingDisk) -> UnixDatagram {
@@ -21,7 +21,9 @@ fn restart_asleep(peer: &mut Peer, disk: &SleepingDisk) -> UnixDatagram {
 
 /// Waits for so many reports of the store's progress, which come a second apart.
 fn wait_for_progress(systemd: &UnixDatagram, reports: usize) {
+    let began = Instant::now();
     let messages = std::iter::repeat_with(|| {
+        testkit::assert_in_time!(began.elapsed() < PATIENCE, "no progress is reported");
         let mut buffer = [0; 4_096];
         let length =
             systemd.recv(&mut buffer).unwrap_or_else(|_| crate::support::deadline::missed("no message"));
