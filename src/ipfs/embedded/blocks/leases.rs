@@ -8,30 +8,62 @@
 //! A collection looks at the pins once, at its beginning. So what anybody touches while it runs stays until it is over,
 //! and so does what a lease held that ends meanwhile: its pin may have come too late to be seen.
 //!
-//! Hashes are kept as keyed 64-bit fingerprints; should two ever collide, a block is kept that could go, never the
+//! Hashes are kept as keyed 44-bit fingerprints; should two ever collide, a block is kept that could go, never the
 //! other way.
 
 use cid::Hash;
 use pinfold_base::error::{Error, Result};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
-/// Most blocks that are remembered for all leases together: half a tebibyte of ordinary chunks. The lease that goes
-/// beyond keeps everything, and with it all collections away, until it ends.
+/// Most blocks that are remembered for all leases together: half a tebibyte of ordinary chunks, in 9 MiB. The lease that
+/// goes beyond keeps everything, and with it all collections away, until it ends.
 const MAX_REMEMBERED: usize = 1 << 21;
 
 /// Whoever is at work; 0 is nobody.
 pub(crate) type LeaseId = u64;
 
+/// A set that takes little more than four bytes for each member, and never needs a second copy of itself to grow.
+#[derive(Default)]
+struct Fingerprints {
+    /// The lowest 32 bits, sorted, by the highest 12.
+    buckets: BTreeMap<u16, Vec<u32>>,
+    count: usize,
+}
+
+impl Fingerprints {
+    fn split(fingerprint: u64) -> (u16, u32) {
+        ((fingerprint >> 52) as u16, fingerprint as u32)
+    }
+
+    fn contains(&self, fingerprint: u64) -> bool {
+        let (high, low) = Fingerprints::split(fingerprint);
+        self.buckets.get(&high).is_some_and(|bucket| bucket.binary_search(&low).is_ok())
+    }
+
+    /// Returns whether it is new.
+    fn insert(&mut self, fingerprint: u64) -> bool {
+        let (high, low) = Fingerprints::split(fingerprint);
+        let bucket = self.buckets.entry(high).or_default();
+        let Err(position) = bucket.binary_search(&low) else { return false };
+        if bucket.len() == bucket.capacity() {
+            bucket.reserve_exact(4 + bucket.len() / 8);
+        }
+        bucket.insert(position, low);
+        self.count += 1;
+        true
+    }
+}
+
 enum LeasedKeys {
-    These(HashSet<u64>),
+    These(Fingerprints),
     Everything,
 }
 
 impl LeasedKeys {
     fn has(&self, fingerprint: u64) -> bool {
         match self {
-            LeasedKeys::These(blocks) => blocks.contains(&fingerprint),
+            LeasedKeys::These(blocks) => blocks.contains(fingerprint),
             LeasedKeys::Everything => true,
         }
     }
@@ -40,14 +72,14 @@ impl LeasedKeys {
         let LeasedKeys::These(blocks) = self else { return };
         *remembered += usize::from(blocks.insert(fingerprint));
         if *remembered > most {
-            *remembered -= blocks.len();
+            *remembered -= blocks.count;
             *self = LeasedKeys::Everything;
         }
     }
 
     fn len(&self) -> usize {
         match self {
-            LeasedKeys::These(blocks) => blocks.len(),
+            LeasedKeys::These(blocks) => blocks.count,
             LeasedKeys::Everything => 0,
         }
     }
@@ -84,7 +116,7 @@ impl Leases {
 
     pub(super) fn begin(&mut self) -> LeaseId {
         self.last += 1;
-        self.running.insert(self.last, LeasedKeys::These(HashSet::new()));
+        self.running.insert(self.last, LeasedKeys::These(Fingerprints::default()));
         self.last
     }
 
@@ -130,7 +162,7 @@ impl Leases {
                 self.most
             )));
         }
-        self.collecting = Some((LeasedKeys::These(HashSet::new()), Vec::new()));
+        self.collecting = Some((LeasedKeys::These(Fingerprints::default()), Vec::new()));
         self.litter = false;
         Ok(())
     }
@@ -230,6 +262,16 @@ mod tests {
         leases.end_collection();
         assert!(!leases.protects(&before) && !leases.protects(&after));
         assert_eq!(leases.remembered, 0);
+    }
+
+    #[test]
+    fn a_leased_block_takes_under_five_bytes() {
+        let (keys, mut set) = (RandomState::new(), Fingerprints::default());
+        (0..100_000).for_each(|n| _ = set.insert(keys.hash_one(n)));
+        assert!((0..100_000).all(|n| set.contains(keys.hash_one(n))));
+        let bytes: usize =
+            set.buckets.values().map(|bucket| bucket.capacity() * size_of_val(&bucket[0])).sum();
+        assert!(bytes < 5 * set.count, "{bytes}");
     }
 
     #[test]
