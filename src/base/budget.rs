@@ -1,11 +1,13 @@
 //! The memory that all requests of a peer share. See decision 52.
 //!
 //! There is one count of bytes in use, and each [`Priority`] may raise it to its own ceiling. So buffers that only add speed
-//! go first, visitors wait next, and small requests of users last. Nobody may wait for memory while holding some.
+//! go first, visitors wait next, and small requests of users last. Whoever waits for memory while holding some needs
+//! another way to go on.
 
 use bytes::Bytes;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use std::time::{Duration, Instant};
 
 pub static BUDGET: MemoryBudget = MemoryBudget::new();
 
@@ -27,6 +29,14 @@ pub enum Priority {
 }
 
 impl Priority {
+    fn for_visitor(self, bytes: usize) -> usize {
+        if self == Priority::Visitor {
+            bytes
+        } else {
+            0
+        }
+    }
+
     /// How much may be in use in all, with a reservation of this size.
     fn ceiling(self, bytes: usize) -> usize {
         match self {
@@ -46,6 +56,8 @@ pub struct MemoryBudget(Mutex<BudgetState>);
 #[derive(Default)]
 struct BudgetState {
     used: usize,
+    /// The part of it that visitors hold.
+    used_by_visitors: usize,
     /// Oldest first.
     users: Vec<Waiter>,
     visitors: Vec<Waiter>,
@@ -53,6 +65,7 @@ struct BudgetState {
 
 struct Waiter {
     bytes: usize,
+    since: Instant,
     grant: oneshot::Sender<Reservation>,
 }
 
@@ -60,6 +73,8 @@ struct Waiter {
 pub struct Reservation {
     budget: &'static MemoryBudget,
     bytes: usize,
+    /// The part of them that was taken for a visitor.
+    for_visitor: usize,
 }
 
 impl BudgetState {
@@ -69,6 +84,7 @@ impl BudgetState {
         let fits = is_next && self.used.saturating_add(more) <= priority.ceiling(held.saturating_add(more));
         if fits {
             self.used += more;
+            self.used_by_visitors += priority.for_visitor(more);
         }
         fits
     }
@@ -83,12 +99,17 @@ impl BudgetState {
 
 impl MemoryBudget {
     pub const fn new() -> MemoryBudget {
-        MemoryBudget(Mutex::new(BudgetState { used: 0, users: Vec::new(), visitors: Vec::new() }))
+        MemoryBudget(Mutex::new(BudgetState {
+            used: 0,
+            used_by_visitors: 0,
+            users: Vec::new(),
+            visitors: Vec::new(),
+        }))
     }
 
     /// A reservation of nothing, which can grow.
     pub fn empty(&'static self) -> Reservation {
-        Reservation { budget: self, bytes: 0 }
+        Reservation { budget: self, bytes: 0, for_visitor: 0 }
     }
 
     pub fn try_reserve(&'static self, priority: Priority, bytes: usize) -> Option<Reservation> {
@@ -102,45 +123,61 @@ impl MemoryBudget {
         let granted = {
             let mut state = self.0.lock();
             if state.take(priority, 0, bytes) {
-                return Some(Reservation { budget: self, bytes });
+                return Some(Reservation { budget: self, bytes, for_visitor: priority.for_visitor(bytes) });
             }
             let queue = state.queue(priority);
             if priority != Priority::User && queue.len() >= MAX_WAITING_VISITORS {
                 return None;
             }
             let (grant, granted) = oneshot::channel();
-            queue.push(Waiter { bytes, grant });
+            queue.push(Waiter { bytes, since: Instant::now(), grant });
             granted
         };
         granted.await.ok()
     }
 
-    fn release(&'static self, bytes: usize) {
+    /// Whether a user has waited this long for more than the visitors leave of their own ceiling.
+    pub fn do_visitors_delay_a_user(&self, patience: Duration) -> bool {
+        let mut state = self.0.lock();
+        let left = Priority::Visitor.ceiling(0).saturating_sub(state.used_by_visitors);
+        state.queue(Priority::User).iter().any(|user| user.bytes > left && user.since.elapsed() >= patience)
+    }
+
+    fn release(&'static self, bytes: usize, for_visitor: usize) {
         if bytes == 0 {
             return;
         }
         let mut admitted = Vec::new();
         let mut state = self.0.lock();
         state.used -= bytes;
+        state.used_by_visitors -= for_visitor;
         for priority in [Priority::User, Priority::Visitor] {
             let mut queue = std::mem::take(state.queue(priority));
-            admitted.extend(queue.extract_if(.., |waiter| state.take(priority, 0, waiter.bytes)));
+            let fitting = queue.extract_if(.., |waiter| state.take(priority, 0, waiter.bytes));
+            admitted.extend(fitting.map(|waiter| (priority, waiter)));
             *state.queue(priority) = queue;
         }
         // A grant that nobody takes is released, which needs the lock.
         drop(state);
-        for Waiter { bytes, grant } in admitted {
-            let _ = grant.send(Reservation { budget: self, bytes });
+        for (priority, Waiter { bytes, grant, .. }) in admitted {
+            let _ = grant.send(Reservation { budget: self, bytes, for_visitor: priority.for_visitor(bytes) });
         }
     }
 }
 
 impl Reservation {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Shrinks, or grows if that needs no waiting. Returns whether it has this size now.
     pub fn try_resize(&mut self, priority: Priority, bytes: usize) -> bool {
         if bytes <= self.bytes {
-            self.budget.release(self.bytes - bytes);
-        } else if !self.budget.0.lock().take(priority, self.bytes, bytes - self.bytes) {
+            self.budget.release(self.bytes - bytes, self.for_visitor.saturating_sub(bytes));
+            self.for_visitor = self.for_visitor.min(bytes);
+        } else if self.budget.0.lock().take(priority, self.bytes, bytes - self.bytes) {
+            self.for_visitor += priority.for_visitor(bytes - self.bytes);
+        } else {
             return false;
         }
         self.bytes = bytes;
@@ -158,7 +195,7 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.budget.release(self.bytes);
+        self.budget.release(self.bytes, self.for_visitor);
     }
 }
 
@@ -202,6 +239,23 @@ mod tests {
         assert!(OWN.try_reserve(User, 1).is_none());
         drop(data);
         assert_eq!(OWN.0.lock().used, 0);
+    }
+
+    #[test]
+    fn visitors_give_way_only_as_far_as_they_are_the_cause() {
+        static OWN: MemoryBudget = MemoryBudget::new();
+        let mut visitors = fill(&OWN, Visitor, MIB);
+        let mut user = OWN.reserve(User, 30 * MIB).boxed();
+        assert!((&mut user).now_or_never().is_none());
+        assert!(OWN.do_visitors_delay_a_user(Duration::ZERO) && !OWN.do_visitors_delay_a_user(Duration::MAX));
+        let mut other_users = OWN.empty();
+        other_users.cover(40 * MIB);
+        visitors.truncate(21);
+        assert!(OWN.do_visitors_delay_a_user(Duration::ZERO));
+        visitors[0].try_resize(Visitor, 0);
+        assert!(!OWN.do_visitors_delay_a_user(Duration::ZERO));
+        drop(visitors);
+        assert_eq!(OWN.0.lock().used_by_visitors, 0);
     }
 
     #[test]

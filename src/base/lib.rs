@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`error`], [`advice`] | errors with a kind and a message; the commands that messages suggest |
 //! | [`runtime`], [`worker`] | the event loop, its sockets and timers; background jobs |
-//! | [`budget`] | the memory that requests share |
+//! | [`budget`], [`spill`] | the memory that requests share; collections that move to disk beyond it |
 //! | [`clock`], [`log`], [`meter`] | times; logging; counters for Prometheus |
 //! | [`types`] | what server, command line and peers exchange as JSON |
 //! | [`input`] | one parser for each kind of user input, shared by all interfaces |
@@ -32,6 +32,7 @@ pub mod password;
 pub mod planted;
 pub mod random;
 pub mod runtime;
+pub mod spill;
 pub mod tls;
 pub mod types;
 pub mod web;

@@ -160,6 +160,7 @@ struct Services {
 impl Cluster {
     /// Starts answering the other peers, and starts the workers.
     pub fn start(parts: ClusterParts) -> Cluster {
+        pinfold_base::spill::use_folder(pinfold_base::durable::folder_of(&parts.settings.drained_file));
         let local = LocalPeer::new(parts);
         let metrics = MetricsService::new(&local);
         let naming = NameService::new(&local, &metrics);

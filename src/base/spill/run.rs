@@ -1,0 +1,112 @@
+//! Sorted runs in temporary files: writing, reading and merging them. All of it blocks.
+
+use crate::error::Error;
+use parking_lot::Mutex;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::fs::File;
+use std::io::{self, BufWriter, Read, Seek as _};
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Bytes that stay free for the Raft log, which is on the same disk.
+const KEPT_FREE: u64 = 16 << 20;
+const WRITE_BUFFER: usize = 32 << 10;
+
+static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
+
+/// Sets where this process creates the files. The system's temporary folder is often in memory.
+pub fn use_folder(folder: &Path) {
+    *FOLDER.lock() = Some(folder.to_owned());
+}
+
+fn folder() -> PathBuf {
+    FOLDER.lock().clone().unwrap_or_else(std::env::temp_dir)
+}
+
+pub(super) fn failed(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::StorageFull => Error::full(
+            "the disk of this peer's data folder is too full for the temporary list of so many files: make room on it, or \
+             take them in parts",
+        ),
+        _ => Error::from_io("using a temporary file in this peer's data folder", &error),
+    }
+}
+
+/// A part of a file. Reading consumes it from the front.
+#[derive(Clone)]
+pub(super) struct Run {
+    pub(super) file: Arc<File>,
+    range: Range<u64>,
+}
+
+impl Run {
+    /// Writes about so many bytes to the file of another run, or to a new one.
+    pub(super) fn write(
+        after: Option<&Run>,
+        bytes: u64,
+        fill: impl FnOnce(&mut BufWriter<&File>) -> io::Result<()>,
+    ) -> io::Result<Run> {
+        let file = match after {
+            Some(run) => run.file.clone(),
+            None => Arc::new(tempfile::tempfile_in(folder())?),
+        };
+        let disk = rustix::fs::fstatvfs(&*file)?;
+        // Some file systems report no size at all.
+        if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < bytes + KEPT_FREE {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let start = (&*file).stream_position()?;
+        let mut out = BufWriter::with_capacity(WRITE_BUFFER, &*file);
+        fill(&mut out)?;
+        let end = out.into_inner().map_err(io::IntoInnerError::into_error)?.stream_position()?;
+        Ok(Run { file, range: start..end })
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+}
+
+impl Read for Run {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.size().min(buffer.len() as u64) as usize;
+        self.file.read_exact_at(&mut buffer[..length], self.range.start)?;
+        self.range.start += length as u64;
+        Ok(length)
+    }
+}
+
+/// Merges sources that are sorted by key. Equal keys come in the order of their sources.
+pub(super) fn merge<K: Ord, V: Ord>(
+    mut sources: Vec<impl Iterator<Item = io::Result<(K, V)>>>,
+) -> impl Iterator<Item = io::Result<(K, V)>> {
+    let mut heads = BinaryHeap::new();
+    let mut to_read = 0..sources.len();
+    std::iter::from_fn(move || {
+        for source in to_read.by_ref() {
+            match sources[source].next() {
+                Some(Ok((key, value))) => heads.push(Reverse((key, source, value))),
+                Some(Err(error)) => return Some(Err(error)),
+                None => {}
+            }
+        }
+        let Reverse((key, source, value)) = heads.pop()?;
+        to_read = source..source + 1;
+        Some(Ok((key, value)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_would_fill_the_disk_is_refused_before_it_is_written() {
+        let refusal = Run::write(None, 1 << 62, |_| unreachable!()).err().expect("no room");
+        assert_eq!(failed(refusal).kind(), crate::Kind::Full);
+    }
+}
