@@ -3,25 +3,22 @@
 //! The importer runs here, once, and every block goes to the holders ([`BlockUpload`]). An add that fails leaves nothing behind that
 //! the next garbage collection does not free, on any holder ([`holder`]).
 
-use super::{folder_body, FileService, Files, PlacedEntry, WriteTarget};
+use super::{FileService, Files, PlacedEntry, WriteTarget};
 use crate::timers::Timers;
 use crate::{PinOptions, Principal};
-use bstr::ByteSlice as _;
 use bstr::{BStr, BString};
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt as _};
 use holder::PendingCommit;
+use listing::{ItemQueue, UploadItem, UploadListing};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_base::types::{AddedOutput, Shortfall};
-use pinfold_ipfs::unixfs::{
-    self, Attributes, Entries, FileImporter, ImportOptions, ImportSettings, ImportedDag,
-};
+use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportSettings, ImportedDag};
 use pinfold_state::tree::EntryKind;
 use pinfold_state::{Pin, PinMode, RequestId};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tree_upload::TreeUpload;
@@ -30,7 +27,9 @@ mod archive;
 mod block_upload;
 mod blocks;
 mod fanout;
+mod folders;
 mod holder;
+mod listing;
 #[cfg(test)]
 mod tests;
 mod tree_upload;
@@ -44,12 +43,14 @@ const PROGRESS_BYTES: u64 = 262_144;
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a holder may take to store what it was sent.
 const STORE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Most entries of one upload: they are held until their folders are built.
+/// Most entries of one upload: they wait in temporary files until it is committed.
 pub const MAX_ENTRIES: usize = 1_000_000;
 /// Deepest folder of an upload.
 pub const MAX_DEPTH: usize = 128;
 /// Lines waiting for the client.
 const LINES_AHEAD: usize = 64;
+/// Parts or entries that an upload handles before other tasks get a turn.
+const PER_TURN: usize = 8;
 
 /// Query options of `POST /add`, already validated by the API.
 #[derive(Clone, Debug, PartialEq)]
@@ -107,7 +108,7 @@ pub enum PartKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AddPart {
     Begin {
-        /// Path, `/`-separated, relative, without `.` or `..`; already checked by the API.
+        /// Path, `/`-separated, relative, without `.`, `..` or empty names; already checked by the API.
         path: BString,
         kind: PartKind,
         /// Its mode and time, where the client has sent them.
@@ -115,48 +116,6 @@ pub enum AddPart {
     },
     /// Content of the file that began last.
     Data(Bytes),
-}
-
-/// A folder of the upload while it is being received.
-#[derive(Default)]
-struct UploadFolder {
-    attributes: Attributes,
-    folders: BTreeMap<BString, UploadFolder>,
-    entries: Entries,
-}
-
-impl UploadFolder {
-    fn at(&mut self, path: &BStr) -> Result<&mut UploadFolder> {
-        let mut folder = self;
-        for (depth, name) in path.split_str("/").filter(|n| !n.is_empty()).enumerate() {
-            if depth >= MAX_DEPTH {
-                return Err(Error::too_large(format!(
-                    "folders are nested more than {MAX_DEPTH} levels deep"
-                )));
-            }
-            if folder.entries.contains(name.into()) {
-                return Err(twice(path));
-            }
-            folder = folder.folders.entry(name.into()).or_default();
-        }
-        Ok(folder)
-    }
-
-    /// Puts something finished into a folder.
-    fn place(&mut self, folder: &BStr, name: &BStr, done: &ImportedDag) -> Result<()> {
-        let folder = self.at(folder)?;
-        if folder.folders.contains_key(name) || folder.entries.contains(name) {
-            return Err(twice(name));
-        }
-        folder.entries.add(name, done)
-    }
-}
-
-/// One of the two would be gone.
-fn twice(name: &BStr) -> Error {
-    Error::invalid(format!(
-        "the upload contains \"{name}\" twice in one folder: rename one, or add them in two calls"
-    ))
 }
 
 impl Files {
@@ -223,11 +182,15 @@ impl FileService {
             replaced,
             tree_upload,
             entries: 0,
-            roots: Vec::new(),
+            roots: 0,
+            finished: ItemQueue::default(),
         };
         runtime::spawn(async move {
-            let done =
-                if import.options.archive { import.archive(parts).await } else { import.run(parts).await };
+            let done = if import.options.archive {
+                import.archive(parts).await
+            } else {
+                import.run(yielding(parts)).await
+            };
             if let Err(error) = done {
                 let _ = lines.send(Err(error)).await;
             }
@@ -261,8 +224,9 @@ struct UploadImport {
     lines: async_channel::Sender<Result<AddedOutput>>,
     tree_upload: Option<Box<TreeUpload>>,
     entries: usize,
-    /// What is finished and lies in no folder, as it came. Names may repeat: each is pinned by itself.
-    roots: Vec<(BString, ImportedDag)>,
+    roots: usize,
+    /// The roots, each after what the file tree needs of its contents. Their names may repeat.
+    finished: ItemQueue,
 }
 
 /// A file being received.
@@ -276,7 +240,7 @@ struct CurrentFile {
 
 impl UploadImport {
     async fn run(&mut self, mut parts: BoxStream<'static, Result<AddPart>>) -> Result<()> {
-        let mut root = UploadFolder::default();
+        let mut listing = UploadListing::default();
         let mut current: Option<CurrentFile> = None;
         while let Some(part) = parts.next().await {
             match part? {
@@ -297,13 +261,16 @@ impl UploadImport {
                 }
                 AddPart::Begin { path, kind, attributes } => {
                     if let Some(file) = current.take() {
-                        self.end_file(&mut root, file).await?;
+                        self.end_file(&mut listing, file).await?;
                     }
                     self.entries += 1;
                     if self.entries > MAX_ENTRIES {
                         return Err(Error::too_large(format!(
                             "the upload has more than {MAX_ENTRIES} entries"
                         )));
+                    }
+                    if self.tree_upload.is_some() {
+                        TreeUpload::check_path(path.as_ref(), self.options.wrap)?;
                     }
                     match kind {
                         PartKind::File => {
@@ -313,37 +280,30 @@ impl UploadImport {
                         PartKind::Directory => {
                             // A folder without a name is the thing that is added: what follows is in it.
                             self.options.wrap |= path.is_empty();
-                            root.at(path.as_ref())?.attributes = self.kept(attributes);
-                            if let Some(tree_upload) = &mut self.tree_upload {
-                                tree_upload.folder(path.as_ref())?.1 = attributes;
-                            }
+                            listing.add(&UploadItem::folder(path, attributes)).await?;
                         }
                         PartKind::Symlink(target) => {
                             let mtime = self.kept(attributes).mtime;
                             let link =
                                 unixfs::build_symlink(&self.import, &target, mtime, self.upload.sink())
                                     .await?;
-                            self.note(
-                                path.as_ref(),
-                                EntryKind::Symlink(raw::text(&target)),
-                                &link,
-                                attributes,
-                            )?;
-                            self.place(&mut root, path.as_ref(), link).await?;
+                            let body = EntryKind::Symlink(raw::text(&target));
+                            self.place(&mut listing, path, body, link, attributes).await?;
                         }
                     }
                 }
             }
         }
         if let Some(file) = current.take() {
-            self.end_file(&mut root, file).await?;
+            self.end_file(&mut listing, file).await?;
         }
         if self.entries == 0 {
             return Err(Error::invalid(
                 "the upload contains no file: send multipart/form-data with at least one part",
             ));
         }
-        self.end(root).await
+        Box::pin(self.build_folders(listing)).await?;
+        self.commit_roots().await
     }
 
     fn kept(&self, sent: Attributes) -> Attributes {
@@ -354,59 +314,64 @@ impl UploadImport {
         }
     }
 
-    async fn end_file(&mut self, root: &mut UploadFolder, file: CurrentFile) -> Result<()> {
+    async fn end_file(&mut self, listing: &mut UploadListing, file: CurrentFile) -> Result<()> {
         if self.options.progress && (file.bytes > file.told || file.bytes == 0) {
             let line = progress(file.path.as_ref(), file.bytes);
             self.tell(line).await?;
         }
         let done = file.importer.finish(self.upload.sink()).await?;
-        self.note(file.path.as_ref(), EntryKind::File, &done, file.attributes)?;
-        self.place(root, file.path.as_ref(), done).await
+        self.place(listing, file.path, EntryKind::File, done, file.attributes).await
     }
 
-    fn note(&mut self, path: &BStr, body: EntryKind, done: &ImportedDag, about: Attributes) -> Result<()> {
-        self.tree_upload
-            .as_mut()
-            .map_or(Ok(()), |tree_upload| tree_upload.note(path, self.options.wrap, body, done, about))
-    }
-
-    /// Puts something finished into its folder and tells the client, unless it is a root.
-    async fn place(&mut self, root: &mut UploadFolder, path: &BStr, done: ImportedDag) -> Result<()> {
-        let (folder, name) = path.rsplit_once_str("/").unwrap_or((b"", path));
-        if folder.is_empty() && !self.options.wrap {
-            self.roots.push((name.into(), done));
-            return Ok(());
+    /// Lists a finished file or link and tells the client, unless it is a root.
+    async fn place(
+        &mut self,
+        listing: &mut UploadListing,
+        path: BString,
+        body: EntryKind,
+        dag: ImportedDag,
+        attributes: Attributes,
+    ) -> Result<()> {
+        let is_root = !self.options.wrap && !path.contains(&b'/');
+        let item = UploadItem { path, body, dag, attributes, is_root };
+        if is_root {
+            return self.keep_for_commit(&item).await;
         }
-        let line = self.line(path, &done);
-        root.place(folder.into(), name.into(), &done)?;
-        self.tell(line).await
+        listing.add(&item).await?;
+        self.tell(self.line(item.path.as_ref(), &item.dag)).await
     }
 
-    /// Builds the folders, waits for the holders, pins the roots. A root is told to the client only when it is
-    /// pinned, so that its line means what it says.
-    async fn end(&mut self, root: UploadFolder) -> Result<()> {
-        let mut roots = std::mem::take(&mut self.roots);
-        if self.options.wrap {
-            let done = self.build(root, BString::default()).await?;
-            roots.push((BString::default(), done));
-        } else {
-            for (name, folder) in root.folders {
-                let done = self.build(folder, name.clone()).await?;
-                roots.push((name, done));
-            }
+    async fn keep_for_commit(&mut self, item: &UploadItem) -> Result<()> {
+        self.roots += usize::from(item.is_root);
+        if item.is_root || self.tree_upload.is_some() {
+            self.finished.push(item).await?;
         }
-        if self.options.replace.is_some() && roots.len() != 1 {
+        Ok(())
+    }
+
+    /// Waits for the holders and pins the roots. A root is told to the client only when it is pinned, so that its line
+    /// means what it says.
+    async fn commit_roots(&mut self) -> Result<()> {
+        if self.options.replace.is_some() && self.roots != 1 {
             return Err(Error::invalid(format!(
                 "the upload has {} items, but only one can have the name: wrap them in a folder, or add them one by \
                  one",
-                roots.len()
+                self.roots
             )));
         }
         let committing = self.stored().await?;
-        for (name, done) in roots {
-            let mut line = self.line(name.as_ref(), &done);
-            if !(self.options.no_pin || self.options.only_hash) {
-                if let Some(placed) = Box::pin(self.pin(&done)).await? {
+        let mut finished = std::mem::take(&mut self.finished).into_items().await?;
+        let commits = !(self.options.no_pin || self.options.only_hash);
+        while let Some(item) = finished.try_next().await? {
+            if let Some(tree_upload) = self.tree_upload.as_mut().filter(|_| commits) {
+                tree_upload.note(&item, self.options.wrap).await?;
+            }
+            if !item.is_root {
+                continue;
+            }
+            let mut line = self.line(item.path.as_ref(), &item.dag);
+            if commits {
+                if let Some(placed) = Box::pin(self.pin(&item.dag)).await? {
                     (line.path, line.renamed) = (Some(placed.path), placed.renamed);
                 }
             }
@@ -421,28 +386,6 @@ impl UploadImport {
         let committing = self.upload.flush().await?;
         (self.holders, self.shortfall) = (self.upload.holders(), committing.shortfall);
         Ok(committing)
-    }
-
-    /// Builds a folder, its folders first.
-    fn build(
-        &mut self,
-        folder: UploadFolder,
-        path: BString,
-    ) -> futures::future::BoxFuture<'_, Result<ImportedDag>> {
-        Box::pin(async move {
-            let UploadFolder { attributes, folders, mut entries } = folder;
-            for (name, inner) in folders {
-                let inner_path: BString =
-                    if path.is_empty() { name.clone() } else { [&path[..], b"/", &name].concat().into() };
-                let target = self.build(inner, inner_path.clone()).await?;
-                self.tell(self.line(inner_path.as_ref(), &target)).await?;
-                entries.add(name.as_ref(), &target)?;
-            }
-            let done =
-                unixfs::build_directory(&self.import, &entries, attributes, self.upload.sink()).await?;
-            self.note(path.as_ref(), folder_body(&done.cid, attributes), &done, attributes)?;
-            Ok(done)
-        })
     }
 
     /// Commits a root; its place, if it went into the file tree.
@@ -486,6 +429,17 @@ impl UploadImport {
     async fn tell(&self, line: AddedOutput) -> Result<()> {
         self.lines.send(Ok(line)).await.map_err(|_| Error::cancelled("the client disconnected"))
     }
+}
+
+/// Small files need no waiting, so a few uploads of them could keep Raft and all other requests off the event loop.
+fn yielding<T: Send + 'static>(items: BoxStream<'static, T>) -> BoxStream<'static, T> {
+    let pass_on = |(index, item): (usize, T)| async move {
+        if index % PER_TURN == PER_TURN - 1 {
+            smol::future::yield_now().await;
+        }
+        item
+    };
+    items.enumerate().then(pass_on).boxed()
 }
 
 fn progress(path: &BStr, bytes: u64) -> AddedOutput {

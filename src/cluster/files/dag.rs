@@ -12,7 +12,9 @@ use pinfold_base::input::path::{too_deep, MAX_DEPTH};
 use pinfold_base::input::raw;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::PbNode;
-use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, ImportedDag};
+use pinfold_ipfs::unixfs::{
+    self, Attributes, BlockGetter, BlockSink, DirectoryBuilder, ImportOptions, ImportedDag,
+};
 use pinfold_ipfs::{Block, DirEntry, Ipfs, NodeKind};
 use pinfold_state::tree::{ContentRef, Entry, EntryKind, Folder, FolderForm, Node, StoredCid};
 use std::sync::Arc;
@@ -74,15 +76,15 @@ impl Files {
             if let Some(ContentRef { cid, dag_size }) = node.content {
                 return Ok(ImportedDag { cid: cid.0, dag_size, file_size: node.size });
             }
-            let mut entries = Entries::default();
+            let mut entries = DirectoryBuilder::default();
             let mut nodes = self.list(node);
             while let Some((name, inner)) = nodes.try_next().await? {
-                entries.add(raw::bytes(&name).as_ref(), &self.build(&inner, sink).await?)?;
+                entries.add(raw::bytes(&name).as_ref(), &self.build(&inner, sink).await?).await?;
             }
             let FolderForm { cid_v1, mode, mtime } =
                 node.as_folder().map(|folder| folder.form).unwrap_or_default();
             let options = if cid_v1 { ImportOptions::v1() } else { ImportOptions::default() };
-            unixfs::build_directory(&options, &entries, Attributes { mode, mtime }, sink).await
+            entries.finish(&options, Attributes { mode, mtime }, sink).await
         })
     }
 
@@ -128,7 +130,7 @@ impl Files {
                 let cid = found.cid;
                 let entry = listed(found, dag_size, since)?;
                 folders.extend(entry.is_folder().then_some((cid, entry.id, depth + 1)));
-                subtree.add(folder, entry)?;
+                subtree.add(folder, entry).await?;
             }
         }
         Ok(subtree)

@@ -8,12 +8,11 @@ use crate::MAX_ENTRIES;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
+use pinfold_base::spill::{FingerprintSet, Sorter};
 use pinfold_base::types::RenamedPath;
 use pinfold_state::tree::{
     Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, STAGED,
 };
-use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher as _, RandomState};
 
 #[derive(Default)]
 pub(crate) struct Subtree {
@@ -24,28 +23,31 @@ pub(crate) struct Subtree {
     pub(crate) is_named: bool,
     /// What got a number, by its paths from the top.
     pub(crate) renamed: Vec<RenamedPath>,
-    /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
-    below: Vec<(EntryId, EntryId, Box<[u8]>)>,
-    names: HashSet<u64>,
-    hasher: RandomState,
+    /// What is below the top: folder and record, by id. A folder's id is lower than those of its contents.
+    below: Box<Sorter>,
+    names: Box<FingerprintSet>,
 }
 
 impl Subtree {
     /// Adds an entry, and returns its name. Names that differ only in their Unicode form are numbered.
-    pub(crate) fn add(&mut self, folder: EntryId, mut entry: Entry) -> Result<String> {
-        if self.below.len() >= MAX_ENTRIES {
+    pub(crate) async fn add(&mut self, folder: EntryId, mut entry: Entry) -> Result<String> {
+        if self.below.count() >= MAX_ENTRIES {
             return Err(Error::too_large(format!(
                 "the folder has more than {MAX_ENTRIES} entries: take it in parts"
             )));
         }
-        let is_free = |name: &Name| Ok(self.names.insert(self.hasher.hash_one((folder, &name.key))));
-        entry.name = Name::new(&entry.name)?.or_numbered(entry.is_folder(), is_free)?.text;
-        self.below.push((entry.id, folder, entry.encode().into()));
+        let is_free = |name: &Name| Ok(!self.names.contains((folder, &name.key))?);
+        let name = Name::new(&entry.name)?.or_numbered(entry.is_folder(), is_free)?;
+        self.names.insert((folder, &name.key)).await?;
+        entry.name = name.text;
+        self.below
+            .push(&entry.id.to_be_bytes(), &[&folder.to_be_bytes()[..], &entry.encode()].concat())
+            .await?;
         Ok(entry.name)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.below.len()
+        self.below.count()
     }
 
     pub(super) fn kept_top(&self) -> Box<Entry> {
@@ -82,23 +84,31 @@ impl Files {
         if node.is_folder() && !deep {
             (subtree.top.content, subtree.top.keeper) = (None, None);
         } else if node.is_folder() {
-            let mut folders = HashMap::from([(node.id, subtree.top.id)]);
+            // The walk is depth first, so the folders above an entry are enough: their ids, and those of their copies.
+            let mut above = vec![(node.id, top)];
             let mut below = self.walk(node);
             while let Some((_, node)) = below.try_next().await? {
                 let entry = copy(&node)?;
-                folders.extend(node.is_folder().then_some((node.id, entry.id)));
-                subtree.add(folders[&node.folder], entry)?;
+                while above.pop_if(|(id, _)| *id != node.folder).is_some() {}
+                let &(_, folder) =
+                    above.last().ok_or_else(|| Error::internal("an entry came without its folder"))?;
+                above.extend(node.is_folder().then_some((node.id, entry.id)));
+                subtree.add(folder, entry).await?;
             }
         }
         Ok(subtree)
     }
 
     /// Builds an outline in [`STAGED`]. The last operations stay in the batch.
-    pub(super) async fn stage(&self, batch: &mut OpBatch, mut subtree: Subtree) -> Result<()> {
+    pub(super) async fn stage(&self, batch: &mut OpBatch, subtree: Subtree) -> Result<()> {
         self.push(batch, vec![Op::put(STAGED, *subtree.kept_top(), true)?]).await?;
-        subtree.below.sort_unstable_by_key(|(id, ..)| *id);
-        for (_, folder, record) in subtree.below {
-            let put = Entry::decode(&record).and_then(|entry| {
+        drop(subtree.names);
+        let mut below = subtree.below.sorted().await?;
+        while let Some((_, value)) = below.try_next().await? {
+            let damaged = || Error::corrupt("the temporary list of a folder's entries is damaged");
+            let (folder, record) = value.split_first_chunk().ok_or_else(damaged)?;
+            let folder = EntryId::from_be_bytes(*folder);
+            let put = Entry::decode(record).and_then(|entry| {
                 Op::put(folder, Entry { keeper: entry.keeper.or(subtree.keeper), ..entry }, true)
             });
             self.push(batch, vec![put?]).await?;
@@ -118,7 +128,7 @@ impl Files {
         subtree.top.name.clone_from(&name.text);
         let arrival = IncomingEntry {
             entry: subtree.kept_top(),
-            is_new: subtree.below.is_empty(),
+            is_new: subtree.len() == 0,
             is_upload,
             is_named: subtree.is_named,
         };

@@ -5,6 +5,7 @@
 //! budget allows; when the front is an inner node its children take its place. Pieces outside of the wanted range are never
 //! fetched. A piece that does not hold exactly as many bytes as its parent said is damage, not a shorter file.
 
+use super::hash::RAW;
 use super::node::MAX_BLOCK;
 use super::read::Node;
 use super::BlockGetter;
@@ -35,6 +36,14 @@ struct FilePart {
     span: Range<u64>,
     level: usize,
     fetch: Option<(Task<Result<Bytes>>, Reservation)>,
+}
+
+impl FilePart {
+    /// Its length, if it is likely to be one block. A short inner node looks the same, but is at the end of a file.
+    fn leaf_length(&self) -> Option<usize> {
+        let length = usize::try_from(self.span.end - self.span.start).ok()?;
+        (length <= MAX_BLOCK && (self.span.start == 0 || self.cid.codec() == RAW)).then_some(length)
+    }
 }
 
 struct FileReader {
@@ -91,6 +100,9 @@ impl FileReader {
         loop {
             if let Some(data) = self.ready.pop_front() {
                 return Ok(Some(data));
+            }
+            if let Some(length) = self.waiting.front().and_then(FilePart::leaf_length) {
+                self.getter.reserve(length).await?;
             }
             self.fetch_ahead();
             let Some(piece) = self.waiting.pop_front() else { return Ok(None) };

@@ -2,135 +2,160 @@
 //!
 //! The form is decided exactly as Kubo decides it ([`Sharding`]), because the CID depends on it.
 
-use super::entries::{Entries, Entry, Position};
+use super::entries::{check_name, Entries};
 use super::hamt;
 use super::hash::cid_len;
 use super::layout::{give, make_node};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs};
 use super::options::{ImportOptions, Sharding};
 use super::{BlockSink, ImportedDag};
-use crate::Block;
+use bstr::BStr;
+use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::spill::Sorter;
 
-/// Builds a folder from its entries, emits its block(s).
+/// The links to a folder's entries, sorted by the hashes of their names.
+type SortedLinks<'a> = BoxStream<'a, Result<PbLink>>;
+
+/// Builds a folder of any size in bounded memory. The caller makes sure that no name comes twice.
+#[derive(Default)]
+pub struct DirectoryBuilder(Sorter);
+
+impl DirectoryBuilder {
+    pub async fn add(&mut self, name: &BStr, target: &ImportedDag) -> Result<()> {
+        check_name(name)?;
+        let link = [&target.dag_size.to_le_bytes()[..], &target.cid.to_bytes(), name].concat();
+        self.0.push(&hamt::name_hash(name).to_be_bytes(), &link).await
+    }
+
+    /// Emits the folder's block(s).
+    pub async fn finish(
+        self,
+        options: &ImportOptions,
+        attributes: Attributes,
+        sink: &mut dyn BlockSink,
+    ) -> Result<ImportedDag> {
+        let damaged = || Error::corrupt("the temporary list of a folder's entries is damaged");
+        let links = self.0.sorted().await?.map(move |record| unpack(&record?.1).ok_or_else(damaged));
+        build(options, links.boxed(), attributes, sink).await
+    }
+}
+
+fn unpack(link: &[u8]) -> Option<PbLink> {
+    let (size, mut rest) = link.split_first_chunk()?;
+    let cid = Cid::read_bytes(&mut rest).ok()?;
+    Some(PbLink { cid, name: rest.into(), size: u64::from_le_bytes(*size) })
+}
+
+/// Builds a folder from entries in memory, emits its block(s).
 pub async fn build_directory(
     options: &ImportOptions,
     entries: &Entries,
     attributes: Attributes,
     sink: &mut dyn BlockSink,
 ) -> Result<ImportedDag> {
-    let Sharding { above, whole_block, links: most, .. } = options.sharding;
-    let names: usize = entries.iter().map(|e| e.name.len() + cid_len(&e.cid)).sum();
-    // As a whole a block is longer than the names and CIDs in it, which tells without building a large one.
-    if most.is_some_and(|most| entries.len() > most) || above.is_some_and(|above| names > above) {
-        return build_shards(options, entries, attributes, sink).await;
-    }
-    let link = |e: Entry<'_>| PbLink { cid: e.cid, name: e.name.into(), size: e.dag_size };
-    let mut links: Vec<PbLink> = entries.iter().map(link).collect();
-    links.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    let below = links.iter().map(|link| link.size).sum();
-    let data = UnixFs { attributes, ..UnixFs::new(DataType::Directory) }.encode();
-    let node = PbNode { links, data: Some(data.into()) };
-    if whole_block && above.is_some_and(|above| node.encoded_len() > above) {
-        return build_shards(options, entries, attributes, sink).await;
-    }
-    let (block, dag_size) = make_node(options, &node, below)?;
-    let cid = block.cid;
-    give(sink, block).await?;
-    Ok(ImportedDag { cid, dag_size, file_size: 0 })
+    let mut places = Vec::from_iter(entries.places());
+    places.sort_by_cached_key(|place| hamt::name_hash(entries.at(*place).name));
+    let links = stream::iter(places).map(|place| {
+        let entry = entries.at(place);
+        Ok(PbLink { cid: entry.cid, name: entry.name.into(), size: entry.dag_size })
+    });
+    build(options, links.boxed(), attributes, sink).await
 }
 
-/// An entry with the hash of its name.
-struct HashedEntry {
-    hash: u64,
-    place: Position,
-}
-
-/// The sharded form. Shards of one place of the root are built and handed on before the next, so that what is held
-/// beside the entries is a small part of the tree.
-async fn build_shards(
+async fn build(
     options: &ImportOptions,
-    entries: &Entries,
+    mut rest: SortedLinks<'_>,
     attributes: Attributes,
     sink: &mut dyn BlockSink,
 ) -> Result<ImportedDag> {
-    let hashed = |place| HashedEntry { hash: hamt::name_hash(entries.at(place).name), place };
-    let mut hashed: Vec<HashedEntry> = entries.places().map(hashed).collect();
-    hashed.sort_unstable_by_key(|h| h.hash);
-    let shards = ShardBuilder { options, entries, bits: options.sharding.bits };
-    let mut links = Vec::new();
-    let mut places = Vec::new();
-    for (place, group) in shards.groups(&hashed, 0) {
-        let mut blocks = Vec::new();
-        links.push(shards.place(group, place, 0, &mut blocks)?);
-        places.push(place);
-        for block in blocks {
-            give(sink, block).await?;
-        }
+    let Sharding { above, whole_block, links: most, .. } = options.sharding;
+    let is_above = |bytes: usize| above.is_some_and(|above| bytes > above);
+    let data = UnixFs { attributes, ..UnixFs::new(DataType::Directory) }.encode();
+    let mut node = PbNode { links: Vec::new(), data: Some(data.into()) };
+    let mut names = 0;
+    // As a whole a block is longer than the names and CIDs in it, which tells without building a large one.
+    while most.is_none_or(|most| node.links.len() <= most) && !is_above(names) {
+        let Some(link) = rest.try_next().await? else {
+            if whole_block && is_above(node.encoded_len()) {
+                rest = stream::empty().boxed();
+                break;
+            }
+            node.links.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+            return emit(options, node, sink).await;
+        };
+        names += link.name.len() + cid_len(&link.cid);
+        node.links.push(link);
     }
-    let (block, dag_size) = shards.node(links, &places, attributes)?;
+    let links = stream::iter(node.links).map(Ok).chain(rest).boxed();
+    Box::pin(build_shards(options, links, attributes, sink)).await
+}
+
+async fn emit(options: &ImportOptions, node: PbNode, sink: &mut dyn BlockSink) -> Result<ImportedDag> {
+    let (block, dag_size) = make_node(options, &node, node.links.iter().map(|link| link.size).sum())?;
+    drop(node);
     let cid = block.cid;
     give(sink, block).await?;
     Ok(ImportedDag { cid, dag_size, file_size: 0 })
 }
 
-struct ShardBuilder<'a> {
-    options: &'a ImportOptions,
-    entries: &'a Entries,
-    bits: u32,
+/// The sharded form. Only the shards on the way from the root to the current entry are held.
+async fn build_shards(
+    options: &ImportOptions,
+    mut links: SortedLinks<'_>,
+    attributes: Attributes,
+    sink: &mut dyn BlockSink,
+) -> Result<ImportedDag> {
+    let bits = options.sharding.bits;
+    let mut open = vec![Shard::default()];
+    let mut next = links.try_next().await?;
+    while let Some(mut link) = next {
+        next = links.try_next().await?;
+        let hash = hamt::name_hash(&link.name);
+        let shared = next.as_ref().map_or(Ok(0), |next| parting_level(&link, next, bits))?;
+        open.resize_with(open.len().max(shared + 1), Shard::default);
+        // No later entry belongs in the shards below the one that this entry shares with the next.
+        for level in (shared + 1..open.len()).rev() {
+            let mut shard = open.remove(level);
+            shard.add(link, hash, level, bits);
+            let done = emit(options, shard.into_node(bits, Attributes::default()), sink).await?;
+            link = PbLink { cid: done.cid, name: "".into(), size: done.dag_size };
+        }
+        open[shared].add(link, hash, shared, bits);
+    }
+    emit(options, open.remove(0).into_node(bits, attributes), sink).await
 }
 
-impl ShardBuilder<'_> {
-    /// Entries that meet at one place of a level, by place.
-    fn groups<'h>(
-        &self,
-        hashed: &'h [HashedEntry],
-        level: usize,
-    ) -> impl Iterator<Item = (usize, &'h [HashedEntry])> {
-        let bits = self.bits;
-        let place = move |h: &HashedEntry| hamt::place(h.hash, level, bits);
-        hashed
-            .chunk_by(move |a, b| place(a) == place(b))
-            .map(move |group| (place(&group[0]).unwrap_or_default(), group))
+/// The first level at which two entries have different places.
+fn parting_level(one: &PbLink, other: &PbLink, bits: u32) -> Result<usize> {
+    let level = ((hamt::name_hash(&one.name) ^ hamt::name_hash(&other.name)).leading_zeros() / bits) as usize;
+    if hamt::place(0, level, bits).is_none() {
+        return Err(Error::invalid(format!(
+            "the names {:?} and {:?} have the same hash and cannot be in the same sharded folder: rename one",
+            one.name, other.name
+        )));
+    }
+    Ok(level)
+}
+
+#[derive(Default)]
+struct Shard {
+    links: Vec<PbLink>,
+    places: Vec<usize>,
+}
+
+impl Shard {
+    /// Adds the link to an entry, or one without a name to a deeper shard.
+    fn add(&mut self, link: PbLink, hash: u64, level: usize, bits: u32) {
+        let place = hamt::place(hash, level, bits).unwrap_or_default();
+        let name = [hamt::prefix(place, bits).as_bytes(), &link.name].concat().into();
+        self.links.push(PbLink { name, ..link });
+        self.places.push(place);
     }
 
-    fn node(&self, links: Vec<PbLink>, places: &[usize], attributes: Attributes) -> Result<(Block, u64)> {
-        let below = links.iter().map(|l| l.size).sum();
-        let data = UnixFs { attributes, ..hamt::shard(places.iter().copied(), self.bits) }.encode();
-        make_node(self.options, &PbNode { links, data: Some(data.into()) }, below)
-    }
-
-    /// The link of one place: to the entry itself, or to a shard of all entries that meet there.
-    fn place(
-        &self,
-        group: &[HashedEntry],
-        place: usize,
-        level: usize,
-        blocks: &mut Vec<Block>,
-    ) -> Result<PbLink> {
-        let prefix = hamt::prefix(place, self.bits);
-        if let [only] = group {
-            let entry = self.entries.at(only.place);
-            let name = [prefix.as_bytes(), entry.name].concat().into();
-            return Ok(PbLink { cid: entry.cid, name, size: entry.dag_size });
-        }
-        let level = level + 1;
-        if hamt::place(0, level, self.bits).is_none() {
-            return Err(Error::invalid(format!(
-                "the names {:?} and {:?} have the same hash and cannot be in the same sharded folder: rename one",
-                self.entries.at(group[0].place).name,
-                self.entries.at(group[1].place).name
-            )));
-        }
-        let mut links = Vec::new();
-        let mut places = Vec::new();
-        for (place, group) in self.groups(group, level) {
-            links.push(self.place(group, place, level, blocks)?);
-            places.push(place);
-        }
-        let (block, size) = self.node(links, &places, Attributes::default())?;
-        let link = PbLink { cid: block.cid, name: prefix.into(), size };
-        blocks.push(block);
-        Ok(link)
+    fn into_node(self, bits: u32, attributes: Attributes) -> PbNode {
+        let data = UnixFs { attributes, ..hamt::shard(self.places.into_iter(), bits) }.encode();
+        PbNode { links: self.links, data: Some(data.into()) }
     }
 }

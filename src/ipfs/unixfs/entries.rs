@@ -1,7 +1,7 @@
 //! The entries of a folder that is being built, packed.
 //!
 //! All of them are held until the last one is known, and there may be a million: each takes its name, its CID and a few bytes, in pieces
-//! that go back to the system as a whole.
+//! that go back to the system as a whole. A peer has no memory for that, and uses a [`DirectoryBuilder`](super::DirectoryBuilder).
 
 use super::ImportedDag;
 use bstr::{BStr, ByteSlice};
@@ -93,10 +93,6 @@ impl Entries {
         let (name, cid, dag_size) = unpack(&self.pieces, place);
         Entry { name, cid: Cid::try_from(cid).expect("a CID as it was packed"), dag_size }
     }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.places().map(|place| self.at(place))
-    }
 }
 
 /// Name, CID and size of an entry.
@@ -109,7 +105,8 @@ fn unpack(pieces: &[Vec<u8>], place: Position) -> (&BStr, &[u8], u64) {
     (name.into(), cid, dag_size)
 }
 
-fn check_name(name: &BStr) -> Result<()> {
+/// Refuses a name that no entry of a folder can have.
+pub fn check_name(name: &BStr) -> Result<()> {
     let problem = match &**name {
         b"" => "is empty",
         b"." | b".." => "means another folder",
@@ -142,8 +139,11 @@ mod tests {
         assert!(entries.pieces.len() > 10 && entries.pieces.iter().all(|piece| piece.len() <= PIECE));
         assert_eq!(entries.len(), 3_000);
         assert!(!entries.contains("x".into()));
-        let found: std::collections::HashMap<String, (Cid, u64)> =
-            entries.iter().map(|e| (e.name.to_string(), (e.cid, e.dag_size))).collect();
+        let found: std::collections::HashMap<String, (Cid, u64)> = entries
+            .places()
+            .map(|place| entries.at(place))
+            .map(|e| (e.name.to_string(), (e.cid, e.dag_size)))
+            .collect();
         for n in 0..3_000 {
             assert_eq!(found[&name(n)], (target(n).cid, target(n).dag_size));
             assert!(entries.add(name(n).as_str().into(), &target(n)).is_err());

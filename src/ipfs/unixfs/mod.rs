@@ -47,8 +47,8 @@ use pinfold_base::error::Result;
 
 pub use cat::{cat, cat_ahead, READ_AHEAD};
 pub use chunk::Chunker;
-pub use directory::build_directory;
-pub use entries::Entries;
+pub use directory::{build_directory, DirectoryBuilder};
+pub use entries::{check_name, Entries};
 pub use import::{build_symlink, FileImporter};
 pub use links::{is_bare_data, links_of, may_link, LINKING};
 pub use node::{size, Attributes};
@@ -75,6 +75,10 @@ pub trait BlockGetter: Send + Sync + 'static {
     /// Whether a `get` that has not returned may only be waiting for a disk, here or on another board.
     async fn is_coming(&self, _cid: &Cid) -> bool {
         false
+    }
+    /// Waits until there is memory for blocks of about this length, if the getter counts it.
+    async fn reserve(&self, _length: usize) -> Result<()> {
+        Ok(())
     }
 }
 

@@ -2,13 +2,16 @@
 
 use super::{AddPart, PartKind, UploadImport};
 use crate::files::FileService;
+use crate::rpc::cid_of;
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::BoxStream;
 use futures::StreamExt;
+use pinfold_base::budget::{Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::spill::FingerprintSet;
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::{links_of, ImportedDag, Node};
 use pinfold_ipfs::{car, Block};
@@ -17,10 +20,12 @@ use std::time::Duration;
 
 /// Most roots that one archive may have: each becomes a pin.
 const MAX_ROOTS: usize = 1_000;
-/// Blocks of an archive that are remembered to find out what it lacks: some 40 MB. Of a larger one it is not known …
+/// Blocks of an archive that are remembered to find out what it lacks. Of a larger one it is not known …
 const MAX_HELD: usize = 1 << 21;
 /// … nor of one with so many links to blocks that come much later.
 const MAX_OPEN: usize = 1 << 17;
+/// Bytes of memory for each such link.
+const OPEN_LINK: usize = 100;
 /// Blocks beside the archive that are looked for: when so many are found, the others are taken to be there.
 const LOOKED_FOR: usize = 16;
 /// How long one of them may take to come from whoever has it.
@@ -64,7 +69,7 @@ impl UploadImport {
                     .filter(|(root, _)| **root == block.cid)
                     .for_each(|(_, s)| *s = size);
             }
-            outline.add(&block);
+            outline.add(&block).await?;
             if !inline {
                 self.upload.sink().put(block).await?;
             }
@@ -96,31 +101,34 @@ impl UploadImport {
 #[derive(Default)]
 struct ArchiveLinks {
     /// Ends of the hashes of its blocks.
-    held: HashSet<u64>,
+    held: FingerprintSet,
     /// Links to blocks that have not come, by the same.
-    open: HashMap<u64, Cid>,
+    open: HashMap<u64, Box<[u8]>>,
+    memory: Option<Reservation>,
     /// It is too large to be remembered.
     unknown: bool,
 }
 
 impl ArchiveLinks {
-    fn add(&mut self, block: &Block) {
+    async fn add(&mut self, block: &Block) -> Result<()> {
         if self.unknown {
-            return;
+            return Ok(());
         }
         let key = end_of_hash(&block.cid);
         self.open.remove(&key);
-        self.held.insert(key);
+        self.held.insert(key).await?;
         // What cannot be followed is refused when it is pinned, with the reason.
         for link in links_of(&block.cid, &block.data).unwrap_or_default() {
             let key = end_of_hash(&link);
-            if inline_content(&link).is_none() && !self.held.contains(&key) {
-                self.open.insert(key, link);
+            if inline_content(&link).is_none() && !self.held.contains(key)? {
+                self.open.insert(key, link.to_bytes().into());
             }
         }
-        if self.held.len() > MAX_HELD || self.open.len() > MAX_OPEN {
+        self.memory.get_or_insert_with(|| BUDGET.empty()).cover(self.open.len() * OPEN_LINK);
+        if self.held.count() > MAX_HELD || self.open.len() > MAX_OPEN {
             *self = ArchiveLinks { unknown: true, ..ArchiveLinks::default() };
         }
+        Ok(())
     }
 
     /// Makes sure that what the archive lacks can be had: else its pin would wait for it for ever.
@@ -128,7 +136,8 @@ impl ArchiveLinks {
         // A witness cannot look for any.
         let looked_for = if service.local.is_witness() { 0 } else { LOOKED_FOR };
         for cid in self.open.values().take(looked_for) {
-            let block = service.local.ipfs.get_block(cid, true);
+            let cid = cid_of(cid)?;
+            let block = service.local.ipfs.get_block(&cid, true);
             runtime::timeout(FETCH, "the block", block).await.map_err(|_| {
                 Error::invalid(format!(
                     "the CAR file lacks the block {cid}, and no board has it: export the file again, whole"

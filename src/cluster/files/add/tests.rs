@@ -1,4 +1,4 @@
-//! Spreading blocks over holders that are slow, full or gone, and the folders of an upload.
+//! Spreading blocks over holders that are slow, full or gone.
 
 use super::fanout::{AckPolicy, BlockFanout, Board, Holder, SpareHolder};
 use super::fanout::{BATCHES_AHEAD, BATCH_BYTES};
@@ -207,14 +207,4 @@ fn a_run_of_equal_blocks_is_sent_once() {
         fanout.finish().await.expect("finish");
     });
     assert_eq!(counted.try_recv(), Ok(Ok(4)), "7, 8, 9, and 7 again");
-}
-
-#[test]
-fn folders_are_made_on_the_way_and_no_deeper_than_allowed() {
-    let mut root = UploadFolder::default();
-    root.at("a/b".into()).expect("made").folders.insert("c".into(), UploadFolder::default());
-    assert!(root.at("a//b/".into()).expect("found").folders.contains_key(BStr::new("c")));
-    root.at(vec!["d"; MAX_DEPTH].join("/").as_str().into()).expect("just deep enough");
-    let error = root.at(vec!["d"; MAX_DEPTH + 1].join("/").as_str().into()).err().expect("too deep");
-    assert_eq!(error.kind(), Kind::TooLarge);
 }

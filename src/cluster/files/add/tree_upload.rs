@@ -1,5 +1,6 @@
-//! An upload that goes into the file tree: entries are noted as its files and folders are finished.
+//! An upload that goes into the file tree: each of its roots becomes a subtree.
 
+use super::listing::UploadItem;
 use super::AddOptions;
 use crate::files::renewal::make_added;
 use crate::files::{
@@ -8,13 +9,13 @@ use crate::files::{
 use crate::PinOptions;
 use bstr::{BStr, BString, ByteSlice as _};
 use pinfold_base::error::Result;
+use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::types::RenamedPath;
-use pinfold_ipfs::unixfs::{Attributes, ImportedDag};
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{EntryId, EntryKind, Lookup as _, Op, StoredCid};
+use pinfold_state::tree::{EntryId, Lookup as _, Op, StoredCid};
 use pinfold_state::{mark_in, Pin};
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 pub(super) struct TreeUpload {
@@ -24,12 +25,19 @@ pub(super) struct TreeUpload {
     /// Whether the client gave a number of copies, which the entry then keeps.
     has_copies: bool,
     is_added: bool,
-    /// Ids and attributes of the folders, by their paths in the upload.
-    folders: HashMap<BString, (EntryId, Attributes)>,
-    /// By the name of their root.
-    growing: HashMap<BString, Subtree>,
-    /// In the order of the upload's roots.
-    finished: VecDeque<Subtree>,
+    /// Ids of the folders above the last item, by their paths in the upload.
+    folders: HashMap<BString, EntryId>,
+    /// Of the root that is committed next.
+    subtree: Subtree,
+}
+
+/// A path of the upload, from its root on. With `wrap`, the empty path is the root.
+fn below_root(path: &[u8], wrap: bool) -> &[u8] {
+    if wrap {
+        path
+    } else {
+        path.split_once_str("/").unwrap_or_default().1
+    }
 }
 
 impl TreeUpload {
@@ -50,61 +58,46 @@ impl TreeUpload {
         }
         pin.min_boards = inherited.min_boards;
         let room = files.quota_budget(&target)?;
-        let (folders, growing, finished) = Default::default();
+        let (folders, subtree) = Default::default();
         let is_added = options.is_added && service.local.has_claims() && files.principal().is_admin();
-        Ok(Some(Box::new(TreeUpload {
-            files,
-            target,
-            budget: room,
-            has_copies,
-            is_added,
-            folders,
-            growing,
-            finished,
-        })))
+        Ok(Some(Box::new(TreeUpload { files, target, budget: room, has_copies, is_added, folders, subtree })))
     }
 
-    /// The id and attributes of a folder. Those above it get theirs first.
-    pub(super) fn folder(&mut self, path: &BStr) -> Result<&mut (EntryId, Attributes)> {
+    /// Refuses a path that the tree cannot have, before the rest is uploaded. A root may get another name.
+    pub(super) fn check_path(path: &BStr, wrap: bool) -> Result<()> {
+        let mut names = below_root(path, wrap).split_str("/").filter(|name| !name.is_empty());
+        names.try_for_each(|name| Name::new(&raw::text(name)).map(drop))
+    }
+
+    /// The id of a folder. Those above it get theirs first.
+    fn folder(&mut self, path: &BStr) -> Result<EntryId> {
         if !self.folders.contains_key(path) {
             for end in [0].into_iter().chain(path.find_iter("/")).chain([path.len()]) {
-                let id = new_id()?;
-                self.folders.entry(path[..end].into()).or_insert((id, Attributes::default()));
+                self.folders.entry(path[..end].into()).or_insert(new_id()?);
             }
         }
-        Ok(self.folders.entry(path.into()).or_default())
+        Ok(self.folders[path])
     }
 
-    /// Notes something finished. With `wrap`, the empty path is the only root.
-    pub(super) fn note(
-        &mut self,
-        path: &BStr,
-        wrap: bool,
-        body: EntryKind,
-        done: &ImportedDag,
-        about: Attributes,
-    ) -> Result<()> {
-        let (above, name) = path.rsplit_once_str("/").unwrap_or((b"", path));
-        let root: BString = path.split_str("/").next().filter(|_| !wrap).unwrap_or_default().into();
-        let folder = self.folder(above.into())?.0;
-        let own = matches!(body, EntryKind::Folder(_)).then(|| self.folder(path).copied()).transpose()?;
-        let name = if name.is_empty() { done.cid.to_string() } else { raw::text(name) };
-        let mut entry = entry_of(&name, body, done, own.map_or(about, |(_, about)| about))?;
-        entry.id = own.map_or(entry.id, |(id, _)| id);
-        if *path != root {
-            let inside = &path[if wrap { 0 } else { root.len() + 1 }..];
-            let subtree = self.growing.entry(root).or_default();
-            let stored = subtree.add(folder, entry)?;
-            if stored != name && subtree.renamed.len() < RenamedPath::MAX {
-                let from = raw::text(inside);
-                let to = format!("{}{stored}", from.strip_suffix(&name).unwrap_or_default());
-                subtree.renamed.push(RenamedPath { from, to });
-            }
+    /// Adds an item to the next root. A folder comes right after its contents.
+    pub(super) async fn note(&mut self, item: &UploadItem, wrap: bool) -> Result<()> {
+        let (above, name) = item.split();
+        let folder = self.folder(above)?;
+        let name = if name.is_empty() { item.dag.cid.to_string() } else { raw::text(name) };
+        let mut entry = entry_of(&name, item.body.clone(), &item.dag, item.attributes)?;
+        if item.is_folder() {
+            entry.id = self.folders.remove(&item.path).unwrap_or(entry.id);
+        }
+        if item.is_root {
+            (*self.subtree.top, self.subtree.keeper) = (entry, Some(StoredCid(item.dag.cid)));
             return Ok(());
         }
-        let mut subtree = own.and_then(|_| self.growing.remove(&root)).unwrap_or_default();
-        (*subtree.top, subtree.keeper) = (entry, Some(StoredCid(done.cid)));
-        self.finished.push_back(subtree);
+        let stored = self.subtree.add(folder, entry).await?;
+        if stored != name && self.subtree.renamed.len() < RenamedPath::MAX {
+            let from = raw::text(below_root(&item.path, wrap));
+            let to = format!("{}{stored}", from.strip_suffix(&name).unwrap_or_default());
+            self.subtree.renamed.push(RenamedPath { from, to });
+        }
         Ok(())
     }
 
@@ -115,7 +108,7 @@ impl TreeUpload {
         mut pin: Pin,
         options: &PinOptions,
     ) -> Result<PlacedEntry> {
-        let mut subtree = self.finished.pop_front().unwrap_or_default();
+        let mut subtree = std::mem::take(&mut self.subtree);
         let renamed = std::mem::take(&mut subtree.renamed);
         subtree.top.copies = self.has_copies.then(|| pin.factors());
         let is_named = options.is_named();
