@@ -120,7 +120,8 @@ impl DavCall {
             let hint = "This is a network drive: connect to this address with a file manager or another WebDAV client.\n";
             return Ok(response(StatusCode::OK, &[("content-type", TEXT)], hint.into()));
         }
-        Ok(entries::send(BlockReader::of_entry(&self.files, &node)?, &node, &self.call).await?)
+        Ok(entries::send(BlockReader::of_entry(&self.files, &node, &self.call.memory)?, &node, &self.call)
+            .await?)
     }
 
     /// The `Depth` header; `None` is infinity, which is also the default.

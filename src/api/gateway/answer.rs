@@ -4,6 +4,7 @@ use super::page::{self, LinkBase};
 use super::path::{follow, GatewayPath, ResolvedNode};
 use super::redirects::{self, RuleMatch};
 use super::{header, text, Gateway, GatewayError};
+use crate::http::memory::RequestMemory;
 use crate::http::{empty, full, streamed, Response, ResponseBody};
 use crate::precise_status;
 use crate::query::Query;
@@ -65,18 +66,19 @@ impl Gateway {
     pub(super) async fn content(
         &self,
         files: &Files,
+        memory: &RequestMemory,
         asked: &GatewayRequest<'_>,
     ) -> Result<Response, GatewayError> {
         let ipfs = files.ipfs_for(&[asked.path.root.to_string()]).await?;
         let requested = FormatRequest::of(asked.query, asked.headers);
         let cached = asked.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let only_here = cached.is_some_and(|value| value.contains("only-if-cached"));
-        let blocks = BlockReader::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit);
+        let blocks = BlockReader::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit, memory);
         if only_here && blocks.get(&asked.path.root).await.is_err() {
             let text = format!("{:?} not in local datastore", asked.path.to_string());
             return Err(GatewayError::new(StatusCode::PRECONDITION_FAILED, &text));
         }
-        let local = BlockReader::of(ipfs.block_reader(false)?, self.limit);
+        let local = BlockReader::of(ipfs.block_reader(false)?, self.limit, memory);
         match follow(blocks.clone(), &asked.path).await {
             Ok(found) => ResolvedContent { asked, requested, blocks, local, found }.answer().await,
             Err(error)

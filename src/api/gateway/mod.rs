@@ -271,7 +271,7 @@ impl Gateway {
         if let Err(error) = memory.reserve(DOWNLOAD).await {
             return self.failure(&error);
         }
-        let answer = self.content(&files, &asked).await.unwrap_or_else(GatewayError::response);
+        let answer = self.content(&files, &memory, &asked).await.unwrap_or_else(GatewayError::response);
         let mut response = while_readable(answer, files, vec![root]);
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Other letters do not survive in a header.

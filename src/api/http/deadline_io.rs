@@ -18,7 +18,7 @@
 //! It must never: change, hold back or drop any other byte of what the client sent.
 
 use super::long_query::{LineBudget, LineTail, LongQuery, SHOWN};
-use super::memory::must_give_way;
+use super::memory::{must_give_way, must_visitor_leave};
 use bytes::{Buf, Bytes};
 use futures::io::{AsyncRead, AsyncWrite};
 use parking_lot::Mutex;
@@ -463,8 +463,12 @@ impl DeadlineIo {
             self.giving_way.clear();
             return result;
         }
+        let is_visitor = self.connection.is_visitor.load(Ordering::Relaxed);
+        if is_visitor && must_visitor_leave() {
+            return Poll::Ready(Err(timed_out("the visitor is slow, and a user needs its memory")));
+        }
         while self.giving_way.poll(cx, || Instant::now() + GIVE_WAY) {
-            if must_give_way(self.connection.is_visitor.load(Ordering::Relaxed)) {
+            if must_give_way(is_visitor) {
                 return Poll::Ready(Err(timed_out(
                     "the client is not reading the answer, and others need its memory",
                 )));

@@ -2,6 +2,8 @@
 //!
 //! The sizes here are what a request needs with its smallest buffers. Larger ones are reserved block by block.
 
+use super::large_blocks::BlockMemory;
+use super::query::Query;
 use super::Response;
 use bytes::Bytes;
 use hyper::header::{HeaderMap, HeaderValue, CONTENT_LENGTH, RETRY_AFTER};
@@ -11,6 +13,8 @@ use parking_lot::Mutex;
 use pinfold_base::budget::{self, Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::Chunker;
+use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +24,22 @@ pub const DOWNLOAD: usize = 576 << 10;
 /// Blocks and a listing at once.
 pub const ARCHIVE: usize = 768 << 10;
 /// One block at each step from the socket to the disk.
-const UPLOAD: usize = 2 << 20;
+const UPLOAD_BLOCKS: usize = 8;
+const UPLOAD: usize = UPLOAD_BLOCKS * (256 << 10);
+/// What the blocks of a CAR file are taken for: the largest that `ipfs add` makes.
+const CAR_BLOCK: usize = 1 << 20;
 /// What the shortest transfer needs besides its content.
 const OVERHEAD: usize = 32 << 10;
 /// An entry of a folder that is being copied or rewound.
 const PACKED_ENTRY: usize = 256;
+/// The entries of a copy go to a temporary file, so this is for the walk, the sort and one log entry.
+const COPY: usize = 4 << 20;
 
 /// Long, because a user's own parallel transfers may be what they are waiting for.
 const USER_WAIT: Duration = Duration::from_secs(600);
 const VISITOR_WAIT: Duration = Duration::from_secs(30);
+/// After this wait of a user, visitors give way even if they are not stalled.
+const USER_PATIENCE: Duration = Duration::from_secs(10);
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("10");
 
 static WAITING_USERS: AtomicUsize = AtomicUsize::new(0);
@@ -48,6 +59,11 @@ pub(super) fn must_give_way(is_visitor: bool) -> bool {
     WAITING_USERS.load(Ordering::Relaxed) > 0 || is_visitor && WAITING_VISITORS.load(Ordering::Relaxed) > 0
 }
 
+/// Whether the transfer of a visitor has to end, because it could keep a user waiting for hours.
+pub fn must_visitor_leave() -> bool {
+    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(USER_PATIENCE)
+}
+
 /// Bytes for so many things of one size.
 pub fn times(count: u64, each: usize) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(each)
@@ -57,11 +73,24 @@ pub fn for_download(size: u64) -> usize {
     times(size, 1).saturating_add(OVERHEAD).min(DOWNLOAD)
 }
 
-pub fn for_upload(headers: &HeaderMap) -> usize {
-    times(body_length(headers), 2).saturating_add(OVERHEAD).min(UPLOAD)
+pub fn for_upload(length: u64) -> usize {
+    times(length, 2).saturating_add(OVERHEAD).min(UPLOAD)
+}
+
+/// For an upload whose query may ask for larger blocks.
+pub fn for_add(length: u64, query: &Query) -> usize {
+    let block = match query.get("format") {
+        Some("car") => CAR_BLOCK,
+        _ => query.get("chunker").and_then(|text| Chunker::parse(text).ok()).map_or(0, Chunker::longest),
+    };
+    times(length, 2).min(UPLOAD_BLOCKS * block).max(for_upload(length))
 }
 
 pub fn for_copy(files: u64) -> usize {
+    times(files, PACKED_ENTRY).min(COPY)
+}
+
+pub fn for_rewind(files: u64) -> usize {
     times(files, PACKED_ENTRY)
 }
 
@@ -72,7 +101,12 @@ pub fn body_length(headers: &HeaderMap) -> u64 {
 
 /// An extension of every request. Clones share one reservation.
 #[derive(Clone)]
-pub struct RequestMemory(Arc<Mutex<MemoryShare>>);
+pub struct RequestMemory(Arc<SharedMemory>);
+
+struct SharedMemory {
+    share: Mutex<MemoryShare>,
+    blocks: BlockMemory,
+}
 
 struct MemoryShare {
     reservation: Reservation,
@@ -83,7 +117,7 @@ struct MemoryShare {
 impl Default for RequestMemory {
     fn default() -> RequestMemory {
         let share = MemoryShare { reservation: BUDGET.empty(), priority: Priority::User, was_refused: false };
-        RequestMemory(Arc::new(Mutex::new(share)))
+        RequestMemory(Arc::new(SharedMemory { share: Mutex::new(share), blocks: BlockMemory::default() }))
     }
 }
 
@@ -93,12 +127,12 @@ impl RequestMemory {
     }
 
     pub fn mark_as_visitor(&self) {
-        self.0.lock().priority = Priority::Visitor;
+        self.0.share.lock().priority = Priority::Visitor;
     }
 
     /// Makes the share this large, if that needs no waiting.
     pub fn try_reserve(&self, bytes: usize) -> bool {
-        let share = &mut *self.0.lock();
+        let share = &mut *self.0.share.lock();
         share.reservation.try_resize(share.priority, bytes)
     }
 
@@ -107,34 +141,48 @@ impl RequestMemory {
         if self.try_reserve(bytes) {
             return Ok(());
         }
-        self.0.lock().reservation = BUDGET.empty();
-        let priority = self.0.lock().priority;
+        self.0.share.lock().reservation = BUDGET.empty();
+        let reservation = self.wait_for(BUDGET.reserve(self.priority(), bytes)).await?;
+        self.0.share.lock().reservation = reservation;
+        Ok(())
+    }
+
+    /// Waits for memory, and refuses the request if none comes.
+    pub(super) async fn wait_for<T>(&self, grant: impl Future<Output = Option<T>>) -> Result<T> {
         let (limit, waiting) =
             if self.is_visitor() { (VISITOR_WAIT, &WAITING_VISITORS) } else { (USER_WAIT, &WAITING_USERS) };
         waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = WaitGuard(waiting);
-        let granted =
-            runtime::timeout(limit, "memory", async { Ok(BUDGET.reserve(priority, bytes).await) }).await;
-        let mut share = self.0.lock();
-        let Ok(Some(reservation)) = granted else {
-            share.was_refused = true;
-            return Err(Error::unavailable("this board is busy with other transfers: try again in a moment"));
-        };
-        share.reservation = reservation;
-        Ok(())
+        let granted = runtime::timeout(limit, "memory", async { Ok(grant.await) }).await;
+        granted.ok().flatten().ok_or_else(|| self.refuse())
+    }
+
+    /// The error for a request that gets no memory, or has to give it up.
+    pub fn refuse(&self) -> Error {
+        self.0.share.lock().was_refused = true;
+        Error::unavailable("this board is busy with other transfers: try again in a moment")
+    }
+
+    pub(super) fn blocks(&self) -> &BlockMemory {
+        &self.0.blocks
+    }
+
+    pub(super) fn priority(&self) -> Priority {
+        self.0.share.lock().priority
     }
 
     pub(super) fn is_visitor(&self) -> bool {
-        self.0.lock().priority == Priority::Visitor
+        self.priority() == Priority::Visitor
     }
 
     pub fn was_refused(&self) -> bool {
-        self.0.lock().was_refused
+        self.0.share.lock().was_refused
     }
 
     /// Gives a refusal the same status in every API.
     pub(super) fn mark_refusal(&self, response: &mut Response) {
-        if self.was_refused() {
+        // A handler may have done without what was refused, such as a block that it read ahead.
+        if self.was_refused() && !response.status().is_success() {
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             response.headers_mut().insert(RETRY_AFTER, RETRY_SECONDS);
         }
@@ -145,7 +193,7 @@ impl RequestMemory {
         if piece.len() <= OVERHEAD {
             return piece;
         }
-        self.0.lock().reservation.cover(piece.len());
+        self.0.share.lock().reservation.cover(piece.len().saturating_sub(self.blocks().bytes()));
         budget::attach(piece, self.clone())
     }
 }

@@ -6,7 +6,7 @@
 //! | `server`, `deadline_io`, `listen`, `tls` | the server and its limits |
 //! | `encryption` | which connections use TLS, and with whose certificate |
 //! | `long_query` | queries too long for an address |
-//! | `memory` | a request's share of the memory budget |
+//! | `memory`, `large_blocks` | a request's share of the memory budget |
 //! | `message` | requests, answers, the trait of an API |
 //! | `access` | access logs in files |
 //! | `access_control` | who is let in, the same at every listener |
@@ -28,6 +28,7 @@ pub mod cors;
 mod deadline_io;
 pub mod encryption;
 pub mod endpoint;
+mod large_blocks;
 mod listen;
 mod local_user;
 pub mod long_query;

@@ -116,7 +116,7 @@ async fn contains(
 ) -> Result<bool> {
     let mut waiting = vec![root];
     while let Some(cid) = waiting.pop() {
-        if !may_link(&cid) || !seen.insert(&cid)? {
+        if !may_link(&cid) || !seen.insert(&cid).await? {
             continue;
         }
         let Ok(block) = runtime::timeout(FETCH, "a block", blocks.get(&cid)).await else {

@@ -2,7 +2,7 @@
 
 use super::{Proxy, ProxyBackend};
 use crate::http::access_control::principal;
-use crate::http::memory::{for_upload, RequestMemory, DOWNLOAD};
+use crate::http::memory::{body_length, for_add, for_upload, RequestMemory, DOWNLOAD};
 use crate::http::recheck::{while_allowed, while_readable};
 use crate::http::{long_query, Body, Request, Response};
 use crate::query::{decode, Query};
@@ -27,7 +27,8 @@ impl Proxy {
         let path = decode(parts.uri.path(), false).unwrap_or_default();
         let memory = RequestMemory::of(&parts.extensions);
         if is_one_of(&UPLOADS, &path) {
-            memory.reserve(for_upload(&parts.headers)).await?;
+            let (length, query) = (body_length(&parts.headers), Query::parse(&long_query::query(&parts)));
+            memory.reserve(query.map_or(for_upload(length), |query| for_add(length, &query))).await?;
         }
         if !is_one_of(&DOWNLOADS, &path) {
             return Ok(Box::pin(self.answer(Request::from_parts(parts, body))).await);

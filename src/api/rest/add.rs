@@ -4,17 +4,19 @@
 //! before the first line has its status: scripts that look at it are right, those that look at the trailer
 //! still see the later ones.
 
-use super::{answer, as_json, Rest, RestCall};
+use super::{as_json, Rest, RestCall};
 use crate::http::stream::{ndjson, OnSuccess};
-use crate::http::Response;
+use crate::http::{self, Response};
 use crate::multipart::{boundary, parts};
 use crate::query::Query;
+use crate::serving::together;
 use bytes::Bytes;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONNECTION, CONTENT_TYPE};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::{AddedOutput, Shortfall};
+use pinfold_base::spill::Sorter;
+use pinfold_base::types::{json, AddedOutput, Shortfall};
 use pinfold_cluster::{AddOptions, AddPart, PreservedAttributes};
 use pinfold_ipfs::unixfs::hash::function;
 use pinfold_ipfs::unixfs::{Chunker, ImportSettings, Layout};
@@ -85,21 +87,31 @@ where
         response.headers_mut().insert(chunked, HeaderValue::from_static("1"));
         response
     } else {
-        let lines: Vec<_> = added
-            .try_fold(Vec::new(), |mut lines, line| async move {
-                if lines.len() >= MAX_BUFFERED_LINES {
-                    return Err(Error::too_large(format!(
-                        "the answer has more than {MAX_BUFFERED_LINES} lines; use stream-channels=true"
-                    )));
-                }
-                lines.push(line);
-                Ok(lines)
-            })
-            .await?;
-        answer(&lines)?
+        Box::pin(in_one_piece(added)).await?
     };
     no_keeping(response.headers_mut());
     Ok(response)
+}
+
+/// The lines as a JSON array, which begins only when all of them are known.
+async fn in_one_piece<T: Serialize>(mut added: BoxStream<'static, Result<T>>) -> Result<Response> {
+    let (mut lines, mut length) = (Sorter::default(), 0);
+    while let Some(line) = added.try_next().await? {
+        if lines.count() >= MAX_BUFFERED_LINES {
+            return Err(Error::too_large(format!(
+                "the answer has more than {MAX_BUFFERED_LINES} lines; use stream-channels=true"
+            )));
+        }
+        let mut text = Vec::from_iter((lines.count() > 0).then_some(b','));
+        text.extend_from_slice(json::to_vec(&line)?.trim_ascii_end());
+        length += text.len();
+        lines.push(&[], &text).await?;
+    }
+    let (start, end) = (b"[".to_vec(), b"]\n".to_vec());
+    length += start.len() + end.len();
+    let lines = lines.sorted().await?.map_ok(|(_, text)| text);
+    let array = stream::iter([Ok(start)]).chain(lines).chain(stream::iter([Ok(end)]));
+    Ok(as_json(Response::new(http::streamed(together(array), Some(length as u64)))))
 }
 
 /// ipfs-cluster closes the connection after an upload; clients written for it expect that.

@@ -12,7 +12,7 @@ use pinfold_cluster::backup::{ExtraLine, PinRules, SavedAccounts};
 use serde::de::DeserializeOwned;
 
 /// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
-const MAX_ACCOUNTS: usize = 16 << 20;
+pub(super) const MAX_ACCOUNTS: usize = 16 << 20;
 
 impl Rest {
     pub(super) async fn backup(&self, call: &RestCall, with_secrets: bool) -> Result<Response> {

@@ -80,12 +80,16 @@ impl Rest {
         let target = self.cluster.network().target(content_path(&call.path)?, false).await?;
         if call.query.get("format") == Some("car") && switch(call, "salvage")? && target.path.names.is_empty()
         {
-            let archive = car::salvage(self.files(call), target.root).await?;
+            let archive = car::salvage(self.files(call), target.root, &call.memory).await?;
             return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
         let ipfs = self.files(call).ipfs_for(&[target.root.to_string()]).await?;
         match self
-            .content_at(call, BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS), &target.path)
+            .content_at(
+                call,
+                BlockReader::of(ipfs.block_reader(true)?, FIRST_BLOCKS, &call.memory),
+                &target.path,
+            )
             .await
         {
             Err(error) => self.unread(error),

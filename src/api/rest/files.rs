@@ -186,7 +186,7 @@ impl Rest {
         let name = if node.name.is_empty() { "files" } else { &node.name };
         let (mut response, name, saves) = match call.query.get("format") {
             None => (
-                entries::send(BlockReader::of_entry(files, node)?, node, call).await?,
+                entries::send(BlockReader::of_entry(files, node, &call.memory)?, node, call).await?,
                 name.to_owned(),
                 switch(call, "download")?,
             ),
@@ -194,7 +194,7 @@ impl Rest {
                 call.memory.reserve(memory::ARCHIVE).await?;
                 let below = selected(files, node, call);
                 let archive = entries::archive(
-                    BlockReader::of_entry(files, node)?,
+                    BlockReader::of_entry(files, node, &call.memory)?,
                     entries::listed(name, node),
                     below,
                     TarExtensions::of(&call.query)?,
@@ -212,14 +212,15 @@ impl Rest {
                 let expected = if call.query.get("only").is_some() { 0 } else { node.files() };
                 let list = |plan| entries::zip_plan(plan, entries::listed(name, node), below());
                 let plan = zip::ZipPlan::build(&call.memory, expected, list).await?;
-                let archive = zip::send(BlockReader::of_entry(files, node)?, plan, call.head).await?;
+                let archive =
+                    zip::send(BlockReader::of_entry(files, node, &call.memory)?, plan, call.head).await?;
                 (labelled(archive, zip::MEDIA), format!("{name}.zip"), true)
             }
             Some("preview") => {
                 call.memory.reserve(memory::DOWNLOAD).await?;
                 let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
                 let mut response = preview::send(
-                    BlockReader::of_entry(files, node)?,
+                    BlockReader::of_entry(files, node, &call.memory)?,
                     cid.ok_or_else(|| Error::not_found("a folder has no preview"))?,
                 )
                 .await?;

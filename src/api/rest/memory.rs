@@ -1,18 +1,23 @@
 //! The memory that a route needs, as far as its request tells. Routes that depend on what they find reserve by themselves.
 
-use super::{manifest, RestCall, MAX_PACKAGE};
-use crate::http::memory::{body_length, for_upload, times, ARCHIVE, DOWNLOAD};
+use super::{backup, manifest, RestCall, MAX_PACKAGE};
+use crate::http::memory::{body_length, for_add, for_upload, times, ARCHIVE, DOWNLOAD};
+
+/// Saved entries are streamed. This is for those that wait for a numbered name, and for the report, as a list and as JSON.
+const RESTORED_TREE: usize = 28 << 20;
 
 /// Bytes to reserve before the route is called.
 pub(super) fn needed(method: &str, call: &RestCall) -> usize {
-    let whole_body = |limit: usize| times(body_length(&call.headers), 1).min(limit);
+    let length = body_length(&call.headers);
+    let whole_body = |limit: usize| times(length, 1).min(limit);
     match (method, call.word(0), call.word(1)) {
         ("GET", "ipfs" | "ipns", _) | ("GET", "pins" | "allocations" | "names", "") => DOWNLOAD,
         ("GET", "manifest" | "backup", _) => 2 * ARCHIVE,
         _ if call.body.is_empty() => 0,
-        ("POST", "add" | "pins" | "tree" | "restore", _) | ("PUT", "dav" | "previews", _) => {
-            for_upload(&call.headers)
-        }
+        ("POST", "add", _) => for_add(length, &call.query),
+        ("POST", "restore", "tree") | ("POST", "tree", _) => for_upload(length) + whole_body(RESTORED_TREE),
+        ("POST", "restore", "accounts") => 2 * whole_body(backup::MAX_ACCOUNTS),
+        ("POST", "pins" | "restore", _) | ("PUT", "dav" | "previews", _) => for_upload(length),
         // As text, and parsed.
         ("PATCH", "manifest", _) => 3 * whole_body(manifest::MAX_BODY),
         ("POST", "machine", _) => whole_body(MAX_PACKAGE),

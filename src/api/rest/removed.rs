@@ -93,7 +93,7 @@ impl Rest {
         let to = Timestamp::parse(call.query.get("to").unwrap_or_default()).context("to")?;
         let files = self.editing(call).await?;
         let folder = files.get(&call.tree_path()?)?;
-        call.memory.reserve(memory::for_copy(folder.node.files())).await?;
+        call.memory.reserve(memory::for_rewind(folder.node.files())).await?;
         answer(&files.rewind(&folder, to, switch(call, "dry-run")?).await?)
     }
 

@@ -79,7 +79,9 @@ impl Rest {
                     .map(|found| found.map(|(name, node)| listed(&name, &node)));
                 return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, entries.boxed()));
             }
-            Some(LinkAccess::Pinned(link, blocks)) => (link, BlockReader::of(blocks, FIRST_BLOCKS)),
+            Some(LinkAccess::Pinned(link, blocks)) => {
+                (link, BlockReader::of(blocks, FIRST_BLOCKS, &call.memory))
+            }
         };
         call.memory.reserve(memory::DOWNLOAD).await?;
         let mut path = ContentPath::from(link.cid);

@@ -23,7 +23,7 @@ pub(crate) use table::Uploads;
 use super::add::{add_options, reply, upload};
 use super::{no_content, Rest, RestCall};
 use crate::http::middleware::{self, RoutedApi as _};
-use crate::http::{empty, Response};
+use crate::http::{empty, memory, Response};
 use bstr::BString;
 use data_encoding::BASE64;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -69,7 +69,7 @@ impl Rest {
             ("PATCH", Some(id)) => self.take_piece(&id, call).await,
             ("DELETE", Some(id)) => self.uploads.end(&id).map(|()| no_content()),
             ("HEAD", Some(id)) => self.upload_offset(&id).await,
-            ("GET", Some(id)) => self.upload_answer(&id).await,
+            ("GET", Some(id)) => self.upload_answer(&id, &call).await,
             _ => Err(Error::not_found("not found")),
         };
         let mut response = answered.unwrap_or_else(|error| middleware::failure(self, &error));
@@ -94,6 +94,9 @@ impl Rest {
             let full = "too many uploads in progress: try again in a moment";
             return Ok(self.not_now(&Error::unavailable(full)));
         };
+        // The import keeps its buffers between the pieces, and so this reservation.
+        let share = call.memory.clone();
+        share.reserve(memory::for_upload(length)).await?;
         let (import, pieces) = incoming::way(length);
         let parts = match is_form {
             true => upload(&call.headers, pieces)?,
@@ -114,7 +117,7 @@ impl Rest {
             self.files(&call).add(options, parts).await
         };
         let added = match adding.await {
-            Ok(added) => added,
+            Ok(added) => added.inspect(move |_| _ = &share).boxed(),
             Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::NotLeader | Kind::Timeout) => {
                 return Ok(self.not_now(&error));
             }
@@ -168,7 +171,7 @@ impl Rest {
         Ok(response)
     }
 
-    async fn upload_answer(&self, id: &str) -> Result<Response> {
+    async fn upload_answer(&self, id: &str, call: &RestCall) -> Result<Response> {
         let upload = self.uploads.find(id)?;
         let Some(answer) = upload.answer(ANSWER_WAIT).await else {
             let (offset, length) = (upload.offset(), upload.length());
@@ -182,6 +185,7 @@ impl Rest {
             response.headers_mut().insert(UPLOAD_OFFSET, offset.into());
             return Ok(response);
         };
+        call.memory.reserve(answer.bytes()).await?;
         let mut response = reply(answer.lines(), upload.is_streamed()).await?;
         let headers = response.headers_mut();
         headers.remove(CONNECTION);

@@ -133,8 +133,12 @@ begin(title)
             ));
         };
         let name = Name::new(call.word(2))?;
-        call.memory.reserve(memory::for_upload(&call.headers)).await?;
-        folder.put(name, length, call.body.boxed()).await.map(|()| no_content())
+        call.memory.reserve(memory::for_upload(length)).await?;
+        let share = call.memory;
+        let body = call
+            .body
+            .map(move |piece| if memory::must_visitor_leave() { Err(share.refuse()) } else { piece });
+        folder.put(name, length, body.boxed()).await.map(|()| no_content())
     }
 }
 

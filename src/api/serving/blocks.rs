@@ -3,6 +3,7 @@
 //! Until the answer begins, each block must come within the limit of the listener, so that what nobody has is an error that says
 //! so. Once it is under way there is more patience: a slow line needs it for all that is fetched ahead.
 
+use crate::http::memory::RequestMemory;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -26,17 +27,22 @@ pub(crate) struct BlockReader {
     from: Arc<dyn BlockGetter>,
     limit: Duration,
     is_under_way: AtomicBool,
+    memory: RequestMemory,
 }
 
 impl BlockReader {
     /// The first blocks must each come within `limit`.
-    pub(crate) fn of(from: Arc<dyn BlockGetter>, limit: Duration) -> Arc<BlockReader> {
-        Arc::new(BlockReader { from, limit, is_under_way: AtomicBool::new(false) })
+    pub(crate) fn of(
+        from: Arc<dyn BlockGetter>,
+        limit: Duration,
+        memory: &RequestMemory,
+    ) -> Arc<BlockReader> {
+        Arc::new(BlockReader { from, limit, is_under_way: AtomicBool::new(false), memory: memory.clone() })
     }
 
     /// The blocks of an entry, and of those below it.
-    pub(crate) fn of_entry(files: &Files, entry: &Node) -> Result<Arc<BlockReader>> {
-        Ok(BlockReader::of(files.reader(entry)?, FIRST_BLOCKS))
+    pub(crate) fn of_entry(files: &Files, entry: &Node, memory: &RequestMemory) -> Result<Arc<BlockReader>> {
+        Ok(BlockReader::of(files.reader(entry)?, FIRST_BLOCKS, memory))
     }
 
     /// Waits for the first piece of an answer: until it is there, a missing block is an error and not an answer that breaks
@@ -49,11 +55,8 @@ impl BlockReader {
         self.is_under_way.store(true, Ordering::Relaxed);
         Ok(stream::iter(first.map(Ok)).chain(pieces).boxed())
     }
-}
 
-#[async_trait]
-impl BlockGetter for BlockReader {
-    async fn get(&self, cid: &Cid) -> Result<Bytes> {
+    async fn get_in_time(&self, cid: &Cid) -> Result<Bytes> {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Bytes::copy_from_slice(content));
         }
@@ -74,6 +77,17 @@ impl BlockGetter for BlockReader {
             "no board within reach sent the block {cid} within {:?}: is a board that holds it switched on?",
             self.limit
         )))
+    }
+}
+
+#[async_trait]
+impl BlockGetter for BlockReader {
+    async fn get(&self, cid: &Cid) -> Result<Bytes> {
+        self.memory.read_block(|| self.get_in_time(cid)).await
+    }
+
+    async fn reserve(&self, length: usize) -> Result<()> {
+        self.memory.reserve_for_blocks(length).await
     }
 
     async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
@@ -104,7 +118,7 @@ mod tests {
         runtime::block_on(async {
             let from = Arc::new(Slow(Duration::from_millis(60)));
             let limit = Duration::from_millis(20);
-            let blocks = BlockReader { from, limit, is_under_way: AtomicBool::new(false) };
+            let blocks = BlockReader::of(from, limit, &RequestMemory::default());
             let cid = cid_of(1, RAW, b"x");
             let started = Instant::now();
             assert_eq!(blocks.get(&cid).await.expect_err("too late").kind(), Kind::Timeout);

@@ -3,6 +3,7 @@
 use super::blocks::{BlockReader, FIRST_BLOCKS};
 use super::form::{CarOptions, DagScope};
 use super::walk::{BlockWalk, VisitedSet};
+use crate::http::memory::RequestMemory;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -25,7 +26,7 @@ pub(crate) async fn archive(
     let mut visited = VisitedSet::default();
     let mut before = Vec::new();
     for cid in proof {
-        if visited.insert(cid)? || options.repeats {
+        if visited.insert(cid).await? || options.repeats {
             before.push(*cid);
         }
     }
@@ -47,8 +48,12 @@ pub(crate) async fn archive(
 }
 
 /// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still leads to its files.
-pub(crate) async fn salvage(files: Files, pin: Cid) -> Result<BoxStream<'static, Result<Bytes>>> {
-    let blocks = BlockReader::of(files.backup_reader(&pin).await?, FIRST_BLOCKS);
+pub(crate) async fn salvage(
+    files: Files,
+    pin: Cid,
+    memory: &RequestMemory,
+) -> Result<BoxStream<'static, Result<Bytes>>> {
+    let blocks = BlockReader::of(files.backup_reader(&pin).await?, FIRST_BLOCKS, memory);
     let salvage = SalvageWalk { walk: BlockWalk::new(blocks.clone(), pin), files, pin, roots: None };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
@@ -143,7 +148,7 @@ fn entity(entity: Entity) -> BoxStream<'static, Result<(Cid, Bytes)>> {
 impl Entity {
     async fn next(&mut self) -> Result<Option<(Cid, Bytes)>> {
         while let Some((cid, place)) = self.waiting.pop() {
-            if !self.visited.insert(&cid)? && !self.repeats {
+            if !self.visited.insert(&cid).await? && !self.repeats {
                 continue;
             }
             let block = self.blocks.get(&cid).await?;

@@ -8,10 +8,9 @@ use cid::Cid;
 use pinfold_base::budget::{Priority, Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::spill::FingerprintSet;
 use pinfold_ipfs::unixfs::{links_of, BlockGetter};
 use smol::Task;
-use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// Blocks fetched ahead, over the whole walk.
@@ -20,38 +19,45 @@ const AHEAD: usize = 16;
 const USUAL_BLOCK: usize = 256 << 10;
 /// Most links that may wait: several of the widest nodes, one below the other.
 pub(crate) const MAX_WAITING: usize = 500_000;
-/// Most blocks of one walk; each visited one is remembered in eight bytes.
+/// Bytes of memory for each of them.
+const WAITING_LINK: usize = 80;
+/// Most blocks of one walk; each visited one is remembered in eight bytes of a temporary file.
 const MAX_VISITED: usize = 20_000_000;
 
 struct PendingBlock {
-    cid: Cid,
+    /// In its binary form, which is a quarter of the size of a [`Cid`].
+    cid: Box<[u8]>,
     fetch: Option<Task<(Result<Bytes>, Reservation)>>,
 }
 
-/// Blocks that were visited, as keyed fingerprints: nobody can construct two that are taken for one.
-#[derive(Default)]
-pub(crate) struct VisitedSet {
-    keys: RandomState,
-    seen: HashSet<u64>,
+impl PendingBlock {
+    fn new(cid: Cid) -> PendingBlock {
+        PendingBlock { cid: cid.to_bytes().into(), fetch: None }
+    }
+
+    fn cid(&self) -> Cid {
+        Cid::try_from(&self.cid[..]).expect("a CID as it was packed")
+    }
 }
+
+#[derive(Default)]
+pub(crate) struct VisitedSet(FingerprintSet);
 
 impl VisitedSet {
     /// Marks a CID; whether it was new.
-    pub(crate) fn insert(&mut self, cid: &Cid) -> Result<bool> {
-        if self.seen.len() >= MAX_VISITED {
+    pub(crate) async fn insert(&mut self, cid: &Cid) -> Result<bool> {
+        if self.0.count() >= MAX_VISITED {
             return Err(Error::too_large(format!("the DAG has more than {MAX_VISITED} blocks")));
         }
-        Ok(self.seen.insert(self.keys.hash_one(cid)))
-    }
-
-    fn contains(&self, cid: &Cid) -> bool {
-        self.seen.contains(&self.keys.hash_one(cid))
+        self.0.insert(cid).await
     }
 }
 
 pub(crate) struct BlockWalk {
     blocks: Arc<dyn BlockGetter>,
     waiting: Vec<PendingBlock>,
+    /// For the waiting links.
+    memory: Reservation,
     visited: VisitedSet,
     repeats: bool,
     ahead: usize,
@@ -64,20 +70,21 @@ impl BlockWalk {
 
     /// A walk that leaves out what was `visited` before; with `repeats` it leaves out nothing.
     pub(crate) fn after(blocks: Arc<dyn BlockGetter>, root: Cid, visited: VisitedSet, repeats: bool) -> Self {
-        let waiting = vec![PendingBlock { cid: root, fetch: None }];
-        BlockWalk { blocks, waiting, visited, repeats, ahead: 0 }
+        let waiting = vec![PendingBlock::new(root)];
+        BlockWalk { blocks, waiting, memory: BUDGET.empty(), visited, repeats, ahead: 0 }
     }
 
     /// Walks below one more root.
     pub(crate) fn add(&mut self, root: Cid) {
-        self.waiting.push(PendingBlock { cid: root, fetch: None });
+        self.waiting.push(PendingBlock::new(root));
     }
 
     /// The next block. The error says which one it was, and the walk can go on without it.
     pub(crate) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, (Cid, Error)> {
-        while let Some(PendingBlock { cid, fetch }) = self.waiting.pop() {
+        while let Some(next) = self.waiting.pop() {
+            let (cid, fetch) = (next.cid(), next.fetch);
             self.ahead -= usize::from(fetch.is_some());
-            if !self.visited.insert(&cid).map_err(|e| (cid, e))? && !self.repeats {
+            if !self.visited.insert(&cid).await.map_err(|e| (cid, e))? && !self.repeats {
                 continue;
             }
             self.fetch_ahead();
@@ -92,7 +99,8 @@ impl BlockWalk {
                     Error::too_large(format!("more than {MAX_WAITING} links are waiting to be followed"));
                 return Err((cid, error));
             }
-            self.waiting.extend(links.into_iter().rev().map(|cid| PendingBlock { cid, fetch: None }));
+            self.waiting.extend(links.into_iter().rev().map(PendingBlock::new));
+            self.memory.cover(self.waiting.len() * WAITING_LINK);
             return Ok(Some((cid, block)));
         }
         Ok(None)
@@ -103,9 +111,9 @@ impl BlockWalk {
             if self.ahead >= AHEAD {
                 return;
             }
-            if next.fetch.is_none() && !self.visited.contains(&next.cid) {
+            if next.fetch.is_none() && self.visited.0.contains(next.cid()) == Ok(false) {
                 let Some(mut memory) = BUDGET.try_reserve(Priority::ReadAhead, USUAL_BLOCK) else { return };
-                let (blocks, cid) = (self.blocks.clone(), next.cid);
+                let (blocks, cid) = (self.blocks.clone(), next.cid());
                 next.fetch = Some(runtime::spawn(async move {
                     let block = blocks.get(&cid).await;
                     memory.cover(block.as_ref().map_or(0, Bytes::len));

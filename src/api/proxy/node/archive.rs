@@ -29,7 +29,7 @@ const BATCH_BLOCKS: usize = 1_024;
 pub(in crate::proxy) const MAX_ROOTS: usize = 10_000;
 
 pub(super) async fn export(node: &Node, call: &NodeCall) -> Result<Reply> {
-    let blocks = node.embedded()?.reader(call.offline);
+    let blocks = call.memory.counting(node.embedded()?.reader(call.offline));
     let found = path::resolve(&*blocks, &call.args[0]).await?;
     if !found.rest.is_empty() {
         return Err(Error::invalid(format!("cannot export {}: it is incomplete", call.args[0])));

@@ -25,7 +25,7 @@ const PUTTING: usize = 8;
 pub(super) const TOO_BIG: &str = "produced block is over 2MiB: big blocks can't be exchanged with other peers. consider using UnixFS for automatic chunking of bigger files, or pass --allow-big-block to override";
 
 pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
-    let blocks = node.embedded()?.reader(call.offline);
+    let blocks = call.memory.counting(node.embedded()?.reader(call.offline));
     let cid = path::block(&*blocks, &call.args[0]).await?;
     let data = blocks.get(&cid).await?;
     Ok(Reply::Stream(stream::iter([Ok(data)]).boxed(), "application/vnd.ipld.raw", None))

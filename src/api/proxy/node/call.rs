@@ -12,6 +12,7 @@ pub mod fuzz;
 use super::table::{find, Arg, Command, OptionType, GLOBAL};
 use super::upload::piped;
 use super::{reply, Deadline};
+use crate::http::memory::RequestMemory;
 use crate::http::{long_query, Body, Request, Response};
 use crate::multipart::{boundary, is_form};
 use crate::query::decode;
@@ -42,6 +43,7 @@ pub(super) struct NodeCall {
     pub(super) text: bool,
     /// When the client's patience ends.
     pub(super) deadline: Deadline,
+    pub(super) memory: RequestMemory,
 }
 
 /// The form of a call that takes files.
@@ -75,7 +77,7 @@ impl NodeCall {
         };
         let call =
             NodeCall::checked(command, rest, &query, piped, form.content_type.as_deref()).map_err(refused)?;
-        Ok((call, form))
+        Ok((NodeCall { memory: RequestMemory::of(&parts.extensions), ..call }, form))
     }
 
     fn checked(
@@ -110,7 +112,8 @@ impl NodeCall {
             boundary(content_type)?;
         }
         let (offline, text, deadline) = (false, false, None);
-        let mut call = NodeCall { command, args, options, offline, text, deadline };
+        let mut call =
+            NodeCall { command, args, options, offline, text, deadline, memory: RequestMemory::default() };
         call.offline = call.flag("offline", false);
         call.text = match call.option("encoding") {
             None | Some("" | "json") => false,

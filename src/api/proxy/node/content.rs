@@ -48,7 +48,7 @@ pub(super) async fn cat(node: &Node, call: &NodeCall) -> Result<Reply> {
     let skip = u64::try_from(call.number("offset").unwrap_or(0)).map_err(|_| negative("offset"))?;
     let length =
         call.number("length").map(|n| u64::try_from(n).map_err(|_| negative("length"))).transpose()?;
-    let blocks = node.embedded()?.reader(call.offline);
+    let blocks = call.memory.counting(node.embedded()?.reader(call.offline));
     let (mut skip, mut left) = (skip, length.unwrap_or(u64::MAX));
     let (mut parts, mut total) = (Vec::new(), 0_u64);
     for path in &call.args {
@@ -111,7 +111,7 @@ pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
     let level = compression(call)?;
     let path = Path::parse(&call.args[0])?;
     let name = path.name();
-    let blocks = node.embedded()?.reader(call.offline);
+    let blocks = call.memory.counting(node.embedded()?.reader(call.offline));
     let found = follow(&*blocks, path).await?;
     if !found.rest.is_empty() || ![DAG_PB, RAW].contains(&found.cid.codec()) {
         return Err(Error::invalid("unknown node type"));
@@ -185,7 +185,7 @@ const SYMLINK: u8 = 4;
 const NO_TIME: &str = "0001-01-01T00:00:00Z";
 
 pub(super) async fn ls(node: &Node, call: &NodeCall) -> Result<Reply> {
-    let blocks = node.embedded()?.reader(call.offline);
+    let blocks = call.memory.counting(node.embedded()?.reader(call.offline));
     let cids = call.cid_writer()?;
     let look = call.flag("resolve-type", true) || call.flag("size", true);
     // All paths before any listing: a wrong one is an error of the whole call.

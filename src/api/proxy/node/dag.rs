@@ -174,7 +174,7 @@ impl StatWalk {
                 dag.size += size;
                 dag.blocks += 1;
             }
-            if self.all.insert(&cid)? {
+            if self.all.insert(&cid).await? {
                 self.unique += 1;
                 self.total += size;
             }

@@ -52,7 +52,7 @@ impl Locality {
         let (mut waiting, mut visited, mut missing) = (links, VisitedSet::default(), 0_u64);
         let mut local = true;
         while let Some(link) = waiting.pop() {
-            if !visited.insert(&link.cid)? {
+            if !visited.insert(&link.cid).await? {
                 continue;
             }
             match here.get(&link.cid).await {

@@ -185,7 +185,7 @@ impl MfsCall<'_> {
             return Err(Error::invalid(format!("offset was past end of file ({start} > {})", node.size)));
         }
         let end = self.count("count")?.map_or(node.size, |count| node.size.min(start + count));
-        let blocks = self.node.embedded()?.reader(self.call.offline);
+        let blocks = self.call.memory.counting(self.node.embedded()?.reader(self.call.offline));
         Ok(Reply::Stream(unixfs::cat(blocks, cid, Some(start..end)).await?, "text/plain", None))
     }
 

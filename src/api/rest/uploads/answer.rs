@@ -54,6 +54,10 @@ impl BufferedResponse {
         stream::iter(self.lines.clone().into_iter().map(read).chain(error)).boxed()
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// How many lines were too many.
     pub(super) fn omitted(&self) -> u64 {
         self.omitted
