@@ -144,5 +144,8 @@ mod tests {
         let other = vec![(Table::Pins, b"k".to_vec(), Some(b"w".to_vec()))];
         state.write(WriteBatch::new(other, None)).expect("a flipped bit");
         assert_eq!(before_start(&store).expect_err("damaged").kind(), Kind::Corrupt);
+        let entries = (0..SMALL).map(|n| (Table::Meta, n.to_be_bytes().to_vec(), Some(Vec::new()))).collect();
+        state.write(WriteBatch::new(entries, None)).expect("many files under one pin");
+        before_start(&store).expect("it is read after the start");
     }
 }
