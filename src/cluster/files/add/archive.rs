@@ -10,8 +10,8 @@ use futures::stream::BoxStream;
 use futures::StreamExt;
 use pinfold_base::budget::{Reservation, BUDGET};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime;
 use pinfold_base::spill::FingerprintSet;
+use pinfold_ipfs::slow_disk;
 use pinfold_ipfs::unixfs::hash::inline_content;
 use pinfold_ipfs::unixfs::{links_of, ImportedDag, Node};
 use pinfold_ipfs::{car, Block};
@@ -137,12 +137,13 @@ impl ArchiveLinks {
         let looked_for = if service.local.is_witness() { 0 } else { LOOKED_FOR };
         for cid in self.open.values().take(looked_for) {
             let cid = cid_of(cid)?;
-            let block = service.local.ipfs.get_block(&cid, true);
-            runtime::timeout(FETCH, "the block", block).await.map_err(|_| {
-                Error::invalid(format!(
+            slow_disk::get_within(&*slow_disk::reader(&service.local.ipfs)?, &cid, FETCH).await.map_err(
+                |_| {
+                    Error::invalid(format!(
                     "the CAR file lacks the block {cid}, and no board has it: export the file again, whole"
                 ))
-            })?;
+                },
+            )?;
         }
         Ok(())
     }
