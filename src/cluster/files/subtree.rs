@@ -14,6 +14,11 @@ use pinfold_state::tree::{
     Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, STAGED,
 };
 
+/// Large subtrees take turns, one log entry each. Many at once would delay every other write beyond its time limit.
+static STAGING: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
+/// Entries from which a subtree counts as large.
+const LARGE: usize = 256;
+
 #[derive(Default)]
 pub(crate) struct Subtree {
     pub(crate) top: Box<Entry>,
@@ -102,16 +107,24 @@ impl Files {
     /// Builds an outline in [`STAGED`]. The last operations stay in the batch.
     pub(super) async fn stage(&self, batch: &mut OpBatch, subtree: Subtree) -> Result<()> {
         self.push(batch, vec![Op::put(STAGED, *subtree.kept_top(), true)?]).await?;
+        let (is_large, mut turn) = (subtree.len() >= LARGE, None);
         drop(subtree.names);
         let mut below = subtree.below.sorted().await?;
         while let Some((_, value)) = below.try_next().await? {
+            if is_large && turn.is_none() {
+                turn = Some(STAGING.lock().await);
+            }
             let damaged = || Error::corrupt("the temporary list of a folder's entries is damaged");
             let (folder, record) = value.split_first_chunk().ok_or_else(damaged)?;
             let folder = EntryId::from_be_bytes(*folder);
             let put = Entry::decode(record).and_then(|entry| {
                 Op::put(folder, Entry { keeper: entry.keeper.or(subtree.keeper), ..entry }, true)
             });
-            self.push(batch, vec![put?]).await?;
+            batch.push([put?]);
+            if batch.is_full() {
+                self.commit(batch.take()).await?;
+                turn = None;
+            }
         }
         Ok(())
     }
