@@ -462,7 +462,10 @@ impl Node {
     }
 
     async fn fetch_to_read(&self, session: &dyn FetchSession, cid: Cid) -> Result<Bytes> {
-        self.fetch(session, cid).await.inspect(|_| self.exchange.will_not_store(cid))
+        let block = self.fetch(session, cid).await?;
+        self.exchange.will_not_store(cid);
+        // A slow reader would otherwise keep the whole message alive in which the block came.
+        Ok(Bytes::copy_from_slice(&block))
     }
 
     /// Stores blocks. Where there is no room for them, garbage makes some.

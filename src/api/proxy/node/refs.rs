@@ -7,15 +7,14 @@ use super::Node;
 use cid::Cid;
 use futures::{stream, StreamExt, TryStreamExt};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::spill::FingerprintSet;
 use pinfold_ipfs::unixfs::hash::DAG_PB;
 use pinfold_ipfs::unixfs::node::PbNode;
 use pinfold_ipfs::unixfs::{links_of, BlockGetter};
 use serde::Serialize;
-use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-/// Most blocks that `unique` remembers, eight bytes and their depth each.
+/// Most blocks that `unique` remembers.
 const MAX_SEEN: usize = 10_000_000;
 /// Most links that may wait.
 const MAX_WAITING: usize = 500_000;
@@ -44,8 +43,9 @@ struct Refs {
     /// How deep; negative is everywhere.
     max_depth: i64,
     unique: bool,
-    keys: RandomState,
-    seen: HashMap<u64, i64>,
+    seen: FingerprintSet,
+    /// With a limit on the depth: the blocks that were followed, each with its depth.
+    followed: FingerprintSet,
     /// Roots that are still to be listed, the next one last.
     roots: Vec<Cid>,
     waiting: Vec<Edge>,
@@ -74,7 +74,7 @@ impl Refs {
                 self.open(root, 1).await?;
                 continue;
             };
-            let (deeper, told) = self.visit(&edge)?;
+            let (deeper, told) = self.visit(&edge).await?;
             let text = told.then(|| self.text(&edge));
             if deeper {
                 self.open(edge.to, edge.depth + 1).await?;
@@ -86,7 +86,7 @@ impl Refs {
     }
 
     /// Whether to go on below a link, and whether to tell it.
-    fn visit(&mut self, edge: &Edge) -> Result<(bool, bool)> {
+    async fn visit(&mut self, edge: &Edge) -> Result<(bool, bool)> {
         if self.max_depth >= 0 && edge.depth > self.max_depth {
             return Ok((false, false));
         }
@@ -94,19 +94,17 @@ impl Refs {
         if !self.unique {
             return Ok((deeper, true));
         }
-        let key = self.keys.hash_one(edge.to);
-        let before = self.seen.get(&key).copied();
-        // Seen as high up or higher: everything below was told then.
-        if before.is_some_and(|depth| self.max_depth < 0 || depth <= edge.depth) {
-            return Ok((false, false));
-        }
-        if self.seen.len() >= MAX_SEEN {
+        if self.seen.count().max(self.followed.count()) >= MAX_SEEN {
             return Err(Error::too_large(format!(
                 "more than {MAX_SEEN} distinct links: list them without unique"
             )));
         }
-        self.seen.insert(key, edge.depth);
-        Ok((deeper, before.is_none()))
+        let is_new = self.seen.insert(edge.to).await?;
+        if self.max_depth < 0 {
+            return Ok((is_new, is_new));
+        }
+        // From higher up, more of what is below it is within the limit.
+        Ok((deeper && self.followed.insert((edge.to, edge.depth)).await?, is_new))
     }
 
     fn text(&self, edge: &Edge) -> String {
@@ -164,8 +162,8 @@ pub(super) async fn refs(node: &Node, call: &NodeCall) -> Result<Reply> {
         format,
         max_depth,
         unique: call.flag("unique", false),
-        keys: RandomState::new(),
-        seen: HashMap::new(),
+        seen: FingerprintSet::default(),
+        followed: FingerprintSet::default(),
         roots,
         waiting: Vec::new(),
         failed: false,
