@@ -24,8 +24,8 @@ const SMALL: u64 = 20_000;
 const FIRST: Duration = Duration::from_secs(10);
 /// Between two readings.
 const AGAIN: Duration = Duration::from_secs(24 * 3_600);
-/// Bytes of rows read at once.
-const BYTES: usize = 1 << 20;
+/// Bytes of rows read at once. Each thread that has read a page may keep its memory.
+const BYTES: usize = 64 << 10;
 /// Between two pages of rows: the disk and the processor are others' first.
 const PAUSE: Duration = Duration::from_millis(2);
 
