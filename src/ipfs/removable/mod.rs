@@ -615,7 +615,7 @@ impl Ipfs for RemovableNode {
         }
         let node = {
             let mut state = self.0.state.lock();
-            state.closed = true;
+            (state.closed, state.opening) = (true, None);
             state.node.take()
         };
         if let Some(node) = node {
