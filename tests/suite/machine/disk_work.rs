@@ -1,6 +1,6 @@
 //! A change costs what changed, and an idle content disk is left alone. `benches/reference_board.py` measures the same at real sizes.
 
-use crate::support::cluster::{cid_of, is_root, Cluster, Peer};
+use crate::support::cluster::{cid_of, is_root, Cluster, Peer, SECRET};
 use crate::support::files::becomes;
 use crate::support::{self, damage};
 use serde_json::json;
@@ -100,6 +100,32 @@ fn a_nearly_full_board_collects_alone_and_only_once_until_a_write_needs_room() {
     });
     leader.put("too-large", photo(11));
     becomes(true, || collections() > 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_nearly_full_board_of_the_last_release_is_still_made_to_collect() {
+    let Some(program) = support::older_build(support::LAST_RELEASE).filter(|_| can_count()) else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut old = Peer::init_by(&program, folder.path().join("old"), "old", SECRET);
+    old.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = json!("10500000B"));
+    let mut new = Peer::init(folder.path().join("new"), "new", SECRET);
+    new.edit(|config| config["cluster"]["state_sync_interval"] = json!("50ms"));
+    old.start_as(&program, &["daemon"]);
+    new.start(&["daemon", "--bootstrap", &old.address()]);
+    new.wait_voters(2);
+    becomes(json!(new.id()), || {
+        old.stop();
+        old.start_as(&program, &["daemon"]);
+        new.consensus()["leader"].take()
+    });
+    new.wait_status(&new.put("video", Vec::from_iter((0..10).map(photo)).concat()), "pinned", 2);
+    new.put("removed", "too young to be given up");
+    let before = bytes_read(&old);
+    assert_reads_no_photo(std::slice::from_ref(&new), || {
+        new.does(&["rm", "removed"]);
+        becomes(true, || bytes_read(&old) - before > 10 * PHOTO);
+    });
 }
 
 #[test]
