@@ -30,8 +30,6 @@ struct FileScrub {
     /// Where the records end that the account covers.
     end: u64,
     intact: u64,
-    /// The file has room for live records only, so they need not be looked up, which would take a seek each.
-    is_all_live: bool,
 }
 
 impl FileScrub {
@@ -47,8 +45,7 @@ impl FileScrub {
         let size = segment.as_ref().map_or(Ok(0), |segment| segment.size())?;
         segment.iter().for_each(|segment| segment.evict_before(size));
         let end = if number == mark.0 { mark.1.min(size) } else { size };
-        let is_all_live = end == START + account.bytes;
-        Ok(Some(FileScrub { number, account, segment, position: START, end, intact: 0, is_all_live }))
+        Ok(Some(FileScrub { number, account, segment, position: START, end, intact: 0 }))
     }
 
     fn step(mut self, shared: &Shared, segment: &Segment) -> Result<FileScrub> {
@@ -59,12 +56,9 @@ impl FileScrub {
         })?;
         segment.evict_before(scan.next);
         self.position = scan.next;
-        self.is_all_live &= scan.skipped == 0 && scan.end == scan.next;
+        // The lookups come after the reading, so that the disk does not seek back for each record.
         for (hash, at) in records {
-            // The first lookup shows that this is not another file under the same name.
-            let is_live = self.is_all_live && self.intact > 0 || shared.find(&hash)? == Some(at);
-            self.is_all_live &= is_live;
-            self.intact += u64::from(is_live);
+            self.intact += u64::from(shared.find(&hash)? == Some(at));
         }
         Ok(self)
     }
