@@ -27,13 +27,17 @@ pub async fn until_overdue(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration)
     or(hopeless, runtime::sleep(SPIN_UP)).await;
 }
 
+pub fn overdue_error(cid: &Cid, limit: Duration) -> Error {
+    Error::timeout(format!(
+        "no board within reach sent the block {cid} within {limit:?}: is a board that holds it switched on?"
+    ))
+}
+
 /// A block, unless it is [overdue](until_overdue).
 pub async fn get_within(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) -> Result<Bytes> {
     let overdue = async {
         until_overdue(blocks, cid, limit).await;
-        Err(Error::timeout(format!(
-            "no board within reach sent the block {cid} within {limit:?}: is a board that holds it switched on?"
-        )))
+        Err(overdue_error(cid, limit))
     };
     or(blocks.get(cid), overdue).await
 }

@@ -1,14 +1,15 @@
 //! The blocks that an answer is made of, from whatever IPFS node this peer has.
 //!
-//! Until the answer begins, each block must come within the limit of the listener, so that what nobody has is an error that says
-//! so. Once it is under way there is more patience: a slow line needs it for all that is fetched ahead.
+//! Until the answer begins, each block must come within the limit of the listener, unless a disk may be spinning up, so that
+//! what nobody has is an error that says so.
+//! Once it is under way there is more patience: a slow line needs it for all that is fetched ahead.
 
 use crate::http::memory::RequestMemory;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::Result;
 use pinfold_cluster::files::Files;
 use pinfold_ipfs::slow_disk;
 use pinfold_ipfs::unixfs::{hash, BlockGetter};
@@ -73,10 +74,7 @@ impl BlockReader {
                 break;
             }
         }
-        Err(Error::timeout(format!(
-            "no board within reach sent the block {cid} within {:?}: is a board that holds it switched on?",
-            self.limit
-        )))
+        Err(slow_disk::overdue_error(cid, self.limit))
     }
 }
 

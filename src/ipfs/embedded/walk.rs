@@ -120,10 +120,13 @@ impl DagWalk {
         self.keys.hash_one((hash, codec))
     }
 
+    fn fingerprint_of(&self, cid: &Cid) -> u64 {
+        self.fingerprint(cid.hash(), may_link(cid).then(|| cid.codec()))
+    }
+
     /// Marks a block as visited without following it. Whether it was new.
     pub(super) fn mark(&mut self, cid: &Cid) -> bool {
-        let codec = may_link(cid).then(|| cid.codec());
-        let fingerprint = self.fingerprint(cid.hash(), codec);
+        let fingerprint = self.fingerprint_of(cid);
         let new = self.visited.insert(fingerprint);
         if let Some(attempt) = self.attempt.as_mut().filter(|_| new) {
             attempt.push(fingerprint);
@@ -133,7 +136,7 @@ impl DagWalk {
 
     /// Whether a block was visited under this CID's codec, and so was followed.
     pub(super) fn is_marked(&self, cid: &Cid) -> bool {
-        self.visited.contains(&self.fingerprint(cid.hash(), may_link(cid).then(|| cid.codec())))
+        self.visited.contains(&self.fingerprint_of(cid))
     }
 
     /// What is visited from here on counts only if [`DagWalk::decide`] says so.
@@ -228,7 +231,7 @@ impl DagWalk {
 
     /// Forgets the oldest leaf once there are too many.
     fn note_leaf(&mut self, cid: &Cid) {
-        let fingerprint = self.fingerprint(cid.hash(), may_link(cid).then(|| cid.codec()));
+        let fingerprint = self.fingerprint_of(cid);
         let Some(recent) = &mut self.recent_leaves else { return };
         // A stored leaf is complete, however the attempt ends.
         if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.last() == Some(&fingerprint)) {

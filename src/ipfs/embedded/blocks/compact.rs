@@ -13,9 +13,9 @@
 
 use super::env::lmdb;
 use super::free_space::WritePurpose;
-use super::recover::{accounts, mark_of};
+use super::recover::{accounts, mark_in};
 use super::segment::{self, BlockLocation};
-use super::writer::{SegmentUsage, WriterOp, MARK};
+use super::writer::{SegmentUsage, WriterOp};
 use super::{is_bad_medium, BlockStore, Hash, Shared};
 use bytes::Bytes;
 use pinfold_base::error::{Context, Kind, Result};
@@ -189,8 +189,7 @@ impl Shared {
         let txn = self.tables.read()?;
         let account = self.tables.segments.get(&txn, &number.to_be_bytes()).map_err(&error)?;
         let expected = account.map(SegmentUsage::from_bytes).transpose()?.unwrap_or_default().blocks;
-        let mark =
-            self.tables.meta.get(&txn, MARK).map_err(&error)?.map(mark_of).transpose()?.unwrap_or_default();
+        let mark = mark_in(self, &txn)?;
         drop(txn);
         let (mut found, mut next) = (0, Some(u64::from(segment::FILE_HEADER)));
         while let Some(from) = next.filter(|_| found < expected) {

@@ -15,6 +15,7 @@ use super::env::lmdb;
 use super::lost::LossRecord;
 use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
 use super::progress::OpeningStep;
+use super::readers::Reader;
 use super::segment::{name_of, BlockLocation, Segment, SegmentScan, FILE_HEADER};
 use super::writer::{segment_of, BlockWriter, SegmentUsage, MARK};
 use super::{rebuild, Hash, Shared};
@@ -54,7 +55,7 @@ impl Inventory {
         let folder = &shared.folder;
         let known: BTreeMap<u32, SegmentUsage> = accounts(shared)?.into_iter().collect();
         let (damaged, deleted) = (shared.lengths(DAMAGED)?, shared.lengths(DELETED)?);
-        let mark = mark_row(shared)?.map_or(Ok((0, 0)), |row| mark_of(&row))?;
+        let mark = mark_in(shared, &shared.tables.read()?)?;
         let mut found = Inventory { mark, highest: mark.0, ..Inventory::default() };
         found.notes.extend(deleted.keys().map(|number| notes::length(DELETED, *number, None)));
         let mut has_removed = false;
@@ -347,6 +348,11 @@ pub(super) fn check_format(format: &[u8], folder: &DirHandle) -> Result<()> {
 fn mark_row(shared: &Shared) -> Result<Option<Vec<u8>>> {
     let txn = shared.tables.read()?;
     Ok(shared.tables.meta.get(&txn, MARK).map_err(lmdb("reading the block index"))?.map(<[u8]>::to_vec))
+}
+
+/// The mark as of a transaction, which the accounts in that transaction match.
+pub(super) fn mark_in(shared: &Shared, txn: &Reader<'_>) -> Result<(u32, u64)> {
+    shared.tables.meta.get(txn, MARK).map_err(lmdb("reading the block index"))?.map_or(Ok((0, 0)), mark_of)
 }
 
 /// Up to which byte of which segment the index covers everything.

@@ -4,9 +4,9 @@
 //! Otherwise the index is searched for the blocks that should be there, and each is verified by itself.
 
 use super::env::lmdb;
-use super::recover::mark_of;
+use super::recover::mark_in;
 use super::segment::{Segment, FILE_HEADER};
-use super::writer::{segment_of, SegmentUsage, MARK};
+use super::writer::{segment_of, SegmentUsage};
 use super::{BlockStore, Shared};
 use crate::embedded::Pace;
 use crate::unixfs::hash::RAW;
@@ -39,8 +39,7 @@ impl FileScrub {
         let next = shared.tables.segments.get_greater_than(&txn, &previous.to_be_bytes()).map_err(&error)?;
         let Some((key, row)) = next else { return Ok(None) };
         let (number, account) = (segment_of(key)?, SegmentUsage::from_bytes(row)?);
-        let mark =
-            shared.tables.meta.get(&txn, MARK).map_err(&error)?.map(mark_of).transpose()?.unwrap_or_default();
+        let mark = mark_in(shared, &txn)?;
         let segment = shared.segment(number).ok();
         let size = segment.as_ref().map_or(Ok(0), |segment| segment.size())?;
         segment.iter().for_each(|segment| segment.evict_before(size));
