@@ -71,7 +71,8 @@ section! {
         /// How often to compare the shared state with this peer's records of its own pins, and to look for expired
         /// pins.
         state_sync_interval: Duration = secs(300);
-        /// How often to compare the pins with the IPFS node, and to retry those that are missing or failed.
+        /// How often to compare the pins with the IPFS node, and to retry those that are missing or failed. The embedded
+        /// node is compared only when its store has been opened.
         pin_recover_interval: Duration = secs(720);
         /// Default minimum number of copies of a pin; -1: a copy on every peer.
         replication_factor_min: i32 = -1, Zero;
@@ -102,7 +103,7 @@ section! {
         /// Peers of an existing cluster, as addresses ending in `/p2p/<peer id>`: a fresh peer joins through one of
         /// them.
         bootstrap: Vec<Multiaddr> = Vec::new(), Optional, List;
-        /// How often to check what the IPFS node has really pinned, and to restore pins that were removed there; "0s":
+        /// How often to check what an IPFS daemon has really pinned, and to restore pins that were removed there; "0s":
         /// at every pin_recover_interval.
         ipfs_sync_interval: Duration = Duration::ZERO, Optional, Zero;
         /// How long a peer may stay silent after its last ping has expired before its content is copied elsewhere, so
@@ -364,7 +365,7 @@ section! {
         http_listen_multiaddress: Vec<Multiaddr> = at(&["/ip4/127.0.0.1/tcp/8080"]);
         /// Host names under which each CID has its own origin, as in `http://CID.ipfs.localhost:8080`.
         subdomain_hosts: Vec<String> = texts(&["localhost"]), List;
-        /// Timeout for fetching a block from another board.
+        /// Timeout for fetching a block from another board. A disk that may be spinning up gets 45 s more.
         retrieval_timeout: Duration = secs(10);
         /// Serve only what this board's own IPFS node holds.
         no_fetch: bool = false, Optional;
@@ -492,7 +493,7 @@ section! {
         pin_timeout: Duration = secs(120);
         /// When to connect the nodes to each other, after startup and after a peer has joined; "0s": never.
         connect_swarms_delay: Duration = secs(1), Zero;
-        /// How often to remove unpinned blocks; "0s": only on request, and when the store is full.
+        /// How often to remove unpinned blocks, if there may be any; "0s": only on request, and when the store is full.
         gc_interval: Duration = Duration::ZERO, Optional, Zero;
         /// How added files become blocks, with the CIDs of the Kubo profile of that name. Set it alike on all boards.
         import_profile: ImportProfile = ImportProfile::V0, Optional;

@@ -4,7 +4,8 @@
 //! `ipfs_sync_interval` the records are compared with IPFS, and what others have changed there is put right; every
 //! `pin_recover_interval` whatever is not as it should be is tried again, too. The signal is the IPFS node itself: when it was away, was restarted, or is
 //! another one now, everything is compared and tried again at once, for a node that was wiped holds nothing of what it
-//! held, and whatever failed while it was away need not wait for its back-off.
+//! held, and whatever failed while it was away need not wait for its back-off. The embedded node is asked for its pins only
+//! on that signal.
 //!
 //! The keeper must never ask in circles: two comparisons have a distance, and one that fails is tried again with a
 //! growing one.
