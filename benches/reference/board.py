@@ -94,6 +94,9 @@ class Board:
             raise Failed(f"the peer has ended: {self.log.read_text()[-300:]}")
         return self.process.pid
 
+    def has_logged(self, text: str) -> bool:
+        return text.encode() in self.log.read_bytes()
+
     def wait(self, condition: Callable[[], object], pause: float = 0.02) -> None:
         fleet.wait("the board", lambda: self.pid() and condition(), math.inf, pause)
 
@@ -141,6 +144,18 @@ class Board:
 
     def wait_until_pinned(self, cid: str) -> None:
         self.wait(lambda: any(peer["status"] == "pinned" for peer in self.get(f"/pins/{cid}")["peer_map"].values()), 0.2)
+
+    def collect(self) -> None:
+        for peer in json.loads(self.ask("POST /ipfs/gc"))["peer_map"].values():
+            for result in (peer, *peer["keys"]):
+                if result.get("error"):
+                    raise Failed(result["error"])
+
+    def scrub(self) -> None:
+        self.ask("POST /scrub")
+        self.wait(lambda: (status := self.get("/scrub")[0])["finished"] and not status["running"], 0.2)
+        if (status := self.get("/scrub")[0])["damaged"] or status["unrepaired"]:
+            raise Failed(f"the scrub has found damage: {status}")
 
     def read(self, file: File) -> bool:
         if self.ask(f"GET /files/{file.path}") != b"".join(file.pieces()):

@@ -25,6 +25,7 @@ class Cost:
     written: int = 0
     seeks: int = 0
     index_seeks: int = 0
+    content_seeks: int = 0
     # With tiny blocks at their real size.
     charged_read: int = 0
     charged_seeks: int = 0
@@ -64,13 +65,14 @@ def contains(extents: Extents, sector: int) -> bool:
     return after > 0 and sector <= extents[after - 1][1]
 
 
-def add_requests(cost: Cost, requests: Iterable[tuple[bool, int, int]], index: Extents, tiny: Extents) -> None:
+def add_requests(cost: Cost, requests: Iterable[tuple[bool, int, int]], index: Extents, content: Extents, tiny: Extents) -> None:
     """A request is whether it writes, its first sector and its length. Reads within `tiny` are left to `TinyReads` to charge."""
     head = -1
     for is_write, sector, sectors in requests:
         is_seek, head = sector != head, sector + sectors
         cost.seeks += is_seek
         cost.index_seeks += is_seek and contains(index, sector)
+        cost.content_seeks += is_seek and contains(content, sector)
         if is_write:
             cost.written += sectors * SECTOR
             cost.charged_seeks += is_seek

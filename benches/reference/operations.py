@@ -1,6 +1,5 @@
 """What is measured. Each operation sets its board up, calls `Trial.begin`, and notes one or more rows."""
 import functools
-import json
 import math
 import os
 import time
@@ -15,6 +14,12 @@ from .trial import Trial
 BLOCKS_OF_ONE_FILE = 3_000_000
 # More than the board can cache, or reading it back would not reach the disk.
 UPLOADED_ALBUMS = 3
+LARGE_FILE = File("new.mp4", UPLOADED_ALBUMS * content.ALBUM)
+# 67 fill a block file.
+PHOTOS_TO_THIN_OUT = {"toy": 64, "tenth": 256, "full": 1024}
+MIGRATION_BEGINS, MIGRATION_ENDS = "migrating the block index", "the block index has been migrated"
+MIGRATION_EXTRA_SECONDS = 3600
+LAST_MIGRATION_STAGE = "scrubbed"
 SHORT_INTERVALS = {
     "CLUSTER_STATESYNCINTERVAL": "1s",
     "CLUSTER_PINRECOVERINTERVAL": "10s",
@@ -38,6 +43,20 @@ def share_read(trial: Trial) -> Callable[[Cost], str]:
 
 def rate(size: int, cost: Cost) -> str:
     return f"{size / 1e6 / cost.modelled_seconds:.0f} MB/s modelled" if cost.modelled_seconds else "no disk access"
+
+
+def seeks_by_target(cost: Cost) -> str:
+    own = cost.content_seeks + cost.index_seeks
+    return f"seeks: {own} in the store's files, {cost.seeks - own} the file system's own"
+
+
+def write_and_reboot(trial: Trial, files: list[File]) -> None:
+    board = trial.start_and_wait()
+    for file in files:
+        board.write(file)
+    board.wait_until_quiet()
+    board.stop()
+    trial.power_cycle()
 
 
 def begin_cold(trial: Trial) -> Board:
@@ -85,11 +104,10 @@ def add(trial: Trial, files: list[File]) -> None:
 
 
 def write_to_drive(trial: Trial) -> None:
-    video = File("new.mp4", UPLOADED_ALBUMS * content.ALBUM)
     board = begin_cold(trial)
-    board.write(video)
-    board.wait_until_pinned(board.cid(video.path))
-    trial.note_when_quiet(lambda cost: f"{read_back(cost)}; {rate(video.size, cost)}")
+    board.write(LARGE_FILE)
+    board.wait_until_pinned(board.cid(LARGE_FILE.path))
+    trial.note_when_quiet(lambda cost: f"{read_back(cost)}; {rate(LARGE_FILE.size, cost)}")
 
 
 def delete_photo(trial: Trial) -> None:
@@ -161,30 +179,93 @@ def stay_nearly_full(trial: Trial) -> None:
 
 
 def collect(trial: Trial) -> None:
-    for peer in json.loads(begin_cold(trial).ask("POST /ipfs/gc"))["peer_map"].values():
-        for result in (peer, *peer["keys"]):
-            if result.get("error"):
-                raise Failed(result["error"])
+    begin_cold(trial).collect()
     trial.flush()
     trial.note("", share_read(trial))
 
 
+def free_space(trial: Trial, file_system: str, one_in: int) -> None:
+    photos = [File(f"IMG_{number:04}.jpg", content.PHOTO) for number in range(PHOTOS_TO_THIN_OUT[trial.store.size])]
+    deleted = photos[one_in // 2 :: one_in]
+    trial.replace_disk(file_system)
+    write_and_reboot(trial, photos)
+    board = trial.start_and_wait()
+    trial.settle()
+    before = system.free_bytes(board.disk, file_system)
+    trial.begin()
+    pins = [board.cid(photo.path) for photo in deleted]
+    for photo in deleted:
+        board.ask(f"DELETE /files/{photo.path}")
+    board.ask("POST /removed/empty")
+    board.wait(lambda: not any(map(board.has_pin, pins)), 0.2)
+    # The node drops its pins after the cluster.
+    board.wait_until_quiet()
+    board.collect()
+    ended = board.wait_until_quiet()
+    freed, size = system.free_bytes(board.disk, file_system) - before, len(deleted) * content.PHOTO
+    remark = f"frees {freed / 1e6:.1f} of {size / 1e6:.0f} MB, {freed / size:.0%}"
+    trial.note("", lambda cost: f"{remark}; writes {cost.written / size:.2f} bytes for each deleted one", ended)
+    for photo in photos:
+        if photo not in deleted:
+            board.read(photo)
+
+
+def share_and_rate(trial: Trial) -> Callable[[Cost], str]:
+    return lambda cost: f"{share_read(trial)(cost)}; {rate(trial.store.real_bytes, cost)}"
+
+
 def scrub(trial: Trial) -> None:
-    board = begin_cold(trial)
-    board.ask("POST /scrub")
-    board.wait(lambda: (status := board.get("/scrub")[0])["finished"] and not status["running"], 0.2)
-    trial.note("", lambda cost: f"{share_read(trial)(cost)}; {rate(trial.store.real_bytes, cost)}")
+    begin_cold(trial).scrub()
+    trial.note("", share_and_rate(trial))
+
+
+def migrate(trial: Trial) -> None:
+    trial.begin(MIGRATION_EXTRA_SECONDS)
+    board = trial.board
+
+    def start_and_read() -> None:
+        trial.start()
+        if trial.store.ordinary:
+            board.wait(lambda: board.read(trial.store.ordinary[-2]))
+        else:
+            board.wait_for_store()
+
+    start_and_read()
+    trial.note("first file")
+    ended = board.wait_until_quiet()
+    if not board.has_logged(MIGRATION_BEGINS):
+        trial.note("quiet", lambda _: "nothing to migrate", ended)
+        return
+    board.wait(lambda: board.has_logged(MIGRATION_ENDS), 0.2)
+    trial.note_when_quiet(stage="migrated")
+    board.stop()
+    trial.group.drop_cache()
+    start_and_read()
+    trial.note("first file after a restart")
+    board.wait_for_store()
+    board.scrub()
+    trial.note_when_quiet(stage=LAST_MIGRATION_STAGE)
+    board.stop()
 
 
 def read_small_file(trial: Trial) -> None:
-    begin_cold(trial).read(trial.store.ordinary[-2])
-    trial.note()
+    begin_cold(trial).read(trial.store.from_middle_album("note.txt"))
+    trial.note("", seeks_by_target)
+
+
+def read_cold(trial: Trial, file: File) -> None:
+    begin_cold(trial).read(file)
+    trial.note("", lambda cost: f"{rate(file.size, cost)}; {seeks_by_target(cost)}")
+
+
+def read_video(trial: Trial) -> None:
+    read_cold(trial, trial.store.from_middle_album("video.mp4"))
 
 
 def read_large_file(trial: Trial) -> None:
-    video = trial.store.ordinary[-1]
-    begin_cold(trial).read(video)
-    trial.note("", functools.partial(rate, video.size))
+    # The second file keeps the first out of the block file that is still being written.
+    write_and_reboot(trial, [LARGE_FILE, LARGE_FILE._replace(path="newer.mp4")])
+    read_cold(trial, LARGE_FILE)
 
 
 def add_many_files(trial: Trial) -> None:
@@ -196,6 +277,7 @@ def add_many_blocks(trial: Trial) -> None:
 
 
 ON_FILLED_STORE: dict[str, Callable[[Trial], None]] = {
+    "migrate": migrate,
     "start": start,
     "power-cut": start_after_power_cut,
     "power-cut-no-boot-id": functools.partial(start_after_power_cut, hides_proc=True),
@@ -209,10 +291,18 @@ ON_FILLED_STORE: dict[str, Callable[[Trial], None]] = {
     "collect": collect,
     "scrub": scrub,
     "read-small": read_small_file,
+    "read-video": read_video,
     "read-large": read_large_file,
 }
 ON_EMPTY_STORE: dict[str, Callable[[Trial], None]] = {
+    "migrate": migrate,
     "write": write_to_drive,
+    "read-large": read_large_file,
     "add-files": add_many_files,
     "add-blocks": add_many_blocks,
+    **{
+        f"free-{share}-{file_system}": functools.partial(free_space, file_system=file_system, one_in=one_in)
+        for share, one_in in (("few", 32), ("half", 2))
+        for file_system in stores.FILE_SYSTEMS
+    },
 }

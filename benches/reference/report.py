@@ -34,10 +34,12 @@ def label(operation: str, row: Row) -> str:
     return f"{operation}: {row.stage}" if row.stage else operation
 
 
-def print_row(store: str, operation: str, program: str, row: Row) -> None:
-    bound = "≥ " if row.problem else ""
-    cells = [f"{bound}{value:,.{decimals}f}" for value, decimals in zip(figures(row), FIGURES.values(), strict=True)]
-    print_cells(store, label(operation, row), program, *cells, row.problem or (row.describe(row.cost) if row.describe else ""))
+def print_rows(store: str, operation: str, program: str, rows: list[Row]) -> None:
+    for row in rows:
+        bound = "≥ " if row.problem else ""
+        cells = [f"{bound}{value:,.{decimals}f}" for value, decimals in zip(figures(row), FIGURES.values(), strict=True)]
+        remark = row.problem or (row.describe(row.cost) if row.describe else "")
+        print_cells(store, label(operation, row), program, *cells, remark)
 
 
 def ratio(old: float, new: float) -> str:
@@ -46,9 +48,9 @@ def ratio(old: float, new: float) -> str:
     return f"{old / new:,.2f}x"
 
 
-def print_ratios(store: str, operation: str, old_rows: list[Row], new_rows: list[Row]) -> None:
+def print_ratios(store: str, operation: str, title: str, old_rows: list[Row], new_rows: list[Row]) -> None:
     for old, new in zip(old_rows, new_rows, strict=False):
         if old.seconds and not new.problem:
             bound = "≥ " if old.problem else ""
             cells = [bound + cell for cell in map(ratio, figures(old), figures(new))]
-            print_cells(store, label(operation, new), "old / new", *cells, "")
+            print_cells(store, label(operation, new), title, *cells, "")

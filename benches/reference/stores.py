@@ -27,6 +27,12 @@ FILES = 500_000
 ALBUMS = {"photos": 100, "tiny": 10}
 # Uploads at the same time share their commits.
 CLIENTS = 16
+# With the options of mkfs.
+FILE_SYSTEMS = {
+    "ext4": ["-b", "4096", "-i", "262144", "-E", "lazy_itable_init=0,lazy_journal_init=0"],
+    "xfs": ["-s", "size=4096"],
+    "btrfs": [],
+}
 
 
 @dataclass(frozen=True)
@@ -58,15 +64,33 @@ class Store:
     def photo(self) -> File:
         return next(file for file in self.library[len(self.library) // 2 :] if file.path.endswith(".jpg"))
 
+    def from_middle_album(self, name: str) -> File:
+        """The last album's blocks may still be indexed in memory, which would flatter a read."""
+        return next(file for file in self.ordinary[len(self.ordinary) // 2 :] if file.path.endswith(name))
+
     @property
     def real_bytes(self) -> int:
         """The size of the content if all blocks had the default size."""
         return sum(file.size * content.BLOCK // file.block for file in self.tiny + self.ordinary)
 
 
-def mounted_disk(folder: Path) -> contextlib.AbstractContextManager[Path]:
+def make_disk(folder: Path, kind: str = "ext4") -> None:
+    """Leaves nothing in the folder but an empty disk."""
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    run("truncate", "--size=32G", folder / "disk.img")
+    run(f"mkfs.{kind}", *FILE_SYSTEMS[kind], folder / "disk.img")
+    record_tiny_files(folder, [])
+
+
+def record_tiny_files(folder: Path, files: list[Path]) -> None:
+    places = {"inodes": [path.stat().st_ino for path in files], "extents": system.extents(files)}
+    (folder / "tiny.json").write_text(json.dumps(places))
+
+
+def mounted_disk(folder: Path, kind: str = "ext4") -> contextlib.AbstractContextManager[Path]:
     # Prefetching would add the kernel's background reads to those of a start.
-    return system.mounted_image("ext4", folder / "disk.img", "noatime,no_prefetch_block_bitmaps")
+    return system.mounted_image(kind, folder / "disk.img", "noatime,no_prefetch_block_bitmaps" if kind == "ext4" else "noatime")
 
 
 def fill(board: Board, files: list[File], layout: str) -> None:
@@ -106,14 +130,12 @@ def fill_with_tiny_blocks(target: Board, store: Store) -> list[Path]:
 
 
 def prepare(store: Store, program: Path, folder: Path) -> None:
-    folder.mkdir()
-    run("mkfs.ext4", "-b", "4096", "-i", "262144", "-E", "lazy_itable_init=0,lazy_journal_init=0", folder / "disk.img", "32G")
+    make_disk(folder)
     with mounted_disk(folder) as disk, contextlib.closing(Board(program, folder / "card", disk)) as board:
         tiny = fill_with_tiny_blocks(board, store) if store.tiny else []
         fill(board, store.ordinary, store.layout)
         run("sync", "-f", disk)
-        places = {"inodes": [path.stat().st_ino for path in tiny], "extents": system.extents(tiny)}
-        (folder / "tiny.json").write_text(json.dumps(places))
+        record_tiny_files(folder, tiny)
 
 
 @contextlib.contextmanager
@@ -142,12 +164,25 @@ def prepared(store: Store, program: Path, stores: Path) -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def copy_of(folder: Path) -> Iterator[Path]:
-    copy = folder.with_name("copy")
+def scratch_beside(folder: Path) -> Iterator[Path]:
+    scratch = folder.with_name("copy")
     # A run that was killed leaves one.
-    shutil.rmtree(copy, ignore_errors=True)
+    shutil.rmtree(scratch, ignore_errors=True)
     try:
+        yield scratch
+    finally:
+        shutil.rmtree(scratch, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def copy_of(folder: Path) -> Iterator[Path]:
+    with scratch_beside(folder) as copy:
         run("cp", "-a", "--reflink=always", folder, copy)
         yield copy
-    finally:
-        shutil.rmtree(copy, ignore_errors=True)
+
+
+def keep(copy: Path, target: Path) -> None:
+    with mounted_disk(copy) as disk:
+        # Deleted files would otherwise go on taking room in the image.
+        run("fstrim", disk)
+    copy.rename(target)

@@ -39,8 +39,21 @@ def mounted_image(kind: str, image: Path, options: str) -> Iterator[Path]:
 
 
 def device_of(folder: Path) -> tuple[int, int]:
-    device = folder.stat().st_dev
+    # The `st_dev` of btrfs names no disk.
+    source = Path(run("findmnt", "--noheadings", "--output=SOURCE", "--target", folder))
+    device = source.stat().st_rdev if source.is_block_device() else folder.stat().st_dev
     return os.major(device), os.minor(device)
+
+
+def free_bytes(folder: Path, kind: str) -> int:
+    """The file system's own count, after the work that it would otherwise put off for minutes."""
+    run("sync", "-f", folder)
+    if kind == "xfs":
+        run("xfs_spaceman", "-c", "prealloc -s -m 0", folder)
+    elif kind == "btrfs":
+        run("btrfs", "filesystem", "sync", folder)
+    counts = os.statvfs(folder)
+    return counts.f_bfree * counts.f_frsize
 
 
 def sectors_moved(folder: Path) -> int:

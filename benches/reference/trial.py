@@ -57,6 +57,7 @@ class Trial:
         self.rows: list[Row] = []
         self.began: float | None = None
         self.peak = 0.0
+        self.file_system = "ext4"
 
     def power_cycle(self) -> None:
         """Kills the peer, if it runs, and mounts the disk afresh."""
@@ -65,9 +66,15 @@ class Trial:
         self.group.limit_memory(self.limits.memory)
         # The card stays mounted, so its pages would stay cached.
         self.powered.callback(self.group.drop_cache)
-        disk = self.powered.enter_context(stores.mounted_disk(self.folder))
+        disk = self.powered.enter_context(stores.mounted_disk(self.folder, self.file_system))
         self.trace = Trace(self.powered, disk, self.tiny["inodes"])
         self.board = self.powered.enter_context(contextlib.closing(Board(self.program, self.folder / "card", disk)))
+
+    def replace_disk(self, file_system: str) -> None:
+        self.powered.close()
+        self.file_system = file_system
+        stores.make_disk(self.folder, file_system)
+        self.power_cycle()
 
     def start(self, settings: dict[str, str] | None = None, hides_proc: bool = False) -> None:
         self.board.start(settings, [self.trace.pids, *(folder / "cgroup.procs" for folder in self.group.folders)], hides_proc)
@@ -116,10 +123,10 @@ class Trial:
         self.rows.append(Row(stage, seconds, self.peak, cost, len(self.trace.requests), describe, problem))
         return self.rows[-1]
 
-    def note_when_quiet(self, describe: Callable[[Cost], str] | None = None) -> None:
+    def note_when_quiet(self, describe: Callable[[Cost], str] | None = None, stage: str = "") -> None:
         ended = self.board.wait_until_quiet()
         self.flush()
-        self.note("", describe, ended)
+        self.note(stage, describe, ended)
 
     def note_failure(self, error: Exception) -> None:
         ended = time.monotonic()
@@ -133,7 +140,7 @@ class Trial:
         row = self.note(ended=ended)
         row.problem = "; ".join(filter(None, (problem if self.began else f"before the operation: {problem}", row.problem)))
 
-    def measure(self, operation: Callable[["Trial"], None]) -> list[Row]:
+    def measure(self, operation: Callable[["Trial"], None], content_files: str = "*.blocks") -> list[Row]:
         signal.signal(signal.SIGALRM, out_of_time)
         with self.powered:
             self.power_cycle()
@@ -146,9 +153,11 @@ class Trial:
             except (OutOfTime, Failed, OSError, http.client.HTTPException) as error:
                 self.note_failure(error)
             self.board.close()
-            # Only now, because looking at the files reads the disk.
-            index = system.extents([path for path in self.board.blocks.rglob("*") if path.suffix != ".blocks" and path.is_file()])
+            # Only now, because looking at the files reads the disk. The extents of btrfs are not places on the disk.
+            files = [path for path in self.board.blocks.rglob("*") if path.is_file() and self.file_system != "btrfs"]
+            index = system.extents([path for path in files if not path.match(content_files)])
+            content = system.extents([path for path in files if path.match(content_files)])
         tiny = [(first, last) for first, last in self.tiny["extents"]]
         for row in self.rows:
-            model.add_requests(row.cost, self.trace.requests[: row.requests], index, tiny)
+            model.add_requests(row.cost, self.trace.requests[: row.requests], index, content, tiny)
         return self.rows
