@@ -37,8 +37,6 @@ const ASK: Duration = Duration::from_secs(5);
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Damage often comes in bursts, which are saved together.
 const GATHER_DAMAGE: Duration = Duration::from_secs(1);
-/// The pause before a requested pass that failed is continued.
-const RETRY: Duration = Duration::from_secs(30);
 /// How long the end of a pass waits for repairs, so that its result is final where other boards have the blocks.
 const REPAIR_PATIENCE: Duration = Duration::from_secs(10);
 const REPAIR_POLL: Duration = Duration::from_millis(200);
@@ -291,10 +289,10 @@ impl PlacementService {
             let ledger = &scrubber.state.lock().ledger;
             ledger.finished.is_none() && ledger.pass.done == 0
         };
-        let due = at_start.due(total);
-        if let Some(node) = self.local.ipfs.embedded().filter(|_| is_first_ever && due > Some(0)) {
+        let due = scrubber.state.lock().ledger.pass.begin_slice(total);
+        if is_first_ever && due > Some(0) {
             // Earlier releases dropped damaged blocks without a record. Those should not wait for the end of the pass.
-            node.find_incomplete(pace).await?;
+            self.walk_pins().await?;
         }
         loop {
             let pass = scrubber.pass();
@@ -355,6 +353,23 @@ impl PlacementService {
         Ok(Some((key, 1)))
     }
 
+    /// Looks for blocks that the embedded node's pins lack.
+    async fn walk_pins(&self) -> Result<()> {
+        let Some(node) = self.local.ipfs.embedded() else { return Ok(()) };
+        let scrubber = &self.scrubber;
+        let Some(pace) = scrubber.state.lock().ledger.pass.begin_walk() else {
+            log::warn!(
+                "the scrub skips its search for missing blocks, because restarts keep interrupting it: run `pinfold \
+                 recover` when the board can stay on"
+            );
+            return Ok(());
+        };
+        scrubber.save().await;
+        let walked = node.find_incomplete(pace).await;
+        scrubber.state.lock().ledger.pass.end_walk();
+        walked.map(drop)
+    }
+
     /// Has the leader check that a pin covers every file; whether it will. Without a majority, blocks are still scrubbed.
     async fn ask_for_claim_check(&self) -> bool {
         let tree = self.local.tree();
@@ -373,9 +388,7 @@ impl PlacementService {
         let scrubber = &self.scrubber;
         let node = self.local.ipfs.embedded();
         let is_checking = self.ask_for_claim_check().await;
-        if let Some(node) = &node {
-            node.find_incomplete(pace).await?;
-        }
+        self.walk_pins().await?;
         let deadline = Instant::now() + REPAIR_PATIENCE;
         while Instant::now() < deadline {
             let lost_blocks = node.as_ref().map_or(0, |node| node.lost_blocks());
@@ -415,9 +428,7 @@ impl Worker for ScrubWorker {
             // The disk may just have been replaced, and the alert should end with it.
             let _ = self.0.identify_node().await;
         }
-        let pause = if last.is_some_and(|last| last.failed) { RETRY } else { Duration::ZERO };
-        let pass = scrubber.pass();
-        let wait = if pass.must_end() { pause } else { pass.until_checkpoint() };
+        let wait = scrubber.pass().pause(last.is_some_and(|last| last.failed));
         smol::future::or(scrubber.requested.wait(), runtime::sleep(wait)).await;
     }
 

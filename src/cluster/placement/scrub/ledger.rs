@@ -3,6 +3,7 @@
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::embedded::Pace;
 use pinfold_tracker::DamageCounts;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -15,6 +16,10 @@ const PERIOD: Duration = Duration::from_secs(28 * 24 * 3_600);
 const SLICE: Duration = Duration::from_secs(24 * 3_600);
 /// The running time is saved this often, so that it adds up on a board that loses power every day.
 const CHECKPOINT: Duration = Duration::from_secs(3_600);
+/// The pause after a failure, if the pass has to end.
+const RETRY: Duration = Duration::from_secs(30);
+/// A pass in the background begins its walk of the pins at most this often.
+const WALK_ATTEMPTS: u8 = 3;
 /// A disk is judged by this many passes, including the current one.
 const JUDGED_PASSES: usize = 6;
 /// It is failing if so many of them found damage, …
@@ -35,6 +40,12 @@ pub(super) struct ScrubPass {
     pub(super) slices: u64,
     /// Whether somebody asked for it, so that it runs at full speed.
     pub(super) requested: bool,
+    /// The most keys that the store had at the start of a slice.
+    #[serde(default)]
+    pub(super) most_keys: u64,
+    /// Walks of the pins that have begun since one ended.
+    #[serde(default)]
+    pub(super) walks: u8,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,8 +107,15 @@ impl ScrubLedger {
 }
 
 impl ScrubPass {
-    pub(super) fn until_checkpoint(&self) -> Duration {
-        Duration::from_secs(CHECKPOINT.as_secs() - self.seconds % CHECKPOINT.as_secs())
+    /// How long the worker waits. An interrupted slice continues at once, while the disk still spins.
+    pub(super) fn pause(&self, has_failed: bool) -> Duration {
+        if self.has_work() && !has_failed {
+            Duration::ZERO
+        } else if self.must_end() {
+            RETRY
+        } else {
+            Duration::from_secs(CHECKPOINT.as_secs() - self.seconds % CHECKPOINT.as_secs())
+        }
     }
 
     /// How many slices should be done by now.
@@ -110,35 +128,149 @@ impl ScrubPass {
     }
 
     /// Whether all the rest is due now.
-    pub(super) fn must_end(&self) -> bool {
+    fn must_end(&self) -> bool {
         self.requested || self.seconds >= PERIOD.as_secs()
     }
 
     /// How many of `total` keys should be verified by now; `None` when the pass has to end.
-    pub(super) fn due(&self, total: u64) -> Option<u64> {
-        (!self.must_end()).then(|| total.saturating_mul(self.seconds) / PERIOD.as_secs())
+    pub(super) fn begin_slice(&mut self, total: u64) -> Option<u64> {
+        // `done` includes keys that were deleted since. Against a smaller total, the rest would pile up in the last slice.
+        self.most_keys = self.most_keys.max(total);
+        (!self.must_end()).then(|| self.most_keys.saturating_mul(self.seconds) / PERIOD.as_secs())
+    }
+
+    /// The pace for a walk of the pins; `None` to skip it.
+    ///
+    /// A walk takes hours and has no position to resume from. On a board that is switched off every night a gentle one
+    /// might never end, and no block would be verified again.
+    pub(super) fn begin_walk(&mut self) -> Option<Pace> {
+        if self.requested {
+            return Some(Pace::Full);
+        }
+        if self.walks >= WALK_ATTEMPTS {
+            self.end_walk();
+            return None;
+        }
+        self.walks += 1;
+        Some(if self.walks == 1 { Pace::Gentle } else { Pace::Full })
+    }
+
+    pub(super) fn end_walk(&mut self) {
+        self.walks = 0;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::ops::Range;
+
+    const HOUR: u64 = 3_600;
+    const DAY: u64 = 24 * HOUR;
+    /// 8 TB in steps of 240 MB, each of which takes 3 s at 80 % of 100 MB/s.
+    const STEPS: u64 = 33_334;
+    const STEP_SECONDS: u64 = 3;
+    const STEP_BLOCKS: u64 = 915;
+    /// A seek for each of a million files.
+    const WALK_SECONDS: u64 = 3 * HOUR;
+
+    /// Follows a pass's decisions as the worker does, with a modelled disk.
+    #[derive(Default)]
+    struct Board {
+        pass: ScrubPass,
+        /// Running time between restarts.
+        uptime: u64,
+        deleted: u64,
+        windows: Vec<Range<u64>>,
+        has_walked: bool,
+        has_finished: bool,
+    }
+
+    impl Board {
+        fn restarting_every(uptime: u64) -> Board {
+            Board { uptime, ..Board::default() }
+        }
+
+        /// `None` if a restart interrupts the work.
+        fn use_disk(&mut self, seconds: u64, pace: Pace) -> Option<()> {
+            let began = self.pass.seconds;
+            let wanted = if pace == Pace::Gentle { 5 * seconds } else { seconds };
+            self.pass.seconds += wanted.min(self.uptime - began % self.uptime);
+            match self.windows.last_mut() {
+                Some(window) if window.end == began => window.end = self.pass.seconds,
+                _ => self.windows.push(began..self.pass.seconds),
+            }
+            (self.pass.seconds / self.uptime == began / self.uptime).then_some(())
+        }
+
+        fn slice(&mut self) -> Option<()> {
+            let slices = self.pass.slices_due();
+            let due = self.pass.begin_slice(STEPS * STEP_BLOCKS - self.deleted);
+            while self.pass.done < due.unwrap_or(STEPS * STEP_BLOCKS) {
+                self.use_disk(STEP_SECONDS, Pace::Gentle)?;
+                self.pass.done += STEP_BLOCKS;
+            }
+            if due.is_none() {
+                if let Some(pace) = self.pass.begin_walk() {
+                    self.use_disk(WALK_SECONDS, pace)?;
+                    self.has_walked = true;
+                }
+                self.has_finished = true;
+            }
+            self.pass.slices = slices;
+            Some(())
+        }
+
+        fn run_until(&mut self, seconds: u64) {
+            while !self.has_finished && self.pass.seconds < seconds {
+                self.pass.seconds += self.pass.pause(false).as_secs();
+                if self.pass.has_work() && self.slice().is_none() {
+                    self.pass = serde_json::from_value(serde_json::to_value(&self.pass).unwrap()).unwrap();
+                }
+            }
+        }
+
+        fn assert_finishes_in_daily_windows(&mut self) {
+            self.run_until(30 * DAY);
+            assert!(self.has_finished && self.pass.seconds < 30 * DAY, "{:?}", self.pass);
+            let starts: Vec<u64> = self.windows.iter().map(|window| window.start).collect();
+            assert_eq!(starts, (1..=28).map(|day| day * DAY).collect::<Vec<_>>());
+            let hours: Vec<u64> =
+                self.windows.iter().map(|window| (window.end - window.start) / HOUR).collect();
+            assert!(hours[..27].iter().all(|hours| *hours < 7) && hours[27] < 24, "{hours:?}");
+        }
+    }
 
     #[test]
-    fn a_pass_works_once_a_day_and_ends_within_thirty_days() {
-        let total = 1_000_000;
-        let mut pass = ScrubPass { seconds: 17, ..ScrubPass::default() };
-        loop {
-            pass.seconds += pass.until_checkpoint().as_secs();
-            if !pass.has_work() {
-                continue;
-            }
-            let Some(due) = pass.due(total) else { break };
-            assert!((35_700..35_720).contains(&(due - pass.done)), "{pass:?}");
-            (pass.done, pass.slices) = (due, pass.slices_due());
+    fn eight_terabytes_take_a_month_of_daily_windows_however_often_the_board_restarts() {
+        for uptime in [u64::MAX, DAY + 100, 8 * HOUR + 100, HOUR + 100] {
+            let mut board = Board::restarting_every(uptime);
+            board.assert_finishes_in_daily_windows();
+            assert_eq!(board.has_walked, uptime > WALK_SECONDS, "{uptime}");
         }
-        assert!(pass.seconds < 30 * 24 * 3_600 && total - pass.done < 35_720, "{pass:?}");
-        assert_eq!(ScrubPass { requested: true, ..ScrubPass::default() }.due(total), None);
+    }
+
+    #[test]
+    fn deleting_verified_blocks_does_not_delay_the_others() {
+        let mut board = Board::restarting_every(u64::MAX);
+        board.run_until(14 * DAY);
+        board.deleted = board.pass.done;
+        board.assert_finishes_in_daily_windows();
+    }
+
+    #[test]
+    fn a_requested_pass_skips_nothing() {
+        let mut pass = ScrubPass { requested: true, ..ScrubPass::default() };
+        assert_eq!(pass.begin_slice(1_000), None);
+        assert!((0..=WALK_ATTEMPTS).all(|_| pass.begin_walk() == Some(Pace::Full)));
+        assert_eq!(pass.pause(true), RETRY);
+    }
+
+    #[test]
+    fn a_slice_of_an_earlier_release_continues_at_once_unless_it_fails() {
+        let saved = r#"{"after":[0,0,0,7],"done":9,"seconds":86500,"requested":false}"#;
+        let pass: ScrubPass = serde_json::from_str(saved).unwrap();
+        assert_eq!([pass.pause(false).as_secs(), pass.pause(true).as_secs()], [0, HOUR - 100]);
     }
 
     #[test]
