@@ -160,6 +160,7 @@ mod pins {
 mod public {
     mod announcing;
     mod archives;
+    mod catalogue;
     mod codecs;
     mod faults;
     mod internet;

@@ -11,7 +11,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicScope, FOLLOW_KEY};
 use pinfold_base::worker::{Round, Worker};
-use pinfold_ipfs::public::{PublicNode, PublicRoot};
+use pinfold_ipfs::public::{PublicNode, PublicRoot, ReviewProgress};
 use pinfold_ipfs::PinTask;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{EntryId, Lookup as _, Viewer, ROOT};
@@ -61,7 +61,7 @@ pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<Public
         }
     };
     let policy = keeper.service.network.policy();
-    let reviewer = Reviewer { keeper: keeper.clone(), policy, took: Duration::ZERO };
+    let reviewer = Reviewer { keeper: keeper.clone(), policy, took: Duration::ZERO, is_unfinished: false };
     smol::future::or(listen, keeper.service.local.workers.enlist(reviewer)).await;
 }
 
@@ -71,6 +71,7 @@ struct Reviewer {
     policy: PublishingPolicy,
     /// How long it read the pins.
     took: Duration,
+    is_unfinished: bool,
 }
 
 #[async_trait]
@@ -80,7 +81,7 @@ impl Worker for Reviewer {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        let Some(last) = last else { return };
+        let Some(last) = last.filter(|_| !self.is_unfinished) else { return };
         let keeper = &self.keeper;
         let rest = if last.failed { REST.2 } else { (self.took * REST.0).clamp(REST.1, REST.2) };
         smol::future::or(keeper.urgent.wait(), runtime::sleep(rest)).await;
@@ -101,6 +102,7 @@ impl Worker for Reviewer {
         let policy = self.policy.clone();
         let reviewed = runtime::unblock(move || keeper.review(&policy)).await;
         self.took = began.elapsed();
+        self.is_unfinished = reviewed == Ok(ReviewProgress::Unfinished);
         reviewed.and(built).and(decided).inspect_err(|error| {
             log::warn!(target: "public", "not all public content can be served yet: {error}");
         })
@@ -199,7 +201,7 @@ impl CatalogueUpdater {
         Ok(())
     }
 
-    fn review(&self, policy: &PublishingPolicy) -> Result<()> {
+    fn review(&self, policy: &PublishingPolicy) -> Result<ReviewProgress> {
         let pins = PinReader::new(self.service.local.state.clone());
         let tree = self.service.local.tree();
         let alarms = *self.alarms.lock();
@@ -215,19 +217,15 @@ impl CatalogueUpdater {
             let now = self.alarms.lock();
             self.public_node.expose_everything(everything && *now == alarms);
         }
-        self.public_node.review(&|| {
-            let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
-                Ok(PublicRoot {
-                    content: PinTask::new(cid, PinMode::Recursive),
-                    since,
-                    needs_copy: true,
-                    is_folder: true,
-                })
-            });
-            Box::new(
-                folders
-                    .chain(pins.iter().filter_map(|pin| pin.map(|pin| policy.offer(pin, &tree)).transpose())),
-            )
-        })
+        let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
+            Ok(PublicRoot {
+                content: PinTask::new(cid, PinMode::Recursive),
+                since,
+                needs_copy: true,
+                is_folder: true,
+            })
+        });
+        let pins = pins.iter().filter_map(|pin| pin.map(|pin| policy.offer(pin, &tree)).transpose());
+        self.public_node.review(&mut folders.chain(pins))
     }
 }

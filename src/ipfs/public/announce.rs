@@ -3,10 +3,10 @@
 //! A review offers every key that has no recent record, and the queue keeps the most urgent ones. If it had to drop some, or
 //! when records are about to expire, the announcer asks for another review.
 
+use super::catalogue::Announcement;
 use super::routers::logged;
 use super::saved_state::RENEW_AFTER;
 use super::PublicNode;
-use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::{self, Notify};
@@ -39,6 +39,7 @@ struct PendingAnnouncement {
     /// Gives every key its chance when there are more than can be announced in a day.
     lot: u64,
     key: Vec<u8>,
+    owner: u32,
 }
 
 #[derive(Default)]
@@ -55,8 +56,6 @@ struct QueueState {
     pending: BTreeSet<PendingAnnouncement>,
     lots: RandomState,
     overflowed: bool,
-    /// Keys offered since the last full review, announced or not.
-    offered: usize,
 }
 
 impl AnnounceQueue {
@@ -64,10 +63,6 @@ impl AnnounceQueue {
     pub fn new(dials_per_minute: u32) -> AnnounceQueue {
         let pace = Duration::from_secs(2 * 60 * DIALS_PER_QUERY as u64) / dials_per_minute.max(1);
         AnnounceQueue { pace: Mutex::new(pace), ..AnnounceQueue::default() }
-    }
-
-    pub fn offered(&self) -> usize {
-        self.state.lock().offered
     }
 
     /// How many keys can be announced before the first is due again.
@@ -95,11 +90,24 @@ impl AnnounceQueue {
         *self.state.lock() = QueueState::default();
     }
 
-    fn push(&self, key: Vec<u8>, since: i64, is_root: bool) {
+    /// Drops the keys of the catalogue's other nodes.
+    pub fn retain(&self, is_served: impl Fn(u32) -> bool) {
+        self.state.lock().pending.retain(|pending| is_served(pending.owner));
+    }
+
+    pub fn push(&self, Announcement { multihash, since, is_root, owner }: Announcement<'_>) {
+        let key = multihash.to_vec();
         let mut state = self.state.lock();
         let new_since = (since > Timestamp::now().secs - NEW).then_some(since);
         let lot = state.lots.hash_one(&key);
-        state.pending.insert(PendingAnnouncement { failures: Reverse(0), is_root, new_since, lot, key });
+        state.pending.insert(PendingAnnouncement {
+            failures: Reverse(0),
+            is_root,
+            new_since,
+            lot,
+            key,
+            owner,
+        });
         if state.pending.len() > MAX_QUEUED {
             state.pending.pop_first();
             state.overflowed = true;
@@ -114,14 +122,6 @@ impl AnnounceQueue {
 }
 
 impl PublicNode {
-    pub(super) fn queue_announcement(&self, cid: &Cid, since: i64, is_root: bool) {
-        let key = cid.hash().to_bytes();
-        self.announcements.state.lock().offered += 1;
-        if !self.memory.is_announced(&key) {
-            self.announcements.push(key, since, is_root);
-        }
-    }
-
     /// `spent` is the time that has gone into announcing since the last success.
     async fn announce(&self, next: &PendingAnnouncement, spent: &mut Duration) {
         let (queue, reach, began) = (&self.announcements, self.reach.verdict(), Instant::now());
@@ -182,12 +182,16 @@ pub(super) async fn run(public_node: Arc<PublicNode>) {
 mod tests {
     use super::*;
 
+    fn key(multihash: &[u8], since: i64, is_root: bool) -> Announcement<'_> {
+        Announcement { multihash, since, is_root, owner: 0 }
+    }
+
     #[test]
     fn a_new_root_overtakes_a_hundred_thousand_old_ones() {
         let queue = AnnounceQueue::default();
-        (0..100_000u32).for_each(|n| queue.push(n.to_be_bytes().into(), n.into(), true));
-        queue.push(b"root".into(), Timestamp::now().secs - 5, true);
-        queue.push(b"leaf".into(), Timestamp::now().secs, false);
+        (0..100_000u32).for_each(|n| queue.push(key(&n.to_be_bytes(), n.into(), true)));
+        queue.push(key(b"root", Timestamp::now().secs - 5, true));
+        queue.push(key(b"leaf", Timestamp::now().secs, false));
         assert_eq!(queue.next().expect("one").key, b"root");
         let state = queue.state.lock();
         assert!(state.overflowed && state.pending.len() == MAX_QUEUED);
@@ -196,12 +200,12 @@ mod tests {
     #[test]
     fn a_failed_key_goes_last_and_a_withdrawn_one_does_not_return() {
         let queue = AnnounceQueue::default();
-        queue.push(b"root".into(), 0, true);
-        queue.push(b"leaf".into(), 0, false);
+        queue.push(key(b"root", 0, true));
+        queue.push(key(b"leaf", 0, false));
         queue.postpone(&queue.next().expect("one"));
         let leaf = queue.next().expect("one");
         assert_eq!(leaf.key, b"leaf");
-        queue.clear();
+        queue.retain(|owner| owner != 0);
         queue.postpone(&leaf);
         assert!(queue.next().is_none());
     }

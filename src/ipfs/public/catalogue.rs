@@ -1,20 +1,38 @@
-//! From the roots that the cluster declares public to the blocks that are served and announced.
+//! From the roots that the cluster declares public to the blocks that are served and announced. See decision 32.
 //!
-//! A new root is walked once. When one is withdrawn, all are walked again, because they may share blocks.
+//! A review compares the roots with the [`graph`], and walks only what is new. A long walk is spread over many reviews, so
+//! that no withdrawal has to wait for its end.
+
+mod counts;
+mod graph;
+mod run;
+mod table;
+
+pub(super) use graph::Announcement;
 
 use super::PublicNode;
-use crate::unixfs::hash::{inline_content, DAG_PB};
-use crate::unixfs::node::PbNode;
-use crate::unixfs::{links_of, may_link};
 use crate::PinTask;
+use bytes::Bytes;
 use cid::Cid;
+use graph::{Board, Graph, Link, PublicBlocks};
 use parking_lot::Mutex;
-use pinfold_base::error::{Error, Result};
-use pinfold_base::types::PinMode;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime::Notify;
 use pinfold_config::Provide;
+use roaring::RoaringBitmap;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long new roots are walked before old ones are withdrawn, so that what two versions share is served without a gap.
+const HANDOVER: Duration = Duration::from_millis(500);
+/// A review walks this many times as long as it took to compare the roots, within these bounds.
+const WALK: (u32, Duration, Duration) = (4, Duration::from_millis(500), Duration::from_secs(20));
+/// Withdrawn roots that are kept while content is on its way, which may be their next version.
+const MAX_WITHDRAWN: usize = 64;
 
 /// Something public that this board should serve.
 pub struct PublicRoot {
@@ -27,114 +45,251 @@ pub struct PublicRoot {
     pub is_folder: bool,
 }
 
-type PublicRoots<'a> = &'a dyn Fn() -> Box<dyn Iterator<Item = Result<PublicRoot>> + 'a>;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReviewProgress {
+    Finished,
+    /// The next review should follow at once.
+    Unfinished,
+}
 
-#[derive(Default)]
 pub(super) struct Catalogue {
     keys: RandomState,
-    /// Fingerprints of the roots that have been walked; locked during a review.
-    roots: Mutex<HashSet<u64>>,
-    count: AtomicUsize,
-    starts_over: AtomicBool,
+    /// Locked during a review.
+    state: Mutex<ReviewState>,
+    /// The graph's; `None` once a lookup has found damage.
+    blocks: Mutex<Option<Arc<PublicBlocks>>>,
+    roots: AtomicUsize,
+    to_announce: AtomicUsize,
+    announces_again: AtomicBool,
+    stale: Arc<Notify>,
+}
+
+struct ReviewState {
+    graph: Graph,
+    /// The roots that are marked folders.
+    folders: RoaringBitmap,
+    /// The fingerprints of those whose copies are not complete.
+    incomplete: HashSet<u64>,
+    progress: ReviewProgress,
+}
+
+/// What a review has made of the offered roots.
+#[derive(Default)]
+struct Comparison {
+    served: RoaringBitmap,
+    has_added: bool,
+    /// Some wait for the walk to catch up.
+    has_backlog: bool,
+    /// Some are not here yet.
+    awaits_content: bool,
+    /// Why no more could be added.
+    failure: Option<Error>,
 }
 
 impl Catalogue {
-    pub fn len(&self) -> usize {
-        self.count.load(Relaxed)
+    /// Blocks.
+    pub fn new(folder: &Path, provide: Provide, stale: Arc<Notify>) -> Result<Catalogue> {
+        let graph = Graph::new(run::RunFolder::open(folder)?, provide);
+        let blocks = Mutex::new(Some(graph.blocks().clone()));
+        let (keys, folders, incomplete, roots, to_announce, announces_again) = Default::default();
+        let state =
+            Mutex::new(ReviewState { graph, folders, incomplete, progress: ReviewProgress::Finished });
+        Ok(Catalogue { keys, state, blocks, roots, to_announce, announces_again, stale })
+    }
+
+    pub fn roots(&self) -> usize {
+        self.roots.load(Relaxed)
+    }
+
+    /// Includes the keys that are announced already.
+    pub fn to_announce(&self) -> usize {
+        self.to_announce.load(Relaxed)
+    }
+
+    /// Blocks.
+    pub fn contains(&self, cid: &Cid) -> bool {
+        let Some(blocks) = self.blocks.lock().clone() else { return false };
+        blocks.contains(cid).unwrap_or_else(|error| {
+            if self.blocks.lock().take_if(|current| Arc::ptr_eq(current, &blocks)).is_some() {
+                log::warn!(target: "public", "{error}; building it again");
+                self.stale.notify();
+            }
+            false
+        })
     }
 }
 
 impl PublicNode {
     /// Serves and announces these and nothing else, as far as they are here. Blocks.
-    pub fn review(&self, offers: PublicRoots<'_>) -> Result<()> {
-        let (catalogue, mut roots) = (&self.catalogue, self.catalogue.roots.lock());
-        let known = std::mem::take(&mut *roots);
-        let is_enough = !catalogue.starts_over.swap(false, Relaxed)
-            && self.pass(offers, &known, &mut roots).is_ok()
-            && known.is_subset(&roots);
-        let mut done = Ok(());
-        if !is_enough {
-            roots.clear();
-            self.announcements.clear();
-            done = self.exposure.relist(|| self.pass(offers, &HashSet::new(), &mut roots));
+    ///
+    /// # Errors
+    /// When some of them cannot be served. All others are withdrawn even then.
+    pub fn review(&self, offers: &mut dyn Iterator<Item = Result<PublicRoot>>) -> Result<ReviewProgress> {
+        let (catalogue, state) = (&self.catalogue, &mut *self.catalogue.state.lock());
+        if catalogue.blocks.lock().is_none() || state.graph.lists_blocks() == self.exposure.is_everything() {
+            self.clear_catalogue(state);
         }
-        catalogue.count.store(roots.len(), Relaxed);
+        let done = self.update_catalogue(state, offers).unwrap_or_else(|damage| {
+            self.clear_catalogue(state);
+            Err(damage)
+        });
+        state.progress = done.clone().unwrap_or(ReviewProgress::Finished);
+        catalogue.roots.store(state.graph.root_count(), Relaxed);
+        catalogue.to_announce.store(state.graph.to_announce(), Relaxed);
         self.announcements.filled.notify();
         done
     }
 
-    /// Asks for a review that walks every root.
+    /// Asks for a review that offers every key to the announcer again.
     pub(super) fn start_over(&self) {
-        self.catalogue.starts_over.store(true, Relaxed);
+        self.catalogue.announces_again.store(true, Relaxed);
         self.stale.notify();
     }
 
-    fn pass(&self, offers: PublicRoots<'_>, known: &HashSet<u64>, roots: &mut HashSet<u64>) -> Result<()> {
-        let (mut visited, mut copied) = (HashSet::new(), HashSet::new());
-        for offer in offers() {
-            let offer = offer?;
+    fn clear_catalogue(&self, state: &mut ReviewState) {
+        self.announcements.clear();
+        state.graph.clear(!self.exposure.is_everything());
+        state.folders.clear();
+        let _old = self.catalogue.blocks.lock().replace(state.graph.blocks().clone());
+    }
+
+    /// The outer error is damage to the graph. The inner one leaves it in order.
+    fn update_catalogue(
+        &self,
+        state: &mut ReviewState,
+        offers: &mut dyn Iterator<Item = Result<PublicRoot>>,
+    ) -> Result<Result<ReviewProgress>> {
+        let began = Instant::now();
+        let Comparison { served, has_added, has_backlog, awaits_content, failure } =
+            self.compare(state, offers)?;
+        let time = (began.elapsed() * WALK.0).clamp(WALK.1, WALK.2);
+        let graph = &mut state.graph;
+        if has_added {
+            // A write that fails is tried again below.
+            let _ = unless_damaged(self.walk(graph, HANDOVER))?;
+        }
+        graph.retain_roots(&served)?;
+        self.announcements.retain(|owner| graph.blocks().is_served(owner));
+        if self.catalogue.announces_again.swap(false, Relaxed) {
+            self.announcements.clear();
+            graph.announce_all(self)?;
+        }
+        if state.progress == ReviewProgress::Finished {
+            graph.retry_missing();
+        }
+        let walked = unless_damaged(self.walk(graph, time))?;
+        let done =
+            failure
+                .map_or(walked, Err)
+                .map(|walked| if has_backlog { ReviewProgress::Unfinished } else { walked });
+
+        let is_full = done.as_ref().is_err_and(|error| error.kind() == Kind::Full);
+        let expects_more = awaits_content || done != Ok(ReviewProgress::Finished);
+        if is_full || !expects_more || graph.withdrawn_count() > MAX_WITHDRAWN {
+            graph.forget_withdrawn()?;
+            // No merge is going to free the space.
+            if graph.root_count() == 0 || is_full && graph.is_mostly_garbage() {
+                self.clear_catalogue(state);
+            }
+        }
+        Ok(done)
+    }
+
+    /// Adds the roots that are new. One that cannot be read counts as private, and so do those after it.
+    fn compare(
+        &self,
+        state: &mut ReviewState,
+        offers: &mut dyn Iterator<Item = Result<PublicRoot>>,
+    ) -> Result<Comparison> {
+        let (mut found, mut copied, mut new_folders) = (Comparison::default(), HashSet::new(), Vec::new());
+        let (incomplete, mut unreadable) = (std::mem::take(&mut state.incomplete), None);
+        for offer in offers.map_while(|offer| offer.map_err(|error| unreadable = Some(error)).ok()) {
             let PinTask { cid, mode, .. } = offer.content;
             let id = self.catalogue.keys.hash_one((cid, mode, offer.is_folder));
             copied.extend(offer.needs_copy.then_some(id));
-            if known.contains(&id) {
-                roots.insert(id);
-            } else if self.node.holds(&cid, mode)?
-                || offer.needs_copy && self.copies.ensure(id, &offer.content)
-            {
-                roots.insert(id);
-                match self.walk(&offer, &mut visited) {
-                    Err(error) if self.is_closed() => return Err(error),
-                    Err(error) => log::warn!(target: "public", "only a part of {cid} can be served: {error}"),
-                    Ok(()) => {}
-                }
+            let known = state.graph.served_root(&self.link_to(&offer), mode)?;
+            found.served.extend(known);
+            if known.is_some() && !incomplete.contains(&id) {
+                continue;
+            }
+            let is_held = self.node.holds(&cid, mode).map_err(|error| found.failure = Some(error));
+            let is_here = is_held == Ok(true) || offer.needs_copy && self.copies.ensure(id, &offer.content);
+            found.awaits_content |= !is_here;
+            state.incomplete.extend((offer.is_folder && !is_here).then_some(id));
+            match known {
+                None if offer.is_folder => new_folders.push((offer, is_here)),
+                None if is_here && state.graph.has_backlog() => found.has_backlog = true,
+                None if is_here => self.add_root(state, &offer, &mut found)?,
+                _ => {}
             }
         }
+        // A folder that has changed is mostly here, and must not vanish until its copy is complete.
+        let has_changed = !state.folders.is_subset(&found.served);
+        state.folders &= &found.served;
+        // Added last, they are walked first.
+        for (offer, _) in new_folders.iter().filter(|(_, is_here)| *is_here || has_changed) {
+            self.add_root(state, offer, &mut found)?;
+        }
         self.copies.retain(&copied);
+        found.failure = found.failure.or(unreadable);
+        Ok(found)
+    }
+
+    fn link_to(&self, offer: &PublicRoot) -> Link {
+        let announces_files = offer.is_folder && self.settings.provide == Provide::Roots;
+        Link { cid: offer.content.cid, since: offer.since, announces_files }
+    }
+
+    fn add_root(&self, state: &mut ReviewState, offer: &PublicRoot, found: &mut Comparison) -> Result<()> {
+        if found.failure.is_some() {
+            return Ok(());
+        }
+        match unless_damaged(state.graph.add_root(self, &self.link_to(offer), offer.content.mode))? {
+            Ok(node) => {
+                found.served.insert(node);
+                found.has_added = true;
+                state.folders.extend(offer.is_folder.then_some(node));
+            }
+            Err(error) => found.failure = Some(error),
+        }
         Ok(())
     }
 
-    fn walk(&self, offer: &PublicRoot, visited: &mut HashSet<u64>) -> Result<()> {
-        let provide = match self.settings.provide {
-            Provide::Roots if offer.is_folder => Provide::Files,
-            other => other,
-        };
-        let (root, lists, store) = (offer.content.cid, !self.exposure.is_everything(), self.node.blocks());
-        let expose = |cid: &Cid, announces: bool| {
-            if lists {
-                self.exposure.list(cid);
-            }
-            if announces && inline_content(cid).is_none() {
-                self.queue_announcement(cid, offer.since, *cid == root);
-            }
-        };
-        expose(&root, true);
-        let descends = offer.content.mode == PinMode::Recursive && (lists || provide != Provide::Roots);
-        let mut open = Vec::from_iter(descends.then_some(root));
-        while let Some(cid) = open.pop() {
+    fn walk(&self, graph: &mut Graph, time: Duration) -> Result<ReviewProgress> {
+        let began = Instant::now();
+        while began.elapsed() < time {
             if self.is_closed() {
                 return Err(Error::cancelled("this board has left the public network"));
             }
-            if !may_link(&cid) || !visited.insert(self.catalogue.keys.hash_one((cid, offer.is_folder))) {
-                continue;
-            }
-            let Some(block) = store.get_as_written(&cid)? else { continue };
-            if cid.codec() != DAG_PB {
-                open.extend(
-                    links_of(&cid, &block)?.into_iter().inspect(|link| expose(link, provide == Provide::All)),
-                );
-                continue;
-            }
-            for link in PbNode::decode(&block)?.links {
-                expose(
-                    &link.cid,
-                    provide == Provide::All || provide == Provide::Files && !link.name.is_empty(),
-                );
-                // A link states the size of everything below it, so the leaves of a file need not be read.
-                if !link.name.is_empty() || store.size(&link.cid)? != Some(link.size) {
-                    open.push(link.cid);
-                }
+            if !graph.step(self)? {
+                return Ok(ReviewProgress::Finished);
             }
         }
-        Ok(())
+        Ok(ReviewProgress::Unfinished)
+    }
+}
+
+/// Separates damage to the graph from the failures after which it can go on.
+fn unless_damaged<T>(result: Result<T>) -> Result<Result<T>> {
+    match result {
+        Err(error) if error.kind() == Kind::Corrupt => Err(error),
+        other => Ok(other),
+    }
+}
+
+impl Board for PublicNode {
+    fn is_leaf(&self, cid: &Cid) -> bool {
+        self.node.blocks().is_dag_pb_leaf(cid)
+    }
+
+    fn block(&self, cid: &Cid) -> Option<Bytes> {
+        // The store reports and repairs its own damage.
+        super::routers::logged(self.node.blocks().get_as_written(cid))?
+    }
+
+    fn offer_announcement(&self, announcement: Announcement<'_>) {
+        if !self.memory.is_announced(announcement.multihash) {
+            self.announcements.push(announcement);
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! Which blocks strangers may have, and which ones a read may search for. Strangers reach the store only through this.
-//!
-//! Blocks are remembered by keyed 64-bit fingerprints, so nobody can construct a public block that stands for a private one.
 
+use super::catalogue::Catalogue;
 use super::PublicNode;
 use crate::embedded::bitswap::BlockSource;
 use crate::embedded::EmbeddedNode;
@@ -10,9 +9,11 @@ use bytes::Bytes;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
+use pinfold_base::runtime;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// In one generation of revealed CIDs.
@@ -42,8 +43,8 @@ pub(super) struct ExposedBlocks {
     keys: RandomState,
     /// The cluster has nothing private, so no list is needed.
     everything: AtomicBool,
-    listed: Mutex<GenerationalSet>,
-    /// CIDs that came from outside. They may be searched for, but not served.
+    catalogue: Arc<Catalogue>,
+    /// Keyed fingerprints of CIDs that came from outside. They may be searched for, but not served.
     revealed: Mutex<GenerationalSet>,
     /// Bytes that may still be served today.
     pub allowance: AtomicU64,
@@ -52,37 +53,28 @@ pub(super) struct ExposedBlocks {
 }
 
 impl ExposedBlocks {
-    pub fn new(node: EmbeddedNode) -> ExposedBlocks {
-        let (keys, everything, listed, revealed, allowance, exchanged) = Default::default();
-        ExposedBlocks { node, keys, everything, listed, revealed, allowance, exchanged }
+    pub fn new(node: EmbeddedNode, catalogue: Arc<Catalogue>) -> ExposedBlocks {
+        let (keys, everything, revealed, allowance, exchanged) = Default::default();
+        ExposedBlocks { node, keys, everything, catalogue, revealed, allowance, exchanged }
     }
 
     pub fn is_everything(&self) -> bool {
         self.everything.load(Relaxed)
     }
 
-    pub fn list(&self, cid: &Cid) {
-        self.listed.lock().current.insert(self.keys.hash_one(cid.hash()));
-    }
-
-    /// Replaces the list by what `fill` lists, even if that fails half way.
-    pub fn relist<T>(&self, fill: impl FnOnce() -> T) -> T {
-        self.listed.lock().advance();
-        let done = fill();
-        self.listed.lock().previous = HashSet::new();
-        done
-    }
-
     fn serves(&self, cid: &Cid) -> bool {
-        self.is_everything() || self.listed.lock().contains(self.keys.hash_one(cid.hash()))
+        self.is_everything() || self.catalogue.contains(cid)
     }
 
     fn is_revealed(&self, cid: &Cid) -> bool {
         self.revealed.lock().contains(self.keys.hash_one(cid.hash()))
     }
 
-    pub fn may_search(&self, cid: &Cid) -> bool {
-        self.serves(cid) || self.is_revealed(cid)
+    pub async fn may_search(&self, cid: Cid) -> bool {
+        let catalogue = self.catalogue.clone();
+        self.is_everything()
+            || self.is_revealed(&cid)
+            || runtime::unblock(move || catalogue.contains(&cid)).await
     }
 
     fn reveal(&self, cid: &Cid) {
@@ -109,6 +101,7 @@ impl PublicNode {
         }
     }
 
+    /// Blocks.
     pub fn serves(&self, cid: &Cid) -> bool {
         self.exposure.serves(cid)
     }

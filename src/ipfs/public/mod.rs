@@ -37,7 +37,7 @@ mod search;
 mod upkeep;
 mod web;
 
-pub use catalogue::PublicRoot;
+pub use catalogue::{PublicRoot, ReviewProgress};
 pub use probe::Probe;
 pub use web::retry_after;
 
@@ -70,7 +70,7 @@ pub type PublicPolicy = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
 pub struct PublicNode {
     pub settings: EmbeddedSection,
     /// Notified when [`PublicNode::review`] has something to do although the cluster's state is unchanged.
-    pub stale: Notify,
+    pub stale: Arc<Notify>,
     policy: PublicPolicy,
     node: EmbeddedNode,
     host: Host,
@@ -78,7 +78,7 @@ pub struct PublicNode {
     bitswap: Bitswap,
     web: web::WebClient,
     exposure: Arc<exposure::ExposedBlocks>,
-    catalogue: catalogue::Catalogue,
+    catalogue: Arc<catalogue::Catalogue>,
     copies: copies::PublicCopies,
     announcements: announce::AnnounceQueue,
     recent_dials: upkeep::RecentDials,
@@ -101,9 +101,12 @@ impl PublicNode {
     ) -> Result<Arc<PublicNode>> {
         let limiter = Arc::new(ConnectionLimiter::new(settings.new_connections_per_minute as usize));
         settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| limiter.allow((ip, 0).into()));
-        let (keypair, memory, known_peers) = runtime::unblock(move || {
+        let stale = Arc::new(Notify::default());
+        let (provide, on_damage) = (settings.provide, stale.clone());
+        let (keypair, catalogue, memory, known_peers) = runtime::unblock(move || {
             (
                 Identity::of_node(&folder),
+                catalogue::Catalogue::new(&folder, provide, on_damage),
                 saved_state::SavedState::load(&folder),
                 known_peers::KnownPeers::load(&folder),
             )
@@ -126,14 +129,13 @@ impl PublicNode {
             backlog: Arc::default(),
             validator: ipns::may_replace,
         };
+        let catalogue = Arc::new(catalogue?);
         let host = Host::start_among(config, Some(&strangers)).await?;
-        let exposure = Arc::new(exposure::ExposedBlocks::new(node.clone()));
+        let exposure = Arc::new(exposure::ExposedBlocks::new(node.clone(), catalogue.clone()));
         let public_node = Arc::new(PublicNode {
             bitswap: Bitswap::start(host.clone(), exposure.clone())?,
             web: web::WebClient::new(limiter.clone(), settings.routers.iter().chain(&settings.gateways)),
             reach: reach::State::new(&host)?,
-            stale: Notify::default(),
-            catalogue: catalogue::Catalogue::default(),
             copies: copies::PublicCopies::default(),
             announcements: announce::AnnounceQueue::new(settings.new_connections_per_minute),
             recent_dials: upkeep::RecentDials::default(),
@@ -142,6 +144,8 @@ impl PublicNode {
             is_closed: AtomicBool::new(false),
             tasks: Mutex::default(),
             settings,
+            stale,
+            catalogue,
             policy,
             node,
             host,
@@ -205,9 +209,9 @@ impl PublicNode {
             board: PublicBoard { scope, reach: reach.to_string(), addresses },
             testing: reach == reach::ReachVerdict::Testing,
             connections: self.host.connected().len(),
-            roots: self.catalogue.len(),
+            roots: self.catalogue.roots(),
             announced: self.memory.announced(),
-            to_announce: self.announcements.offered(),
+            to_announce: self.catalogue.to_announce(),
             announce_capacity: self.announcements.capacity(),
             sent_today: self.sent_today(),
             daily_upload: self.settings.daily_upload.0,

@@ -106,7 +106,9 @@ impl SearchHandle {
     }
 
     async fn is_public(&self, cid: &Cid) -> bool {
-        let FetchPurpose::Pin(task) = &self.purpose else { return self.public_node.exposure.may_search(cid) };
+        let FetchPurpose::Pin(task) = &self.purpose else {
+            return self.public_node.exposure.may_search(*cid).await;
+        };
         let mut known = self.permission.lock().await;
         if known.is_none_or(|(at, _)| at.elapsed() >= PERMISSION) {
             let (public_node, root) = (self.public_node.clone(), task.cid);

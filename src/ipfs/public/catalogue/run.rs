@@ -1,0 +1,227 @@
+//! Sorted rows in a file that is written once. It has no name, so nothing of it outlives the process.
+//!
+//! A page holds a checksum, whole rows, and zeros. A row is the length of its value, its key, its owner and the value.
+
+use pinfold_base::error::{Context as _, Error, Result};
+use rustix::fs::{AtFlags, Mode, OFlags};
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+const PAGE: usize = 4096;
+const CHECKSUM: usize = 4;
+/// Bytes that are read or written at once in a merge, so that a hard disk seldom seeks.
+const CHUNK: usize = 64 * PAGE;
+/// Pages between two flushes. A backlog would delay the flushes of the Raft log on the same card.
+const FLUSH_PAGES: usize = 1024;
+/// Bytes that stay free for the Raft log and the state, or an eighth of a small disk. Blocks leave more than that.
+const KEPT_FREE: u64 = 128 << 20;
+/// A file's name between its creation and its removal. Not every file system has `O_TMPFILE`.
+const NAME: &str = "catalogue.tmp";
+const WRITING: &str = "writing the list of public blocks in this peer's data folder";
+
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    /// Need not be unique.
+    pub key: u32,
+    /// The node with which the row ends.
+    pub owner: u32,
+    /// From 1 to 255 bytes.
+    pub value: &'a [u8],
+}
+
+impl<'a> Row<'a> {
+    pub fn size(&self) -> usize {
+        9 + self.value.len()
+    }
+
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.push(u8::try_from(self.value.len()).expect("a CID has under 200 bytes"));
+        out.extend_from_slice(&self.key.to_le_bytes());
+        out.extend_from_slice(&self.owner.to_le_bytes());
+        out.extend_from_slice(self.value);
+    }
+
+    /// `None` at the end of a page.
+    pub fn decode(bytes: &'a [u8]) -> Option<Row<'a>> {
+        let (length @ 1.., rest) = bytes.split_first()? else { return None };
+        let (key, rest) = rest.split_first_chunk()?;
+        let (owner, rest) = rest.split_first_chunk()?;
+        let value = rest.get(..usize::from(*length))?;
+        Some(Row { key: u32::from_le_bytes(*key), owner: u32::from_le_bytes(*owner), value })
+    }
+}
+
+/// Held by a handle, because the path leads to another disk once this one is unmounted.
+pub(super) struct RunFolder {
+    handle: File,
+    pub kept_free: u64,
+}
+
+impl RunFolder {
+    pub fn open(path: &Path) -> Result<RunFolder> {
+        let handle = File::open(path).context(format!("opening the folder {}", path.display()))?;
+        let size =
+            rustix::fs::fstatvfs(&handle).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+        Ok(RunFolder { handle, kept_free: KEPT_FREE.min(size / 8) })
+    }
+
+    pub fn has_room(&self, bytes: u64) -> bool {
+        let Ok(disk) = rustix::fs::fstatvfs(&self.handle) else { return true };
+        // Some file systems report no size at all.
+        disk.f_blocks == 0
+            || disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(bytes) >= self.kept_free
+    }
+
+    fn create(&self) -> io::Result<File> {
+        // A kill may have left one behind.
+        let _ = rustix::fs::unlinkat(&self.handle, NAME, AtFlags::empty());
+        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
+        let file = rustix::fs::openat(&self.handle, NAME, flags, Mode::RUSR | Mode::WUSR)?;
+        rustix::fs::unlinkat(&self.handle, NAME, AtFlags::empty())?;
+        // Otherwise a lookup in the page cache could wake the disk, to record the time.
+        let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
+        Ok(file.into())
+    }
+}
+
+pub(super) struct Run {
+    file: File,
+    /// The first key of each page.
+    first_keys: Vec<u32>,
+    last_key: u32,
+    /// Makes a page of another file, or from another position, fail its checksum.
+    seed: u32,
+}
+
+impl Run {
+    pub fn size(&self) -> u64 {
+        self.first_keys.len() as u64 * PAGE as u64
+    }
+
+    fn checksum(&self, number: usize, page: &[u8]) -> [u8; CHECKSUM] {
+        let mut hasher = crc32fast::Hasher::new_with_initial(self.seed ^ number as u32);
+        hasher.update(&page[CHECKSUM..]);
+        hasher.finalize().to_le_bytes()
+    }
+
+    pub fn rows(&self) -> Result<Cursor<'_>> {
+        Cursor::new(self, 0..self.first_keys.len(), CHUNK)
+    }
+
+    /// Whether `test` accepts a row with this key.
+    pub fn any(&self, key: u32, mut test: impl FnMut(Row<'_>) -> bool) -> Result<bool> {
+        if key > self.last_key {
+            return Ok(false);
+        }
+        let start = self.first_keys.partition_point(|first| *first < key).saturating_sub(1);
+        let end = self.first_keys.partition_point(|first| *first <= key);
+        let mut cursor = Cursor::new(self, start..end, PAGE)?;
+        while let Some(row) = cursor.row().filter(|row| row.key <= key) {
+            if row.key == key && test(row) {
+                return Ok(true);
+            }
+            cursor.advance()?;
+        }
+        Ok(false)
+    }
+}
+
+/// Reads rows in order. Every failure is [`pinfold_base::Kind::Corrupt`].
+pub(super) struct Cursor<'a> {
+    run: &'a Run,
+    unread: std::ops::Range<usize>,
+    pages: Vec<u8>,
+    /// What is left of the current page.
+    rest: std::ops::Range<usize>,
+}
+
+impl<'a> Cursor<'a> {
+    fn new(run: &'a Run, unread: std::ops::Range<usize>, buffer: usize) -> Result<Cursor<'a>> {
+        let mut cursor = Cursor { run, unread, pages: vec![0; buffer], rest: buffer..buffer };
+        cursor.advance().map(|()| cursor)
+    }
+
+    pub fn row(&self) -> Option<Row<'_>> {
+        Row::decode(self.pages.get(self.rest.clone())?)
+    }
+
+    pub fn advance(&mut self) -> Result<()> {
+        self.rest.start += self.row().map_or(0, |row| row.size());
+        if self.rest.is_empty() || self.pages[self.rest.start] == 0 {
+            let mut page = self.rest.end;
+            if page == self.pages.len() {
+                self.read()
+                    .map_err(|why| Error::corrupt(format!("cannot read the list of public blocks: {why}")))?;
+                page = 0;
+            }
+            self.rest = page + CHECKSUM..page + PAGE;
+        }
+        Ok(())
+    }
+
+    fn read(&mut self) -> io::Result<()> {
+        self.pages.truncate(self.unread.len().saturating_mul(PAGE));
+        self.run.file.read_exact_at(&mut self.pages, self.unread.start as u64 * PAGE as u64)?;
+        for (page, number) in self.pages.chunks(PAGE).zip(&mut self.unread) {
+            if page[..CHECKSUM] != self.run.checksum(number, page) {
+                return Err(io::Error::other("wrong checksum"));
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct RunWriter {
+    run: Run,
+    pages: Vec<u8>,
+    /// Bytes left in the last page.
+    room: usize,
+}
+
+impl RunWriter {
+    pub fn new(folder: &RunFolder) -> Result<RunWriter> {
+        let seed = RandomState::new().hash_one(()) as u32;
+        let run = Run { file: folder.create().context(WRITING)?, first_keys: Vec::new(), last_key: 0, seed };
+        Ok(RunWriter { run, pages: Vec::with_capacity(CHUNK), room: 0 })
+    }
+
+    /// Rows must come in the order of their keys.
+    pub fn push(&mut self, row: Row<'_>) -> Result<()> {
+        if row.size() > self.room {
+            if self.pages.len() + self.room == CHUNK {
+                self.write().context(WRITING)?;
+            }
+            self.pages.resize(self.pages.len().next_multiple_of(PAGE) + CHECKSUM, 0);
+            self.room = PAGE - CHECKSUM;
+            self.run.first_keys.push(row.key);
+        }
+        row.encode(&mut self.pages);
+        self.room -= row.size();
+        self.run.last_key = row.key;
+        Ok(())
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        let count = self.run.first_keys.len();
+        self.pages.resize(self.pages.len() + self.room, 0);
+        for (page, number) in self.pages.rchunks_mut(PAGE).zip((0..count).rev()) {
+            let checksum = self.run.checksum(number, page);
+            page[..CHECKSUM].copy_from_slice(&checksum);
+        }
+        self.run.file.write_all(&self.pages)?;
+        self.pages.clear();
+        if count.is_multiple_of(FLUSH_PAGES) {
+            self.run.file.sync_data()?;
+        }
+        Ok(())
+    }
+
+    pub fn finish(mut self) -> Result<Run> {
+        self.write().context(WRITING)?;
+        self.run.first_keys.shrink_to_fit();
+        Ok(self.run)
+    }
+}

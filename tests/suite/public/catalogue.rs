@@ -1,0 +1,42 @@
+//! The list of public blocks, once it is too long to stay in memory.
+
+use crate::support;
+
+use serde_json::json;
+use support::cluster::Peer;
+use support::files::becomes;
+use support::public::{boards, Stranger};
+
+fn catalogue_files(board: &Peer) -> Vec<std::fs::File> {
+    let all = std::fs::read_dir(format!("/proc/{}/fd", board.pid())).expect("its files");
+    all.flatten()
+        .map(|entry| entry.path())
+        .filter(|fd| fd.read_link().is_ok_and(|file| file.ends_with("public/catalogue.tmp (deleted)")))
+        .flat_map(|fd| std::fs::File::options().write(true).open(fd))
+        .collect()
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_long_list_is_built_again_after_damage_and_after_a_kill() {
+    let mut home = boards(1, &json!({}));
+    let board = &mut home.peers[0];
+    let spy = Stranger::at(&board.go_public("--marked"));
+    let content = String::from_iter((0..8_000).map(|n| format!("{n:32}")));
+    board.add_bytes("list", content, &["--chunker", "size-32", "--raw-leaves", "--public"]);
+    let leaves =
+        [7_999, 8_000].map(|n| board.add_bytes(&n.to_string(), format!("{n:32}"), &["--raw-leaves"]));
+    let served = |spy: &Stranger| leaves.each_ref().map(|cid| spy.gets(cid));
+    becomes((8, [true, false]), || (catalogue_files(board).len(), served(&spy)));
+
+    catalogue_files(board).iter().for_each(|file| file.set_len(0).expect("damaged"));
+    let is_whole = |file: &std::fs::File| file.metadata().is_ok_and(|file| file.len() > 0);
+    becomes(([true, false], true), || (served(&spy), catalogue_files(board).iter().all(is_whole)));
+
+    board.kill();
+    board.start(&["daemon"]);
+    let spy = Stranger::at(&board.go_public("--marked"));
+    becomes([true, false], || served(&spy));
+    board.does(&["private", "list"]);
+    becomes((0, [false, false]), || (catalogue_files(board).len(), served(&spy)));
+}
