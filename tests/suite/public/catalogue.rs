@@ -22,12 +22,13 @@ fn a_long_list_is_built_again_after_damage_and_after_a_kill() {
     let mut home = boards(1, &json!({}));
     let board = &mut home.peers[0];
     let spy = Stranger::at(&board.go_public("--marked"));
-    let content = String::from_iter((0..8_000).map(|n| format!("{n:32}")));
+    // More than one review can walk in an unoptimised build.
+    let content = String::from_iter((0..150_000).map(|n| format!("{n:32}")));
     board.add_bytes("list", content, &["--chunker", "size-32", "--raw-leaves", "--public"]);
     let leaves =
-        [7_999, 8_000].map(|n| board.add_bytes(&n.to_string(), format!("{n:32}"), &["--raw-leaves"]));
+        [149_999, 150_000].map(|n| board.add_bytes(&n.to_string(), format!("{n:32}"), &["--raw-leaves"]));
     let served = |spy: &Stranger| leaves.each_ref().map(|cid| spy.gets(cid));
-    becomes((8, [true, false]), || (catalogue_files(board).len(), served(&spy)));
+    becomes((true, [true, false]), || (catalogue_files(board).len() >= 8, served(&spy)));
 
     catalogue_files(board).iter().for_each(|file| file.set_len(0).expect("damaged"));
     let is_whole = |file: &std::fs::File| file.metadata().is_ok_and(|file| file.len() > 0);

@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// Tables of blocks. Only one is merged at a time, which bounds the extra space, and how long a withdrawal waits.
 const SHARDS: usize = 8;
 /// Few writes during a walk; little memory and few files to search afterwards.
-const BUSY: SpillPolicy = SpillPolicy { memory: 1 << 20, merge_percent: 800 };
+const BUSY: SpillPolicy = SpillPolicy { memory: 2 << 20, merge_percent: 700 };
 const IDLE: SpillPolicy = SpillPolicy { memory: 32 << 10, merge_percent: 50 };
 /// Bytes of links that wait to be followed, about 50 each. New pins wait while a quarter is in use.
 const MAX_PENDING: usize = 16 << 20;
@@ -322,18 +322,28 @@ impl Graph {
     /// The last link is pushed first, so that blocks are visited in the order in which they were written.
     fn add_links(&mut self, board: &dyn Board, node: u32, from: &Link, block: &Bytes) -> Result<()> {
         let provide = if from.announces_files { Provide::Files } else { self.provide };
-        let mut add = |cid: Cid, is_named: bool| {
+        let mut add = |cid: Cid, is_named: bool, is_leaf: bool| {
             let link = Link { cid, ..*from };
             self.list(node, &cid);
             if provide == Provide::All || provide == Provide::Files && is_named {
                 self.nodes.announce(board, node, &link, false);
             }
-            self.nodes.follow_later(node, &link);
+            if !is_leaf {
+                self.nodes.follow_later(node, &link);
+            }
         };
         if from.cid.codec() == DAG_PB {
-            PbNode::decode(block)?.links.iter().rev().for_each(|link| add(link.cid, !link.name.is_empty()));
+            let links = PbNode::decode(block)?.links;
+            // The chunks of a file lie together in the store, and most are leaves, which need no lookup in the graph.
+            let leaves =
+                Vec::from_iter(links.iter().map(|link| link.name.is_empty() && board.is_leaf(&link.cid)));
+            links
+                .iter()
+                .zip(leaves)
+                .rev()
+                .for_each(|(link, is_leaf)| add(link.cid, !link.name.is_empty(), is_leaf));
         } else {
-            links_of(&from.cid, block)?.into_iter().rev().for_each(|cid| add(cid, false));
+            links_of(&from.cid, block)?.into_iter().rev().for_each(|cid| add(cid, false, false));
         }
         Ok(())
     }

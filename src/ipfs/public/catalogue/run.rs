@@ -13,7 +13,7 @@ use std::path::Path;
 const PAGE: usize = 4096;
 const CHECKSUM: usize = 4;
 /// Bytes that are read or written at once in a merge, so that a hard disk seldom seeks.
-const CHUNK: usize = 64 * PAGE;
+const CHUNK: usize = 32 * PAGE;
 /// Pages between two flushes. A backlog would delay the flushes of the Raft log on the same card.
 const FLUSH_PAGES: usize = 1024;
 /// Bytes that stay free for the Raft log and the state, or an eighth of a small disk. Blocks leave more than that.
@@ -37,11 +37,11 @@ impl<'a> Row<'a> {
         9 + self.value.len()
     }
 
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(u8::try_from(self.value.len()).expect("a CID has under 200 bytes"));
-        out.extend_from_slice(&self.key.to_le_bytes());
-        out.extend_from_slice(&self.owner.to_le_bytes());
-        out.extend_from_slice(self.value);
+    pub fn encode(&self, out: &mut [u8]) {
+        out[0] = u8::try_from(self.value.len()).expect("a CID has under 200 bytes");
+        out[1..5].copy_from_slice(&self.key.to_le_bytes());
+        out[5..9].copy_from_slice(&self.owner.to_le_bytes());
+        out[9..self.size()].copy_from_slice(self.value);
     }
 
     /// `None` at the end of a page.
@@ -191,14 +191,15 @@ impl RunWriter {
     /// Rows must come in the order of their keys.
     pub fn push(&mut self, row: Row<'_>) -> Result<()> {
         if row.size() > self.room {
-            if self.pages.len() + self.room == CHUNK {
+            if self.pages.len() == CHUNK {
                 self.write().context(WRITING)?;
             }
-            self.pages.resize(self.pages.len().next_multiple_of(PAGE) + CHECKSUM, 0);
+            self.pages.resize(self.pages.len() + PAGE, 0);
             self.room = PAGE - CHECKSUM;
             self.run.first_keys.push(row.key);
         }
-        row.encode(&mut self.pages);
+        let start = self.pages.len() - self.room;
+        row.encode(&mut self.pages[start..]);
         self.room -= row.size();
         self.run.last_key = row.key;
         Ok(())
@@ -206,7 +207,6 @@ impl RunWriter {
 
     fn write(&mut self) -> io::Result<()> {
         let count = self.run.first_keys.len();
-        self.pages.resize(self.pages.len() + self.room, 0);
         for (page, number) in self.pages.rchunks_mut(PAGE).zip((0..count).rev()) {
             let checksum = self.run.checksum(number, page);
             page[..CHECKSUM].copy_from_slice(&checksum);

@@ -5,9 +5,9 @@
 
 use super::counts::RefCounts;
 use super::run::{Row, Run, RunFolder, RunWriter};
+use memmap2::MmapMut;
 use parking_lot::RwLock;
 use pinfold_base::error::{Error, Result};
-use std::collections::HashMap;
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -28,29 +28,64 @@ struct Parts {
     runs: Vec<Arc<Run>>,
 }
 
-/// Two large allocations, which the allocator can give back to the system.
+/// A hash table in a memory map, because the allocator would keep its megabytes after a long walk.
+///
+/// The map begins with the offset of each bucket's latest row. Each row follows the offset of the previous one, or 0.
 #[derive(Default)]
 struct RecentRows {
-    /// Each row follows the offset of the previous one with its key, or `u32::MAX`.
-    bytes: Vec<u8>,
-    latest: HashMap<u32, u32>,
+    map: Option<MmapMut>,
+    /// Bytes in use behind the buckets.
+    size: usize,
 }
 
 impl RecentRows {
+    const BUCKETS: u32 = 2048;
+    const OFFSET: usize = size_of::<u32>();
+
+    fn bucket_of(key: u32) -> usize {
+        (key % Self::BUCKETS) as usize * Self::OFFSET
+    }
+
+    fn insert(&mut self, row: Row<'_>) {
+        let start = Self::BUCKETS as usize * Self::OFFSET + self.size;
+        let end = start + Self::OFFSET + row.size();
+        let outgrown = self.map.take_if(|map| map.len() < end);
+        let map = self.map.get_or_insert_with(|| MmapMut::map_anon(2 * end).expect("out of memory"));
+        if let Some(outgrown) = outgrown {
+            map[..start].copy_from_slice(&outgrown[..start]);
+        }
+        let bucket = Self::bucket_of(row.key);
+        map.copy_within(bucket..bucket + Self::OFFSET, start);
+        map[bucket..][..Self::OFFSET].copy_from_slice(&(start as u32).to_le_bytes());
+        row.encode(&mut map[start + Self::OFFSET..]);
+        self.size += end - start;
+    }
+
+    fn row_at(&self, offset: u32) -> Row<'_> {
+        self.map
+            .as_ref()
+            .and_then(|map| Row::decode(&map[offset as usize + Self::OFFSET..]))
+            .expect("as inserted")
+    }
+
+    /// The offsets of the rows in this key's bucket.
+    fn chain(&self, key: u32) -> impl Iterator<Item = u32> + '_ {
+        let next = |at: usize| {
+            Some(u32::from_le_bytes(*self.map.as_ref()?[at..].first_chunk()?)).filter(|next| *next != 0)
+        };
+        std::iter::successors(next(Self::bucket_of(key)), move |offset| next(*offset as usize))
+    }
+
     fn get(&self, key: u32) -> impl Iterator<Item = Row<'_>> {
-        let mut offset = self.latest.get(&key).copied();
-        std::iter::from_fn(move || {
-            let (previous, row) = self.bytes.get(offset? as usize..)?.split_first_chunk()?;
-            offset = Some(u32::from_le_bytes(*previous));
-            Row::decode(row)
-        })
+        self.chain(key).map(|offset| self.row_at(offset)).filter(move |row| row.key == key)
     }
 
     /// Visits these rows and those of the files, by key.
     fn merge(&self, runs: &[Arc<Run>], mut visit: impl FnMut(Row<'_>) -> Result<()>) -> Result<()> {
-        let mut keys = Vec::from_iter(self.latest.keys().copied());
-        keys.sort_unstable();
-        let mut recent = keys.into_iter().flat_map(|key| self.get(key)).peekable();
+        let offsets = (0..Self::BUCKETS).flat_map(|key| self.chain(key));
+        let mut order = Vec::from_iter(offsets.map(|offset| (self.row_at(offset).key, offset)));
+        order.sort_unstable();
+        let mut recent = order.into_iter().map(|(_, offset)| self.row_at(offset)).peekable();
         let mut cursors = runs.iter().map(|run| run.rows()).collect::<Result<Vec<_>>>()?;
         loop {
             let heads = cursors.iter().enumerate().filter_map(|(index, cursor)| Some((index, cursor.row()?)));
@@ -68,10 +103,7 @@ impl RecentRows {
 
 impl Table {
     pub fn insert(&self, row: Row<'_>) {
-        let RecentRows { bytes, latest } = &mut self.0.write().recent;
-        let previous = latest.insert(row.key, bytes.len() as u32).unwrap_or(u32::MAX);
-        bytes.extend_from_slice(&previous.to_le_bytes());
-        row.encode(bytes);
+        self.0.write().recent.insert(row);
     }
 
     /// Whether `test` accepts a row with this key.
@@ -96,13 +128,13 @@ impl Table {
     }
 
     pub fn is_over(&self, policy: SpillPolicy) -> bool {
-        self.0.read().recent.bytes.len() > policy.memory
+        self.0.read().recent.size > policy.memory
     }
 
     /// Moves the recent rows to a file. A failure changes nothing.
     pub fn spill(&self, folder: &RunFolder, policy: SpillPolicy, owners: &RefCounts) -> Result<()> {
         let parts = self.0.read();
-        let (mut untouched, mut bytes) = (parts.runs.len(), parts.recent.bytes.len() as u64);
+        let (mut untouched, mut bytes) = (parts.runs.len(), parts.recent.size as u64);
         if !folder.has_room(bytes) {
             return Err(Error::full(
                 "the disk of this peer's data folder is too full for the list of public blocks: make room on it",

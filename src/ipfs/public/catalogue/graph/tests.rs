@@ -161,6 +161,8 @@ fn only_new_blocks_with_links_are_read_and_in_their_order() {
     assert_eq!(board.reads.take(), [new, added]);
     assert_eq!([0, 5, 10].map(|leaf| serves(&graph, leaf)), [false, true, true]);
     assert_eq!(board.announced.take().len(), 14);
+    publish(&mut graph, &board, leaf);
+    assert_eq!(board.reads.take(), []);
 }
 
 #[test]
@@ -311,7 +313,7 @@ fn a_large_catalogue_takes_little_memory() {
             bytes_in(folder.path()) / 1_000_000,
             open_files(folder.path()).len(),
         );
-        assert!(peak < 40 << 10);
+        assert!(peak < 40 << 10 && idle < 6 << 10);
     };
     let leaves = board.folders * 31_000;
     let sample = || (0..10_000).map(|index| index * (leaves / 10_000));
