@@ -152,3 +152,26 @@ fn configuration_identity_imports_and_backups_are_old_or_new() {
 fn an_upgrade_is_old_or_new() {
     search("upgrade", 2, images::files::search_upgrade);
 }
+
+#[test]
+#[ignore = "the workload that the tests record"]
+fn child_migration() {
+    images::migration::child();
+}
+
+#[test]
+fn the_block_index_of_either_word_size_is_migrated() {
+    for bits in ["32", "64"] {
+        let folder = tempfile::tempdir().expect("a folder");
+        images::migration::copy_fixture(bits, folder.path());
+        images::migration::migrate(folder.path()).expect(bits);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_migration_of_the_block_index_survives_a_power_cut() {
+    for bits in ["32", "64"] {
+        search("migration", 100, |seed, images, only| images::migration::search(bits, seed, images, only));
+    }
+}

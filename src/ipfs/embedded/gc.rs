@@ -8,15 +8,15 @@
 
 mod unpinned;
 
-use super::blocks::{BlockStore, Hash};
+use super::blocks::{BlockId, BlockStore, Hash};
 use super::node::{Node, Unfinished};
-use super::pins::PinTable;
+use super::pin_order::pins_in_disk_order;
 use super::walk::DagWalk;
 use crate::unixfs::hash::{inline_content, RAW};
 use crate::WantedContent;
 use bytes::Bytes;
 use cid::Cid;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
@@ -25,10 +25,8 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Blocks looked at in one step of the sweep.
+/// Dead blocks that are gathered for one commit.
 const SWEEP: usize = 1_000;
-/// Pins read at once.
-const PIN_PAGE: usize = 1_000;
 /// How long a collection waits for a lost block whose links it needs.
 const REPAIR_PATIENCE: Duration = Duration::from_secs(5);
 /// Between two checks whether that block is back.
@@ -43,12 +41,17 @@ pub(super) enum PartialContent {
 }
 
 /// Ends the collection's protection however the collection ends.
-struct CollectionGuard<'a>(&'a Node);
+struct CollectionGuard<'a> {
+    node: &'a Node,
+    /// Blocks are marked by their ids.
+    _paused_migration: smol::lock::RwLockReadGuard<'a, ()>,
+}
 
 impl CollectionGuard<'_> {
     async fn begin(node: &Node) -> Result<CollectionGuard<'_>> {
+        let paused = node.store.pause_migration().await;
         node.store.begin_collection()?;
-        let guard = CollectionGuard(node);
+        let guard = CollectionGuard { node, _paused_migration: paused };
         node.barrier.begin_marking().await;
         node.store.commit().await?;
         node.blocking(|node| node.store.verify_index()).await?;
@@ -57,8 +60,8 @@ impl CollectionGuard<'_> {
 
     /// Adds the pins that the listing may have missed.
     async fn end_marking(&self, mut live: DagWalk, what: &str) -> Result<DagWalk> {
-        for root in self.0.barrier.end_marking() {
-            live = reach(&self.0.store, live, root, what).await?;
+        for root in self.node.barrier.end_marking() {
+            live = reach(&self.node.store, live, root, what).await?;
         }
         Ok(live)
     }
@@ -66,8 +69,8 @@ impl CollectionGuard<'_> {
 
 impl Drop for CollectionGuard<'_> {
     fn drop(&mut self) {
-        self.0.barrier.end_marking();
-        self.0.store.end_collection();
+        self.node.barrier.end_marking();
+        self.node.store.end_collection();
     }
 }
 
@@ -79,37 +82,15 @@ pub(super) async fn collect(
     partial: PartialContent,
     removed: async_channel::Sender<Result<Cid>>,
 ) -> Result<u64> {
-    let Node { store, pins, .. } = node;
+    let store = &node.store;
     let unfinished = Unfinished(node);
     // A running upload is spared, and may still fail.
     node.has_garbage.store(store.has_leases(), Ordering::SeqCst);
     node.uploaded.reset();
     let collecting = CollectionGuard::begin(node).await?;
-    let pinned = collecting.end_marking(mark(store, pins).await?, "collected").await?;
-    let (mut live, guard) = unpinned::mark(node, wanted, partial, pinned).await?;
-    let mut after: Option<Vec<u8>> = None;
-    loop {
-        let reader = store.clone();
-        let (mut dead, last, walk) = runtime::unblock(move || {
-            let page = reader.hashes(after.as_deref(), SWEEP)?;
-            let last = page.last().map(Hash::to_bytes);
-            let dead: Vec<Hash> = page.into_iter().filter(|hash| !live.has_visited(hash)).collect();
-            Ok::<_, Error>((dead, last, live))
-        })
-        .await?;
-        live = walk;
-        if !dead.is_empty() {
-            dead = store.remove(dead).await?;
-        }
-        for hash in dead {
-            // Nobody listens any more: the work is done all the same.
-            let _ = removed.send(Ok(Cid::new_v1(RAW, hash))).await;
-        }
-        match last {
-            Some(last) => after = Some(last),
-            None => break,
-        }
-    }
+    let pinned = collecting.end_marking(mark(store).await?, "collected").await?;
+    let (live, guard) = unpinned::mark(node, wanted, partial, pinned).await?;
+    sweep(store, live, &removed).await?;
     if let Some(mut guard) = guard {
         guard.collected().await;
     }
@@ -118,6 +99,28 @@ pub(super) async fn collect(
     let left = store.compact().await?;
     unfinished.finish();
     Ok(left)
+}
+
+async fn sweep(
+    store: &BlockStore,
+    live: DagWalk,
+    removed: &async_channel::Sender<Result<Cid>>,
+) -> Result<()> {
+    let (mut batches, mut dead, mut is_done) = (store.entries(), Vec::new(), false);
+    while !is_done {
+        let batch = batches.try_next().await?;
+        is_done = batch.is_none();
+        dead.extend(
+            batch.into_iter().flatten().filter(|entry| !live.has_visited(&entry.record.hash, Some(entry.id))),
+        );
+        if dead.len() >= SWEEP || is_done && !dead.is_empty() {
+            for hash in store.remove_entries(std::mem::take(&mut dead)).await? {
+                // Nobody listens any more: the work is done all the same.
+                let _ = removed.send(Ok(Cid::new_v1(RAW, hash))).await;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Collects at intervals, for as long as it is polled. One that failed is said and tried again the next time.
@@ -168,29 +171,29 @@ pub enum PinnedBy {
 
 /// Removes single blocks by the rules of a collection: never one that a pin reaches or somebody is at work with.
 pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
-    let Node { store, pins, .. } = node;
+    let store = &node.store;
     // The space comes back with the next collection.
     let _uncompacted = Unfinished(node);
     let collecting = CollectionGuard::begin(node).await?;
-    let wanted: Vec<Hash> =
-        cids.iter().filter(|cid| inline_content(cid).is_none()).map(|cid| *cid.hash()).collect();
-    let (held, live) = holders(store, pins, &wanted).await?;
+    let stored = Vec::from_iter(cids.iter().filter(|cid| inline_content(cid).is_none()).copied());
+    let ids = node.blocking(move |node| {
+        let with_id = |cid: &Cid| Ok((*cid.hash(), node.store.find(cid)?.map(|entry| entry.id)));
+        stored.iter().map(with_id).collect::<Result<HashMap<_, _>>>()
+    });
+    let ids = ids.await?;
+    let (held, live) = holders(store, &ids).await?;
     let live = collecting.end_marking(live, "removed").await?;
     let (live, _) = unpinned::mark(node, node.wanted(), PartialContent::Keep, live).await?;
-    let (reader, asked) = (store.clone(), cids.clone());
-    let present = runtime::unblock(move || {
-        asked.iter().map(|cid| Ok(reader.size(cid)?.is_some())).collect::<Result<Vec<bool>>>()
-    });
-    let present = present.await?;
-    let free: Vec<Hash> =
-        wanted.into_iter().filter(|hash| !held.contains_key(hash) && !live.has_visited(hash)).collect();
+    let is_live = |hash: &Hash| live.has_visited(hash, ids[hash]);
+    let free = Vec::from_iter(ids.keys().filter(|hash| !held.contains_key(hash) && !is_live(hash)).copied());
     let gone = if free.is_empty() { Vec::new() } else { store.remove(free).await? };
-    let fates = cids.into_iter().zip(present).map(|(cid, present)| {
+    let fates = cids.into_iter().map(|cid| {
+        let present = ids.get(cid.hash()).is_some_and(Option::is_some);
         let fate = match held.get(cid.hash()) {
             Some(by) => RemovalOutcome::Pinned(*by),
             // An identity CID is its own content: there is nothing to remove, and it is no less gone.
             None if inline_content(&cid).is_some() || gone.contains(cid.hash()) => RemovalOutcome::Removed,
-            None if present && live.has_visited(cid.hash()) => RemovalOutcome::Wanted,
+            None if present && is_live(cid.hash()) => RemovalOutcome::Wanted,
             None if present => RemovalOutcome::InUse,
             None => RemovalOutcome::Absent,
         };
@@ -202,35 +205,31 @@ pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Remo
 /// Which pins hold these blocks, one for each, and all that the recursive pins reach.
 async fn holders(
     store: &BlockStore,
-    pins: &PinTable,
-    wanted: &[Hash],
+    wanted: &HashMap<Hash, Option<BlockId>>,
 ) -> Result<(HashMap<Hash, PinnedBy>, DagWalk)> {
     let mut held = HashMap::new();
     let mut live = DagWalk::new();
-    let mut after = None;
-    loop {
-        let (reader, from) = (pins.clone(), after);
-        let page = runtime::unblock(move || reader.page(from.as_ref(), PIN_PAGE)).await?;
-        let Some((last, _)) = page.last() else { return Ok((held, live)) };
-        after = Some(*last);
+    let mut pins = pins_in_disk_order(store);
+    while let Some(page) = pins.try_next().await? {
         for (root, mode) in page {
             if mode == PinMode::Direct {
-                if wanted.contains(root.hash()) {
+                if wanted.contains_key(root.hash()) {
                     held.entry(*root.hash()).or_insert(PinnedBy::Direct);
                 }
                 continue;
             }
-            if wanted.contains(root.hash()) {
+            if wanted.contains_key(root.hash()) {
                 held.insert(*root.hash(), PinnedBy::Recursive);
             }
             live = reach(store, live, root, "removed").await?;
-            for hash in wanted {
-                if live.has_visited(hash) {
+            for (hash, id) in wanted {
+                if live.has_visited(hash, *id) {
                     held.entry(*hash).or_insert(PinnedBy::Via(root));
                 }
             }
         }
     }
+    Ok((held, live))
 }
 
 /// Goes on with a walk below one more pinned root; `what` was not done when a block with unknown links is lost.
@@ -289,14 +288,10 @@ async fn follow(store: &BlockStore, mut live: DagWalk) -> (DagWalk, Result<Optio
     (live, Ok(None))
 }
 
-async fn mark(store: &BlockStore, pins: &PinTable) -> Result<DagWalk> {
+async fn mark(store: &BlockStore) -> Result<DagWalk> {
     let mut live = DagWalk::new();
-    let mut after = None;
-    loop {
-        let (reader, from) = (pins.clone(), after);
-        let page = runtime::unblock(move || reader.page(from.as_ref(), PIN_PAGE)).await?;
-        let Some((last, _)) = page.last() else { return Ok(live) };
-        after = Some(*last);
+    let mut pins = pins_in_disk_order(store);
+    while let Some(page) = pins.try_next().await? {
         for (root, mode) in page {
             if mode == PinMode::Direct {
                 // Marked in a walk of its own kind: a direct pin must not stop a recursive one from being followed.
@@ -306,4 +301,5 @@ async fn mark(store: &BlockStore, pins: &PinTable) -> Result<DagWalk> {
             live = reach(store, live, root, "collected").await?;
         }
     }
+    Ok(live)
 }

@@ -21,8 +21,6 @@ use std::time::{Duration, Instant};
 
 pub use super::gc::{PinnedBy, RemovalOutcome};
 
-/// Blocks of one page of a listing.
-const PAGE: usize = 1_000;
 /// Rates are measured over at least this long; asked more often, the last ones are told again.
 const RATE_WINDOW: Duration = Duration::from_millis(500);
 
@@ -109,17 +107,10 @@ impl EmbeddedNode {
     /// # Errors
     /// When the index cannot be written or read; later ones are in the stream.
     pub async fn blocks_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
-        // What was put lately is not in the index yet.
+        // Blocks that readers have found damaged leave the index first.
         self.node.store.commit().await?;
-        let store = self.node.store.clone();
-        let pages = stream::try_unfold((store, None::<Vec<u8>>), |(store, after)| async move {
-            let reader = store.clone();
-            let page = runtime::unblock(move || reader.hashes(after.as_deref(), PAGE)).await?;
-            let Some(last) = page.last().map(multihash::Multihash::to_bytes) else { return Ok(None) };
-            let cids = stream::iter(page.into_iter().map(|hash| Ok(Cid::new_v1(RAW, hash))));
-            Ok::<_, Error>(Some((cids, (store, Some(last)))))
-        });
-        Ok(pages.try_flatten().boxed())
+        let entries = self.node.store.entries().map_ok(|batch| stream::iter(batch).map(Ok)).try_flatten();
+        Ok(entries.map_ok(|entry| Cid::new_v1(RAW, entry.record.hash)).boxed())
     }
 
     /// Whether every block of a DAG is here, as far as is known without reading its data.
@@ -152,7 +143,9 @@ impl EmbeddedNode {
         if after.is_none() {
             // What was put lately is not in the index yet.
             self.node.store.commit().await?;
-            self.node.blocking(|node| node.store.verify_index()).await?;
+            self.node
+                .blocking(|node| node.store.verify_index().and_then(|()| node.store.verify_index_files()))
+                .await?;
             // A block file may have been put back.
             self.node.store.losses().changed.notify();
         }

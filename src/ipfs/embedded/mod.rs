@@ -1,7 +1,7 @@
 //! The IPFS node inside this process: blocks and pins on this board's disk, Bitswap with its neighbours.
 //!
 //! ```text
-//!  Ipfs trait ── Embedded ── node ── pins, walk, gc, repair ── blocks (segments + LMDB index)
+//!  Ipfs trait ── Embedded ── node ── pins, walk, gc, repair ── blocks (segments + index)
 //!                   └── net::Host ── bitswap ──────────────────────┘
 //! ```
 //!
@@ -18,7 +18,9 @@ pub mod bitswap;
 pub mod blocks;
 mod gc;
 pub mod local;
+mod marks;
 mod node;
+mod pin_order;
 mod pins;
 mod public_source;
 mod repair;
@@ -123,7 +125,7 @@ pub struct EmbeddedNode {
     agent: String,
     /// The periodic collection; it ends with the last clone.
     _collecting: Option<Arc<smol::Task<()>>>,
-    /// Fetches lost blocks again, until the node is closed.
+    /// Fetches lost blocks again and migrates the index, until the node is closed.
     repairing: Arc<Mutex<Option<smol::Task<()>>>>,
     public_key: libp2p::identity::PublicKey,
     meter: Arc<local::TrafficMeter>,
@@ -181,7 +183,11 @@ impl EmbeddedNode {
         });
         let repairer = node.clone();
         let repairing = runtime::spawn(async move {
-            futures::join!(repairer.repair_lost(), repairer.uploaded.expire());
+            futures::join!(
+                repairer.repair_lost(),
+                repairer.uploaded.expire(),
+                repairer.store.keep_migrating()
+            );
         });
         Ok(EmbeddedNode {
             node,

@@ -6,11 +6,12 @@
 
 use super::blocks::{Durability, Hash, PendingWrite};
 use super::node::Node;
+use super::pin_order::pins_in_disk_order;
 use super::walk::{DagWalk, ReadPolicy};
 use crate::unixfs::hash::RAW;
 use crate::{Damage, IpfsPin};
 use cid::Cid;
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::stream::{FuturesUnordered, StreamExt, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
@@ -18,8 +19,6 @@ use std::time::{Duration, Instant};
 
 /// Lost blocks that are requested, or recorded, at once.
 const BATCH: usize = 64;
-/// Pins read at once.
-const PIN_PAGE: usize = 1_000;
 /// The pause after an attempt that failed, for example on a full disk.
 const RETRY: Duration = Duration::from_secs(30);
 /// At a gentle pace the disk rests this many times as long as it has worked.
@@ -49,12 +48,16 @@ enum OnMissing {
 }
 
 impl Node {
-    /// See [`crate::Ipfs::verify`].
-    pub(super) async fn verify(&self, cid: Cid, mode: PinMode) -> Result<bool> {
-        let pinned = matches!(
+    async fn is_pinned_as(&self, cid: Cid, mode: PinMode) -> Result<bool> {
+        Ok(matches!(
             (self.pin_state(cid).await?, mode),
             (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
-        );
+        ))
+    }
+
+    /// See [`crate::Ipfs::verify`].
+    pub(super) async fn verify(&self, cid: Cid, mode: PinMode) -> Result<bool> {
+        let pinned = self.is_pinned_as(cid, mode).await?;
         // Another board may drop its copy on the strength of this one.
         PendingWrite::flush_any(self.pins.receipt(&cid)).await?;
         // Without a pin, a missing block is not damage: it may never have been here.
@@ -111,7 +114,8 @@ impl Node {
                 continue;
             }
             whole = false;
-            if on_missing == OnMissing::Stop {
+            // The pin may have been removed, and its blocks collected, since the walk was planned.
+            if on_missing == OnMissing::Stop || !self.is_pinned_as(root, mode).await? {
                 break;
             }
             if let Err(error) = self.store.record_missing(&missing).await {
@@ -128,18 +132,15 @@ impl Node {
         let generation = self.store.losses().generation();
         let mut walk = DagWalk::reading(ReadPolicy::Branches);
         let mut incomplete = 0;
-        let mut after = None;
-        loop {
-            let page = self.blocking(move |node| node.pins.page(after.as_ref(), PIN_PAGE)).await?;
-            let Some((last, _)) = page.last() else { break };
-            after = Some(*last);
+        let mut pins = pins_in_disk_order(&self.store);
+        while let Some(page) = pins.try_next().await? {
             for (root, mode) in page {
                 // Only complete DAGs count as visited: every pin that shares a missing block must come across it.
                 walk.attempt();
                 let (walked, whole) = self.walk_copy(walk, root, mode, OnMissing::Record, pace).await?;
                 walk = walked;
                 walk.decide(whole);
-                if !whole {
+                if !whole && self.is_pinned_as(root, mode).await? {
                     incomplete += 1;
                     self.reporter.report(Damage::Pin(root)).await;
                 }

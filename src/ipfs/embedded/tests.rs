@@ -1,5 +1,6 @@
 //! Pins, reads and collections of the embedded node over an exchange in memory.
 
+mod marking;
 mod shortcuts;
 
 use super::blocks::{Durability, StoreConfig};

@@ -1,10 +1,11 @@
 //! The walk over a DAG: what a recursive pin must hold, and what the garbage collection must leave alone.
 //!
-//! Depth first, so that what waits is a path and its siblings, not a level. Visited blocks are remembered as keyed
-//! 64-bit fingerprints (eight bytes each instead of a hundred); the key is random, so that nobody can construct two
-//! blocks that the walk takes for one.
+//! Depth first, so that what waits is a path and its siblings, not a level. Stored blocks are [marked](super::marks) by their
+//! ids. Others are remembered as keyed 64-bit fingerprints; the key is random, so that nobody can construct two blocks that the
+//! walk takes for one.
 
-use super::blocks::{BlockStore, Hash, LeaseId};
+use super::blocks::{BlockId, BlockStore, Entry, Hash, LeaseId};
+use super::marks::{Marks, Visit};
 use super::shortcuts::Epoch;
 use super::uploaded::UploadedDags;
 use crate::unixfs::hash::inline_content;
@@ -22,13 +23,13 @@ const STEP: usize = 2_000;
 const HASHING_STEP: usize = 32;
 /// Most links that may wait: several of the widest nodes that fit into a block, one below the other.
 const MAX_WAITING: usize = 500_000;
-/// Leaves that a walk remembers if it only wants to avoid reading them twice.
+/// Fetched leaves that a walk remembers, so that it does not ask for them again before they are stored.
 const RECENT_LEAVES: usize = 50_000;
 
 /// Which blocks a walk reads. Of the others it only asks whether they are in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadPolicy {
-    /// Those that have links. A dag-pb leaf is recognised by its first bytes.
+    /// Those that are not known to be without links.
     Branches,
     /// Those whose codec allows links.
     Linkable,
@@ -36,14 +37,23 @@ pub(super) enum ReadPolicy {
     Everything,
 }
 
+/// What was visited since the beginning of an attempt.
+#[derive(Default)]
+struct Attempt {
+    /// They are among the walk's own too.
+    fingerprints: Vec<u64>,
+    marks: Marks,
+}
+
 pub(crate) struct DagWalk {
     reading: ReadPolicy,
     keys: RandomState,
+    marks: Marks,
+    /// Fingerprints of the visited blocks that have no mark.
     visited: HashSet<u64>,
     waiting: Vec<Cid>,
     reached: u64,
-    /// What was visited since the beginning of an attempt.
-    attempt: Option<Vec<u64>>,
+    attempt: Option<Attempt>,
     /// Oldest first; `None` if no leaf is ever forgotten.
     recent_leaves: Option<VecDeque<u64>>,
     /// DAGs that need no visit.
@@ -54,14 +64,15 @@ pub(crate) struct DagWalk {
 impl DagWalk {
     /// A walk that remembers every block.
     pub(crate) fn new() -> Self {
-        DagWalk { recent_leaves: None, ..DagWalk::reading(ReadPolicy::Linkable) }
+        DagWalk { recent_leaves: None, ..DagWalk::reading(ReadPolicy::Branches) }
     }
 
-    /// A walk that forgets old leaves, so it cannot tell what is garbage.
+    /// A walk that forgets old fetched leaves, so it cannot tell what is garbage.
     pub(super) fn reading(reading: ReadPolicy) -> Self {
         DagWalk {
             reading,
             keys: RandomState::new(),
+            marks: Marks::default(),
             visited: HashSet::new(),
             waiting: Vec::new(),
             reached: 0,
@@ -129,38 +140,64 @@ impl DagWalk {
         let fingerprint = self.fingerprint_of(cid);
         let new = self.visited.insert(fingerprint);
         if let Some(attempt) = self.attempt.as_mut().filter(|_| new) {
-            attempt.push(fingerprint);
+            attempt.fingerprints.push(fingerprint);
         }
         new
     }
 
-    /// Whether a block was visited under this CID's codec, and so was followed.
-    pub(super) fn is_marked(&self, cid: &Cid) -> bool {
-        self.visited.contains(&self.fingerprint_of(cid))
+    fn visit_of(&self, store: &BlockStore, cid: &Cid, entry: &Entry) -> Result<Visit> {
+        let follows = if self.reading == ReadPolicy::Branches {
+            store.may_have_links(cid, entry)?
+        } else {
+            may_link(cid)
+        };
+        Ok(Visit { id: entry.id, followed_as: follows.then(|| cid.codec()) })
+    }
+
+    /// Returns whether the visit is new.
+    fn mark_stored(&mut self, visit: Visit) -> bool {
+        match &mut self.attempt {
+            Some(attempt) => !self.marks.contains(visit) && attempt.marks.insert(visit),
+            None => self.marks.insert(visit),
+        }
+    }
+
+    /// Whether a block, or what it links to, is here and has not been visited under this CID's codec. Reads only the index.
+    pub(super) fn is_here_unvisited(&self, store: &BlockStore, cid: &Cid) -> Result<bool> {
+        if self.visited.contains(&self.fingerprint_of(cid)) {
+            return Ok(false);
+        }
+        if inline_content(cid).is_some() {
+            return Ok(may_link(cid));
+        }
+        let Some(entry) = store.find(cid)? else { return Ok(false) };
+        let visit = self.visit_of(store, cid, &entry)?;
+        Ok(!visit.followed_as.map_or_else(|| self.marks.has_block(entry.id), |_| self.marks.contains(visit)))
     }
 
     /// What is visited from here on counts only if [`DagWalk::decide`] says so.
     pub(super) fn attempt(&mut self) {
-        self.attempt = Some(Vec::new());
+        self.attempt = Some(Attempt::default());
     }
 
-    /// Ends an attempt: what it visited stays visited, or was never.
+    /// Commits or rolls back the visits since [`DagWalk::attempt`].
     pub(super) fn decide(&mut self, counts: bool) {
         let attempt = self.attempt.take().unwrap_or_default();
-        if !counts {
+        if counts {
+            self.marks.absorb(attempt.marks);
+        } else {
             self.waiting.clear();
-            for fingerprint in attempt {
+            for fingerprint in attempt.fingerprints {
                 self.visited.remove(&fingerprint);
             }
         }
     }
 
-    /// Whether a block was visited, under whatever codec.
-    pub(super) fn has_visited(&self, hash: &Hash) -> bool {
-        [None]
-            .into_iter()
-            .chain(LINKING.map(Some))
-            .any(|codec| self.visited.contains(&self.fingerprint(hash, codec)))
+    /// Whether a block was visited, under whatever codec. `id` is that of its entry, if it is stored.
+    pub(super) fn has_visited(&self, hash: &Hash, id: Option<BlockId>) -> bool {
+        let mut codecs = [None].into_iter().chain(LINKING.map(Some));
+        id.is_some_and(|id| self.marks.has_block(id))
+            || codecs.any(|codec| self.visited.contains(&self.fingerprint(hash, codec)))
     }
 
     /// Visits what is stored, until `want` missing blocks are found or a step is over; returns the missing ones. Under
@@ -178,14 +215,16 @@ impl DagWalk {
                 break;
             }
             let Some(cid) = self.waiting.pop() else { break };
-            if !self.mark(&cid) {
+            if self.visited.contains(&self.fingerprint_of(&cid)) {
                 continue;
             }
             if let Some(content) = inline_content(&cid) {
-                self.follow(&cid, &Bytes::copy_from_slice(content))?;
+                self.mark(&cid);
+                self.follow_unmarked(&cid, &Bytes::copy_from_slice(content))?;
                 continue;
             }
             if self.may_skip(&cid) {
+                self.mark(&cid);
                 self.has_skipped = true;
                 self.reached += 1;
                 continue;
@@ -193,57 +232,61 @@ impl DagWalk {
             if let Some(lease) = lease {
                 store.touch(lease, cid.hash());
             }
-            if self.reading == ReadPolicy::Branches && store.is_dag_pb_leaf(&cid) {
-                self.reached += 1;
-                self.note_leaf(&cid);
-                continue;
-            }
-            if !hashes && !may_link(&cid) {
-                match store.size(&cid)? {
-                    Some(_) => {
-                        self.reached += 1;
-                        self.note_leaf(&cid);
-                    }
-                    None => missing.push(cid),
-                }
-                continue;
-            }
-            let block = if hashes { store.verify(&cid) } else { store.get_as_written(&cid) };
-            match block {
-                Ok(Some(block)) => {
-                    self.reached += 1;
-                    self.follow(&cid, &block)?;
-                }
-                Ok(None) => missing.push(cid),
-                // Noticed, forgotten by the store, and now to be fetched like any other.
-                Err(error) if error.kind() == Kind::Corrupt => missing.push(cid),
-                Err(error) => return Err(error),
+            if !self.visit_stored(store, &cid)? {
+                self.mark(&cid);
+                missing.push(cid);
             }
         }
         Ok(missing)
     }
 
+    /// Returns false if the block is missing.
+    fn visit_stored(&mut self, store: &BlockStore, cid: &Cid) -> Result<bool> {
+        let Some(entry) = store.find(cid)? else { return Ok(false) };
+        let visit = self.visit_of(store, cid, &entry)?;
+        if !self.mark_stored(visit) {
+            return Ok(true);
+        }
+        let block = match (self.reading, visit.followed_as) {
+            (ReadPolicy::Everything, _) => store.verify(cid),
+            (_, Some(_)) => store.get_as_written(cid),
+            (_, None) => {
+                self.reached += 1;
+                return Ok(true);
+            }
+        };
+        match block {
+            Ok(Some(block)) => {
+                self.reached += 1;
+                self.follow(cid, &block).map(|_| true)
+            }
+            Ok(None) => Ok(false),
+            // Noticed, forgotten by the store, and now to be fetched like any other.
+            Err(error) if error.kind() == Kind::Corrupt => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// A missing block has come (and is stored).
     pub(crate) fn arrived(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
         self.reached += 1;
-        self.follow(cid, block)
+        self.follow_unmarked(cid, block)
     }
 
-    /// Forgets the oldest leaf once there are too many.
-    fn note_leaf(&mut self, cid: &Cid) {
-        let fingerprint = self.fingerprint_of(cid);
-        let Some(recent) = &mut self.recent_leaves else { return };
-        // A stored leaf is complete, however the attempt ends.
-        if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.last() == Some(&fingerprint)) {
-            attempt.pop();
+    /// Follows a block that is remembered by its fingerprint, and forgets the oldest such leaf once there are too many.
+    fn follow_unmarked(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
+        let (is_leaf, fingerprint) = (self.follow(cid, block)? == 0, self.fingerprint_of(cid));
+        if let Some(recent) = self.recent_leaves.as_mut().filter(|_| is_leaf) {
+            recent.push_back(fingerprint);
+            for oldest in recent.drain(..recent.len().saturating_sub(RECENT_LEAVES)) {
+                self.visited.remove(&oldest);
+            }
         }
-        recent.push_back(fingerprint);
-        for oldest in recent.drain(..recent.len().saturating_sub(RECENT_LEAVES)) {
-            self.visited.remove(&oldest);
-        }
+        Ok(())
     }
 
-    fn follow(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
+    /// Queues a block's links, and returns how many it has.
+    fn follow(&mut self, cid: &Cid, block: &Bytes) -> Result<usize> {
         let links = links_of(cid, block).map_err(|error| match error.kind() {
             Kind::Corrupt => {
                 error.context("the content does not match its CID, which is wrong or uses another codec")
@@ -255,10 +298,7 @@ impl DagWalk {
                 "block {cid}: more than {MAX_WAITING} links are waiting to be followed: this DAG is too wide to pin"
             )));
         }
-        if links.is_empty() {
-            self.note_leaf(cid);
-        }
-        self.waiting.extend(links.into_iter().rev());
-        Ok(())
+        self.waiting.extend(links.iter().rev());
+        Ok(links.len())
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn look(
         }
     };
     let mut survey = survey::StoreSurvey::new(folder);
-    let found = held.pages.walk(&["segments", "blocks"], &mut |table, key, value| {
+    let found = held.pages.walk(&[], &mut |table, key, value| {
         if let Err(error) = survey.row(table, key, value) {
             findings.damage(PART, "rows", error.message());
         }
@@ -40,15 +40,9 @@ pub(super) fn look(
         findings.note(PART, "beside", what);
         return (blocks, 0);
     }
-    for what in survey.accounts() {
-        findings.damage(PART, "accounts", what);
-    }
     let (mut done, mut right) = (0, 0);
-    held.pages.walk(&["segments", "blocks"], &mut |table, key, value| {
-        if table != "blocks" {
-            return;
-        }
-        match survey.place(key, value, read) {
+    let faults = survey.check_blocks(&held.pages, read, &mut |block| {
+        match block {
             Ok(BlockAt::There) => {}
             Ok(BlockAt::Read) => right += 1,
             Err(error) => findings.damage(PART, "blocks", error.message()),
@@ -58,5 +52,11 @@ pub(super) fn look(
             progress(done, blocks);
         }
     });
+    for fault in faults.unwrap_or_else(|error| vec![error]) {
+        findings.damage(PART, "file", fault.message());
+    }
+    for what in survey.accounts() {
+        findings.damage(PART, "accounts", what);
+    }
     (blocks, right)
 }

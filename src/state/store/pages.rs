@@ -21,18 +21,12 @@ use std::path::{Path, PathBuf};
 
 const MAGIC: u32 = 0xBEEF_C0DE;
 const VERSION: u32 = 1;
-/// Bytes of a word in the file: page numbers and sizes are the machine's.
+/// Bytes of this machine's words.
 const WORD: usize = size_of::<usize>();
-/// Bytes in front of a page's pointers to its nodes.
-const HEADER: usize = WORD + 8;
 /// Bytes in front of a node's key.
 const NODE: usize = 8;
-/// Bytes of a tree's description.
-const TREE: usize = 8 + 5 * WORD;
-/// Bytes of a meta page that mean something.
-const META: usize = HEADER + 8 + 2 * WORD + 2 * TREE + 2 * WORD;
-/// The root of an empty tree.
-const NO_PAGE: u64 = usize::MAX as u64;
+/// Bytes of a meta page that mean something, at most.
+const META: usize = 152;
 /// Page flag of a branch.
 const BRANCH: u16 = 1;
 /// Page flag of a leaf.
@@ -111,12 +105,39 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..at + 4)?.try_into().ok().map(u32::from_ne_bytes)
 }
 
-fn word_at(bytes: &[u8], at: usize) -> Option<u64> {
-    bytes.get(at..at + WORD)?.try_into().ok().map(|word| usize::from_ne_bytes(word) as u64)
+/// Page numbers and sizes in a file are words of the machine that wrote it.
+#[derive(Clone, Copy)]
+struct Layout {
+    word: usize,
 }
 
-fn tree_at(bytes: &[u8], at: usize) -> Option<(u32, TreeHeader)> {
-    let word = |n: usize| word_at(bytes, at + 8 + n * WORD);
+impl Layout {
+    /// Bytes in front of a page's pointers to its nodes.
+    fn header(self) -> usize {
+        self.word + 8
+    }
+
+    /// Bytes of a tree's description.
+    fn tree(self) -> usize {
+        8 + 5 * self.word
+    }
+
+    /// The root of an empty tree.
+    fn no_page(self) -> u64 {
+        u64::MAX >> (64 - 8 * self.word)
+    }
+
+    fn word_at(self, bytes: &[u8], at: usize) -> Option<u64> {
+        bytes.get(at..at + self.word).map(integer)
+    }
+}
+
+fn integer(little_endian: &[u8]) -> u64 {
+    little_endian.iter().rev().fold(0, |value, byte| value << 8 | u64::from(*byte))
+}
+
+fn tree_at(layout: Layout, bytes: &[u8], at: usize) -> Option<(u32, TreeHeader)> {
+    let word = |n: usize| layout.word_at(bytes, at + 8 + n * layout.word);
     let tree = TreeHeader {
         flags: u16_at(bytes, at + 4)?,
         depth: u16_at(bytes, at + 6)?,
@@ -139,17 +160,22 @@ fn other_words(bytes: &[u8]) -> Option<usize> {
 }
 
 /// One meta page, and the page size that it tells.
-fn meta_at(bytes: &[u8], number: u64) -> Result<(MetaPage, usize), String> {
+fn meta_at(layout: Layout, bytes: &[u8], number: u64) -> Result<(MetaPage, usize), String> {
     let read = || {
-        let trees = HEADER + 8 + 2 * WORD;
-        let (page, free) = tree_at(bytes, trees)?;
-        let (pad, main) = tree_at(bytes, trees + TREE)?;
-        let rest = trees + 2 * TREE;
-        let meta = MetaPage { free, main, last: word_at(bytes, rest)?, txn: word_at(bytes, rest + WORD)? };
-        let right = word_at(bytes, 0)? == number
-            && u16_at(bytes, WORD + 2)? == META_PAGE
-            && u32_at(bytes, HEADER)? == MAGIC
-            && u32_at(bytes, HEADER + 4)? == VERSION
+        let trees = layout.header() + 8 + 2 * layout.word;
+        let (page, free) = tree_at(layout, bytes, trees)?;
+        let (pad, main) = tree_at(layout, bytes, trees + layout.tree())?;
+        let rest = trees + 2 * layout.tree();
+        let meta = MetaPage {
+            free,
+            main,
+            last: layout.word_at(bytes, rest)?,
+            txn: layout.word_at(bytes, rest + layout.word)?,
+        };
+        let right = layout.word_at(bytes, 0)? == number
+            && u16_at(bytes, layout.word + 2)? == META_PAGE
+            && u32_at(bytes, layout.header())? == MAGIC
+            && u32_at(bytes, layout.header() + 4)? == VERSION
             && free.flags == INTEGER_KEYS
             && main.flags == 0
             && pad == 0;
@@ -205,7 +231,7 @@ pub fn verify(file: &Path) -> Result<()> {
 }
 
 /// The part of [`verify`] that refuses the file of a system with other words.
-pub fn refuse_other_words(file: &Path) -> Result<()> {
+fn refuse_other_words(file: &Path) -> Result<()> {
     let mut bytes = [0; META];
     // What cannot be read is told by who needs it.
     let read = File::open(file).and_then(|file| file.read_exact_at(&mut bytes, 0));
@@ -222,6 +248,7 @@ pub fn refuse_other_words(file: &Path) -> Result<()> {
 pub struct PageFile {
     file: File,
     path: PathBuf,
+    layout: Layout,
     page: usize,
     meta: MetaPage,
 }
@@ -274,13 +301,28 @@ impl PageFile {
     /// # Errors
     /// A clause that says what is wrong with the file or its meta pages.
     pub fn open(path: &Path, txn: Option<u64>) -> Result<PageFile, String> {
+        PageFile::open_as(Layout { word: WORD }, path, txn)
+    }
+
+    /// Opens a file of a 32-bit or a 64-bit system, at its last transaction.
+    pub fn open_any(path: &Path) -> Result<PageFile, String> {
+        let other = Layout { word: 12 - WORD };
+        PageFile::open(path, None).or_else(|fault| PageFile::open_as(other, path, None).map_err(|_| fault))
+    }
+
+    /// Whether LMDB can open it on this system.
+    pub fn is_native(&self) -> bool {
+        self.layout.word == WORD
+    }
+
+    fn open_as(layout: Layout, path: &Path, txn: Option<u64>) -> Result<PageFile, String> {
         let file = File::open(path).map_err(|e| format!("it cannot be opened: {e}"))?;
         let size = file.metadata().map_err(|e| format!("its size cannot be told: {e}"))?.len();
         let mut bytes = [0; META];
         let mut read = |at: u64, number: u64| {
             file.read_exact_at(&mut bytes, at)
                 .map_err(|e| format!("meta page {number} cannot be read: {e}"))?;
-            meta_at(&bytes, number)
+            meta_at(layout, &bytes, number)
         };
         let (first, page) = read(0, 0)?;
         let (second, other) = read(page as u64, 1)?;
@@ -309,7 +351,7 @@ impl PageFile {
                 return Err(format!("the last page should be {}, far beyond the end of the file", meta.last));
             }
         }
-        Ok(PageFile { file, path: path.to_path_buf(), page, meta })
+        Ok(PageFile { file, path: path.to_path_buf(), layout, page, meta })
     }
 
     pub fn txn(&self) -> u64 {
@@ -323,6 +365,16 @@ impl PageFile {
     /// Verifies everything and hands out the rows: table, key, value. `first` are the tables that come first, in this
     /// order; others follow by name.
     pub fn walk(&self, first: &[&str], rows: &mut dyn FnMut(&str, &[u8], &[u8])) -> PageReport {
+        self.walk_only(first, &|_| true, rows)
+    }
+
+    /// The same for some of the tables. The others are reported with the rows that they claim, and their pages as lost.
+    pub fn walk_only(
+        &self,
+        first: &[&str],
+        is_wanted: &dyn Fn(&str) -> bool,
+        rows: &mut dyn FnMut(&str, &[u8], &[u8]),
+    ) -> PageReport {
         let mut walk = PageWalk {
             used: PageSet::new(self.meta.last + 1),
             free: PageSet::new(self.meta.last + 1),
@@ -342,15 +394,15 @@ impl PageFile {
                 if flags != 0 {
                     walk.found.fault("the list of free pages has a tree in it");
                 }
-                free_pages(walk, value, last);
+                free_pages(self.layout, walk, value, last);
             },
         );
         let mut tables: Vec<(String, TreeHeader)> = Vec::new();
         self.tree(&mut walk, "the list of tables", &self.meta.main, false, &mut |walk, key, flags, value| {
             let name = String::from_utf8_lossy(key).into_owned();
-            match tree_at(value, 0)
-                .filter(|(pad, tree)| flags == SUBTREE && value.len() == TREE && *pad == 0 && tree.flags == 0)
-            {
+            match tree_at(self.layout, value, 0).filter(|(pad, tree)| {
+                flags == SUBTREE && value.len() == self.layout.tree() && *pad == 0 && tree.flags == 0
+            }) {
                 Some((_, tree)) => tables.push((name, tree)),
                 None => walk.found.fault(format!("the table {name:?} is not described as one")),
             }
@@ -360,6 +412,10 @@ impl PageFile {
             (place, name.clone())
         });
         for (name, tree) in &tables {
+            if !is_wanted(name) {
+                walk.found.rows.insert(name.clone(), tree.entries);
+                continue;
+            }
             self.tree(&mut walk, name, tree, false, &mut |walk, key, flags, value| {
                 if flags != 0 {
                     walk.found.fault(format!("the table {name} has a tree in it"));
@@ -388,7 +444,7 @@ impl PageFile {
 
     fn tree(&self, walk: &mut PageWalk, name: &str, tree: &TreeHeader, integers: bool, sink: RowSink<'_>) {
         (walk.branches, walk.leaves, walk.overflow, walk.entries) = (0, 0, 0, 0);
-        if tree.root != NO_PAGE {
+        if tree.root != self.layout.no_page() {
             if usize::from(tree.depth) > MAX_DEPTH || tree.depth == 0 {
                 return walk.found.fault(format!("{name} should be a tree {} pages deep", tree.depth));
             }
@@ -438,7 +494,7 @@ impl PageFile {
         self.take(walk, page)?;
         let mut bytes = vec![0; self.page];
         self.read(&mut bytes, page)?;
-        let nodes = PageNodes::of(&bytes, page, depth == 1)?;
+        let nodes = PageNodes::of(self.layout, &bytes, page, depth == 1)?;
         if depth == 1 {
             walk.leaves += 1;
             return self.leaf(walk, &nodes, bounds, integers, sink);
@@ -478,7 +534,7 @@ impl PageFile {
             let key = nodes.key(n).filter(|key| !key.is_empty() && key.len() <= MAX_KEY);
             let key = key.ok_or_else(|| bad("has no key"))?;
             let ordered = before.is_none_or(|before| less(before, key, integers));
-            if !ordered || !within(key, bounds, integers) || (integers && key.len() != WORD) {
+            if !ordered || !within(key, bounds, integers) || (integers && key.len() != self.layout.word) {
                 return Err(bad("is out of order"));
             }
             before = Some(key);
@@ -487,7 +543,10 @@ impl PageFile {
             let value = match flags {
                 0 | SUBTREE => nodes.value(n).ok_or_else(|| bad("is cut off"))?,
                 LONG => {
-                    let at = nodes.value(n).and_then(|v| word_at(v, 0)).ok_or_else(|| bad("is cut off"))?;
+                    let at = nodes
+                        .value(n)
+                        .and_then(|v| self.layout.word_at(v, 0))
+                        .ok_or_else(|| bad("is cut off"))?;
                     long = self.long(walk, at, size).map_err(|what| bad(&what))?;
                     &long
                 }
@@ -506,30 +565,36 @@ impl PageFile {
         }
         let wrong = |what: String| format!("has a long value, but {what}");
         self.take(walk, page).map_err(wrong)?;
-        let mut bytes = vec![0; HEADER + size];
+        let mut bytes = vec![0; self.layout.header() + size];
         self.read(&mut bytes, page).map_err(wrong)?;
-        let pages = u32_at(&bytes, WORD + 4).map_or(0, u64::from);
-        let right = word_at(&bytes, 0) == Some(page) && u16_at(&bytes, WORD + 2) == Some(OVERFLOW);
+        let pages = u32_at(&bytes, self.layout.word + 4).map_or(0, u64::from);
+        let right = self.layout.word_at(&bytes, 0) == Some(page)
+            && u16_at(&bytes, self.layout.word + 2) == Some(OVERFLOW);
         // A shorter value may have taken the place of a longer one.
-        if !right || pages < ((HEADER + size).div_ceil(self.page)) as u64 || pages > self.meta.last {
+        if !right
+            || pages < ((self.layout.header() + size).div_ceil(self.page)) as u64
+            || pages > self.meta.last
+        {
             return Err(format!("has a long value, but page {page} does not begin one"));
         }
         for next in page + 1..page + pages {
             self.take(walk, next).map_err(wrong)?;
         }
         walk.overflow += pages;
-        bytes.drain(..HEADER);
+        bytes.drain(..self.layout.header());
         Ok(bytes)
     }
 }
 
-fn free_pages(walk: &mut PageWalk, value: &[u8], last: u64) {
-    let count = word_at(value, 0).and_then(|n| usize::try_from(n).ok());
-    let Some(list) = count.and_then(|n| value.get(WORD..WORD.checked_add(n.checked_mul(WORD)?)?)) else {
+fn free_pages(layout: Layout, walk: &mut PageWalk, value: &[u8], last: u64) {
+    let count = layout.word_at(value, 0).and_then(|n| usize::try_from(n).ok());
+    let Some(list) =
+        count.and_then(|n| value.get(layout.word..layout.word.checked_add(n.checked_mul(layout.word)?)?))
+    else {
         return walk.found.fault("a list of free pages is longer than its row");
     };
     let mut before = u64::MAX;
-    for page in list.chunks_exact(WORD).filter_map(|word| word_at(word, 0)) {
+    for page in list.chunks_exact(layout.word).map(integer) {
         if page < 2 || page > last || page >= before {
             return walk.found.fault(format!(
                 "a list of free pages has page {page} in it, out of order or beyond the last"
@@ -544,7 +609,7 @@ fn free_pages(walk: &mut PageWalk, value: &[u8], last: u64) {
 
 fn less(a: &[u8], b: &[u8], integers: bool) -> bool {
     if integers {
-        return word_at(a, 0) < word_at(b, 0);
+        return integer(a) < integer(b);
     }
     a < b
 }
@@ -555,33 +620,34 @@ fn within(key: &[u8], (from, to): KeyBounds<'_>, integers: bool) -> bool {
 
 /// The nodes of a page, of which each was found to lie on it, beside the others.
 struct PageNodes<'p> {
+    layout: Layout,
     page: u64,
     bytes: &'p [u8],
     offsets: Vec<usize>,
 }
 
 impl<'p> PageNodes<'p> {
-    fn of(bytes: &'p [u8], page: u64, leaf: bool) -> Result<PageNodes<'p>, String> {
+    fn of(layout: Layout, bytes: &'p [u8], page: u64, leaf: bool) -> Result<PageNodes<'p>, String> {
         let bad = |what: &str| format!("page {page} {what}");
         let field = |at: usize| u16_at(bytes, at).unwrap_or(0);
-        if word_at(bytes, 0) != Some(page) {
+        if layout.word_at(bytes, 0) != Some(page) {
             return Err(bad("has another number in it"));
         }
-        if field(WORD + 2) != if leaf { LEAF } else { BRANCH } {
+        if field(layout.word + 2) != if leaf { LEAF } else { BRANCH } {
             return Err(bad("is of another kind than it should be"));
         }
-        let (lower, upper) = (usize::from(field(WORD + 4)), usize::from(field(WORD + 6)));
+        let (lower, upper) = (usize::from(field(layout.word + 4)), usize::from(field(layout.word + 6)));
         // Where pages have 64 KiB their size is no number of 16 bits.
         let upper = if upper == 0 && bytes.len() == 65_536 { 65_536 } else { upper };
-        if lower < HEADER || lower % 2 != 0 || lower > upper || upper > bytes.len() {
+        if lower < layout.header() || lower % 2 != 0 || lower > upper || upper > bytes.len() {
             return Err(bad("has impossible bounds"));
         }
-        let count = (lower - HEADER) / 2;
+        let count = (lower - layout.header()) / 2;
         if count < if leaf { 1 } else { 2 } {
             return Err(bad("has too few rows"));
         }
-        let offsets: Vec<usize> = (0..count).map(|n| usize::from(field(HEADER + 2 * n))).collect();
-        let nodes = PageNodes { page, bytes, offsets };
+        let offsets: Vec<usize> = (0..count).map(|n| usize::from(field(layout.header() + 2 * n))).collect();
+        let nodes = PageNodes { layout, page, bytes, offsets };
         // Packed from the end of the page, without a gap.
         let mut places = Vec::with_capacity(count);
         for (n, at) in nodes.offsets.iter().enumerate() {
@@ -629,7 +695,7 @@ impl<'p> PageNodes<'p> {
 
     /// The page below a branch's row.
     fn child(&self, n: usize) -> u64 {
-        let high = if WORD > 4 { u64::from(self.flags(n)) << 32 } else { 0 };
+        let high = if self.layout.word > 4 { u64::from(self.flags(n)) << 32 } else { 0 };
         self.size(n) as u64 | high
     }
 
@@ -637,7 +703,7 @@ impl<'p> PageNodes<'p> {
     fn room(&self, n: usize, leaf: bool) -> usize {
         let value = match (leaf, self.flags(n) & LONG != 0) {
             (false, _) => 0,
-            (true, true) => WORD,
+            (true, true) => self.layout.word,
             (true, false) => self.size(n),
         };
         (NODE + self.key_len(n) + value).next_multiple_of(2)
@@ -651,7 +717,7 @@ impl<'p> PageNodes<'p> {
     /// A row's value as it lies on the page: of a long one, the number of its first page.
     fn value(&self, n: usize) -> Option<&'p [u8]> {
         let at = self.offsets[n] + NODE + self.key_len(n);
-        let size = if self.flags(n) & LONG != 0 { WORD } else { self.size(n) };
+        let size = if self.flags(n) & LONG != 0 { self.layout.word } else { self.size(n) };
         self.bytes.get(at..at.checked_add(size)?)
     }
 }

@@ -157,13 +157,14 @@ fn block(n: u64) -> (cid::Cid, bytes::Bytes) {
 }
 
 fn make_blocks(folder: &Path) {
-    let store =
-        BlockStore::open(StoreConfig { reserve: 0, ..StoreConfig::new(folder, 1 << 30) }).expect("store");
-    for blocks in BLOCKS.chunks(20) {
-        let put = store.put(blocks.to_vec(), Durability::Flushed);
-        smol::block_on(put).expect("stored");
+    // With this size of block files, the first part gets a table and a map, and the second stays in `data.mdb`.
+    let config = StoreConfig { reserve: 0, segment_size: 1 << 20, ..StoreConfig::new(folder, 1 << 30) };
+    for blocks in BLOCKS.chunks(BLOCKS.len() - 10) {
+        let store = BlockStore::open(config.clone()).expect("store");
+        smol::block_on(store.put(blocks.to_vec(), Durability::Flushed)).expect("stored");
+        smol::block_on(store.close());
     }
-    smol::block_on(store.close());
+    assert!(folder.join("00000000.table").exists() && folder.join("00000000.map").exists());
 }
 
 /// Whether the data of a block is anywhere in the block files.

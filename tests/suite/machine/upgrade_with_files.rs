@@ -161,6 +161,30 @@ fn files_survive_an_upgrade_from_the_last_release() {
 }
 
 #[test]
+fn the_block_index_is_migrated_without_a_command_and_then_refused_by_the_last_release() {
+    let Some(old) = older_build(support::LAST_RELEASE) else { return };
+    let tmp = tempfile::tempdir().expect("a folder");
+    let mut before = Peer::init_by(&old, tmp.path().join("p0"), "p0", SECRET);
+    before.start(&["daemon"]);
+    before.wait_candidates(1);
+    before.put("note", "kept");
+    before.stop();
+    let mut after = Peer::fresh_by(&executable(), before.folder.clone());
+    for line in ["the block index has been migrated", "the old block index has been deleted"] {
+        after.start(&["daemon"]);
+        assert_eq!(after.read("note"), "kept");
+        becomes(true, || after.log().contains(line));
+        after.stop();
+        let index = || std::fs::read(after.folder.join("ipfs/data.mdb")).expect("a file");
+        let migrated = index();
+        let refusal = under_test(&old).args(["-c", after.path(), "daemon"]).output().expect("it runs");
+        assert!(String::from_utf8_lossy(&refusal.stderr).contains("use the newer pinfold"), "{refusal:?}");
+        assert!(index() == migrated);
+        after.does(&["state", "check"]);
+    }
+}
+
+#[test]
 #[ignore = "slow: needs an older release"]
 fn files_survive_an_upgrade_from_a_release_without_zones() {
     let Some(old) = older_build("0.13.0") else { return };

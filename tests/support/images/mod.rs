@@ -5,12 +5,14 @@
 //! ```
 //!
 //! [`trace`] runs a workload in a child under the recorder; [`disk`] is the model of what a disk may hold; [`search`]
-//! builds the images and hands them to a contract; [`store`], [`node`] and [`files`] are workloads with contracts.
+//! builds the images and hands them to a contract; [`store`], [`node`], [`migration`] and [`files`] are
+//! workloads with contracts.
 
 #![allow(dead_code)]
 
 pub mod disk;
 pub mod files;
+pub mod migration;
 pub mod node;
 pub mod search;
 pub mod store;

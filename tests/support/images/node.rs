@@ -395,6 +395,12 @@ impl Kept {
             promise.begun(step, &self.plan, &known.parts);
         }
         let text = |e: pinfold_base::Error| e.to_string();
+        // A rebuild would hide an index file that was named before it was flushed.
+        if let Some(incident) =
+            node.blocks().incident().map_err(text)?.filter(|what| what.contains("a part of"))
+        {
+            return Err(incident);
+        }
         // Pins: those that were acknowledged, and no other but what is under way.
         let pins: BTreeMap<Cid, PinMode> =
             node.list_pins().await.map_err(text)?.try_collect().await.map_err(|e| format!("pins: {e}"))?;

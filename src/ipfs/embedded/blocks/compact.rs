@@ -1,228 +1,233 @@
-//! Giving space back: what lives in a mostly dead segment is copied to the end of the log, then the file goes.
+//! Giving space back: dead records become holes, and what lives in a mostly dead segment is copied to the end of the log.
 //!
 //! Reading and choosing happens beside the writer; the writer appends a few MiB at a time, only blocks that are still
 //! where they were, so that puts wait for milliseconds. The order on disk is: copies flushed, index pointing to them,
 //! segment forgotten in the index, file deleted. Whenever the power goes, every block is whole in one place at least.
 //!
 //! Each step frees room, and copies need some before they do. So the segments in which least is alive come first, and one
-//! whose copies would not fit, or in which most is alive, is emptied in place: its dead blocks become holes. Only what is
-//! smaller than the file system's pages keeps its room then, and waits until there is enough for copies.
+//! whose copies would not fit, or in which most is alive, is emptied in place. Only what is smaller than the file system's pages
+//! keeps its room then, and waits until there is enough for copies.
 //!
-//! Damage must not spread: a record's head is trusted only if the heads of its segment add up to its account, and a segment
-//! from which a lost block may yet be read is left alone.
+//! Damage must not spread: holes are made only if the entries of a segment add up to its account, and a segment from which a
+//! lost block may yet be read is left alone.
 
-use super::env::lmdb;
+use super::accounts::SegmentUsage;
 use super::free_space::WritePurpose;
-use super::recover::{accounts, mark_in};
-use super::segment::{self, BlockLocation};
-use super::writer::{SegmentUsage, WriterOp};
-use super::{is_bad_medium, BlockStore, Hash, Shared};
+use super::listing::Listing;
+use super::recover::mark_in;
+use super::segment::{name_of, take_bytes, FILE_HEADER, PAGE};
+use super::writer::WriterOp;
+use super::{BlockStore, Entry, Shared};
 use bytes::Bytes;
-use pinfold_base::error::{Context, Kind, Result};
+use futures::TryStreamExt as _;
+use pinfold_base::error::{Kind, Result};
 use pinfold_base::runtime;
-use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
 
 /// Bytes that are copied at once: writers wait no longer than that takes.
-const MOVE_BYTES: usize = 4 << 20;
-/// Records that are gathered at once.
-const RECORDS: usize = 2_000;
+const MOVE_BYTES: u64 = 4 << 20;
+/// Holes that the writer makes at once.
+const HOLES: usize = 256;
+const START: u64 = FILE_HEADER as u64;
+
+/// How readily live blocks are copied to free the dead ones beside them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CopyPolicy {
+    Roomy,
+    Tight,
+    /// btrfs frees an extent, of up to 128 MiB, only when none of it is in use. Holes seldom free anything there.
+    NoHoles,
+}
+
+impl CopyPolicy {
+    /// Bytes of dead records that still take room in a file of this length.
+    fn dead_in(self, account: &SegmentUsage, length: u64) -> u64 {
+        let holes = if self == CopyPolicy::NoHoles { 0 } else { account.hollow };
+        length.saturating_sub(START + account.bytes + holes)
+    }
+
+    pub(super) fn is_worth_copying(self, account: &SegmentUsage, length: u64) -> bool {
+        let one_in = match self {
+            CopyPolicy::Roomy => 2,
+            CopyPolicy::Tight => 10,
+            CopyPolicy::NoHoles => 128,
+        };
+        let dead = self.dead_in(account, length);
+        dead > 0 && dead >= (dead + account.bytes) / one_in
+    }
+}
 
 /// A segment with dead blocks in it.
 struct SparseSegment {
     number: u32,
-    /// Bytes of living records.
-    living: u64,
-    /// Bytes of dead ones that still take room.
-    dead: u64,
-    /// Length of the file.
+    account: SegmentUsage,
     length: u64,
 }
 
 impl SparseSegment {
-    /// Whether the file is to go, after copying what lives in it.
     fn is_mostly_dead(&self) -> bool {
-        2 * self.living <= self.length
+        2 * self.account.bytes <= self.length
+    }
+
+    fn has_new_garbage(&self) -> bool {
+        self.length >= START + self.account.bytes + self.account.dead_when_hollowed + PAGE
     }
 }
 
 impl BlockStore {
     /// Gives back the space of dead blocks; how much of it could not be, for want of room to copy what lives beside them.
     pub(crate) async fn compact(&self) -> Result<u64> {
-        let tight = {
-            let store = self.clone();
-            let short = runtime::unblock(move || store.shared.is_short()).await;
-            short || self.usage().bytes > self.storage_max() / 4 * 3
-        };
-        let current = self.ask(|reply| WriterOp::Roll { tight, reply }).await?;
         let store = self.clone();
-        let victims = runtime::unblock(move || store.shared.victims()).await?;
+        let policy = runtime::unblock(move || store.copy_policy()).await;
+        let current = self.ask(|reply| WriterOp::Roll { policy, reply }).await?;
+        let shared = self.shared.clone();
         let mut left = 0;
-        for mut victim in victims {
-            let ends = victim.number != current;
-            if !(ends && victim.is_mostly_dead() && self.has_room_for(&victim, WritePurpose::Blocks).await) {
-                victim.dead = victim.dead.saturating_sub(self.hollow(victim.number).await?);
-                if !is_worth(victim.dead, victim.living + victim.dead, tight) {
-                    continue;
-                }
-                if !(ends && self.has_room_for(&victim, WritePurpose::Copies).await) {
-                    left += victim.dead;
-                    continue;
-                }
-            }
-            match self.move_out(victim.number).await {
-                // Somebody else took the room. What was copied is dead here.
-                Err(error) if error.kind() == Kind::Full => {
-                    left += victim.dead.saturating_sub(self.hollow(victim.number).await?);
-                }
-                moved => moved?,
+        for victim in runtime::unblock(move || shared.victims(policy)).await? {
+            let is_sealed = victim.number < current;
+            left += self.reclaim(victim, is_sealed, policy).await?;
+            if policy == CopyPolicy::NoHoles {
+                // btrfs counts the space as free only after its next commit, and the next copies may need it.
+                let folder = self.shared.folder.clone();
+                runtime::unblock(move || folder.sync_file_system()).await;
             }
         }
+        self.ask(|reply| WriterOp::PruneIndex { reply }).await?;
+        self.shared.compacted.notify();
         Ok(left)
     }
 
+    fn copy_policy(&self) -> CopyPolicy {
+        if self.shared.folder.is_on_btrfs() {
+            CopyPolicy::NoHoles
+        } else if self.shared.is_short() || self.usage().bytes > self.storage_max() / 4 * 3 {
+            CopyPolicy::Tight
+        } else {
+            CopyPolicy::Roomy
+        }
+    }
+
+    /// Returns the dead bytes that were worth a copy for which there was no room.
+    async fn reclaim(&self, mut victim: SparseSegment, is_sealed: bool, policy: CopyPolicy) -> Result<u64> {
+        let goes_at_once = victim.is_mostly_dead()
+            || policy == CopyPolicy::NoHoles && policy.is_worth_copying(&victim.account, victim.length);
+        if !(is_sealed && goes_at_once && self.has_room_for(&victim, WritePurpose::Blocks).await) {
+            if victim.has_new_garbage() {
+                victim.account.hollow += self.hollow(victim.number).await?;
+            }
+            if !policy.is_worth_copying(&victim.account, victim.length) {
+                return Ok(0);
+            }
+            if !(is_sealed && self.has_room_for(&victim, WritePurpose::Copies).await) {
+                return Ok(policy.dead_in(&victim.account, victim.length));
+            }
+        }
+        match self.move_out(&victim).await {
+            // Somebody else took the room. What was copied is dead here.
+            Err(error) if error.kind() == Kind::Full => {
+                self.commit().await?;
+                victim.account.hollow += self.hollow(victim.number).await?;
+                Ok(policy.dead_in(&victim.account, victim.length))
+            }
+            moved => moved.map(|()| 0),
+        }
+    }
+
     async fn has_room_for(&self, victim: &SparseSegment, what: WritePurpose) -> bool {
-        let (store, living) = (self.clone(), victim.living);
-        living == 0 || runtime::unblock(move || store.shared.check_room(living, what).is_ok()).await
+        let (shared, living) = (self.shared.clone(), victim.account.bytes);
+        living == 0 || runtime::unblock(move || shared.check_room(living, what).is_ok()).await
     }
 
     /// Makes holes of the dead blocks in a segment; how much room that gave back.
-    pub(super) async fn hollow(&self, number: u32) -> Result<u64> {
-        let store = self.clone();
-        if !runtime::unblock(move || store.shared.has_sound_heads(number)).await? {
-            return Ok(0);
-        }
-        let (mut freed, mut next) = (0, Some(u64::from(segment::FILE_HEADER)));
-        while let Some(from) = next {
-            let store = self.clone();
-            let (blocks, after) = runtime::unblock(move || store.shared.records(number, from, false)).await?;
-            if !blocks.is_empty() {
-                freed += self.ask(|reply| WriterOp::Hollow { segment: number, blocks, reply }).await?;
-            }
-            next = after;
+    pub(super) async fn hollow(&self, segment: u32) -> Result<u64> {
+        let shared = self.shared.clone();
+        let gaps = runtime::unblock(move || gaps_in(&shared, segment)).await?;
+        let (mut freed, mut dead) = (0, 0);
+        for gaps in gaps.chunks(HOLES).map(<[_]>::to_vec) {
+            dead += gaps.iter().map(|gap| gap.end - gap.start).sum::<u64>();
+            freed += self.ask(|reply| WriterOp::Hollow { segment, gaps, dead, reply }).await?;
         }
         Ok(freed)
     }
 
-    /// Copies what lives in a segment, and deletes it.
-    async fn move_out(&self, number: u32) -> Result<()> {
-        let store = self.clone();
-        if runtime::unblock(move || store.shared.has_sound_heads(number)).await? {
-            let mut next = Some(u64::from(segment::FILE_HEADER));
-            while let Some(from) = next {
-                let store = self.clone();
-                let (blocks, after) =
-                    runtime::unblock(move || store.shared.records(number, from, true)).await?;
-                self.copy(blocks).await?;
-                next = after;
-            }
-        } else {
-            let mut next = Some(Vec::new());
-            while let Some(from) = next {
-                let store = self.clone();
-                let (blocks, after) =
-                    runtime::unblock(move || store.shared.indexed_in(&BTreeSet::from([number]), &from))
-                        .await?;
-                self.copy(blocks).await?;
-                next = after;
+    /// Copies what lives in a segment, and deletes it. What cannot be read stays, and keeps its segment.
+    async fn move_out(&self, victim: &SparseSegment) -> Result<()> {
+        let mut batches = Listing::of_file(&self.shared, victim.number, &victim.account).into_stream();
+        while let Some(mut entries) = batches.try_next().await? {
+            while !entries.is_empty() {
+                let (shared, some) = (self.shared.clone(), take_bytes(&mut entries, MOVE_BYTES));
+                let (blocks, are_checked) = runtime::unblock(move || shared.read_for_copy(some)).await?;
+                self.ask(|reply| WriterOp::Move { blocks, are_checked, reply }).await?;
             }
         }
-        self.ask(|reply| WriterOp::Drop { segment: number, reply }).await
-    }
-
-    /// Copies blocks to the end of the log, a few MiB at a time. What cannot be read stays, and keeps its segment.
-    async fn copy(&self, mut places: Vec<(Hash, BlockLocation)>) -> Result<()> {
-        while !places.is_empty() {
-            let mut bytes = 0;
-            let fits = places.iter().take_while(|(_, at)| {
-                let had_room = bytes < MOVE_BYTES;
-                bytes += at.len as usize;
-                had_room
-            });
-            let count = fits.count();
-            let (some, store): (Vec<_>, _) = (places.drain(..count).collect(), self.clone());
-            let blocks = runtime::unblock(move || {
-                let mut blocks: Vec<(Hash, BlockLocation, Bytes)> = Vec::new();
-                for (hash, at) in some {
-                    let data = store
-                        .shared
-                        .read(&hash)?
-                        .filter(|(found, _)| *found == at)
-                        .and_then(|(_, data)| data);
-                    blocks.extend(data.map(|data| (hash, at, data)));
-                }
-                Ok::<_, pinfold_base::Error>(blocks)
-            });
-            let blocks = blocks.await?;
-            self.ask(|reply| WriterOp::Move { blocks, reply }).await?;
-        }
-        Ok(())
+        self.ask(|reply| WriterOp::Drop { segment: victim.number, reply }).await
     }
 }
 
-/// Whether so many dead bytes are worth copying the rest.
-pub(super) fn is_worth(dead: u64, size: u64, tight: bool) -> bool {
-    dead >= size / if tight { 10 } else { 2 }
+/// The ranges between the live records of a segment, as far as it is committed. None if those do not match its account.
+fn gaps_in(shared: &Arc<Shared>, number: u32) -> Result<Vec<Range<u64>>> {
+    let txn = shared.tables.read()?;
+    let (account, mark) = (shared.account_in(&txn, number)?, mark_in(shared, &txn)?);
+    drop(txn);
+    let Some(length) = shared.folder.size_of(&name_of(number)).filter(|_| number <= mark.0) else {
+        return Ok(Vec::new());
+    };
+    let end = if number == mark.0 { mark.1 } else { length };
+    let (mut listing, mut live) = (Listing::of_file(shared, number, &account), Vec::<Range<u64>>::new());
+    while let Some(entries) = listing.next_batch()? {
+        for span in entries.iter().map(|entry| entry.record.span()) {
+            match live.last_mut() {
+                Some(last) if last.end == span.start => last.end = span.end,
+                _ => live.push(span),
+            }
+        }
+    }
+    if live.iter().map(|span| span.end - span.start).sum::<u64>() != account.bytes {
+        return Ok(Vec::new());
+    }
+    live.sort_unstable_by_key(|span| span.start);
+    live.push(end..end);
+    let mut position = START;
+    let gaps = live.into_iter().map(|span| {
+        let gap = position..span.start;
+        position = position.max(span.end);
+        gap
+    });
+    Ok(gaps.filter(|gap| !gap.is_empty()).collect())
 }
 
 impl Shared {
-    /// Segments with a good part of dead blocks, those in which least is alive first.
-    fn victims(&self) -> Result<Vec<SparseSegment>> {
+    /// Segments in which room can be freed, those in which least is alive first.
+    fn victims(&self, policy: CopyPolicy) -> Result<Vec<SparseSegment>> {
         let mut victims = Vec::new();
         let spared = self.segments_with_losses()?;
-        for (number, account) in accounts(self)?.into_iter().filter(|(number, _)| !spared.contains(number)) {
-            let length = self.folder.size_of(&segment::name_of(number)).unwrap_or(0);
-            let alive = account.bytes + account.hollow + u64::from(segment::FILE_HEADER);
-            let victim =
-                SparseSegment { number, living: account.bytes, dead: length.saturating_sub(alive), length };
-            if account.blocks == 0 || is_worth(victim.dead, victim.living + victim.dead, true) {
+        for (number, account) in self.accounts()?.into_iter().filter(|(number, _)| !spared.contains(number)) {
+            let length = self.folder.size_of(&name_of(number)).unwrap_or(0);
+            let victim = SparseSegment { number, account, length };
+            if victim.is_mostly_dead()
+                || victim.has_new_garbage()
+                || policy.is_worth_copying(&account, length)
+            {
                 victims.push(victim);
             }
         }
-        victims.sort_unstable_by_key(|victim| (victim.living, victim.number));
+        victims.sort_unstable_by_key(|victim| (victim.account.bytes, victim.number));
         Ok(victims)
     }
 
-    /// Whether the heads of a segment's records lead to all the blocks that the index has in it. A damaged head would make a
-    /// living block look dead.
-    fn has_sound_heads(&self, number: u32) -> Result<bool> {
-        let error = lmdb("reading the segments");
-        let txn = self.tables.read()?;
-        let account = self.tables.segments.get(&txn, &number.to_be_bytes()).map_err(&error)?;
-        let expected = account.map(SegmentUsage::from_bytes).transpose()?.unwrap_or_default().blocks;
-        let mark = mark_in(self, &txn)?;
-        drop(txn);
-        let (mut found, mut next) = (0, Some(u64::from(segment::FILE_HEADER)));
-        while let Some(from) = next.filter(|_| found < expected) {
-            let living;
-            (living, next) = self.records(number, from, true)?;
-            found += living.iter().filter(|(_, at)| (number, at.offset.into()) < mark).count() as u64;
-        }
-        Ok(found >= expected)
-    }
-
-    /// Some of the living or of the dead records of a segment from an offset on, and where to go on.
-    fn records(
-        &self,
-        number: u32,
-        mut from: u64,
-        living: bool,
-    ) -> Result<(Vec<(Hash, BlockLocation)>, Option<u64>)> {
-        let segment = match self.segment(number) {
-            Err(_) if self.lacks_file(number) => return Ok((Vec::new(), None)),
-            segment => segment?,
-        };
-        let (mut blocks, end) = (Vec::new(), segment.size()?);
-        while blocks.len() < RECORDS {
-            let head = match segment.header_at(from, end) {
-                Err(error) if is_bad_medium(&error) => None,
-                head => head.context(format!("reading block file {number}"))?,
-            };
-            let Some((hash, at, next)) = head else { return Ok((blocks, None)) };
-            if (self.find(&hash)? == Some(at)) == living {
-                blocks.push((hash, at));
+    /// The blocks that can be read, and whether all of them match their checksums.
+    fn read_for_copy(&self, entries: Vec<Entry>) -> Result<(Vec<(Entry, Bytes)>, bool)> {
+        let (mut blocks, mut are_checked) = (Vec::new(), true);
+        for mut entry in entries {
+            let mut data = self.read_summed(&entry);
+            if data.is_none() {
+                are_checked = false;
+                let read = self.read(&entry.record.hash)?;
+                data = read.filter(|(found, _)| found.id == entry.id).and_then(|(_, data)| data);
             }
-            from = next;
+            entry.record.is_leaf = self.is_leaf(&entry)?;
+            blocks.extend(data.map(|data| (entry, data)));
         }
-        Ok((blocks, Some(from)))
+        Ok((blocks, are_checked))
     }
 }

@@ -1,42 +1,68 @@
-//! A checksum over the whole index. LMDB has none, and a changed key would make a stored block look like garbage.
+//! A checksum over all of `data.mdb`. LMDB has none, and a changed key would make a stored block look like garbage.
 //!
 //! It is a sum over the rows, so a transaction updates it for the rows that it changes. It is kept behind the mark, in the
 //! same row: releases before 0.14 overwrite that row without it, which leaves an index unchecked, not damaged.
 
-use super::env::{Table, Tables};
+use super::env::{Table, Tables, PINS};
+use super::index::rows::{bit_of, bitmap_key, Bitmap, Header, HEADER};
+use super::index::BlockId;
+use super::legacy;
 use super::recover::VERSION;
 use super::writer::MARK;
 use crate::embedded::pins::mode_of;
 use heed::RwTxn;
 use pinfold_base::error::{Error, Kind, Result};
+use std::ops::Bound;
 
 /// Bytes of the mark itself.
 const MARK_LEN: usize = 12;
 
-/// The tables that the sum covers. Each pin has a checksum of its own.
-#[derive(Clone, Copy)]
-pub(super) enum DigestedTable {
-    Blocks,
+/// The tables that the sum covers. Each pin has a checksum of its own. Their order is part of the format.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DigestedTable {
+    /// Counts only until it has been migrated.
+    Legacy,
     Segments,
     Meta,
+    Files,
+    Recent,
+    Removed,
+    Leaves,
 }
 
 impl DigestedTable {
-    pub(super) const ALL: [(&str, DigestedTable); 3] = [
-        ("blocks", DigestedTable::Blocks),
-        ("segments", DigestedTable::Segments),
-        ("meta", DigestedTable::Meta),
-    ];
+    pub(super) const ALL: [DigestedTable; 7] =
+        [Self::Legacy, Self::Segments, Self::Meta, Self::Files, Self::Recent, Self::Removed, Self::Leaves];
 
-    pub(super) fn of(self, tables: &Tables) -> &Table {
+    pub(super) fn name(self) -> &'static str {
         match self {
-            DigestedTable::Blocks => &tables.blocks,
-            DigestedTable::Segments => &tables.segments,
-            DigestedTable::Meta => &tables.meta,
+            Self::Legacy => "blocks",
+            Self::Segments => "segments",
+            Self::Meta => "meta",
+            Self::Files => "files",
+            Self::Recent => "recent",
+            Self::Removed => "removed",
+            Self::Leaves => "leaves",
         }
     }
 
-    fn checksum(self, key: &[u8], value: &[u8]) -> u64 {
+    pub(super) fn named(name: &str) -> Option<DigestedTable> {
+        Self::ALL.into_iter().find(|table| table.name() == name)
+    }
+
+    pub(super) fn of(self, tables: &Tables) -> Table {
+        match self {
+            Self::Legacy => tables.legacy,
+            Self::Segments => tables.segments,
+            Self::Meta => tables.meta,
+            Self::Files => tables.files,
+            Self::Recent => tables.recent,
+            Self::Removed => tables.removed,
+            Self::Leaves => tables.leaves,
+        }
+    }
+
+    pub(super) fn checksum(self, key: &[u8], value: &[u8]) -> u64 {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&[self as u8, key.len() as u8]);
         hasher.update(key);
@@ -52,7 +78,7 @@ pub(super) fn stated_in(row: &[u8]) -> Option<u64> {
 }
 
 /// A write transaction that keeps the sum up to date.
-pub(super) struct SummedTxn<'a, 'env> {
+pub struct SummedTxn<'a, 'env> {
     pub(super) tables: &'a Tables,
     pub(super) txn: &'a mut RwTxn<'env>,
     pub(super) sum: u64,
@@ -79,6 +105,38 @@ impl SummedTxn<'_, '_> {
         Ok(old.is_some())
     }
 
+    /// Sets the bits of these ids, which must ascend, in a table of bitmaps.
+    pub(super) fn set_bits(
+        &mut self,
+        table: DigestedTable,
+        ids: impl IntoIterator<Item = BlockId>,
+    ) -> heed::Result<()> {
+        let mut ids = ids.into_iter().peekable();
+        while let Some(key) = ids.peek().copied().map(bitmap_key) {
+            let old = table.of(self.tables).get(self.txn, &key)?.and_then(|row| Bitmap::try_from(row).ok());
+            let mut bitmap = old.unwrap_or([0; _]);
+            while let Some((byte, mask)) = ids.next_if(|id| bitmap_key(*id) == key).map(bit_of) {
+                bitmap[byte] |= mask;
+            }
+            if old != Some(bitmap) {
+                self.set(table, &key, Some(&bitmap))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_range(
+        &mut self,
+        table: DigestedTable,
+        keys: (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> heed::Result<()> {
+        loop {
+            let Some(row) = table.of(self.tables).range(self.txn, &keys)?.next() else { return Ok(()) };
+            let key = row?.0.to_vec();
+            self.set(table, &key, None)?;
+        }
+    }
+
     /// Writes the mark; the new sum.
     pub(super) fn finish(self, (segment, end): (u32, u64)) -> heed::Result<u64> {
         let mark = [&segment.to_le_bytes()[..], &end.to_le_bytes()].concat();
@@ -91,27 +149,39 @@ impl SummedTxn<'_, '_> {
 /// Takes all rows of an index, in any order.
 #[derive(Default)]
 pub(super) struct IndexCheck {
-    pub(super) sum: u64,
+    others_sum: u64,
+    pub(super) legacy_sum: u64,
+    is_migrated: bool,
     stated: Option<u64>,
     fault: Option<Error>,
 }
 
 impl IndexCheck {
     pub(super) fn row(&mut self, table: &str, key: &[u8], value: &[u8]) {
-        let fault = match DigestedTable::ALL.into_iter().find(|(name, _)| *name == table) {
-            Some((_, DigestedTable::Meta)) if key == MARK => {
+        let fault = match DigestedTable::named(table) {
+            Some(DigestedTable::Meta) if key == MARK => {
                 self.stated = stated_in(value);
                 (self.stated.is_none() && value.len() != MARK_LEN).then(|| "its mark is damaged".to_owned())
             }
-            Some((_, DigestedTable::Meta)) if key == VERSION => None,
-            Some((_, covered)) => {
-                self.sum = self.sum.wrapping_add(covered.checksum(key, value));
+            Some(DigestedTable::Meta) if key == VERSION => None,
+            Some(DigestedTable::Legacy) => {
+                self.legacy_sum = self.legacy_sum.wrapping_add(DigestedTable::Legacy.checksum(key, value));
+                legacy::decode(key, value).err().map(|_| "an entry is damaged".to_owned())
+            }
+            Some(covered) => {
+                self.is_migrated |=
+                    covered == DigestedTable::Meta && key == HEADER && Header::is_migrated(value);
+                self.others_sum = self.others_sum.wrapping_add(covered.checksum(key, value));
                 None
             }
-            None if table == "pins" => mode_of(key, value).err().map(|_| "a pin is damaged".to_owned()),
+            None if table == PINS => mode_of(key, value).err().map(|_| "a pin is damaged".to_owned()),
             None => Some(format!("it has a table named {table:?}")),
         };
         self.fault = self.fault.take().or(fault.map(|fault| Error::new(Kind::Corrupt, fault)));
+    }
+
+    pub(super) fn sum(&self) -> u64 {
+        self.others_sum.wrapping_add(if self.is_migrated { 0 } else { self.legacy_sum })
     }
 
     /// # Errors
@@ -119,7 +189,7 @@ impl IndexCheck {
     pub(super) fn verdict(&self) -> Result<()> {
         match (&self.fault, self.stated) {
             (Some(fault), _) => Err(fault.clone()),
-            (None, Some(stated)) if stated != self.sum => {
+            (None, Some(stated)) if stated != self.sum() => {
                 Err(Error::corrupt("its checksum does not match its rows"))
             }
             (None, _) => Ok(()),

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 const MODE: Mode = Mode::from_raw_mode(0o600);
 
 /// A folder, open.
-pub(super) struct DirHandle {
+pub struct DirHandle {
     path: PathBuf,
     dir: File,
     /// Device and inode.
@@ -78,6 +78,25 @@ impl DirHandle {
 
     pub(super) fn remove(&self, name: &str) -> std::io::Result<()> {
         Ok(rustix::fs::unlinkat(&self.dir, name, AtFlags::empty())?)
+    }
+
+    pub(super) fn make_subfolder(&self, name: &str) -> std::io::Result<()> {
+        Ok(rustix::fs::mkdirat(&self.dir, name, Mode::RWXU)?)
+    }
+
+    pub(super) fn rename(&self, from: &str, to: &str) -> std::io::Result<()> {
+        Ok(rustix::fs::renameat(&self.dir, from, &self.dir, to)?)
+    }
+
+    pub(super) fn is_on_btrfs(&self) -> bool {
+        const BTRFS: u32 = 0x9123_683e;
+        // The field's type differs between platforms.
+        rustix::fs::fstatfs(&self.dir).is_ok_and(|stat| i128::from(stat.f_type) as u32 == BTRFS)
+    }
+
+    /// Errors are left to the flushes of the files that they concern.
+    pub(super) fn sync_file_system(&self) {
+        let _ = rustix::fs::syncfs(&self.dir);
     }
 
     /// Makes the names in it durable.

@@ -1,8 +1,9 @@
-//! The LMDB environment of the embedded node: block index, segment accounts, pins.
+//! The LMDB environment of the embedded node: pins, segment accounts, and the changing [part](super::index::rows) of the index.
 //!
 //! LMDB's default flags, so that a commit is durable when it returns. The map is reserved once, large, and never
 //! resized: it is address space, not memory or disk, and a fixed map needs no moment without readers.
 
+use super::digest::DigestedTable;
 use super::dir_handle::DirHandle;
 use super::readers::{Reader, ReaderPool};
 use heed::types::Bytes;
@@ -11,12 +12,13 @@ use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Kind, Result};
 use rustix::fs::OFlags;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Address space for the environment: about a hundred million blocks; what a 32-bit process can spare.
-const MAP_SIZE: usize = if cfg!(target_pointer_width = "64") { 16 << 30 } else { 512 << 20 };
+/// Address space for the environment; what a 32-bit process can spare. Pins may take half of it: three million there.
+pub(super) const MAP_SIZE: u64 = if cfg!(target_pointer_width = "64") { 16 << 30 } else { 512 << 20 };
 /// The least that is tried when the system grants no more.
-const MIN_MAP_SIZE: usize = 64 << 20;
+const MIN_MAP_SIZE: u64 = 64 << 20;
 /// Read transactions at once: all blocking threads, and as many again for the tests' own.
 const MAX_READERS: u32 = 126;
 
@@ -28,6 +30,7 @@ const PLENTY: u64 = SPARE * 16;
 const FULL: u64 = 64 << 10;
 /// Its file.
 pub(super) const FILE: &str = "data.mdb";
+pub(super) const PINS: &str = "pins";
 
 pub(crate) type Table = Database<'static, Bytes, Bytes>;
 
@@ -40,8 +43,15 @@ pub(crate) struct Tables {
     spare: Arc<ReservedSpace>,
     /// Why LMDB lets nobody at the environment until it is opened again.
     refused: Arc<OnceLock<Error>>,
-    /// Multihash → where its block lies.
-    pub(super) blocks: Table,
+    /// Bytes that the pins may take.
+    pin_limit: u64,
+    is_nearly_full: Arc<AtomicBool>,
+    /// The [index of format 1](super::legacy).
+    pub(super) legacy: Table,
+    pub(super) files: Table,
+    pub(super) recent: Table,
+    pub(super) removed: Table,
+    pub(super) leaves: Table,
     /// Segment number → what in it is alive.
     pub(super) segments: Table,
     /// Small named records.
@@ -67,33 +77,60 @@ pub(crate) fn lmdb(doing: &str) -> impl Fn(heed::Error) -> Error + '_ {
 
 impl Tables {
     /// Opens or makes the environment in a folder. LMDB trusts its file, so that is [verified](super::rebuild) first.
-    pub(super) fn open(held: &Arc<DirHandle>) -> Result<Tables> {
+    pub(super) fn open(held: &Arc<DirHandle>, map_size: u64) -> Result<Tables> {
         let folder = held.path();
         // Programs up to pinfold 0.7 set room aside in a file of its own.
         let _ = held.remove("ballast");
-        let mut size = MAP_SIZE;
+        let (mut size, length) = (map_size, held.size_of(FILE).unwrap_or(0));
         let env = loop {
-            match open_env(folder, size) {
+            // A file that has filled its map still gets room to delete and to migrate.
+            let map = size.max(length + size / 2).next_multiple_of(rustix::param::page_size() as u64);
+            let map = usize::try_from(map)
+                .map_err(|_| Error::too_large("the block index exceeds the address space"))?;
+            match open_env(folder, map) {
                 Err(heed::Error::Io(e)) if e.raw_os_error() == Some(12) && size / 2 >= MIN_MAP_SIZE => {
                     size /= 2
                 }
                 other => break other.map_err(lmdb(&format!("opening {}", folder.display())))?,
             }
         };
-        let open = |name| table(&env, name);
-        let (blocks, segments) = (open("blocks")?, open("segments")?);
-        let (meta, pins) = (open("meta")?, open("pins")?);
+        let ([legacy, segments, meta, files, recent, removed, leaves], pins) = open_tables(&env)?;
         Ok(Tables {
             readers: Arc::default(),
             env,
             spare: Arc::new(ReservedSpace::behind(held.file(FILE, OFlags::RDWR).ok())),
             held: held.clone(),
             refused: Arc::default(),
-            blocks,
+            pin_limit: size / 2,
+            is_nearly_full: Arc::default(),
+            legacy,
+            files,
+            recent,
+            removed,
+            leaves,
             segments,
             meta,
             pins,
         })
+    }
+
+    pub(super) fn named(&self, name: &str) -> Option<Table> {
+        DigestedTable::named(name).map(|table| table.of(self)).or((name == PINS).then_some(self.pins))
+    }
+
+    /// As of the last commit.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.is_nearly_full.load(Ordering::Relaxed)
+    }
+
+    fn measure(&self, txn: &Reader<'_>) {
+        let bytes = |table: Table| {
+            let stat = table.stat(txn);
+            stat.map_or(0, |stat| (stat.branch_pages + stat.leaf_pages) as u64 * u64::from(stat.page_size))
+        };
+        let (pins, map) = (bytes(self.pins), self.env.info().map_size as u64);
+        let all = pins + DigestedTable::ALL.iter().map(|table| bytes(table.of(self))).sum::<u64>();
+        self.is_nearly_full.store(pins > self.pin_limit || all + self.pin_limit / 2 > map, Ordering::Relaxed);
     }
 
     /// A read transaction; short ones only.
@@ -115,8 +152,10 @@ impl Tables {
             let committed = work(self, &mut txn).and_then(|()| txn.commit());
             self.readers.invalidate();
             let Err(error) = committed else {
-                // Begins the next reader while the disk is awake.
-                drop(self.read());
+                // This also begins the next reader while the disk is awake.
+                if let Ok(txn) = self.read() {
+                    self.measure(&txn);
+                }
                 return Ok(());
             };
             let mut error = lmdb(doing)(error);
@@ -146,20 +185,26 @@ impl Tables {
         self.refused.get().cloned()
     }
 
-    /// Bytes that the index takes on disk.
+    /// Bytes that the file takes.
     pub(super) fn size(&self) -> u64 {
         self.env.real_disk_size().unwrap_or(0)
     }
 }
 
-fn table(env: &Env<WithoutTls>, name: &str) -> Result<Table> {
+/// The tables of [`DigestedTable::ALL`], and the pins.
+fn open_tables(env: &Env<WithoutTls>) -> Result<([Table; 7], Table)> {
     let error = lmdb("opening the index");
     let txn = env.write_txn().map_err(&error)?;
     let made = env.create_databases_and_commit(txn, |opener, txn| {
-        opener.create_database::<Bytes, Bytes>(txn, Some(name)).map(CommitOrAbort::<_, ()>::Commit)
+        let pins = opener.create_database::<Bytes, Bytes>(txn, Some(PINS))?;
+        let mut others = [pins; 7];
+        for (other, table) in others.iter_mut().zip(DigestedTable::ALL) {
+            *other = opener.create_database(txn, Some(table.name()))?;
+        }
+        Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit((others, pins)))
     });
     match made.map_err(&error)? {
-        CommitOrAbort::Commit(table) => Ok(table),
+        CommitOrAbort::Commit(tables) => Ok(tables),
         CommitOrAbort::Abort(()) => Err(Error::internal("a table was not made")),
     }
 }
@@ -183,7 +228,7 @@ mod tests {
     fn an_index_that_a_failed_commit_has_closed_says_so_until_it_is_opened_again() {
         let folder = tempfile::tempdir().expect("a folder");
         let held = Arc::new(DirHandle::open(folder.path()).expect("held"));
-        let tables = Tables::open(&held).expect("an index");
+        let tables = Tables::open(&held, MAP_SIZE).expect("an index");
         tables.note("reading", heed::Error::Mdb(MdbError::ReadersFull));
         assert_eq!(tables.refused(), None);
         // Whoever meets it, all who share the index know.

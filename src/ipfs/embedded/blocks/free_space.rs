@@ -8,6 +8,7 @@
 use super::{Shared, StoreConfig};
 use pinfold_base::error::{Error, Result};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 /// Of a small file system blocks leave at least this part free.
 const SMALLEST_PART: u64 = 4;
@@ -31,6 +32,34 @@ impl StoreConfig {
 }
 
 impl Shared {
+    /// Bytes on disk.
+    pub(super) fn used(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed) + self.tables.size() + self.index.size()
+    }
+
+    pub(super) fn check_storage_max(&self, needed: u64) -> Result<()> {
+        let used = self.used();
+        match self.config.storage_max.filter(|max| used.saturating_add(needed) > *max) {
+            Some(max) => Err(Error::full(format!(
+                "the IPFS store is full: {used} of {max} bytes (storage_max) are used, and {needed} more are needed; \
+                 unpin something and collect garbage, or raise storage_max"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses new blocks and pins while removing pins is still sure to work.
+    pub(super) fn check_database_room(&self) -> Result<()> {
+        if self.tables.is_nearly_full() {
+            return Err(Error::full(format!(
+                "the IPFS store is full: its database has no room for more pins on this {}-bit system; unpin something, \
+                 or pin folders instead of single files",
+                usize::BITS
+            )));
+        }
+        Ok(())
+    }
+
     /// Refuses to write into the reserve.
     pub(super) fn check_room(&self, needed: u64, what: WritePurpose) -> Result<()> {
         let (Some(free), reserve) = (self.folder.free(), self.config.reserve) else { return Ok(()) };

@@ -1,14 +1,13 @@
 //! The durable list of blocks that this store should have and does not.
 //!
 //! A block enters the list in the transaction that removes it from the index, or when a walk finds it missing below a
-//! pin. It leaves in the transaction that indexes it again. The rows share the table of small records, where older
-//! releases ignore them.
+//! pin. It leaves in the transaction that indexes it again. The rows share the table of small records.
 
 use super::env::{lmdb, Tables};
 use super::segment::{BlockLocation, Segment};
 use super::writer::WriterOp;
 use super::{BlockStore, Hash, Shared};
-use crate::unixfs::{hash, is_bare_data, may_link};
+use crate::unixfs::{hash, may_link};
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
@@ -27,15 +26,15 @@ const FORMAT: u8 = 1;
 /// What is still known of a lost block.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LossRecord {
-    /// What remained of it was a dag-pb node without links.
+    /// The index, or what remained of it, showed a dag-pb node without links.
     leaf: bool,
     /// Where it lies, if the disk refused to read it or its file is damaged. That may pass, and it may be the only copy.
     unread: Option<[u8; 12]>,
 }
 
 impl LossRecord {
-    pub(super) fn damaged(remains: &[u8]) -> LossRecord {
-        LossRecord { leaf: is_bare_data(remains, remains.len()), unread: None }
+    pub(super) fn damaged(leaf: bool) -> LossRecord {
+        LossRecord { leaf, unread: None }
     }
 
     pub(super) fn unreadable(at: BlockLocation, leaf: bool) -> LossRecord {

@@ -3,43 +3,52 @@
 //!
 //! ```text
 //! put ──> queue ──> writer thread: append to the segment ─> one fdatasync for all that waited ─> answer
-//!                                     └─> overlay (memory) ─── now and then ───> index (LMDB)
-//! get ──> overlay, index ─> pread from the segment ─> hash checked ─> bytes
+//!                                     └─> index: in memory at once, committed now and then
+//! get ──> index ─> pread from the segment ─> hash checked ─> bytes
 //! ```
 //!
 //! * Blocks are keyed by multihash: CIDv0, CIDv1 and every codec share one copy. Identity CIDs need no storage.
 //! * The segments are the truth. The index lags: after a crash the tail of the last segments is read again from the
 //!   index's mark, each record is checked by its hash, and a torn end is cut off.
 //! * One thread writes. Whoever waits while it flushes is served by the next flush together.
-//! * Removing is forgetting in the index; space comes back when a segment with little left alive is copied and deleted.
+//! * Removing is forgetting in the index; the space comes back when the segments are [compacted](compact).
 //! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored again.
-//! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`rebuild`]).
+//! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`repair`], [`rebuild`]).
 //! * What is on disk never exceeds `storage_max`, and the file system keeps its reserve ([`free_space`]).
 //!
 //! The store must never: acknowledge a durable put before the flush; serve bytes that do not have their hash; remove
 //! a block that [`leases`] protects; write after a failed flush (what the disk then holds is unknown until a restart
 //! has read it again).
 
+mod accounts;
 mod compact;
 mod digest;
 mod dir_handle;
 mod env;
 mod free_space;
+mod index;
 mod leases;
+mod leaves;
+mod legacy;
+mod listing;
 mod lost;
+mod migrate;
 mod notes;
 mod pin_rows;
 mod progress;
 mod readers;
 mod rebuild;
 mod recover;
+mod repair;
+mod rewrite;
 mod scrub;
 mod segment;
 pub mod survey;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod writer;
 
+pub(crate) use index::{BlockId, Entry, PageNumber};
 pub(crate) use leases::LeaseId;
 pub use pin_rows::PendingWrite;
 pub use progress::OpeningProgress;
@@ -50,17 +59,21 @@ use crate::unixfs::{hash, is_bare_data};
 use bytes::Bytes;
 use cid::Cid;
 use dir_handle::DirHandle;
-use env::{lmdb, Tables};
+use env::Tables;
+use futures::stream::BoxStream;
+use index::rows::IndexRows;
+use index::Index;
 use leases::Leases;
+use listing::Listing;
 use lost::{LossRecord, LossTracker};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::runtime::{self, Notify};
+use roaring::RoaringTreemap;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
-use segment::{BlockLocation, Segment};
-use std::collections::{BTreeSet, HashMap};
-use std::ops::Bound;
+use segment::{Record, Segment};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -74,8 +87,6 @@ const QUEUE: usize = 256;
 const OPEN_SEGMENTS: usize = 64;
 /// How often a read looks again when the block moved to another segment meanwhile.
 const MOVES: usize = 4;
-/// Rows of the index that are read in one transaction, where all are wanted.
-const INDEX_PAGE: usize = 8_192;
 /// Bytes that hold the tag and the length of a dag-pb node's data field.
 const LEAF_HEAD: usize = 8;
 
@@ -89,6 +100,8 @@ pub struct StoreConfig {
     pub reserve: u64,
     /// Size at which a new segment is begun; less than 4 GiB.
     pub segment_size: u64,
+    /// Address space for `data.mdb`, which limits the number of pins.
+    pub map_size: u64,
     pub progress: Arc<OpeningProgress>,
 }
 
@@ -105,8 +118,14 @@ impl StoreConfig {
             storage_max: storage_max.into(),
             reserve: Self::RESERVE,
             segment_size: Self::SEGMENT,
+            map_size: env::MAP_SIZE,
             progress: Arc::default(),
         }
+    }
+
+    /// The recent entries of the index are written to a table when there are this many: four segments of ordinary blocks.
+    fn table_entries(&self) -> usize {
+        (self.segment_size / (64 << 10)).clamp(16, 4_096) as usize
     }
 }
 
@@ -185,15 +204,19 @@ struct Shared {
     /// must not wake the disk.
     incident: OnceLock<Vec<u8>>,
     tables: Tables,
-    /// Written but not yet in the index.
-    overlay: RwLock<HashMap<Hash, BlockLocation>>,
+    index: Index,
+    /// Blocks that have turned out to be [`leaves`] since the last commit.
+    new_leaves: Mutex<RoaringTreemap>,
+    /// The migration holds it exclusively while it gives blocks new ids.
+    migration: smol::lock::RwLock<()>,
+    /// Notified when space may have been freed.
+    compacted: Notify,
     pins: pin_rows::PendingPins,
     open: Mutex<OpenSegments>,
     leases: Mutex<Leases>,
     losses: LossTracker,
     /// Bytes of all segment files.
     bytes: AtomicU64,
-    /// Blocks in index and overlay.
     blocks: AtomicU64,
     /// Held while the store is open: one process per folder.
     _lock: FileLock,
@@ -209,24 +232,34 @@ impl BlockStore {
     /// # Errors
     /// When the folder cannot be used, another process uses it, or it has a newer format.
     pub fn open(config: StoreConfig) -> Result<BlockStore> {
+        BlockStore::open_verifying(config, false)
+    }
+
+    fn open_verifying(config: StoreConfig, is_suspect: bool) -> Result<BlockStore> {
         let folder = config.folder.clone();
         pinfold_base::durable::make_folder(&folder)?;
         let held = Arc::new(DirHandle::open(&folder)?);
         let lock = lock_folder(&held)?;
-        let (tables, index_fault) = rebuild::open_index(&held, &config.progress)?;
+        let is_suspect = rebuild::note_opened(&held) || is_suspect;
+        let (tables, index_fault) = rebuild::open_index(&held, &config, is_suspect)?;
         // LMDB flushes its file, not the name; whoever made it may have been killed before this.
         held.sync().context(format!("flushing the folder {}", folder.display()))?;
         // The index was opened at the path, everything else in the folder that is held.
         if !held.is_still_there().context(format!("looking at {}", folder.display()))? {
             return Err(Error::unavailable(format!("{} was just unmounted", folder.display())));
         }
+        recover::claim_format(&tables, &held)?;
+        let (index, faults) = Index::open(held.clone(), IndexRows::read(&tables)?)?;
         let shared = Arc::new(Shared {
             losses: LossTracker::load(&tables)?,
             tables,
             folder: held,
             trouble: Mutex::default(),
             incident: OnceLock::new(),
-            overlay: RwLock::default(),
+            index,
+            new_leaves: Mutex::default(),
+            migration: smol::lock::RwLock::default(),
+            compacted: Notify::default(),
             pins: pin_rows::PendingPins::default(),
             open: Mutex::default(),
             leases: Mutex::new(Leases::new()),
@@ -235,7 +268,15 @@ impl BlockStore {
             _lock: lock,
             config,
         });
-        let writer = BlockWriter::recover(shared.clone(), index_fault)?;
+        repair::repair_index_files(&shared, faults, is_suspect)?;
+        let recovered = BlockWriter::recover(shared.clone(), index_fault);
+        if shared.index.damage().is_some() && !is_suspect {
+            // Recovery has run into damage in files that were not verified.
+            let config = shared.config.clone();
+            drop((recovered, shared));
+            return BlockStore::open_verifying(config, true);
+        }
+        let writer = recovered?;
         let (ops, queue) = async_channel::bounded(QUEUE);
         let thread =
             std::thread::Builder::new().name("pinfold-blocks".into()).spawn(move || writer.run(&queue));
@@ -300,15 +341,19 @@ impl BlockStore {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Some(Bytes::copy_from_slice(content)));
         }
-        let Some((at, data)) = self.shared.read(cid.hash())? else { return Ok(None) };
+        let Some((entry, data)) = self.shared.read(cid.hash())? else { return Ok(None) };
+        let record @ Record { at, .. } = entry.record;
         let loss = match data {
             Some(data) if hash::matches(cid.hash(), &data).map_err(|e| e.context(cid))? => {
-                return Ok(Some(data))
+                self.shared.note_content(&entry, &data);
+                return Ok(Some(data));
             }
-            Some(data) => LossRecord::damaged(&data),
-            None => LossRecord::unreadable(at, false),
+            Some(data) => {
+                LossRecord::damaged(self.shared.is_leaf(&entry)? || is_bare_data(&data, data.len()))
+            }
+            None => LossRecord::unreadable(at, self.shared.is_leaf(&entry)?),
         };
-        if self.shared.find(cid.hash())? != Some(at) {
+        if !self.shared.index.is_current(&entry) {
             // Collected or moved while it was read.
             return self.get(cid);
         }
@@ -318,7 +363,7 @@ impl BlockStore {
             at.offset
         );
         // Whatever the caller asks of the writer next finds the block gone. A closed store leaves it to the next reader.
-        let _ = self.writer.ops.send_blocking(WriterOp::Forget { hash: *cid.hash(), at, loss });
+        let _ = self.writer.ops.send_blocking(WriterOp::Forget { record, loss });
         Err(Error::corrupt(format!(
             "block {cid} is damaged on disk: it is being fetched again from another board, so try again in a moment"
         )))
@@ -328,10 +373,8 @@ impl BlockStore {
     /// for a walk over everything that is here.
     pub fn get_as_written(&self, cid: &Cid) -> Result<Option<Bytes>> {
         if hash::inline_content(cid).is_none() {
-            let Some(at) = self.shared.find(cid.hash())? else { return Ok(None) };
-            let segment = self.shared.segment(at.segment);
-            let read = segment.and_then(|s| s.read_summed(cid.hash(), at).context("reading a block file"));
-            if let Ok(Some(data)) = read {
+            let Some(entry) = self.find(cid)? else { return Ok(None) };
+            if let Some(data) = self.shared.read_summed(&entry) {
                 return Ok(Some(data));
             }
         }
@@ -340,7 +383,7 @@ impl BlockStore {
 
     /// As [`BlockStore::get`], but from the disk itself, and without leaving the block in the page cache.
     pub fn verify(&self, cid: &Cid) -> Result<Option<Bytes>> {
-        let at = self.shared.find(cid.hash())?;
+        let at = self.find(cid)?.map(|entry| entry.record.at);
         let place = at.and_then(|at| Some((self.shared.segment(at.segment).ok()?, at)));
         place.iter().for_each(|(segment, at)| segment.reload(cid.hash(), *at));
         let block = self.get(cid);
@@ -356,10 +399,9 @@ impl BlockStore {
         }
     }
 
-    /// Whether a block is here and its first bytes show a dag-pb node without links.
-    pub(crate) fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
-        let is_leaf = |at| self.shared.looks_like_leaf(cid.hash(), at);
-        cid.codec() == hash::DAG_PB && self.shared.find(cid.hash()).is_ok_and(|at| at.is_some_and(is_leaf))
+    /// The index's entry for a block.
+    pub(crate) fn find(&self, cid: &Cid) -> Result<Option<Entry>> {
+        self.shared.find(cid.hash())
     }
 
     /// Length of a block without reading it.
@@ -367,14 +409,11 @@ impl BlockStore {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Some(content.len() as u64));
         }
-        Ok(self.shared.find(cid.hash())?.map(|at| u64::from(at.len)))
+        Ok(self.find(cid)?.map(|entry| entry.record.at.len.into()))
     }
 
     pub fn usage(&self) -> Usage {
-        Usage {
-            bytes: self.shared.bytes.load(Ordering::Relaxed) + self.shared.tables.size(),
-            blocks: self.shared.blocks.load(Ordering::Relaxed),
-        }
+        Usage { bytes: self.shared.used(), blocks: self.shared.blocks.load(Ordering::Relaxed) }
     }
 
     pub fn folder(&self) -> &Path {
@@ -393,11 +432,14 @@ impl BlockStore {
 
     /// Why the disk refused a write, other than for want of room. Only opening the store again tells what is on it.
     pub fn trouble(&self) -> Option<Error> {
-        self.shared.trouble.lock().clone().or_else(|| self.shared.tables.refused())
+        self.shared.trouble().or_else(|| self.shared.tables.refused())
     }
 
     /// How much may be on disk; without a limit, as much as the disk has room for today.
     pub fn storage_max(&self) -> u64 {
+        if self.shared.tables.is_nearly_full() {
+            return self.usage().bytes;
+        }
         self.shared.config.storage_max.unwrap_or_else(|| {
             let free = self.shared.folder.free().unwrap_or(0);
             self.usage().bytes + free.saturating_sub(self.shared.config.reserve)
@@ -410,7 +452,7 @@ impl BlockStore {
         self.writer.ops.close();
         let thread = self.writer.thread.lock().take();
         if let Some(thread) = thread {
-            let _ = pinfold_base::runtime::unblock(move || thread.join()).await;
+            let _ = runtime::unblock(move || thread.join()).await;
         }
     }
 
@@ -480,22 +522,35 @@ impl BlockStore {
         self.ask(|reply| WriterOp::Commit { reply }).await
     }
 
-    /// Hashes in the index after `after`, in key order, at most `limit`.
-    pub(crate) fn hashes(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<Hash>> {
-        let txn = self.shared.tables.read()?;
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rows = self.shared.tables.blocks.range(&txn, &(from, Bound::Unbounded));
-        let mut out = Vec::with_capacity(limit);
-        for row in rows.map_err(lmdb("reading the block index"))?.take(limit) {
-            let (key, _) = row.map_err(lmdb("reading the block index"))?;
-            out.push(Hash::from_bytes(key).map_err(|_| Error::corrupt("a damaged key in the block index"))?);
-        }
-        Ok(out)
+    /// The entries of all blocks, in batches. A block that is moved meanwhile may come twice.
+    pub(crate) fn entries(&self) -> BoxStream<'static, Result<Vec<Entry>>> {
+        Listing::all(&self.shared).into_stream()
     }
 
-    /// Forgets those of these blocks that nothing protects; returns them. The index must have been written.
+    /// See [`Index::sort_by_page`].
+    pub(crate) fn sort_by_page(
+        &self,
+        items: impl Iterator<Item = (Hash, u32)>,
+    ) -> Result<Vec<(PageNumber, u32)>> {
+        self.shared.index.sort_by_page(items)
+    }
+
+    /// See [`Index::load_page`].
+    pub(crate) fn load_page(&self, page: PageNumber) -> Result<()> {
+        self.shared.index.load_page(page)
+    }
+
+    /// Forgets those of these blocks that nothing protects; returns them.
     pub(crate) async fn remove(&self, hashes: Vec<Hash>) -> Result<Vec<Hash>> {
-        self.ask(|reply| WriterOp::Remove { hashes, reply }).await
+        let shared = self.shared.clone();
+        let find =
+            move || hashes.iter().filter_map(|hash| shared.find(hash).transpose()).collect::<Result<_>>();
+        self.remove_entries(runtime::unblock(find).await?).await
+    }
+
+    /// The same without a lookup for each.
+    pub(crate) async fn remove_entries(&self, entries: Vec<Entry>) -> Result<Vec<Hash>> {
+        self.ask(|reply| WriterOp::Remove { entries, reply }).await
     }
 }
 
@@ -536,89 +591,63 @@ impl Shared {
         }
     }
 
-    /// Where a block lies.
-    fn find(&self, hash: &Hash) -> Result<Option<BlockLocation>> {
-        // Overlay first: the writer removes an entry from it only after the index has it.
-        if let Some(at) = self.overlay.read().get(hash) {
-            return Ok(Some(*at));
-        }
-        let txn = self.tables.read()?;
-        self.find_in(&txn, hash)
+    fn trouble(&self) -> Option<Error> {
+        self.trouble.lock().clone().or_else(|| self.index.damage())
     }
 
-    fn find_in(&self, txn: &heed::RoTxn<'_, heed::WithoutTls>, hash: &Hash) -> Result<Option<BlockLocation>> {
-        let row = self.tables.blocks.get(txn, &hash.to_bytes()).map_err(lmdb("reading the block index"))?;
-        row.map(BlockLocation::from_bytes).transpose()
+    fn find(&self, hash: &Hash) -> Result<Option<Entry>> {
+        self.index.find(hash, || legacy::find(&self.tables, hash))
     }
 
-    /// Where a block lies, and its unchecked bytes; no bytes when the disk keeps failing to return them.
-    fn read(&self, hash: &Hash) -> Result<Option<(BlockLocation, Option<Bytes>)>> {
+    /// A block's bytes, if they can be read and match their checksum.
+    fn read_summed(&self, entry: &Entry) -> Option<Bytes> {
+        let Record { hash, at, .. } = &entry.record;
+        let data = self.segment(at.segment).ok()?.read_summed(hash, *at).ok()??;
+        self.note_content(entry, &data);
+        Some(data)
+    }
+
+    /// A block's entry and its unchecked bytes; no bytes when the disk keeps failing to return them.
+    fn read(&self, hash: &Hash) -> Result<Option<(Entry, Option<Bytes>)>> {
         let mut last = Err(Error::io("a block moves about"));
         for _ in 0..MOVES {
-            let Some(at) = self.find(hash)? else { return Ok(None) };
-            if at.len as usize > MAX_BLOCK {
-                return Err(Error::corrupt("a damaged record in the block index"));
-            }
+            let Some(entry) = self.find(hash)? else { return Ok(None) };
+            let at = entry.record.at;
             last = match self.segment(at.segment).map(|segment| segment.read(hash, at)) {
-                Ok(Ok(data)) => return Ok(Some((at, Some(data)))),
-                Ok(Err(error)) if is_bad_medium(&error) => Ok(Some((at, None))),
+                Ok(Ok(data)) => return Ok(Some((entry, Some(data)))),
+                Ok(Err(error)) if is_bad_medium(&error) => Ok(Some((entry, None))),
                 Ok(Err(error)) => Err(Error::from_io(format!("reading block file {}", at.segment), &error)),
-                // Unless compaction has just moved the block, somebody has deleted or emptied the file.
-                Err(_) if self.lacks_file(at.segment) => Ok(Some((at, None))),
+                // Unless compaction has just moved the block, somebody has deleted the file.
+                Err(_) if self.lacks_file(at.segment) => Ok(Some((entry, None))),
                 Err(error) => Err(error),
             };
         }
         last
     }
 
-    /// Whether a block file is missing or empty, in a folder that is still there.
+    /// Whether a block file is missing, in a folder that is still there.
     fn lacks_file(&self, number: u32) -> bool {
-        let name = segment::name_of(number);
-        let is_empty = self.folder.size_of(&name).is_some_and(|size| size <= segment::FILE_HEADER.into());
-        let is_missing = || {
-            self.folder.file(&name, OFlags::RDONLY).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
-        };
-        (is_empty || is_missing()) && self.folder.is_still_there().unwrap_or(false)
+        let file = self.folder.file(&segment::name_of(number), OFlags::RDONLY);
+        file.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+            && self.folder.is_still_there().unwrap_or(false)
     }
 
     /// Whether the first bytes at a location show a dag-pb node without links.
-    fn looks_like_leaf(&self, hash: &Hash, at: BlockLocation) -> bool {
+    fn looks_like_leaf(&self, Record { hash, at, .. }: &Record) -> bool {
         let mut head = [0; LEAF_HEAD];
         let head = &mut head[..LEAF_HEAD.min(at.len as usize)];
-        self.segment(at.segment).is_ok_and(|segment| segment.read_head(hash, at, head).is_ok())
+        self.segment(at.segment).is_ok_and(|segment| segment.read_head(hash, *at, head).is_ok())
             && is_bare_data(head, at.len as usize)
     }
 
     /// What is left of an indexed block, unless it reads back with its hash.
-    fn loss_at(&self, hash: &Hash, at: BlockLocation) -> Result<Option<LossRecord>> {
-        let data = self.read(hash)?.and_then(|(_, data)| data);
-        let is_whole = data.is_some_and(|data| hash::matches(hash, &data).unwrap_or(false));
-        Ok((!is_whole).then(|| LossRecord::unreadable(at, self.looks_like_leaf(hash, at))))
-    }
-
-    /// The blocks in these segments, of one page of the index; and the key to go on after.
-    fn indexed_in(
-        &self,
-        segments: &BTreeSet<u32>,
-        after: &[u8],
-    ) -> Result<(Vec<(Hash, BlockLocation)>, Option<Vec<u8>>)> {
-        let error = lmdb("reading the block index");
-        let txn = self.tables.read()?;
-        let from = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(after) };
-        let (mut blocks, mut last) = (Vec::new(), None);
-        for row in self.tables.blocks.range(&txn, &(from, Bound::Unbounded)).map_err(&error)?.take(INDEX_PAGE)
-        {
-            let (key, value) = row.map_err(&error)?;
-            let at = BlockLocation::from_bytes(value)?;
-            if segments.contains(&at.segment) {
-                blocks.push((
-                    Hash::from_bytes(key).map_err(|_| Error::corrupt("a damaged key in the block index"))?,
-                    at,
-                ));
-            }
-            last = Some(key);
+    fn loss_at(&self, entry: &Entry) -> Result<Option<LossRecord>> {
+        let record = &entry.record;
+        let data = self.read(&record.hash)?.and_then(|(_, data)| data);
+        if data.is_some_and(|data| hash::matches(&record.hash, &data).unwrap_or(false)) {
+            return Ok(None);
         }
-        Ok((blocks, last.map(<[u8]>::to_vec)))
+        Ok(Some(LossRecord::unreadable(record.at, self.is_leaf(entry)? || self.looks_like_leaf(record))))
     }
 
     /// A segment, opened if need be.
@@ -626,9 +655,7 @@ impl Shared {
         if let Some(found) = self.open.lock().get(number) {
             return Ok(found);
         }
-        let segment = Segment::open(&self.folder, number)?
-            .ok_or_else(|| Error::corrupt(format!("block file {number} is empty")))?;
-        let segment = Arc::new(segment);
+        let segment = Arc::new(Segment::open_without_header(&self.folder, number)?);
         self.open.lock().add(segment.clone());
         Ok(segment)
     }

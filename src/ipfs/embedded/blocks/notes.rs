@@ -1,7 +1,8 @@
-//! What the store remembers about damage, in the table of small records. Releases before 0.14 ignore these rows.
+//! What the store remembers about damage, in the table of small records.
 
+use super::accounts::segment_of;
 use super::env::lmdb;
-use super::writer::{segment_of, WriterOp};
+use super::writer::WriterOp;
 use super::{BlockStore, Shared};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};

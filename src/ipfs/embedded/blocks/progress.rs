@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 pub(super) enum OpeningStep {
     Waiting,
     CheckingIndex { rows: u64 },
+    CopyingIndex { rows: u64 },
+    CheckingIndexFiles,
     CheckingFiles { done: usize, total: usize },
     ReadingFile { number: u32, last: u32 },
     ListingLosses,
@@ -40,6 +42,8 @@ impl fmt::Display for OpeningProgress {
         match step {
             OpeningStep::Waiting => write!(f, "waiting for the disk"),
             OpeningStep::CheckingIndex { rows } => write!(f, "checking the index, at entry {rows}"),
+            OpeningStep::CopyingIndex { rows } => write!(f, "copying the index, at entry {rows}"),
+            OpeningStep::CheckingIndexFiles => write!(f, "checking the index files"),
             OpeningStep::CheckingFiles { done, total } => {
                 write!(f, "checking block file {} of {total}", done + 1)
             }

@@ -1,16 +1,18 @@
-//! Verifying the index, and replacing one that is damaged. The block files have all that it says about blocks; of its pins,
+//! Verifying `data.mdb`, and replacing one that is damaged. The block files have all that it says about blocks; of its pins,
 //! those whose checksums hold are carried over, and the tracker makes the others again.
 
 use super::digest::{DigestedTable, IndexCheck};
 use super::dir_handle::DirHandle;
-use super::env::{lmdb, Tables, FILE};
+use super::env::{lmdb, Tables, FILE, PINS};
+use super::index::prefetch;
 use super::progress::{OpeningProgress, OpeningStep};
 use super::recover::{check_format, VERSION};
-use super::BlockStore;
+use super::rewrite::rewrite_if_needed;
+use super::{BlockStore, StoreConfig};
 use crate::embedded::pins::mode_of;
 use cid::Cid;
 use pinfold_base::boot;
-use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::error::{Context as _, Result};
 use pinfold_state::store::pages::{self, PageFile};
 use rustix::fs::OFlags;
 use std::io::{Read as _, Write as _};
@@ -36,7 +38,7 @@ pub(super) fn note_closed(folder: &DirHandle, had_trouble: bool) {
 
 /// Notes that the store is open; whether the index is suspect. A damaged index can crash the process, but then it does so again, so
 /// a single crash or kill is no reason. A full disk must not stop the opening.
-fn note_opened(folder: &DirHandle) -> bool {
+pub(super) fn note_opened(folder: &DirHandle) -> bool {
     let mut noted = String::new();
     let read = folder.file(RUNNING, OFlags::RDONLY).and_then(|file| file.take(64).read_to_string(&mut noted));
     match read.ok().and_then(|_| noted.strip_prefix(boot::id().unwrap_or_default())) {
@@ -54,20 +56,25 @@ fn note_opened(folder: &DirHandle) -> bool {
 /// A large index takes minutes to read on a hard disk, so it is verified only where there is a reason.
 pub(super) fn open_index(
     folder: &Arc<DirHandle>,
-    progress: &OpeningProgress,
+    config: &StoreConfig,
+    is_suspect: bool,
 ) -> Result<(Tables, Option<String>)> {
-    let is_suspect = note_opened(folder);
+    let progress = &config.progress;
     let size = folder.size_of(FILE).unwrap_or(0);
     if size == 0 {
-        return Ok((Tables::open(folder)?, None));
+        return Ok((Tables::open(folder, config.map_size)?, None));
     }
     let path = folder.shown(FILE);
     // Missing permissions are no damage.
-    folder.file(FILE, OFlags::RDWR).context(format!("opening {}", path.display()))?;
-    pages::refuse_other_words(&path)?;
+    let file = folder.file(FILE, OFlags::RDWR).context(format!("opening {}", path.display()))?;
+    if size <= pages::VERIFIED {
+        prefetch(&file, size);
+    }
+    drop(file);
+    rewrite_if_needed(folder, config);
     let mut pins = Vec::new();
-    let fault = match PageFile::open(&path, None) {
-        Ok(_) if size > pages::VERIFIED && !is_suspect => None,
+    let fault = match PageFile::open_any(&path) {
+        Ok(pages) if size > pages::VERIFIED && !is_suspect && pages.is_native() => None,
         Ok(pages) => {
             let (mut check, mut format, mut rows) = (IndexCheck::default(), None, 0);
             let report = pages.walk(&[], &mut |table, key, value| {
@@ -80,6 +87,7 @@ pub(super) fn open_index(
             }
             let fault =
                 report.faults.into_iter().next().or(check.verdict().err().map(|error| error.to_string()));
+            let fault = fault.or((!pages.is_native()).then(|| "it is of another word size".to_owned()));
             if fault.is_some() {
                 pins = intact_pins(&pages, progress);
             }
@@ -91,14 +99,14 @@ pub(super) fn open_index(
         if is_suspect {
             let _ = write_running(folder, "");
         }
-        return Ok((Tables::open(folder)?, None));
+        return Ok((Tables::open(folder, config.map_size)?, None));
     };
     log::error!(
         "the block index {} is damaged ({fault}): rebuilding it from the block files",
         path.display()
     );
     folder.remove(FILE).and_then(|()| folder.sync()).context(format!("removing {}", path.display()))?;
-    let tables = Tables::open(folder)?;
+    let tables = Tables::open(folder, config.map_size)?;
     tables.change("writing the pins", |tables, txn| {
         pins.iter().try_for_each(|(key, value)| tables.pins.put(txn, key, value))
     })?;
@@ -117,20 +125,21 @@ fn intact_pins(pages: &PageFile, progress: &OpeningProgress) -> Vec<(Vec<u8>, Ve
     let (mut pins, mut rows) = (Vec::new(), 0);
     pages.walk(&[], &mut |table, key, value| {
         count_row(&mut rows, progress);
-        if table == "pins" && Cid::try_from(key).is_ok() && mode_of(key, value).is_ok() {
+        if table == PINS && Cid::try_from(key).is_ok() && mode_of(key, value).is_ok() {
             pins.push((key.to_vec(), value.to_vec()));
         }
     });
     pins
 }
 
-/// Reads all rows of an open index, in one transaction.
-pub(super) fn check(tables: &Tables, progress: &OpeningProgress) -> Result<IndexCheck> {
+/// Reads the rows of an open index, in one transaction.
+pub(super) fn check(tables: &Tables, with_legacy: bool, progress: &OpeningProgress) -> Result<IndexCheck> {
     let error = lmdb("reading the block index");
     let txn = tables.read()?;
     let (mut check, mut rows) = (IndexCheck::default(), 0);
-    let covered = DigestedTable::ALL.map(|(name, covered)| (name, covered.of(tables)));
-    for (name, table) in covered.into_iter().chain([("pins", &tables.pins)]) {
+    let covered =
+        DigestedTable::ALL.into_iter().filter(|table| with_legacy || *table != DigestedTable::Legacy);
+    for (name, table) in covered.map(|table| (table.name(), table.of(tables))).chain([(PINS, tables.pins)]) {
         for row in table.iter(&txn).map_err(&error)? {
             let (key, value) = row.map_err(&error)?;
             count_row(&mut rows, progress);
@@ -141,19 +150,18 @@ pub(super) fn check(tables: &Tables, progress: &OpeningProgress) -> Result<Index
 }
 
 impl BlockStore {
-    /// Verifies the index before anything is concluded from what it lacks. Damage becomes the store's
+    /// Verifies `data.mdb` before anything is concluded from what it lacks. Damage becomes the store's
     /// [trouble](BlockStore::trouble), so that it is opened again.
     pub(crate) fn verify_index(&self) -> Result<()> {
-        match check(&self.shared.tables, &OpeningProgress::default()).and_then(|check| check.verdict()) {
-            Err(fault) if fault.kind() == Kind::Corrupt => {
-                let error = Error::corrupt(format!(
-                    "the block index is damaged ({fault}): it is being rebuilt from the block files, so try again later"
-                ));
-                self.shared.trouble.lock().get_or_insert_with(|| error.clone());
-                Err(error)
-            }
-            verdict => verdict,
-        }
+        let index = &self.shared.index;
+        let check = check(&self.shared.tables, index.is_migrating(), &OpeningProgress::default());
+        check.and_then(|check| check.verdict()).map_err(|fault| index.report(fault))
+    }
+
+    /// The same for the tables and maps, of which a lookup verifies only what it reads.
+    pub(crate) fn verify_index_files(&self) -> Result<()> {
+        let fault = self.shared.index.verify_files(&|| ())?.errors().next().cloned();
+        fault.map_or(Ok(()), |fault| Err(self.shared.index.report(fault)))
     }
 }
 

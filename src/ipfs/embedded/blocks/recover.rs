@@ -9,16 +9,17 @@
 //! their hash are listed as lost, and nothing more is written to it. A file that the index does not know is read too, and
 //! never deleted unless the store itself has deleted it before.
 
+use super::accounts::SegmentUsage;
 use super::digest;
 use super::dir_handle::DirHandle;
-use super::env::lmdb;
-use super::lost::LossRecord;
+use super::env::{lmdb, Tables};
+use super::listing::Listing;
 use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
 use super::progress::OpeningStep;
 use super::readers::Reader;
-use super::segment::{name_of, BlockLocation, Segment, SegmentScan, FILE_HEADER};
-use super::writer::{segment_of, BlockWriter, SegmentUsage, MARK};
-use super::{rebuild, Hash, Shared};
+use super::segment::{name_of, Record, Segment, SegmentScan, FILE_HEADER};
+use super::writer::{BlockWriter, MARK};
+use super::{rebuild, Shared};
 use pinfold_base::error::{Context, Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -27,7 +28,9 @@ use std::sync::Arc;
 /// Name of the format version in the table of small records.
 pub(super) const VERSION: &[u8] = b"version";
 /// The format version that this code writes.
-const FORMAT: &[u8] = &[1];
+const FORMAT: &[u8] = &[2];
+/// The format that is [migrated](super::migrate).
+const LEGACY_FORMAT: &[u8] = &[1];
 const START: u64 = FILE_HEADER as u64;
 /// Reading a header takes a seek, so only the newest files have theirs checked. The others are judged by their length: blocks can be
 /// read without the header, and the scrub finds those that are damaged.
@@ -53,7 +56,7 @@ struct Inventory {
 impl Inventory {
     fn take(shared: &Shared) -> Result<Inventory> {
         let folder = &shared.folder;
-        let known: BTreeMap<u32, SegmentUsage> = accounts(shared)?.into_iter().collect();
+        let known: BTreeMap<u32, SegmentUsage> = shared.accounts()?.into_iter().collect();
         let (damaged, deleted) = (shared.lengths(DAMAGED)?, shared.lengths(DELETED)?);
         let mark = mark_in(shared, &shared.tables.read()?)?;
         let mut found = Inventory { mark, highest: mark.0, ..Inventory::default() };
@@ -144,7 +147,7 @@ impl Inventory {
 struct TailSegment {
     segment: Segment,
     end: u64,
-    records: Vec<(Hash, BlockLocation)>,
+    records: Vec<Record>,
 }
 
 impl TailSegment {
@@ -155,9 +158,9 @@ impl TailSegment {
         if let Some(from) = found.unindexed_from(number).filter(|_| is_usable) {
             let segment = open_segment(&shared.folder, number)?;
             let mut records = Vec::new();
-            let scan = segment.scan(from, |hash, at| {
+            let scan = segment.scan(from, |record| {
                 shared.config.progress.advance(OpeningStep::ReadingFile { number, last: number });
-                records.push((hash, at));
+                records.push(record);
                 Ok(())
             })?;
             if scan.is_readable {
@@ -209,7 +212,6 @@ impl TailSegment {
 impl BlockWriter {
     /// Brings the index up to date with what is on disk. `index_fault` says why it is empty, if it was replaced.
     pub(super) fn recover(shared: Arc<Shared>, index_fault: Option<String>) -> Result<BlockWriter> {
-        check_version(&shared)?;
         let mut found = Inventory::take(&shared)?;
         let is_rebuilt = found.mark == (0, 0) && found.lengths.values().any(|length| *length > START);
         if index_fault.is_some() || is_rebuilt {
@@ -219,15 +221,9 @@ impl BlockWriter {
         let TailSegment { segment, end, records } = TailSegment::open(&shared, &mut found)?;
         let (newest, segment) = (segment.number, Arc::new(segment));
         shared.open.lock().add(segment.clone());
-        let txn = shared.tables.read()?;
-        let blocks = shared.tables.blocks.len(&txn).map_err(lmdb("counting blocks"))?;
-        drop(txn);
+        let blocks = shared.accounts()?.iter().map(|(_, account)| account.blocks).sum();
         shared.blocks.store(blocks, Ordering::Relaxed);
-        let sum = match mark_row(&shared)?.as_deref().and_then(digest::stated_in) {
-            Some(sum) => sum,
-            None => rebuild::check(&shared.tables, &shared.config.progress)?.sum,
-        };
-        let mut writer = BlockWriter::new(shared.clone(), segment, end, sum);
+        let mut writer = BlockWriter::new(shared.clone(), segment, end, stated_sum(&shared)?);
         writer.hold_mark(Some(found.mark));
         if !found.findings.is_empty() {
             found.notes.extend(notes::incident(&found.findings.join(", ")));
@@ -250,9 +246,9 @@ impl BlockWriter {
         }
         // Every segment that exists has an account, so that a missing one is noticed.
         writer.account(newest)?;
-        for (hash, at) in records {
+        for record in records {
             shared.config.progress.advance(OpeningStep::ReadingFile { number: newest, last: newest });
-            writer.enter(hash, at)?;
+            writer.index_found(&record)?;
         }
         writer.hold_mark(None);
         writer.commit()?;
@@ -261,7 +257,7 @@ impl BlockWriter {
         for missing in found.suspect.iter().filter(|number| !found.lengths.contains_key(number)) {
             writer.drop_segment(*missing)?;
         }
-        let holes: BTreeMap<u32, SegmentUsage> = accounts(&shared)?.into_iter().collect();
+        let holes: BTreeMap<u32, SegmentUsage> = shared.accounts()?.into_iter().collect();
         let used = |(number, length): (&u32, &u64)| {
             length.saturating_sub(holes.get(number).map_or(0, |known| known.hollow))
         };
@@ -277,29 +273,36 @@ impl BlockWriter {
         if from == START {
             self.account(number)?.hollow = segment.size()?.saturating_sub(room);
         }
-        let scan = segment.scan(from, |hash, at| {
+        let scan = segment.scan(from, |record| {
             self.shared.config.progress.advance(OpeningStep::ReadingFile { number, last });
-            if self.shared.find(&hash)?.is_none_or(|known| known < at) {
-                self.enter(hash, at)?;
-            }
-            self.commit_if_due()
+            self.index_found(&record)
         })?;
         self.account(number)?;
         Ok(scan)
     }
 
+    /// Indexes a whole record, unless the index has it or a newer copy.
+    fn index_found(&mut self, record: &Record) -> Result<()> {
+        let known = self.shared.find(&record.hash)?;
+        if known.is_none_or(|known| known.record.at < record.at) {
+            self.enter(record, known)?;
+        }
+        self.commit_if_due()
+    }
+
     /// Reads the blocks that the index has in these files, and lists those that fail their hash.
     fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
-        let mut after = (!segments.is_empty()).then(Vec::new);
-        while let Some(from) = after {
-            self.shared.config.progress.advance(OpeningStep::ListingLosses);
-            let blocks;
-            (blocks, after) = self.shared.indexed_in(segments, &from)?;
-            let mut lost: Vec<(Hash, BlockLocation, LossRecord)> = Vec::new();
-            for (hash, at) in blocks {
-                lost.extend(self.shared.loss_at(&hash, at)?.map(|loss| (hash, at, loss)));
+        for number in segments {
+            let account = self.shared.account_in(&self.shared.tables.read()?, *number)?;
+            let mut listing = Listing::of_file(&self.shared, *number, &account);
+            while let Some(entries) = listing.next_batch()? {
+                self.shared.config.progress.advance(OpeningStep::ListingLosses);
+                let mut lost = Vec::new();
+                for entry in entries {
+                    lost.extend(self.shared.loss_at(&entry)?.map(|loss| (entry.record, loss)));
+                }
+                self.forget(&lost)?;
             }
-            self.forget(&lost)?;
         }
         Ok(())
     }
@@ -310,33 +313,20 @@ fn open_segment(folder: &DirHandle, number: u32) -> Result<Segment> {
         .ok_or_else(|| Error::io(format!("block file {number} has just been emptied")))
 }
 
-/// What is alive in each segment that the index knows.
-pub(super) fn accounts(shared: &Shared) -> Result<Vec<(u32, SegmentUsage)>> {
-    let error = lmdb("reading the segments");
-    let txn = shared.tables.read()?;
-    let rows = shared.tables.segments.iter(&txn).map_err(&error)?;
-    rows.map(|row| {
-        let (key, value) = row.map_err(&error)?;
-        Ok((segment_of(key)?, SegmentUsage::from_bytes(value)?))
-    })
-    .collect()
-}
-
-fn check_version(shared: &Shared) -> Result<()> {
-    let error = lmdb("reading the block index");
-    let txn = shared.tables.read()?;
-    let version = shared.tables.meta.get(&txn, VERSION).map_err(&error)?.map(<[u8]>::to_vec);
-    drop(txn);
-    match version {
-        Some(format) => check_format(&format, &shared.folder),
-        None => shared
-            .tables
-            .change("writing the block index", |tables, txn| tables.meta.put(txn, VERSION, FORMAT)),
+/// Refuses a newer format, and raises an older one before anything is written that earlier releases would misread.
+pub(super) fn claim_format(tables: &Tables, folder: &DirHandle) -> Result<()> {
+    let txn = tables.read()?;
+    match tables.meta.get(&txn, VERSION).map_err(lmdb("reading the block index"))? {
+        Some(FORMAT) => return Ok(()),
+        Some(format) => check_format(format, folder)?,
+        None => {}
     }
+    drop(txn);
+    tables.change("writing the block index", |tables, txn| tables.meta.put(txn, VERSION, FORMAT))
 }
 
 pub(super) fn check_format(format: &[u8], folder: &DirHandle) -> Result<()> {
-    if format == FORMAT {
+    if format == FORMAT || format == LEGACY_FORMAT {
         return Ok(());
     }
     Err(Error::version(format!(
@@ -345,9 +335,19 @@ pub(super) fn check_format(format: &[u8], folder: &DirHandle) -> Result<()> {
     )))
 }
 
-fn mark_row(shared: &Shared) -> Result<Option<Vec<u8>>> {
+/// The [checksum](digest) of `data.mdb`, which is computed if it has none yet.
+pub(super) fn stated_sum(shared: &Shared) -> Result<u64> {
     let txn = shared.tables.read()?;
-    Ok(shared.tables.meta.get(&txn, MARK).map_err(lmdb("reading the block index"))?.map(<[u8]>::to_vec))
+    match shared
+        .tables
+        .meta
+        .get(&txn, MARK)
+        .map_err(lmdb("reading the block index"))?
+        .and_then(digest::stated_in)
+    {
+        Some(sum) => Ok(sum),
+        None => Ok(rebuild::check(&shared.tables, true, &shared.config.progress)?.sum()),
+    }
 }
 
 /// The mark as of a transaction, which the accounts in that transaction match.

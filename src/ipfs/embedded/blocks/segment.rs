@@ -7,14 +7,14 @@
 //!
 //! A record is whole when its data has the hash that it names. The *sum*, the lower bytes of the data's CRC-32, is for
 //! those who are about to send a block to somebody who checks the hash: they need to know only whether the disk gave back
-//! what was written. Zeros are no sum: pinfold 0.5 wrote none, and copies of records have none. The *mark* is random and
+//! what was written. Zeros are no sum: pinfold 0.5 wrote none, nor do copies of such records have one. The *mark* is random and
 //! the segment's own, so that nobody can craft a block that looks like a record: after damage the scan finds the next
 //! real record by its mark. In a file whose header is damaged the mark is unknown, and only the hashes count. All numbers are little-endian.
 
 use super::dir_handle::DirHandle;
-use super::is_bad_medium;
-use crate::unixfs::hash;
+use super::{is_bad_medium, Entry};
 use crate::unixfs::node::MAX_BLOCK;
+use crate::unixfs::{hash, is_bare_data};
 use bytes::Bytes;
 use cid::Hash;
 use pinfold_base::error::{Context, Error, Result};
@@ -42,11 +42,11 @@ const GATHER: usize = 256 * 1024;
 /// Blocks in the answers of stat(2).
 const STAT_BLOCK: u64 = 512;
 /// File systems give back whole pages of this size.
-const PAGE: u64 = 4_096;
+pub(super) const PAGE: u64 = 4_096;
 
 /// Where a block lies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct BlockLocation {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BlockLocation {
     pub(super) segment: u32,
     /// Where its record begins.
     pub(super) offset: u32,
@@ -71,6 +71,41 @@ impl BlockLocation {
         };
         Ok(BlockLocation { segment: word(0)?, offset: word(4)?, len: word(8)? })
     }
+}
+
+/// A record without its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record {
+    pub(crate) hash: Hash,
+    pub(super) at: BlockLocation,
+    /// Its data is known to be a [dag-pb leaf](super::leaves).
+    pub(super) is_leaf: bool,
+}
+
+impl Record {
+    /// `data` must have that hash.
+    pub(super) fn of(hash: Hash, at: BlockLocation, data: &[u8]) -> Record {
+        Record { hash, at, is_leaf: is_bare_data(data, data.len()) }
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        record_len(&self.hash, self.at.len as usize)
+    }
+
+    /// The bytes that it takes in its file.
+    pub(super) fn span(&self) -> Range<u64> {
+        self.at.offset.into()..u64::from(self.at.offset) + self.size()
+    }
+}
+
+/// Takes entries from the front until their records have at least `bytes`.
+pub(super) fn take_bytes(entries: &mut Vec<Entry>, bytes: u64) -> Vec<Entry> {
+    let mut total = 0;
+    let last = entries.iter().position(|entry| {
+        total += entry.record.size();
+        total >= bytes
+    });
+    entries.drain(..last.map_or(entries.len(), |last| last + 1)).collect()
 }
 
 /// Bytes that a block's record takes.
@@ -101,7 +136,7 @@ pub(super) fn name_of(segment: u32) -> String {
 pub(super) struct Segment {
     pub(super) number: u32,
     file: File,
-    /// `None` if the header is damaged.
+    /// `None` if the header is damaged or was not read.
     mark: Option<[u8; 8]>,
 }
 
@@ -109,12 +144,16 @@ pub(super) struct Segment {
 pub(super) struct SegmentScan {
     /// Where the last whole record ends.
     pub(super) end: u64,
-    /// Where the scan can be continued.
-    pub(super) next: u64,
     /// Bytes before `end` that belong to no whole record.
     pub(super) skipped: u64,
     /// False if the disk refused to give some of it back.
     pub(super) is_readable: bool,
+}
+
+impl SegmentScan {
+    fn starting_at(offset: u64) -> SegmentScan {
+        SegmentScan { end: offset, skipped: 0, is_readable: true }
+    }
 }
 
 impl Segment {
@@ -133,14 +172,19 @@ impl Segment {
         Ok(Segment { number, file, mark: Some(mark) })
     }
 
+    /// Opens a segment for reading at known locations, which saves the seek to its header.
+    pub(super) fn open_without_header(folder: &DirHandle, number: u32) -> Result<Segment> {
+        let name = name_of(number);
+        let file = folder.file(&name, OFlags::RDWR);
+        let file = file.context(format!("opening the block file {}", folder.shown(&name).display()))?;
+        Ok(Segment { number, file, mark: None })
+    }
+
     /// Opens a segment; `None` when its creation was cut short and it holds nothing.
     pub(super) fn open(folder: &DirHandle, number: u32) -> Result<Option<Segment>> {
-        let name = name_of(number);
-        let path = folder.shown(&name);
-        folder.make_private(&name);
-        let file = folder.file(&name, OFlags::RDWR);
-        let file = file.context(format!("opening the block file {}", path.display()))?;
-        let mut segment = Segment { number, file, mark: None };
+        let path = folder.shown(&name_of(number));
+        folder.make_private(&name_of(number));
+        let mut segment = Segment::open_without_header(folder, number)?;
         let size = segment.size()?;
         let mut header = [[0; 8]; 2];
         match segment.file.read_exact_at(header.as_flattened_mut(), 0) {
@@ -321,16 +365,14 @@ impl Segment {
         // There may have been room for more than was asked for.
         record.truncate(whole);
         let sum = &record[SUM];
-        let ours = self.mark.is_some_and(|mark| record[..8] == mark)
-            && record[RECORD_HEADER..head] == hash.to_bytes();
+        let ours = record[RECORD_HEADER..head] == hash.to_bytes();
         let good = ours && sum != [0; 3] && sum == sum_of(&record[head..]);
         Ok(good.then(|| Bytes::from(record).slice(head..)))
     }
 
-    /// Gives back the room that a block's data takes; its head stays readable, its data reads as zeros.
-    pub(super) fn hollow(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<()> {
-        let start = u64::from(at.offset) + (RECORD_HEADER + hash_len(hash)) as u64;
-        let (from, to) = (start.next_multiple_of(PAGE), (start + u64::from(at.len)) / PAGE * PAGE);
+    /// Gives back the room of the whole pages in a range, which then read as zeros.
+    pub(super) fn hollow(&self, range: &Range<u64>) -> std::io::Result<()> {
+        let (from, to) = (range.start.next_multiple_of(PAGE), range.end / PAGE * PAGE);
         if from < to {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
             rustix::fs::fallocate(&self.file, flags, from, to - from)?;
@@ -367,42 +409,48 @@ impl Segment {
         Ok(Some((hash, BlockLocation { segment: self.number, offset: offset as u32, len }, next)))
     }
 
-    /// The same if its data has its hash.
-    fn whole_at(&self, offset: u64, end: u64) -> std::io::Result<Option<(Hash, BlockLocation, u64)>> {
-        let Some((hash, at, next)) = self.header_at(offset, end)? else { return Ok(None) };
+    /// The record at `offset`, if its data has its hash.
+    fn whole_at(&self, offset: u64, end: u64) -> std::io::Result<Option<Record>> {
+        let Some((hash, at, _)) = self.header_at(offset, end)? else { return Ok(None) };
+        let data = self.read(&hash, at)?;
         // The store never writes an identity hash, but zeros read as one.
-        let is_whole = hash.code() != 0 && hash::matches(&hash, &self.read(&hash, at)?).unwrap_or(false);
-        Ok(is_whole.then_some((hash, at, next)))
+        let is_whole = hash.code() != 0 && hash::matches(&hash, &data).unwrap_or(false);
+        Ok(is_whole.then(|| Record::of(hash, at, &data)))
     }
 
     /// Every whole record from `offset` on, each with its hash checked; damage is skipped.
     pub(super) fn scan(
         &self,
-        offset: u64,
-        found: impl FnMut(Hash, BlockLocation) -> Result<()>,
+        mut offset: u64,
+        mut found: impl FnMut(Record) -> Result<()>,
     ) -> Result<SegmentScan> {
-        self.scan_range(offset..self.size()?, found)
-    }
-
-    /// The same for the records that begin in a range.
-    pub(super) fn scan_range(
-        &self,
-        range: Range<u64>,
-        mut found: impl FnMut(Hash, BlockLocation) -> Result<()>,
-    ) -> Result<SegmentScan> {
-        let (mut offset, size) = (range.start, self.size()?);
-        let mut scan = SegmentScan { end: offset, next: offset, skipped: 0, is_readable: true };
-        while offset < range.end.min(size) {
+        let (size, mut scan) = (self.size()?, SegmentScan::starting_at(offset));
+        while offset < size {
             let record = self.whole_at(offset, size);
-            if let Some((hash, at, next)) = self.unless_bad(record, &mut scan)?.flatten() {
+            if let Some(record) = self.unless_bad(record, &mut scan)?.flatten() {
                 scan.skipped += offset - scan.end;
-                found(hash, at)?;
-                (offset, scan.end) = (next, next);
+                found(record)?;
+                (offset, scan.end) = (record.span().end, record.span().end);
                 continue;
             }
             offset = self.next_record(offset + 8, size, &mut scan)?;
         }
-        Ok(SegmentScan { next: offset.max(range.end), ..scan })
+        Ok(scan)
+    }
+
+    /// The unverified hashes of up to `limit` records from `offset` on, which is advanced past them.
+    pub(super) fn hashes_in_heads(&self, offset: &mut u64, limit: usize) -> Result<Vec<Hash>> {
+        let (size, mut scan, mut hashes) = (self.size()?, SegmentScan::starting_at(*offset), Vec::new());
+        while *offset < size && hashes.len() < limit {
+            match self.unless_bad(self.header_at(*offset, size), &mut scan)?.flatten() {
+                Some((hash, _, next)) => {
+                    hashes.push(hash);
+                    *offset = next;
+                }
+                None => *offset = self.next_record(*offset + 8, size, &mut scan)?,
+            }
+        }
+        Ok(hashes)
     }
 
     /// The next place where a record may begin, or `end`. Reads page by page, so that a bad sector hides no other.

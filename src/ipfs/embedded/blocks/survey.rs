@@ -1,18 +1,22 @@
 //! The block store's files as `pinfold state check` sees them, without opening the store: nothing is cut, moved or written.
 
-use super::digest::IndexCheck;
+use super::accounts::{segment_of, SegmentUsage};
+use super::digest::{DigestedTable, IndexCheck};
 use super::dir_handle::DirHandle;
+use super::index::rows::IndexRows;
+use super::index::Index;
+use super::legacy;
 use super::recover::mark_of;
-use super::segment::{name_of, record_len, BlockLocation, Segment, FILE_HEADER};
-use super::writer::{segment_of, SegmentUsage, MARK};
-use super::Hash;
+use super::segment::{name_of, Record, Segment, FILE_HEADER};
+use super::writer::MARK;
 use crate::embedded::pins::mode_of;
 use crate::unixfs::hash;
-use crate::unixfs::node::MAX_BLOCK;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_state::store::pages::PageFile;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockAt {
@@ -24,12 +28,12 @@ pub enum BlockAt {
 
 pub struct StoreSurvey {
     folder: PathBuf,
-    /// What the index says of each segment, and what its rows add up to.
+    /// What the index says of each segment, and what its entries add up to.
     segments: BTreeMap<u32, (Option<SegmentUsage>, u64, u64)>,
-    blocks: u64,
+    rows: IndexRows,
     /// Up to where the index covers everything.
     mark: (u32, u64),
-    /// The segment that was read last: rows of one upload are neighbours.
+    /// The segment that was read last.
     open: Option<Segment>,
     index: IndexCheck,
 }
@@ -39,27 +43,24 @@ impl StoreSurvey {
         StoreSurvey {
             folder: folder.to_path_buf(),
             segments: BTreeMap::new(),
-            blocks: 0,
+            rows: IndexRows::default(),
             mark: (0, 0),
             open: None,
             index: IndexCheck::default(),
         }
     }
 
-    /// Takes a row of the index.
+    /// Takes a row of `data.mdb`.
     pub fn row(&mut self, table: &str, key: &[u8], value: &[u8]) -> Result<()> {
         self.index.row(table, key, value);
+        if let Some(table) = DigestedTable::named(table) {
+            self.rows.add(table, key, value)?;
+        }
         match table {
             "segments" => {
                 self.segments.entry(segment_of(key)?).or_default().0 = Some(SegmentUsage::from_bytes(value)?);
             }
-            "blocks" => {
-                let (hash, at) = block(key, value)?;
-                let sums = self.segments.entry(at.segment).or_default();
-                sums.1 += record_len(&hash, at.len as usize);
-                sums.2 += 1;
-                self.blocks += 1;
-            }
+            "blocks" => drop(legacy::decode(key, value)?),
             "pins" => {
                 let cid =
                     Cid::try_from(key).map_err(|_| Error::corrupt("a damaged key in the table of pins"))?;
@@ -75,10 +76,36 @@ impl StoreSurvey {
     }
 
     pub fn blocks(&self) -> u64 {
-        self.blocks
+        let accounts = self.segments.values().filter_map(|(account, ..)| account.as_ref());
+        accounts.fold(0, |sum, account| sum.saturating_add(account.blocks))
     }
 
-    /// Segments whose account is not what the rows add up to, one that is shorter than the index knows it, and a wrong
+    /// Verifies the index files, and checks that each block is where its entry says; with `read`, also its hash. All rows must have
+    /// been taken. Returns what is wrong with those files.
+    pub fn check_blocks(
+        &mut self,
+        pages: &PageFile,
+        read: bool,
+        checked: &mut dyn FnMut(Result<BlockAt>),
+    ) -> Result<Vec<Error>> {
+        let (index, opening) =
+            Index::open(Arc::new(DirHandle::open(&self.folder)?), std::mem::take(&mut self.rows))?;
+        let faults = Vec::from_iter(opening.errors().chain(index.verify_files(&|| ())?.errors()).cloned());
+        let mut ids = 0..legacy::FIRST_ID;
+        while let Some(entries) = index.take_entries(&mut ids).transpose() {
+            // A page that cannot be read is among the faults.
+            entries.iter().flatten().for_each(|entry| checked(self.place(entry.record, read)));
+        }
+        let is_legacy = |table: &str| index.is_migrating() && table == DigestedTable::Legacy.name();
+        pages.walk_only(&[], &is_legacy, &mut |_, key, value| {
+            if let Some(entry) = legacy::decode(key, value).ok().filter(|entry| index.is_current(entry)) {
+                checked(self.place(entry.record, read));
+            }
+        });
+        Ok(faults)
+    }
+
+    /// Segments whose account is not what the checked blocks add up to, one that is shorter than the index knows it, and a wrong
     /// checksum; each a clause.
     pub fn accounts(&self) -> Vec<String> {
         let mut wrong = Vec::from_iter(
@@ -102,12 +129,14 @@ impl StoreSurvey {
         wrong
     }
 
-    /// Looks whether a block is where its row says; reads it when `read`.
+    /// Looks whether a block is where its entry says; reads it when `read`.
     ///
     /// # Errors
     /// When it is not, or its bytes are others.
-    pub fn place(&mut self, key: &[u8], value: &[u8], read: bool) -> Result<BlockAt> {
-        let (hash, at) = block(key, value)?;
+    fn place(&mut self, record: Record, read: bool) -> Result<BlockAt> {
+        let Record { hash, at, .. } = record;
+        let (_, bytes, blocks) = self.segments.entry(at.segment).or_default();
+        (*bytes, *blocks) = (*bytes + record.size(), *blocks + 1);
         let name = || Cid::new_v1(0x55, hash);
         if self.open.as_ref().is_none_or(|open| open.number != at.segment) {
             self.open = None;
@@ -147,18 +176,6 @@ impl StoreSurvey {
         }
         Ok(BlockAt::Read)
     }
-}
-
-fn block(key: &[u8], value: &[u8]) -> Result<(Hash, BlockLocation)> {
-    let hash = Hash::from_bytes(key).map_err(|_| Error::corrupt("a damaged key in the block index"))?;
-    if value.len() != 12 {
-        return Err(Error::corrupt("a damaged record in the block index"));
-    }
-    let at = BlockLocation::from_bytes(value)?;
-    if at.len as usize > MAX_BLOCK {
-        return Err(Error::corrupt("a damaged record in the block index"));
-    }
-    Ok((hash, at))
 }
 
 #[cfg(test)]

@@ -1,6 +1,10 @@
 //! Power cuts, damage, limits and collections of the block store.
 
 mod damage;
+mod lookups;
+pub(crate) mod migration;
+mod model;
+mod space;
 
 use super::*;
 use crate::unixfs::hash::{cid_of, DAG_PB, RAW};
@@ -42,11 +46,54 @@ fn memory_folder() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
-fn last_segment(folder: &Path) -> PathBuf {
+fn files_with(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|e| e.unwrap().path()).collect();
-    files.retain(|p| p.extension().is_some_and(|e| e == "blocks"));
+    files.retain(|p| p.extension().is_some_and(|e| e == extension));
     files.sort();
-    files.pop().unwrap()
+    files
+}
+
+fn last_segment(folder: &Path) -> PathBuf {
+    files_with(folder, "blocks").pop().unwrap()
+}
+
+/// Commits after every 16 blocks, so that the index has many tables.
+fn fill(store: &BlockStore, blocks: &[(Cid, Bytes)]) {
+    for some in blocks.chunks(16) {
+        put(store, some).unwrap();
+        block_on(store.commit()).unwrap();
+    }
+}
+
+fn remove(store: &BlockStore, blocks: &[(Cid, Bytes)]) -> Result<usize> {
+    block_on(store.remove(blocks.iter().map(|(cid, _)| *cid.hash()).collect())).map(|removed| removed.len())
+}
+
+fn entries(store: &BlockStore) -> Vec<Entry> {
+    block_on(futures::TryStreamExt::try_concat(store.entries())).unwrap()
+}
+
+#[track_caller]
+fn assert_holds_exactly(store: &BlockStore, blocks: &[(Cid, Bytes)]) {
+    for (cid, data) in blocks {
+        assert_eq!(store.get(cid).unwrap().as_ref(), Some(data));
+    }
+    assert_eq!((entries(store).len(), store.usage().blocks as usize), (blocks.len(), blocks.len()));
+    assert_eq!(
+        (store.verify_index(), store.verify_index_files(), store.losses().count()),
+        (Ok(()), Ok(()), 0)
+    );
+}
+
+/// What `state check` finds wrong with a closed store.
+fn surveyed_faults(folder: &Path) -> Vec<String> {
+    let pages = pinfold_state::store::pages::PageFile::open(&folder.join(env::FILE), None).unwrap();
+    let mut survey = survey::StoreSurvey::new(folder);
+    let mut faults = pages.walk(&[], &mut |table, key, value| survey.row(table, key, value).unwrap()).faults;
+    let in_files =
+        survey.check_blocks(&pages, true, &mut |block| faults.extend(block.err().map(|e| e.to_string())));
+    faults.extend(in_files.unwrap().iter().map(Error::to_string));
+    [faults, survey.accounts()].concat()
 }
 
 #[test]
@@ -59,14 +106,14 @@ fn what_is_read_by_its_sum_is_whole_and_its_own() {
         assert_eq!(store.get_as_written(cid).unwrap().as_ref(), Some(data));
     }
     let [one, two, three] = blocks.map(|(cid, _)| cid);
-    let place = |cid: &Cid| store.shared.find(cid.hash()).unwrap().unwrap();
+    let place = |cid: &Cid| store.find(cid).unwrap().unwrap();
     // The index has another block's place.
-    let wrong = place(&two);
-    store.shared.overlay.write().insert(*one.hash(), wrong);
+    let wrong = Record { hash: *one.hash(), ..place(&two).record };
+    store.shared.index.insert(&wrong, Some(place(&one).id));
     assert_eq!(store.get_as_written(&one).unwrap_err().kind(), Kind::Corrupt);
     // The disk gives back another byte.
     let file = File::options().write(true).open(last_segment(folder.path())).unwrap();
-    file.write_all_at(&[0xff], u64::from(place(&three).offset) + 60).unwrap();
+    file.write_all_at(&[0xff], u64::from(place(&three).record.at.offset) + 60).unwrap();
     assert_eq!(store.get_as_written(&three).unwrap_err().kind(), Kind::Corrupt);
 }
 

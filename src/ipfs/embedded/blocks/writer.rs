@@ -4,19 +4,23 @@
 //! happens for [`IDLE`]) in one transaction with the [pins](super::pin_rows) and the *mark*: the end of what it covers. The
 //! order is always segment flush, then index, so that the index never names bytes that a power cut could take.
 
-use super::compact::is_worth;
+mod maintenance;
+
+use super::accounts::SegmentUsage;
+use super::compact::CopyPolicy;
 use super::digest::{DigestedTable, SummedTxn};
-use super::env::lmdb;
 use super::free_space::WritePurpose;
+use super::index::IndexUpdate;
 use super::lost::{self, LossRecord};
-use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED};
+use super::notes::{MetaWrite, AFTER_DAMAGE};
 use super::pin_rows::Barrier;
-use super::segment::{name_of, record_len, BlockLocation, Segment, FILE_HEADER};
-use super::{Durability, Hash, LeaseId, Shared};
+use super::segment::{record_len, BlockLocation, Record, Segment, FILE_HEADER};
+use super::{Durability, Entry, Hash, LeaseId, Shared};
 use bytes::Bytes;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime::Backoff;
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,7 +46,7 @@ const WRITE_AHEAD: u64 = 4 << 20;
 /// Room that is allocated ahead of small appends.
 const PREALLOCATE: u64 = 128 << 10;
 /// When the index cannot be written (a full disk), this many unwritten entries are the end of patience.
-const MAX_OVERLAY: usize = 4 * INDEX_BLOCKS;
+const MAX_PENDING: usize = 4 * INDEX_BLOCKS;
 
 /// Where an answer goes.
 pub(super) type Reply<T> = futures::channel::oneshot::Sender<Result<T>>;
@@ -55,70 +59,41 @@ pub(super) enum WriterOp {
     /// Write the index.
     Commit { reply: Reply<()> },
     /// Forget what nothing protects.
-    Remove { hashes: Vec<Hash>, reply: Reply<Vec<Hash>> },
+    Remove { entries: Vec<Entry>, reply: Reply<Vec<Hash>> },
     /// Move a damaged block from the index to the list of lost ones.
-    Forget { hash: Hash, at: BlockLocation, loss: LossRecord },
+    Forget { record: Record, loss: LossRecord },
     /// List blocks as lost, unless they are stored.
     Missing { hashes: Vec<Hash>, reply: Reply<()> },
     /// Empty that list, unless it has grown since.
     Dismiss { generation: u64, reply: Reply<()> },
     /// Note that all wanted content is whole, unless blocks are lost.
     Recovered { reply: Reply<()> },
-    /// Begin a new segment, so that the present one can be compacted; sooner when room is `tight`. Answers which one is
-    /// written to then.
-    Roll { tight: bool, reply: Reply<u32> },
+    /// Begin a new segment if the present one is worth compacting. Answers which one is written to then.
+    Roll { policy: CopyPolicy, reply: Reply<u32> },
     /// Copy blocks that are still where they were.
-    Move { blocks: Vec<(Hash, BlockLocation, Bytes)>, reply: Reply<()> },
-    /// Give the room of these dead blocks of a segment back. Answers how much it was.
-    Hollow { segment: u32, blocks: Vec<(Hash, BlockLocation)>, reply: Reply<u64> },
+    Move { blocks: Vec<(Entry, Bytes)>, are_checked: bool, reply: Reply<()> },
+    /// Give back the room of these gaps, with which `dead` bytes of the segment have been dealt with. Answers how much it was.
+    Hollow { segment: u32, gaps: Vec<Range<u64>>, dead: u64, reply: Reply<u64> },
     /// Delete a segment in which nothing lives.
     Drop { segment: u32, reply: Reply<()> },
-}
-
-/// What is alive in a segment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct SegmentUsage {
-    /// Bytes of living records.
-    pub(super) bytes: u64,
-    pub(super) blocks: u64,
-    /// Bytes of dead records that were given back to the file system.
-    pub(super) hollow: u64,
-}
-
-impl SegmentUsage {
-    fn to_bytes(self) -> [u8; 24] {
-        let mut out = [0; 24];
-        out[..8].copy_from_slice(&self.bytes.to_le_bytes());
-        out[8..16].copy_from_slice(&self.blocks.to_le_bytes());
-        out[16..].copy_from_slice(&self.hollow.to_le_bytes());
-        out
-    }
-
-    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Self> {
-        let word = |at: usize| {
-            let bytes = bytes.get(at..at + 8).and_then(|b| b.try_into().ok());
-            bytes.map(u64::from_le_bytes).ok_or_else(|| Error::corrupt("a damaged segment account"))
-        };
-        // Programs up to pinfold 0.7 write no third number.
-        let hollow = if bytes.len() > 16 { word(16)? } else { 0 };
-        Ok(SegmentUsage { bytes: word(0)?, blocks: word(8)?, hollow })
-    }
-}
-
-pub(super) fn segment_of(key: &[u8]) -> Result<u32> {
-    let bytes = key.try_into().map_err(|_| Error::corrupt("a damaged segment key"))?;
-    Ok(u32::from_be_bytes(bytes))
+    /// Delete the files of the index that describe no block any more.
+    PruneIndex { reply: Reply<()> },
+    /// Move the next rows of the legacy index, in the disk's order, to the new one.
+    Adopt { records: Vec<Record>, reply: Reply<()> },
+    /// Stop using the legacy index, whose rows have this checksum.
+    EndMigration { legacy_sum: u64, reply: Reply<()> },
 }
 
 /// Name of the mark in the table of small records: segment (u32) and offset (u64), both little-endian, and then the
 /// index's [checksum](super::digest).
 pub(super) const MARK: &[u8] = b"mark";
 
-/// What one transaction changes in the index, besides the accounts and the mark.
-#[derive(Clone, Copy, Default)]
+/// What one transaction changes in the index, besides the new entries, the accounts and the mark.
+#[derive(Default)]
 struct IndexChange<'a> {
-    put: &'a [(Hash, BlockLocation)],
-    remove: &'a [Hash],
+    update: IndexUpdate,
+    /// The checksum of rows that no longer count.
+    retired_sum: u64,
     pins: &'a [(Vec<u8>, Option<Vec<u8>>)],
     /// Blocks that are not on the list of lost ones yet.
     lost: &'a [(Hash, LossRecord)],
@@ -224,7 +199,7 @@ impl BlockWriter {
             }
             self.finish(&mut group);
             if self.unindexed >= INDEX_BYTES
-                || self.overlay_len() >= INDEX_BLOCKS
+                || self.pending_entries() >= INDEX_BLOCKS
                 || dirty_since.elapsed() >= INDEX_AGE
             {
                 dirty_since = Instant::now();
@@ -232,7 +207,7 @@ impl BlockWriter {
             }
         }
         self.commit_quietly();
-        super::rebuild::note_closed(&self.shared.folder, self.shared.trouble.lock().is_some());
+        super::rebuild::note_closed(&self.shared.folder, self.shared.trouble().is_some());
     }
 
     /// Flushes and answers all who wait for it.
@@ -253,18 +228,25 @@ impl BlockWriter {
             }
             WriterOp::Pin { key, row, reply } => drop(reply.send(self.set_pin(key, row))),
             WriterOp::Commit { reply } => drop(reply.send(self.commit())),
-            WriterOp::Remove { hashes, reply } => drop(reply.send(self.remove(hashes))),
+            WriterOp::Remove { entries, reply } => drop(reply.send(self.remove(entries))),
             WriterOp::Missing { hashes, reply } => drop(reply.send(self.record_missing(hashes))),
             WriterOp::Dismiss { generation, reply } => drop(reply.send(self.dismiss(generation))),
-            WriterOp::Forget { hash, at, loss } => {
-                if let Err(error) = self.forget(&[(hash, at, loss)]) {
+            WriterOp::Forget { record, loss } => {
+                if let Err(error) = self.forget(&[(record, loss)]) {
                     log::error!("removing a damaged block from the index: {error}");
                 }
             }
             WriterOp::Recovered { reply } => drop(reply.send(self.note_recovered())),
-            WriterOp::Roll { tight, reply } => drop(reply.send(self.roll_if_worth(tight))),
-            WriterOp::Move { blocks, reply } => drop(reply.send(self.relocate(blocks))),
-            WriterOp::Hollow { segment, blocks, reply } => drop(reply.send(self.hollow(segment, &blocks))),
+            WriterOp::Roll { policy, reply } => drop(reply.send(self.roll_if_worth(policy))),
+            WriterOp::Move { blocks, are_checked, reply } => {
+                drop(reply.send(self.relocate(blocks, are_checked)))
+            }
+            WriterOp::Hollow { segment, gaps, dead, reply } => {
+                drop(reply.send(self.hollow(segment, &gaps, dead)))
+            }
+            WriterOp::PruneIndex { reply } => drop(reply.send(self.prune_index())),
+            WriterOp::Adopt { records, reply } => drop(reply.send(self.adopt(records))),
+            WriterOp::EndMigration { legacy_sum, reply } => drop(reply.send(self.end_migration(legacy_sum))),
             WriterOp::Drop { segment, reply } => drop(reply.send(self.drop_segment(segment))),
         }
     }
@@ -272,12 +254,12 @@ impl BlockWriter {
     fn idle(&self) -> bool {
         self.failed.is_some()
             || (self.accounts.is_empty()
-                && self.overlay_len() + self.pending_pins() == 0
+                && self.pending_entries() + self.pending_pins() == 0
                 && self.flushed == self.end)
     }
 
-    fn overlay_len(&self) -> usize {
-        self.shared.overlay.read().len()
+    fn pending_entries(&self) -> usize {
+        self.shared.index.uncommitted_count()
     }
 
     fn pending_pins(&self) -> usize {
@@ -289,8 +271,11 @@ impl BlockWriter {
             return Ok(());
         }
         self.usable()?;
+        if row.is_some() {
+            self.shared.check_database_room()?;
+        }
         let pending = self.pending_pins();
-        if pending >= MAX_OVERLAY || pending >= PINS_WHEN_SHORT && self.shared.is_short() {
+        if pending >= MAX_PENDING || pending >= PINS_WHEN_SHORT && self.shared.is_short() {
             self.commit()?;
         }
         let pins = &self.shared.pins;
@@ -332,25 +317,19 @@ impl BlockWriter {
             return Ok(());
         }
         let needed: u64 = fresh.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
-        let index = (self.overlay_len() + fresh.len()) as u64 * INDEX_ENTRY;
-        let used = self.shared.bytes.load(Ordering::Relaxed) + self.shared.tables.size();
-        let limit = self.shared.config.storage_max;
-        if let Some(max) = limit.filter(|max| used.saturating_add(needed + index) > *max) {
-            return Err(Error::full(format!(
-                "the IPFS store is full: {used} of {max} bytes (storage_max) are used, and {needed} more are needed; \
-                 unpin something and collect garbage, or raise storage_max"
-            )));
-        }
+        let index = (self.pending_entries() + fresh.len()) as u64 * INDEX_ENTRY;
+        self.shared.check_storage_max(needed + index)?;
         self.shared.check_room(needed, WritePurpose::Blocks)?;
-        if self.overlay_len() >= MAX_OVERLAY {
+        self.shared.check_database_room()?;
+        if self.shared.index.recent_count() >= MAX_PENDING {
             // Only when the index could not be written for a while: it must work now.
-            self.commit()?;
+            self.commit_with(self.shared.index.prepare_table()?)?;
         }
         let before = (self.segment.number, self.end);
         match self.append_all(&fresh, true) {
             Ok(locations) => {
-                for ((hash, _), at) in fresh.into_iter().zip(locations) {
-                    self.enter(hash, at)?;
+                for ((hash, data), at) in fresh.into_iter().zip(locations) {
+                    self.enter(&Record::of(hash, at, &data), None)?;
                 }
                 Ok(())
             }
@@ -423,26 +402,6 @@ impl BlockWriter {
         Ok(())
     }
 
-    /// Begins a new segment when the present one holds a good part of dead blocks, and there is room for one; the number of
-    /// the one that is written to.
-    fn roll_if_worth(&mut self, tight: bool) -> Result<u32> {
-        self.usable()?;
-        self.commit()?;
-        let alive = *self.account(self.segment.number)?;
-        self.accounts.clear();
-        let size = (self.end - u64::from(FILE_HEADER)).saturating_sub(alive.hollow);
-        if size > 0 && is_worth(size.saturating_sub(alive.bytes), size, tight) {
-            match self.roll() {
-                Err(error) if error.kind() == Kind::Full => log::debug!("no new block file: {error}"),
-                rolled => {
-                    rolled?;
-                    self.commit()?;
-                }
-            }
-        }
-        Ok(self.segment.number)
-    }
-
     fn flush(&mut self) -> Result<()> {
         self.usable()?;
         if self.flushed != self.end {
@@ -466,43 +425,31 @@ impl BlockWriter {
     /// The account of a segment, to be changed and committed.
     pub(super) fn account(&mut self, number: u32) -> Result<&mut SegmentUsage> {
         if !self.accounts.contains_key(&number) {
-            let txn = self.shared.tables.read()?;
-            let row = self.shared.tables.segments.get(&txn, &number.to_be_bytes());
-            let account =
-                row.map_err(lmdb("reading the segments"))?.map(SegmentUsage::from_bytes).transpose()?;
-            self.accounts.insert(number, account.unwrap_or_default());
+            self.accounts.insert(number, self.shared.account_in(&self.shared.tables.read()?, number)?);
         }
         Ok(self.accounts.entry(number).or_default())
     }
 
-    fn credit(&mut self, hash: &Hash, at: BlockLocation) -> Result<()> {
-        let account = self.account(at.segment)?;
-        account.bytes += record_len(hash, at.len as usize);
-        account.blocks += 1;
-        Ok(())
-    }
-
-    fn debit(&mut self, hash: &Hash, at: BlockLocation) -> Result<()> {
-        let account = self.account(at.segment)?;
-        account.bytes = account.bytes.saturating_sub(record_len(hash, at.len as usize));
+    fn debit(&mut self, record: &Record) -> Result<()> {
+        let account = self.account(record.at.segment)?;
+        account.bytes = account.bytes.saturating_sub(record.size());
         account.blocks = account.blocks.saturating_sub(1);
         Ok(())
     }
 
-    /// A block can now be read at a place; what was known of it before is superseded.
-    pub(super) fn enter(&mut self, hash: Hash, at: BlockLocation) -> Result<()> {
-        let before = self.shared.find(&hash)?;
-        if before == Some(at) {
-            return Ok(());
+    /// Indexes a record. `replaces` must be its block's current entry, if it has one.
+    pub(super) fn enter(&mut self, record: &Record, replaces: Option<Entry>) -> Result<()> {
+        // Loaded first, so that a failure changes nothing.
+        self.account(record.at.segment)?;
+        match &replaces {
+            Some(old) => self.debit(&old.record)?,
+            None => _ = self.shared.blocks.fetch_add(1, Ordering::Relaxed),
         }
-        self.credit(&hash, at)?;
-        match before {
-            Some(old) => self.debit(&hash, old)?,
-            None => {
-                self.shared.blocks.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-        self.shared.overlay.write().insert(hash, at);
+        let id = self.shared.index.insert(record, replaces.map(|old| old.id));
+        let account = self.account(record.at.segment)?;
+        account.bytes += record.size();
+        account.blocks += 1;
+        account.cover(id);
         Ok(())
     }
 
@@ -523,7 +470,7 @@ impl BlockWriter {
     }
 
     pub(super) fn commit_if_due(&mut self) -> Result<()> {
-        if self.overlay_len() < INDEX_BLOCKS {
+        if self.pending_entries() < INDEX_BLOCKS {
             return Ok(());
         }
         self.commit()
@@ -534,40 +481,45 @@ impl BlockWriter {
             return Ok(());
         }
         self.commit()?;
-        self.write_index(&IndexChange { notes, ..IndexChange::default() })
+        self.write_index(IndexChange { notes, ..IndexChange::default() })
     }
 
-    /// Writes the overlay, the pins, the accounts and the mark, durably.
+    /// Writes the new entries, the pins, the accounts and the mark, durably.
     pub(super) fn commit(&mut self) -> Result<()> {
         self.flush()?;
-        let overlay: Vec<(Hash, BlockLocation)> = {
-            let overlay = self.shared.overlay.read();
-            overlay.iter().map(|(hash, at)| (*hash, *at)).collect()
-        };
+        if self.idle() && self.shared.new_leaves.lock().is_empty() {
+            return Ok(());
+        }
+        let index = &self.shared.index;
+        if index.recent_count() >= self.shared.config.table_entries() && index.damage().is_none() {
+            match index.prepare_table() {
+                Ok(update) => return self.commit_with(update),
+                Err(error) if error.kind() == Kind::Io => return Err(error),
+                // Deleting must work on a full disk, and `data.mdb` has room set aside.
+                Err(error) => log::debug!("the recent entries stay in the database: {error}"),
+            }
+        }
+        self.commit_with(IndexUpdate::default())
+    }
+
+    fn commit_with(&mut self, update: IndexUpdate) -> Result<()> {
+        self.flush()?;
         let pins = Vec::from_iter(
             self.shared.pins.rows.lock().iter().map(|(key, (row, _))| (key.clone(), row.clone())),
         );
-        if overlay.is_empty() && pins.is_empty() && self.accounts.is_empty() {
-            return Ok(());
-        }
-        self.write_index(&IndexChange { put: &overlay, pins: &pins, ..IndexChange::default() })?;
+        self.write_index(IndexChange { update, pins: &pins, ..IndexChange::default() })?;
         self.shared.pins.rows.lock().clear();
         self.shared.pins.commits.fetch_add(1, Ordering::SeqCst);
-        let mut live = self.shared.overlay.write();
-        live.clear();
-        live.shrink_to(INDEX_BLOCKS);
         Ok(())
     }
 
-    /// One durable transaction of the index.
-    fn write_index(&mut self, change: &IndexChange<'_>) -> Result<()> {
-        let IndexChange { put, remove, pins, lost, dropped, notes, dismisses } = *change;
-        let mut rows: Vec<(Vec<u8>, BlockLocation)> =
-            put.iter().map(|(hash, at)| (hash.to_bytes(), *at)).collect();
-        // In key order LMDB touches each page once.
-        rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+    /// One durable transaction of the index. The segment must have been flushed.
+    fn write_index(&mut self, change: IndexChange<'_>) -> Result<()> {
+        let IndexChange { update, retired_sum, pins, lost, dropped, notes, dismisses } = change;
+        let leaves = self.shared.new_leaves.lock().clone();
         let mark = self.held_mark.unwrap_or((self.segment.number, self.end));
-        let any_lost = self.shared.losses.count() > 0;
+        let arrived =
+            if self.shared.losses.count() > 0 { self.shared.index.uncommitted_hashes() } else { Vec::new() };
         let (mut repaired, mut sum) = (0, 0);
         self.shared.tables.change("writing the block index", |tables, txn| {
             for (key, row) in pins {
@@ -576,13 +528,13 @@ impl BlockWriter {
                     None => drop(tables.pins.delete(txn, key)?),
                 }
             }
-            let mut index = SummedTxn { tables, txn, sum: self.sum };
+            let mut index = SummedTxn { tables, txn, sum: self.sum.wrapping_sub(retired_sum) };
+            index.set_bits(DigestedTable::Leaves, &leaves)?;
+            self.shared.index.write_rows(&update, &mut index)?;
             repaired = 0;
-            for (key, at) in &rows {
-                index.set(DigestedTable::Blocks, key, Some(&at.to_bytes()))?;
-                if any_lost && index.set(DigestedTable::Meta, &lost::key_of(key), None)? {
-                    repaired += 1;
-                }
+            for hash in &arrived {
+                repaired +=
+                    u64::from(index.set(DigestedTable::Meta, &lost::key_of(&hash.to_bytes()), None)?);
             }
             for (hash, loss) in lost {
                 index.set(DigestedTable::Meta, &lost::key_of(&hash.to_bytes()), Some(&loss.encode()))?;
@@ -590,14 +542,8 @@ impl BlockWriter {
             if !lost.is_empty() {
                 index.set(DigestedTable::Meta, AFTER_DAMAGE, Some(b""))?;
             }
-            while let Some(row) =
-                if dismisses { tables.meta.range(index.txn, &lost::KEYS)?.next() } else { None }
-            {
-                let key = row?.0.to_vec();
-                index.set(DigestedTable::Meta, &key, None)?;
-            }
-            for hash in remove {
-                index.set(DigestedTable::Blocks, &hash.to_bytes(), None)?;
+            if dismisses {
+                index.delete_range(DigestedTable::Meta, lost::KEYS)?;
             }
             for (number, account) in &self.accounts {
                 index.set(DigestedTable::Segments, &number.to_be_bytes(), Some(&account.to_bytes()))?;
@@ -612,156 +558,11 @@ impl BlockWriter {
             Ok(())
         })?;
         self.sum = sum;
+        self.shared.index.apply(update);
+        *self.shared.new_leaves.lock() -= leaves;
         self.shared.losses.note(lost.len() as u64, repaired);
         self.accounts.clear();
         self.unindexed = 0;
-        Ok(())
-    }
-
-    fn remove(&mut self, hashes: Vec<Hash>) -> Result<Vec<Hash>> {
-        self.usable()?;
-        // The mark moves past every record first: what is removed must not come back when the tail is read again.
-        self.commit()?;
-        let shared = self.shared.clone();
-        // Held until the index is written: a pin that touches a block must then either find it gone or keep it.
-        let leases = shared.leases.lock();
-        let mut gone = Vec::with_capacity(hashes.len());
-        for hash in hashes {
-            if leases.protects(&hash) {
-                continue;
-            }
-            if let Some(at) = self.shared.find(&hash)? {
-                self.debit(&hash, at)?;
-                gone.push(hash);
-            }
-        }
-        if let Err(error) = self.write_index(&IndexChange { remove: &gone, ..IndexChange::default() }) {
-            self.accounts.clear();
-            return Err(error);
-        }
-        self.shared.blocks.fetch_sub(gone.len() as u64, Ordering::Relaxed);
-        Ok(gone)
-    }
-
-    /// Moves blocks from the index to the list of lost ones, those that are still where they were found damaged.
-    pub(super) fn forget(&mut self, blocks: &[(Hash, BlockLocation, LossRecord)]) -> Result<()> {
-        self.usable()?;
-        self.commit()?;
-        let (mut remove, mut lost) = (Vec::new(), Vec::new());
-        for (hash, at, loss) in blocks {
-            if self.shared.find(hash)? == Some(*at) {
-                self.debit(hash, *at)?;
-                remove.push(*hash);
-                lost.push((*hash, *loss));
-            }
-        }
-        if lost.is_empty() {
-            return Ok(());
-        }
-        let change = IndexChange { remove: &remove, lost: &lost, ..IndexChange::default() };
-        self.write_index(&change).inspect_err(|_| self.accounts.clear())?;
-        self.shared.blocks.fetch_sub(lost.len() as u64, Ordering::Relaxed);
-        self.shared.losses.note_damage(lost.len() as u64);
-        Ok(())
-    }
-
-    fn note_recovered(&mut self) -> Result<()> {
-        if self.shared.losses.count() > 0 {
-            return Ok(());
-        }
-        self.write_notes(&[(AFTER_DAMAGE.to_vec(), None)])
-    }
-
-    fn record_missing(&mut self, hashes: Vec<Hash>) -> Result<()> {
-        self.usable()?;
-        self.commit()?;
-        let mut lost = Vec::new();
-        for hash in hashes.into_iter().collect::<HashSet<_>>() {
-            if self.shared.find(&hash)?.is_none() && self.shared.loss_of(&hash)?.is_none() {
-                lost.push((hash, LossRecord::default()));
-            }
-        }
-        if lost.is_empty() {
-            return Ok(());
-        }
-        self.write_index(&IndexChange { lost: &lost, ..IndexChange::default() })
-    }
-
-    fn dismiss(&mut self, generation: u64) -> Result<()> {
-        self.usable()?;
-        // Blocks that have come back count as repaired.
-        self.commit()?;
-        if self.shared.losses.generation() == generation && self.shared.losses.count() > 0 {
-            self.write_index(&IndexChange { dismisses: true, ..IndexChange::default() })?;
-            self.shared.losses.note_cleared();
-        }
-        Ok(())
-    }
-
-    /// Copies blocks to the end of the log, those that are still where they were.
-    fn relocate(&mut self, blocks: Vec<(Hash, BlockLocation, Bytes)>) -> Result<()> {
-        self.usable()?;
-        let mut still = Vec::with_capacity(blocks.len());
-        for (hash, at, data) in blocks {
-            if self.shared.find(&hash)? == Some(at) {
-                still.push((hash, data));
-            }
-        }
-        let needed = still.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
-        self.shared.check_room(needed, WritePurpose::Copies)?;
-        // What the disk gave back was not looked at.
-        let locations = self.append_all(&still, false)?;
-        for ((hash, _), at) in still.into_iter().zip(locations) {
-            self.enter(hash, at)?;
-        }
-        Ok(())
-    }
-
-    /// Gives back the room of dead blocks in a segment, as far as the file system can; how much. Only here is it certain
-    /// that a block which the index does not name is not on its way into it.
-    fn hollow(&mut self, number: u32, blocks: &[(Hash, BlockLocation)]) -> Result<u64> {
-        self.usable()?;
-        // Where a block was copied to must be durable before its old place goes.
-        self.commit()?;
-        let doing = || format!("emptying block file {number}");
-        let segment = self.shared.segment(number)?;
-        let before = segment.room().context(doing())?;
-        for (hash, at) in blocks {
-            if self.shared.find(hash)? == Some(*at) {
-                continue;
-            }
-            if let Err(error) = segment.hollow(hash, *at) {
-                log::info!("dead blocks use space until they are compacted: {error}");
-                break;
-            }
-        }
-        let freed = before.saturating_sub(segment.room().context(doing())?);
-        if freed > 0 {
-            self.account(number)?.hollow += freed;
-            self.shared.bytes.fetch_sub(freed, Ordering::Relaxed);
-        }
-        Ok(freed)
-    }
-
-    /// Deletes a segment: first from the index, durably, then its file.
-    pub(super) fn drop_segment(&mut self, number: u32) -> Result<()> {
-        self.usable()?;
-        self.commit()?;
-        let account = *self.account(number)?;
-        self.accounts.clear();
-        if number == self.segment.number || account.blocks > 0 {
-            return Ok(());
-        }
-        let name = name_of(number);
-        let length = self.shared.folder.size_of(&name);
-        let notes = [notes::length(DELETED, number, length), notes::length(DAMAGED, number, None)];
-        self.write_index(&IndexChange { dropped: Some(number), notes: &notes, ..IndexChange::default() })?;
-        self.shared.open.lock().remove(number);
-        if let Some(length) = length {
-            let folder = &self.shared.folder;
-            folder.remove(&name).context(format!("removing {}", folder.shown(&name).display()))?;
-            self.shared.bytes.fetch_sub(length.saturating_sub(account.hollow), Ordering::Relaxed);
-        }
         Ok(())
     }
 }

@@ -4,11 +4,11 @@
 //! to other peers. In each case these can be the only blocks left, so they go only if the [`ReleaseGuard`] agrees. The guard is
 //! asked only about roots that have blocks to lose here.
 
-use super::{follow, repaired, PartialContent, PIN_PAGE};
+use super::{follow, repaired, PartialContent};
 use crate::embedded::blocks::{BlockStore, Durability};
 use crate::embedded::node::Node;
 use crate::embedded::walk::DagWalk;
-use crate::unixfs::hash::{inline_content, RAW};
+use crate::unixfs::hash::RAW;
 use crate::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use cid::Cid;
 use futures::StreamExt as _;
@@ -16,6 +16,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use std::sync::Arc;
+
+/// Roots that are looked up at once.
+const PIN_PAGE: usize = 1_000;
 
 struct Marker<'a> {
     node: &'a Node,
@@ -157,12 +160,8 @@ fn has_unmarked_block(
     let mut page = None;
     loop {
         let FilePage { files, next } = wanted.files(&root, page)?;
-        for cid in [root].iter().chain(&files).filter(|cid| !live.is_marked(cid)) {
-            let is_here = match inline_content(cid) {
-                Some(_) => crate::unixfs::may_link(cid),
-                None => store.size(cid)?.is_some(),
-            };
-            if is_here {
+        for cid in [root].iter().chain(&files) {
+            if live.is_here_unvisited(store, cid)? {
                 return Ok(true);
             }
         }

@@ -12,8 +12,10 @@ fn closed_store() -> (tempfile::TempDir, Vec<u32>) {
     let folder = memory_folder();
     let store = BlockStore::open(config(folder.path())).unwrap();
     put(&store, &blocks()).unwrap();
-    let files =
-        blocks().iter().map(|(cid, _)| store.shared.find(cid.hash()).unwrap().unwrap().segment).collect();
+    let files = blocks()
+        .iter()
+        .map(|(cid, _)| store.shared.find(cid.hash()).unwrap().unwrap().record.at.segment)
+        .collect();
     (folder, files)
 }
 
@@ -43,9 +45,13 @@ fn a_damaged_block_file_costs_only_the_blocks_that_are_gone_and_is_read_when_it_
         ("garbage", |path| edit(path, |bytes| bytes.fill(7)), |all| all),
     ];
     for (kind, damage, cost) in kinds {
-        for (number, has_index) in [(2, true), (3, true), (2, false)] {
-            let case = format!("{kind}, file {number}, index: {has_index}");
+        for (number, index) in [(2, "current"), (3, "current"), (2, "legacy"), (2, "none")] {
+            let has_index = index != "none";
+            let case = format!("{kind}, file {number}, index: {index}");
             let (folder, files) = closed_store();
+            if index == "legacy" {
+                migration::make_legacy(folder.path());
+            }
             let path = folder.path().join(segment::name_of(number));
             let good = std::fs::read(&path).unwrap();
             damage(&path);
@@ -94,11 +100,12 @@ fn a_block_file_that_is_deleted_under_an_open_store_costs_only_its_blocks() {
 }
 
 #[test]
-fn a_changed_row_of_the_index_is_noticed_and_costs_no_block() {
+fn a_changed_row_of_the_legacy_index_is_noticed_and_costs_no_block() {
     let key = blocks()[5].0.hash().to_bytes();
     // The end of a key keeps its place in the order; behind it is the location.
     for offset in [key.len() - 1, key.len() + 5] {
         let (folder, _) = closed_store();
+        migration::make_legacy(folder.path());
         let path = folder.path().join("data.mdb");
         let store = BlockStore::open(config(folder.path())).unwrap();
         let bytes = std::fs::read(&path).unwrap();
@@ -106,6 +113,7 @@ fn a_changed_row_of_the_index_is_noticed_and_costs_no_block() {
         for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&key)).map(|at| at + offset) {
             file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
         }
+        assert_eq!(block_on(store.migrate()).unwrap_err().kind(), Kind::Corrupt);
         assert_eq!(store.verify_index().unwrap_err().kind(), Kind::Corrupt);
         assert!(store.trouble().is_some(), "its owner opens it again");
         drop(store);
@@ -118,6 +126,7 @@ fn a_changed_row_of_the_index_is_noticed_and_costs_no_block() {
 #[test]
 fn an_index_that_an_earlier_release_wrote_last_is_not_taken_for_damaged() {
     let (folder, _) = closed_store();
+    migration::make_legacy(folder.path());
     let store = BlockStore::open(config(folder.path())).unwrap();
     let write = |tables: &Tables, txn: &mut heed::RwTxn<'_>| {
         let mark = tables.meta.get(txn, writer::MARK)?.unwrap()[..12].to_vec();
@@ -127,6 +136,8 @@ fn an_index_that_an_earlier_release_wrote_last_is_not_taken_for_damaged() {
     drop(store);
     let store = BlockStore::open(config(folder.path())).unwrap();
     assert_eq!((store.incident(), store.verify_index()), (Ok(None), Ok(())));
+    block_on(store.migrate()).unwrap();
+    assert_holds_exactly(&store, &blocks());
 }
 
 #[test]
@@ -157,7 +168,7 @@ fn a_newer_format_is_refused_and_left_alone() {
     store
         .shared
         .tables
-        .change("writing", |tables, txn| tables.meta.put(txn, recover::VERSION, &[2]))
+        .change("writing", |tables, txn| tables.meta.put(txn, recover::VERSION, &[3]))
         .unwrap();
     drop(store);
     assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Version);
@@ -194,8 +205,11 @@ fn the_scrub_lists_exactly_the_blocks_that_cannot_be_read() {
         ),
     ];
     for (kind, damage, costs_blocks) in kinds {
-        for dead in [0, 1] {
+        for (dead, is_legacy) in [(0, false), (1, false), (1, true)] {
             let (folder, _) = closed_store();
+            if is_legacy {
+                migration::make_legacy(folder.path());
+            }
             let store = BlockStore::open(config(folder.path())).unwrap();
             block_on(store.remove(blocks()[3..3 + dead].iter().map(|(cid, _)| *cid.hash()).collect()))
                 .unwrap();
@@ -210,5 +224,71 @@ fn the_scrub_lists_exactly_the_blocks_that_cannot_be_read() {
                 "{kind}, {dead} dead"
             );
         }
+    }
+}
+
+/// Several tables, a map, and some recent entries.
+fn store_with_tables() -> tempfile::TempDir {
+    let folder = memory_folder();
+    fill(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
+    folder
+}
+
+#[test]
+fn any_damage_to_an_index_file_is_repaired_at_the_next_opening() {
+    let (folder, other) = (store_with_tables(), store_with_tables());
+    for path in [&files_with(folder.path(), "table")[1], &files_with(folder.path(), "map")[0]] {
+        let (name, good) = (path.file_name().unwrap(), std::fs::read(path).unwrap());
+        let flipped = (0..good.len()).rev().step_by(37).map(|at| {
+            let mut bytes = good.clone();
+            bytes[at] ^= 4;
+            Some(bytes)
+        });
+        let foreign = std::fs::read(other.path().join(name)).unwrap();
+        for bytes in flipped.chain([None, Some(Vec::new()), Some(good[..100].to_vec()), Some(foreign)]) {
+            let trial = cut_power(folder.path());
+            let path = trial.path().join(name);
+            bytes.map_or_else(|| std::fs::remove_file(&path), |bytes| std::fs::write(&path, bytes)).unwrap();
+            assert_ne!(surveyed_faults(trial.path()), [""; 0]);
+            let store = BlockStore::open(config(trial.path())).unwrap();
+            assert_holds_exactly(&store, &blocks());
+            assert!(store.incident().unwrap().is_some_and(|what| what.contains("a part of the block index")));
+            drop(store);
+            assert_eq!(surveyed_faults(trial.path()), [""; 0]);
+        }
+    }
+}
+
+#[test]
+fn a_lookup_in_a_damaged_file_fails_and_stops_all_removals() {
+    for extension in ["table", "map"] {
+        let folder = store_with_tables();
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        edit(&files_with(folder.path(), extension)[0], |bytes| bytes.fill(0));
+        assert_eq!(store.size(&blocks()[0].0).unwrap_err().kind(), Kind::Corrupt);
+        assert!(store.trouble().is_some(), "its owner opens it again");
+        assert_eq!(remove(&store, &blocks()[69..]).unwrap_err().kind(), Kind::Corrupt);
+        drop(store);
+        assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
+    }
+}
+
+#[test]
+fn a_changed_row_about_recent_or_removed_entries_is_noticed_and_costs_no_block() {
+    for table in [digest::DigestedTable::Recent, digest::DigestedTable::Removed, digest::DigestedTable::Files]
+    {
+        let folder = store_with_tables();
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        remove(&store, &blocks()[..1]).unwrap();
+        let flip = |tables: &Tables, txn: &mut heed::RwTxn<'_>| {
+            let (key, mut value) =
+                table.of(tables).first(txn)?.map(|(k, v)| (k.to_vec(), v.to_vec())).unwrap();
+            value[0] ^= 2;
+            table.of(tables).put(txn, &key, &value)
+        };
+        store.shared.tables.change("writing", flip).unwrap();
+        assert_eq!(store.verify_index().unwrap_err().kind(), Kind::Corrupt);
+        drop(store);
+        assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
     }
 }

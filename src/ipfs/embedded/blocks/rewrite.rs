@@ -1,0 +1,75 @@
+//! Copying `data.mdb` row by row before it is opened: to convert one of the other word size, and to leave out the rows that have
+//! been migrated, since an LMDB file never shrinks. The copy replaces the file when it is complete.
+
+use super::digest::DigestedTable;
+use super::dir_handle::DirHandle;
+use super::env::{Table, Tables, FILE};
+use super::index::rows::{Header, HEADER};
+use super::progress::OpeningStep;
+use super::StoreConfig;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_state::store::pages::PageFile;
+use std::sync::Arc;
+
+const DRAFT: &str = "rewrite.tmp";
+/// Rows in one transaction.
+const BATCH: usize = 20_000;
+
+/// A file that cannot be rewritten is left as it is.
+pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) {
+    let draft = folder.shown(DRAFT);
+    let _ = std::fs::remove_dir_all(&draft);
+    let Ok(pages) = PageFile::open_any(&folder.shown(FILE)) else { return };
+    let (meta, legacy) = (DigestedTable::Meta.name(), DigestedTable::Legacy.name());
+    let mut is_migrated = false;
+    let report = pages.walk_only(&[], &|table| table == meta, &mut |_, key, value| {
+        is_migrated |= key == HEADER && Header::is_migrated(value);
+    });
+    if pages.is_native() && !(is_migrated && report.rows.get(legacy).is_some_and(|rows| *rows > 0)) {
+        return;
+    }
+    let room = if is_migrated { 0 } else { folder.size_of(FILE).unwrap_or(0) };
+    let result = folder.make_subfolder(DRAFT).context("creating a temporary folder").and_then(|()| {
+        let copy = Tables::open(&Arc::new(DirHandle::open(&draft)?), config.map_size.max(room + room / 4))?;
+        copy_rows(&pages, &copy, &|table| !is_migrated || table != legacy, config)?;
+        drop(copy);
+        folder
+            .rename(&format!("{DRAFT}/{FILE}"), FILE)
+            .and_then(|()| folder.sync())
+            .context("replacing the file")
+    });
+    let _ = std::fs::remove_dir_all(&draft);
+    match result {
+        Ok(()) if pages.is_native() => log::info!("the old block index has been deleted"),
+        Ok(()) => log::info!("the block index has been converted for this {}-bit system", usize::BITS),
+        Err(error) => log::warn!("cannot rewrite {}: {error}", pages.path().display()),
+    }
+}
+
+fn copy_rows(
+    from: &PageFile,
+    to: &Tables,
+    is_wanted: &dyn Fn(&str) -> bool,
+    config: &StoreConfig,
+) -> Result<()> {
+    let write = |batch: Vec<(Table, Vec<u8>, Vec<u8>)>| {
+        to.change("copying the rows", |_, txn| {
+            batch.iter().try_for_each(|(table, key, value)| table.put(txn, key, value))
+        })
+    };
+    let (mut batch, mut rows, mut result) = (Vec::new(), 0, Ok(()));
+    let report = from.walk_only(&[], is_wanted, &mut |name, key, value| {
+        rows += 1;
+        config.progress.advance(OpeningStep::CopyingIndex { rows });
+        match to.named(name) {
+            _ if result.is_err() => {}
+            Some(table) => batch.push((table, key.to_vec(), value.to_vec())),
+            None => result = Err(Error::corrupt(format!("it has a table named {name:?}"))),
+        }
+        if batch.len() == BATCH {
+            result = write(std::mem::take(&mut batch));
+        }
+    });
+    result?;
+    report.faults.into_iter().next().map_or_else(|| write(batch), |fault| Err(Error::corrupt(fault)))
+}
