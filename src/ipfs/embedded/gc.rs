@@ -17,7 +17,7 @@ use crate::WantedContent;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{StreamExt, TryStreamExt as _};
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use std::collections::HashMap;
@@ -90,7 +90,13 @@ pub(super) async fn collect(
     let collecting = CollectionGuard::begin(node).await?;
     let pinned = collecting.end_marking(mark(store).await?, "collected").await?;
     let (live, guard) = unpinned::mark(node, wanted, partial, pinned).await?;
-    sweep(store, live, &removed).await?;
+    if let Err(error) = sweep(store, live, &removed).await {
+        if error.kind() == Kind::Full {
+            // What has been removed so far makes room for the next attempt.
+            store.compact().await?;
+        }
+        return Err(error);
+    }
     if let Some(mut guard) = guard {
         guard.collected().await;
     }

@@ -141,8 +141,6 @@ impl EmbeddedNode {
     /// Verifies the next block file. Returns the position after it and how many blocks it has; `None` at the end.
     pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {
         if after.is_none() {
-            // What was put lately is not in the index yet.
-            self.node.store.commit().await?;
             self.node
                 .blocking(|node| node.store.verify_index().and_then(|()| node.store.verify_index_files()))
                 .await?;

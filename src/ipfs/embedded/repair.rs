@@ -227,6 +227,10 @@ impl Node {
             self.store(0, blocks, Durability::Written).await?;
             self.exchange.notify(&cids);
             self.store.commit().await?;
+            if let Some(outside) = &*self.outside.read() {
+                // The list of public blocks may be waiting for their links.
+                outside.was_pinned();
+            }
         }
         Ok(())
     }

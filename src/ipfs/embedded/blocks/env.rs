@@ -22,10 +22,10 @@ const MIN_MAP_SIZE: u64 = 64 << 20;
 /// Read transactions at once: all blocking threads, and as many again for the tests' own.
 const MAX_READERS: u32 = 126;
 
-/// Room that is set aside for it: a commit copies some hundred pages at most.
+/// Room that is set aside for it: a commit on a full disk copies some hundred pages at most.
 const SPARE: u64 = 2 << 20;
 /// It is set aside while so much is free.
-const PLENTY: u64 = SPARE * 16;
+pub(super) const PLENTY: u64 = SPARE * 16;
 /// With less than this free, a write that was cut short is a full disk's.
 const FULL: u64 = 64 << 10;
 /// Its file.
@@ -85,11 +85,11 @@ impl Tables {
         let env = loop {
             // A file that has filled its map still gets room to delete and to migrate.
             let map = size.max(length + size / 2).next_multiple_of(rustix::param::page_size() as u64);
-            let map = usize::try_from(map)
-                .map_err(|_| Error::too_large("the block index exceeds the address space"))?;
-            match open_env(folder, map) {
-                Err(heed::Error::Io(e)) if e.raw_os_error() == Some(12) && size / 2 >= MIN_MAP_SIZE => {
-                    size /= 2
+            let too_large =
+                || Error::too_large("the block index does not fit into this system's address space");
+            match open_env(folder, usize::try_from(map).map_err(|_| too_large())?) {
+                Err(heed::Error::Io(e)) if e.kind() == std::io::ErrorKind::OutOfMemory => {
+                    size = Some(size / 2).filter(|half| *half >= MIN_MAP_SIZE).ok_or_else(too_large)?;
                 }
                 other => break other.map_err(lmdb(&format!("opening {}", folder.display())))?,
             }

@@ -3,13 +3,14 @@
 //! That is judged by a block's own verified bytes, and holds only under dag-pb: the same bytes can have links as dag-json. A
 //! migrated entry lacks the flag, so it gets a bit in `data.mdb` once its block has been read.
 
-use super::env::lmdb;
+use super::env::{lmdb, PLENTY};
 use super::index::rows::{bit_of, bitmap_key};
 use super::{legacy, BlockStore, Entry, Shared};
 use crate::unixfs::hash::DAG_PB;
 use crate::unixfs::{is_bare_data, may_link};
 use cid::Cid;
 use pinfold_base::error::Result;
+use roaring::RoaringTreemap;
 
 impl Shared {
     pub(super) fn is_leaf(&self, entry: &Entry) -> Result<bool> {
@@ -22,6 +23,15 @@ impl Shared {
         Ok(row.and_then(|bitmap| bitmap.get(byte)).is_some_and(|bits| bits & mask != 0))
     }
 
+    /// They can take megabytes, so on a full disk they wait, and leave the spare room to deletions.
+    pub(super) fn leaves_to_commit(&self) -> RoaringTreemap {
+        let leaves = self.new_leaves.lock().clone();
+        if leaves.is_empty() || self.folder.free().is_some_and(|free| free < PLENTY) {
+            return RoaringTreemap::new();
+        }
+        leaves
+    }
+
     /// Takes the verified bytes of a block. What they show is written with the next commit, so reading causes no writes.
     pub(super) fn note_content(&self, entry: &Entry, data: &[u8]) {
         if !entry.record.is_leaf && entry.id < legacy::FIRST_ID && is_bare_data(data, data.len()) {
@@ -31,9 +41,11 @@ impl Shared {
 }
 
 impl BlockStore {
-    /// Whether a block is here and known to be a dag-pb node without links.
+    /// Whether a block is here, and the index or its first bytes show a dag-pb node without links. Those bytes are not verified.
     pub(crate) fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
-        let is_leaf = |entry: Entry| self.shared.is_leaf(&entry) == Ok(true);
+        let is_leaf = |entry: Entry| {
+            self.shared.is_leaf(&entry) == Ok(true) || self.shared.looks_like_leaf(&entry.record)
+        };
         cid.codec() == DAG_PB && self.find(cid).is_ok_and(|entry| entry.is_some_and(is_leaf))
     }
 

@@ -46,6 +46,14 @@ impl Listing {
         Listing { shared: shared.clone(), sources, file: None }
     }
 
+    /// Listings that include the blocks of these files. They may be damaged, so the legacy index is read once for all of them.
+    pub(super) fn including(shared: &Arc<Shared>, files: &[(u32, SegmentUsage)]) -> Vec<Listing> {
+        if shared.index.is_migrating() && files.len() > 1 {
+            return vec![Listing::all(shared)];
+        }
+        files.iter().map(|(number, account)| Listing::of_file(shared, *number, account)).collect()
+    }
+
     /// The blocks that a file's account covers. The migration must not advance meanwhile.
     pub(super) fn of_file(shared: &Arc<Shared>, number: u32, account: &SegmentUsage) -> Listing {
         let mut sources = VecDeque::from([Source::Index(account.ids())]);

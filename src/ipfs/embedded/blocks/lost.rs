@@ -4,6 +4,7 @@
 //! pin. It leaves in the transaction that indexes it again. The rows share the table of small records.
 
 use super::env::{lmdb, Tables};
+use super::notes::{DAMAGED, UNREAD};
 use super::segment::{BlockLocation, Segment};
 use super::writer::WriterOp;
 use super::{BlockStore, Hash, Shared};
@@ -138,11 +139,12 @@ impl Shared {
         row.map(LossRecord::decode).transpose()
     }
 
-    /// The segments from which a lost block may yet be read.
+    /// The segments from which a lost block may yet be read. That includes those which recovery could not read through.
     pub(super) fn segments_with_losses(&self) -> Result<BTreeSet<u32>> {
         let error = lmdb("reading the lost blocks");
         let txn = self.tables.read()?;
-        let mut segments = BTreeSet::new();
+        let unread = self.lengths(DAMAGED)?.into_iter().filter(|(_, shape)| *shape == UNREAD);
+        let mut segments = BTreeSet::from_iter(unread.map(|(number, _)| number));
         for row in self.tables.meta.range(&txn, &KEYS).map_err(&error)? {
             let at = LossRecord::decode(row.map_err(&error)?.1)?.unread;
             segments.extend(at.map(|at| BlockLocation::from_bytes(&at)).transpose()?.map(|at| at.segment));
@@ -176,7 +178,9 @@ impl BlockStore {
 
     /// Whether other blocks may hang below this lost one.
     pub(crate) fn may_hide_blocks(&self, cid: &Cid) -> Result<bool> {
-        Ok(may_link(cid) && !self.shared.loss_of(cid.hash())?.is_some_and(|loss| loss.leaf))
+        let is_leaf =
+            cid.codec() == hash::DAG_PB && self.shared.loss_of(cid.hash())?.is_some_and(|loss| loss.leaf);
+        Ok(may_link(cid) && !is_leaf)
     }
 
     /// A block that the disk refused to read earlier, if it can be read now.

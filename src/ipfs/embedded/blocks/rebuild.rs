@@ -71,7 +71,7 @@ pub(super) fn open_index(
         prefetch(&file, size);
     }
     drop(file);
-    rewrite_if_needed(folder, config);
+    rewrite_if_needed(folder, config)?;
     let mut pins = Vec::new();
     let fault = match PageFile::open_any(&path) {
         Ok(pages) if size > pages::VERIFIED && !is_suspect && pages.is_native() => None,

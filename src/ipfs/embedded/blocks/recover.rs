@@ -292,13 +292,13 @@ impl BlockWriter {
 
     /// Reads the blocks that the index has in these files, and lists those that fail their hash.
     fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
-        for number in segments {
-            let account = self.shared.account_in(&self.shared.tables.read()?, *number)?;
-            let mut listing = Listing::of_file(&self.shared, *number, &account);
+        let mut accounts = self.shared.accounts()?;
+        accounts.retain(|(number, _)| segments.contains(number));
+        for mut listing in Listing::including(&self.shared, &accounts) {
             while let Some(entries) = listing.next_batch()? {
                 self.shared.config.progress.advance(OpeningStep::ListingLosses);
                 let mut lost = Vec::new();
-                for entry in entries {
+                for entry in entries.into_iter().filter(|entry| segments.contains(&entry.record.at.segment)) {
                     lost.extend(self.shared.loss_at(&entry)?.map(|loss| (entry.record, loss)));
                 }
                 self.forget(&lost)?;

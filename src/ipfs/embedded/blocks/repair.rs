@@ -1,14 +1,16 @@
 //! Repairing the index's files when the store opens. Maps are rebuilt from the tables. A damaged table is dropped, and the block
 //! files that it described are noted as unread, so that [recovery](super::recover) indexes them again.
 
+use super::accounts::SegmentUsage;
 use super::digest::{DigestedTable, SummedTxn};
 use super::index::{FileFaults, Table};
 use super::listing::Listing;
 use super::notes::{self, DAMAGED, UNREAD};
 use super::progress::OpeningStep;
 use super::recover::{mark_in, stated_sum};
-use super::Shared;
+use super::{legacy, Entry, Shared};
 use pinfold_base::error::Result;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Files up to this total size are verified at every opening, which takes a hard disk under a second.
@@ -40,16 +42,8 @@ pub(super) fn repair_index_files(
             |table: &Table| table.ids().start < account.ids().end && account.ids().start < table.ids().end;
         faults.tables.iter().any(|(table, _)| overlaps(table))
     });
-    for (number, account) in &mut accounts {
-        notes.push(notes::length(DAMAGED, *number, Some(UNREAD)));
-        let mut remaining = Listing::of_file(shared, *number, account);
-        (account.blocks, account.bytes, account.dead_when_hollowed) = (0, 0, 0);
-        while let Some(entries) = remaining.next_batch()? {
-            progress();
-            account.blocks += entries.len() as u64;
-            account.bytes += entries.iter().map(|entry| entry.record.size()).sum::<u64>();
-        }
-    }
+    notes.extend(accounts.iter().map(|(number, _)| notes::length(DAMAGED, *number, Some(UNREAD))));
+    let accounts = recount(shared, &accounts, &progress)?;
     let (mark, sum) = (mark_in(shared, &shared.tables.read()?)?, stated_sum(shared)?);
     shared.tables.change("repairing the block index", |tables, txn| {
         let mut txn = SummedTxn { tables, txn, sum };
@@ -65,4 +59,28 @@ pub(super) fn repair_index_files(
     index.apply(update);
     shared.losses.request_search();
     index.clean_folder().map(drop)
+}
+
+/// The accounts of these files by the entries that remain. Recovery adds their holes.
+fn recount(
+    shared: &Arc<Shared>,
+    files: &[(u32, SegmentUsage)],
+    progress: &dyn Fn(),
+) -> Result<BTreeMap<u32, SegmentUsage>> {
+    let mut accounts =
+        BTreeMap::from_iter(files.iter().map(|(number, _)| (*number, SegmentUsage::default())));
+    for mut listing in Listing::including(shared, files) {
+        while let Some(entries) = listing.next_batch()? {
+            progress();
+            for Entry { id, record } in entries {
+                let Some(account) = accounts.get_mut(&record.at.segment) else { continue };
+                account.blocks += 1;
+                account.bytes += record.size();
+                if id < legacy::FIRST_ID {
+                    account.cover(id);
+                }
+            }
+        }
+    }
+    Ok(accounts)
 }

@@ -7,7 +7,7 @@ use super::env::{Table, Tables, FILE};
 use super::index::rows::{Header, HEADER};
 use super::progress::OpeningStep;
 use super::StoreConfig;
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_state::store::pages::PageFile;
 use std::sync::Arc;
 
@@ -15,20 +15,24 @@ const DRAFT: &str = "rewrite.tmp";
 /// Rows in one transaction.
 const BATCH: usize = 20_000;
 
-/// A file that cannot be rewritten is left as it is.
-pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) {
+/// A file that is damaged, or for whose copy there is no room, stays as it is. If it has the other word size, it must be rebuilt.
+pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) -> Result<()> {
     let draft = folder.shown(DRAFT);
     let _ = std::fs::remove_dir_all(&draft);
-    let Ok(pages) = PageFile::open_any(&folder.shown(FILE)) else { return };
+    let Ok(pages) = PageFile::open_any(&folder.shown(FILE)) else { return Ok(()) };
     let (meta, legacy) = (DigestedTable::Meta.name(), DigestedTable::Legacy.name());
     let mut is_migrated = false;
     let report = pages.walk_only(&[], &|table| table == meta, &mut |_, key, value| {
         is_migrated |= key == HEADER && Header::is_migrated(value);
     });
     if pages.is_native() && !(is_migrated && report.rows.get(legacy).is_some_and(|rows| *rows > 0)) {
-        return;
+        return Ok(());
     }
     let room = if is_migrated { 0 } else { folder.size_of(FILE).unwrap_or(0) };
+    if folder.free().is_some_and(|free| free < room + config.reserve / 4) {
+        log::warn!("the disk has no room to rewrite {}", pages.path().display());
+        return Ok(());
+    }
     let result = folder.make_subfolder(DRAFT).context("creating a temporary folder").and_then(|()| {
         let copy = Tables::open(&Arc::new(DirHandle::open(&draft)?), config.map_size.max(room + room / 4))?;
         copy_rows(&pages, &copy, &|table| !is_migrated || table != legacy, config)?;
@@ -42,8 +46,10 @@ pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) {
     match result {
         Ok(()) if pages.is_native() => log::info!("the old block index has been deleted"),
         Ok(()) => log::info!("the block index has been converted for this {}-bit system", usize::BITS),
+        Err(error) if error.kind() == Kind::Io && !pages.is_native() => return Err(error),
         Err(error) => log::warn!("cannot rewrite {}: {error}", pages.path().display()),
     }
+    Ok(())
 }
 
 fn copy_rows(

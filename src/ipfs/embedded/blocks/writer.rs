@@ -487,7 +487,7 @@ impl BlockWriter {
     /// Writes the new entries, the pins, the accounts and the mark, durably.
     pub(super) fn commit(&mut self) -> Result<()> {
         self.flush()?;
-        if self.idle() && self.shared.new_leaves.lock().is_empty() {
+        if self.idle() && self.shared.leaves_to_commit().is_empty() {
             return Ok(());
         }
         let index = &self.shared.index;
@@ -516,7 +516,7 @@ impl BlockWriter {
     /// One durable transaction of the index. The segment must have been flushed.
     fn write_index(&mut self, change: IndexChange<'_>) -> Result<()> {
         let IndexChange { update, retired_sum, pins, lost, dropped, notes, dismisses } = change;
-        let leaves = self.shared.new_leaves.lock().clone();
+        let leaves = self.shared.leaves_to_commit();
         let mark = self.held_mark.unwrap_or((self.segment.number, self.end));
         let arrived =
             if self.shared.losses.count() > 0 { self.shared.index.uncommitted_hashes() } else { Vec::new() };

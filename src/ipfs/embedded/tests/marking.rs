@@ -85,6 +85,13 @@ fn a_dag_pb_leaf_that_has_a_link_as_dag_json_is_followed_as_that() {
         bench.pin(bench.put_block(codec, both.clone())).unwrap();
     }
     assert_eq!(bench.gc(), Ok(HashSet::new()));
+
+    std::fs::write(bench.folder.path().join("00000001.blocks"), [0; 1_000]).unwrap();
+    let (store, cids) =
+        (&bench.node.store, [DAG_PB, DAG_JSON].map(|codec| cid_of(1, codec, both.as_bytes())));
+    store.get(&cids[0]).unwrap_err();
+    block_on(store.commit()).unwrap();
+    assert_eq!(cids.map(|cid| store.may_hide_blocks(&cid)), [Ok(false), Ok(true)], "once it is lost");
 }
 
 #[test]

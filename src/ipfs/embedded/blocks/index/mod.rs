@@ -153,7 +153,8 @@ impl Index {
             drop(state);
             let mut found = self.find_in_files(&files, key, hash).map_err(|error| self.report(error))?;
             if found.is_none() && is_migrating {
-                found = in_legacy()?.filter(|entry| self.is_current(entry));
+                found =
+                    in_legacy().map_err(|error| self.report(error))?.filter(|entry| self.is_current(entry));
             }
             // Otherwise the block may have moved to the recent entries after they were searched.
             if found.is_some() || self.state.read().renumberings == renumberings {

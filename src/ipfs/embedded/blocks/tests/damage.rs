@@ -292,3 +292,36 @@ fn a_changed_row_about_recent_or_removed_entries_is_noticed_and_costs_no_block()
         assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
     }
 }
+
+#[test]
+fn a_table_that_is_lost_in_the_middle_of_a_migration_costs_no_block() {
+    let (folder, blocks) = (closed_store().0, blocks());
+    migration::make_legacy(folder.path());
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    block_on(async { store.migrate_batch(store.sort_legacy_rows().await?).await }).unwrap();
+    assert!((1..70).contains(&store.shared.index.count()));
+    drop(store);
+    std::fs::remove_file(&files_with(folder.path(), "table")[0]).unwrap();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    block_on(store.migrate()).unwrap();
+    assert_holds_exactly(&store, &blocks);
+    drop(store);
+    assert_eq!(surveyed_faults(folder.path()), [""; 0]);
+}
+
+#[test]
+fn a_block_file_that_could_not_be_read_through_is_neither_emptied_nor_deleted() {
+    let (folder, _) = closed_store();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    let (key, value) = notes::length(notes::DAMAGED, 1, Some(notes::UNREAD));
+    store
+        .shared
+        .tables
+        .change("writing", |tables, txn| tables.meta.put(txn, &key, value.as_ref().unwrap()))
+        .unwrap();
+    let content = || std::fs::read(folder.path().join(segment::name_of(1))).unwrap();
+    let before = content();
+    remove(&store, &blocks()).unwrap();
+    block_on(store.hollow(1)).and(block_on(store.compact())).unwrap();
+    assert!(content() == before);
+}

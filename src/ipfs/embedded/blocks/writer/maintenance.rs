@@ -5,7 +5,7 @@ use crate::embedded::blocks::compact::CopyPolicy;
 use crate::embedded::blocks::free_space::WritePurpose;
 use crate::embedded::blocks::index::IndexUpdate;
 use crate::embedded::blocks::lost::LossRecord;
-use crate::embedded::blocks::notes::{self, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
+use crate::embedded::blocks::notes::{self, AFTER_DAMAGE, DAMAGED, DELETED};
 use crate::embedded::blocks::segment::{name_of, Record};
 use crate::embedded::blocks::{legacy, Entry, Hash};
 use bytes::Bytes;
@@ -129,9 +129,7 @@ impl BlockWriter {
     pub(super) fn hollow(&mut self, number: u32, gaps: &[Range<u64>], dead: u64) -> Result<u64> {
         self.usable()?;
         // What the disk has refused to read is in the gaps too, and may be the only copy.
-        if self.shared.segments_with_losses()?.contains(&number)
-            || self.shared.lengths(DAMAGED)?.get(&number) == Some(&UNREAD)
-        {
+        if self.shared.segments_with_losses()?.contains(&number) {
             return Ok(0);
         }
         // Where a block was copied to must be durable before its old place goes.
@@ -170,6 +168,9 @@ impl BlockWriter {
         }
         let name = name_of(number);
         let length = self.shared.folder.size_of(&name);
+        if length.is_some() && self.shared.segments_with_losses()?.contains(&number) {
+            return Ok(());
+        }
         let notes = [notes::length(DELETED, number, length), notes::length(DAMAGED, number, None)];
         self.write_index(IndexChange { dropped: Some(number), notes: &notes, ..IndexChange::default() })?;
         self.shared.open.lock().remove(number);
