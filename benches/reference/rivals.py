@@ -1,6 +1,7 @@
 """Kubo and restic with the files of the photos shape, on the same kind of disk. Neither runs as a daemon."""
 import abc
 import functools
+import itertools
 import os
 import shutil
 import subprocess
@@ -73,7 +74,9 @@ class Kubo(Rival):
     def fill(self, board: Board, store: stores.Store, source: Path) -> None:
         self.run(board, "init", "--profile=test,autoconf-off")
         pinned = source.iterdir() if store.layout == "folder" else [source / file.path for file in store.ordinary]
-        self.run(board, "add", "--recursive", "--quieter", *pinned)
+        # One call cannot take two files of the same name.
+        for _, siblings in itertools.groupby(pinned, lambda path: path.parent):
+            self.run(board, "add", "--recursive", "--quieter", *siblings)
         # An import leaves a little garbage.
         self.run(board, *self.commands["collect"])
 
