@@ -332,6 +332,13 @@ impl Household {
         if let Some(content) = tree[&any].filter(|_| answer.is_some() && step.kind == Kind::MoveOver) {
             self.exposure.note_write(&path, tree[&path], content);
         }
+        if step.kind == Kind::Rewind {
+            for (path, now) in self.tree(&login) {
+                if let (Some(Some(undone)), Some(restored)) = (tree.get(&path), now) {
+                    self.exposure.note_rewind(*undone, restored);
+                }
+            }
+        }
         self.last_path = path;
         answer.map(|_| plain)
     }

@@ -43,6 +43,14 @@ impl Exposure {
         self.earlier.get(&content).into_iter().flatten().copied().chain([content]).collect()
     }
 
+    /// A version that a rewind has replaced with its predecessor stays a version of that file: another rewind can bring it back.
+    pub(super) fn note_rewind(&mut self, undone: Content, restored: Content) {
+        let history = self.history(undone);
+        if history.contains(&restored) {
+            self.earlier.entry(restored).or_default().extend(history);
+        }
+    }
+
     /// Notes that `new` is the next version at a path, if that had a file.
     pub(super) fn note_write(&mut self, path: &str, old: Option<Content>, new: Content) {
         let Some(old) = old else { return };
