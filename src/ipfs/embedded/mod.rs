@@ -254,10 +254,7 @@ impl EmbeddedNode {
 
     /// Whether a pin of the node covers this one. Blocks.
     pub fn holds(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
-        Ok(matches!(
-            (self.node.pins.get(cid)?, mode),
-            (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
-        ))
+        self.node.pins.covers(cid, mode)
     }
 }
 

@@ -36,6 +36,11 @@ impl PinTable {
         })
     }
 
+    /// Whether the CID is pinned in this mode, or in one that keeps more.
+    pub(super) fn covers(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        Ok(matches!((self.get(cid)?, mode), (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)))
+    }
+
     /// Pins, or with `None` unpins.
     pub(super) async fn set(&self, cid: &Cid, mode: Option<PinMode>) -> Result<()> {
         let key = cid::key(cid);

@@ -9,7 +9,7 @@ use super::node::Node;
 use super::pin_order::pins_in_disk_order;
 use super::walk::{DagWalk, ReadPolicy};
 use crate::unixfs::hash::RAW;
-use crate::{Damage, IpfsPin};
+use crate::Damage;
 use cid::Cid;
 use futures::stream::{FuturesUnordered, StreamExt, TryStreamExt as _};
 use pinfold_base::error::Result;
@@ -49,10 +49,7 @@ enum OnMissing {
 
 impl Node {
     async fn is_pinned_as(&self, cid: Cid, mode: PinMode) -> Result<bool> {
-        Ok(matches!(
-            (self.pin_state(cid).await?, mode),
-            (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
-        ))
+        self.blocking(move |node| node.pins.covers(&cid, mode)).await
     }
 
     /// See [`crate::Ipfs::verify`].

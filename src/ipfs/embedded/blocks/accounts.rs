@@ -3,7 +3,7 @@
 use super::env::lmdb;
 use super::index::BlockId;
 use super::readers::Reader;
-use super::Shared;
+use super::{legacy, Entry, Shared};
 use pinfold_base::error::{Error, Result};
 use std::ops::Range;
 
@@ -32,6 +32,14 @@ impl SegmentUsage {
             self.first_id = id;
         }
         self.end_id = id + 1;
+    }
+
+    pub(super) fn credit(&mut self, entry: &Entry) {
+        self.bytes += entry.record.size();
+        self.blocks += 1;
+        if entry.id < legacy::FIRST_ID {
+            self.cover(entry.id);
+        }
     }
 
     pub(super) fn to_bytes(self) -> Vec<u8> {

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 /// Of a small file system blocks leave at least this part free.
 const SMALLEST_PART: u64 = 4;
 /// Copies may use all but this part of the reserve.
-const COPIES_LEAVE: u64 = 4;
+pub(super) const COPIES_LEAVE: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WritePurpose {

@@ -27,7 +27,7 @@ const FORMAT: u8 = 1;
 /// What is still known of a lost block.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LossRecord {
-    /// The index, or what remained of it, showed a dag-pb node without links.
+    /// Its entry, or what remained of its bytes, showed a dag-pb node without links.
     leaf: bool,
     /// Where it lies, if the disk refused to read it or its file is damaged. That may pass, and it may be the only copy.
     unread: Option<[u8; 12]>,

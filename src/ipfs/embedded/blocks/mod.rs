@@ -430,7 +430,7 @@ impl BlockStore {
         self.shared.folder.device()
     }
 
-    /// Why the disk refused a write, other than for want of room. Only opening the store again tells what is on it.
+    /// Why the disk refused a write, other than for want of room, or how the index is damaged. The store must be opened again.
     pub fn trouble(&self) -> Option<Error> {
         self.shared.trouble().or_else(|| self.shared.tables.refused())
     }

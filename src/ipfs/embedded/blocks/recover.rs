@@ -41,6 +41,8 @@ const CHECKED_HEADERS: usize = 16;
 struct Inventory {
     /// Up to where the index covers everything.
     mark: (u32, u64),
+    /// How many blocks the index has.
+    blocks: u64,
     lengths: BTreeMap<u32, u64>,
     /// Files that are read through, and whose blocks in the index are verified.
     suspect: BTreeSet<u32>,
@@ -59,7 +61,8 @@ impl Inventory {
         let known: BTreeMap<u32, SegmentUsage> = shared.accounts()?.into_iter().collect();
         let (damaged, deleted) = (shared.lengths(DAMAGED)?, shared.lengths(DELETED)?);
         let mark = mark_in(shared, &shared.tables.read()?)?;
-        let mut found = Inventory { mark, highest: mark.0, ..Inventory::default() };
+        let blocks = known.values().map(|account| account.blocks).sum();
+        let mut found = Inventory { mark, blocks, highest: mark.0, ..Inventory::default() };
         found.notes.extend(deleted.keys().map(|number| notes::length(DELETED, *number, None)));
         let mut has_removed = false;
         let files = segment_files(folder)?;
@@ -221,8 +224,7 @@ impl BlockWriter {
         let TailSegment { segment, end, records } = TailSegment::open(&shared, &mut found)?;
         let (newest, segment) = (segment.number, Arc::new(segment));
         shared.open.lock().add(segment.clone());
-        let blocks = shared.accounts()?.iter().map(|(_, account)| account.blocks).sum();
-        shared.blocks.store(blocks, Ordering::Relaxed);
+        shared.blocks.store(found.blocks, Ordering::Relaxed);
         let mut writer = BlockWriter::new(shared.clone(), segment, end, stated_sum(&shared)?);
         writer.hold_mark(Some(found.mark));
         if !found.findings.is_empty() {
@@ -292,8 +294,9 @@ impl BlockWriter {
 
     /// Reads the blocks that the index has in these files, and lists those that fail their hash.
     fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
-        let mut accounts = self.shared.accounts()?;
-        accounts.retain(|(number, _)| segments.contains(number));
+        let account_of =
+            |number: &u32| Ok((*number, self.shared.account_in(&self.shared.tables.read()?, *number)?));
+        let accounts = segments.iter().map(account_of).collect::<Result<Vec<_>>>()?;
         for mut listing in Listing::including(&self.shared, &accounts) {
             while let Some(entries) = listing.next_batch()? {
                 self.shared.config.progress.advance(OpeningStep::ListingLosses);

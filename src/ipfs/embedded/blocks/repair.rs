@@ -8,7 +8,7 @@ use super::listing::Listing;
 use super::notes::{self, DAMAGED, UNREAD};
 use super::progress::OpeningStep;
 use super::recover::{mark_in, stated_sum};
-use super::{legacy, Entry, Shared};
+use super::Shared;
 use pinfold_base::error::Result;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ pub(super) fn repair_index_files(
 ) -> Result<()> {
     let index = &shared.index;
     let progress = || shared.config.progress.advance(OpeningStep::CheckingIndexFiles);
-    faults.tables = index.clean_folder()?;
-    if is_suspect || faults.errors().next().is_some() || index.size() <= ALWAYS_VERIFIED {
+    let lacks_table = !index.clean_folder()?.is_empty();
+    if is_suspect || lacks_table || !faults.maps.is_empty() || index.size() <= ALWAYS_VERIFIED {
         let found = index.verify_files(&progress)?;
         faults.tables = found.tables;
         faults.maps.extend(found.maps);
@@ -72,13 +72,8 @@ fn recount(
     for mut listing in Listing::including(shared, files) {
         while let Some(entries) = listing.next_batch()? {
             progress();
-            for Entry { id, record } in entries {
-                let Some(account) = accounts.get_mut(&record.at.segment) else { continue };
-                account.blocks += 1;
-                account.bytes += record.size();
-                if id < legacy::FIRST_ID {
-                    account.cover(id);
-                }
+            for entry in entries {
+                accounts.entry(entry.record.at.segment).and_modify(|account| account.credit(&entry));
             }
         }
     }

@@ -4,6 +4,7 @@
 use super::digest::DigestedTable;
 use super::dir_handle::DirHandle;
 use super::env::{Table, Tables, FILE};
+use super::free_space::COPIES_LEAVE;
 use super::index::rows::{Header, HEADER};
 use super::progress::OpeningStep;
 use super::StoreConfig;
@@ -29,7 +30,7 @@ pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) -> Res
         return Ok(());
     }
     let room = if is_migrated { 0 } else { folder.size_of(FILE).unwrap_or(0) };
-    if folder.free().is_some_and(|free| free < room + config.reserve / 4) {
+    if folder.free().is_some_and(|free| free < room + config.reserve / COPIES_LEAVE) {
         log::warn!("the disk has no room to rewrite {}", pages.path().display());
         return Ok(());
     }

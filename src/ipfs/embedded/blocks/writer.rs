@@ -446,10 +446,7 @@ impl BlockWriter {
             None => _ = self.shared.blocks.fetch_add(1, Ordering::Relaxed),
         }
         let id = self.shared.index.insert(record, replaces.map(|old| old.id));
-        let account = self.account(record.at.segment)?;
-        account.bytes += record.size();
-        account.blocks += 1;
-        account.cover(id);
+        self.account(record.at.segment)?.credit(&Entry { id, record: *record });
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::embedded::blocks::{BlockStore, Durability};
 use crate::embedded::node::Node;
 use crate::embedded::walk::DagWalk;
 use crate::unixfs::hash::RAW;
-use crate::{FilePage, IpfsPin, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
+use crate::{FilePage, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 use cid::Cid;
 use futures::StreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
@@ -71,11 +71,7 @@ fn without_pin(node: &Node, roots: Vec<Result<WantedRoot>>) -> Result<Vec<Wanted
     let mut unpinned = Vec::new();
     for root in roots {
         let root = root?;
-        let is_pinned = root.place != WantedWhere::Elsewhere
-            && matches!(
-                (node.pins.get(&root.cid)?, root.mode),
-                (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
-            );
+        let is_pinned = root.place != WantedWhere::Elsewhere && node.pins.covers(&root.cid, root.mode)?;
         if !is_pinned {
             unpinned.push(root);
         }

@@ -13,7 +13,7 @@ use crate::embedded::blocks::digest::{DigestedTable, SummedTxn};
 use crate::embedded::blocks::legacy;
 use crate::embedded::blocks::segment::{BlockLocation, Record};
 use cid::Hash;
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Result};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -109,10 +109,8 @@ impl Index {
     }
 
     /// Deletes the files that an interrupted update has left. Returns the tables that are missing.
-    pub fn clean_folder(&self) -> Result<Vec<(Table, Error)>> {
-        let fault =
-            |table: Table| (table, Error::corrupt(format!("the index file {} is missing", table.name())));
-        Ok(self.files().delete_others(&self.folder)?.into_iter().map(fault).collect())
+    pub fn clean_folder(&self) -> Result<Vec<Table>> {
+        self.files().delete_others(&self.folder)
     }
 
     /// Drops the damaged tables and rebuilds damaged maps. That shows at once, so it is only for a store that is being opened.
