@@ -113,6 +113,8 @@ section! {
         versions_kept: u32 = 1_000, Optional, Zero, Unit("versions");
         /// How long older versions and removed files can be restored.
         versions_kept_for: Duration = secs(30 * 24 * 3_600), Optional, Zero;
+        /// Absolute folders in which admins may schedule and restore backups.
+        backup_places: Vec<String> = Vec::new(), Optional, List;
     }
 }
 

@@ -149,6 +149,12 @@ fn cluster(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
                 .into(),
         );
     }
+    let is_place = |place: &str| place.starts_with('/') && place.split('/').all(|name| name != "..");
+    if let Some(place) = c.backup_places.iter().find(|place| !is_place(place)) {
+        return fail(format!(
+            "cluster.backup_places has {place:?}; write an absolute path without \"..\", like \"/media/backup\""
+        ));
+    }
     if c.listen_tcp().is_empty() {
         return fail(match c.listen_multiaddress.first() {
             None => "cluster.listen_multiaddress is empty; write an address like \"/ip4/0.0.0.0/tcp/9096\"".into(),
