@@ -16,6 +16,7 @@
 //! | [`FileService`] | uploads and WebDAV locks |
 //! | [`AccountService`] | changes of users and tokens |
 //! | [`MembershipService`] | removals under way |
+//! | [`BackupJobService`] | this board's running backup or restore |
 //! | [`HealthService`] | the ping, and the last survey of the content |
 //! | [`PublishingService`] | the workers that announce content and names |
 //! | [`BackupService`], [`EventService`] | nothing; the subscriptions |
@@ -33,6 +34,7 @@
 pub mod accounts;
 mod audit;
 pub mod backup;
+pub mod backup_jobs;
 mod events;
 pub mod files;
 #[cfg(feature = "testing")]
@@ -60,6 +62,7 @@ pub use accounts::named_tokens::NewToken;
 pub use accounts::users::{AccountService, FolderDisposal};
 pub use audit::AuditLog;
 pub use backup::BackupService;
+pub use backup_jobs::BackupJobService;
 pub use events::{
     ClusterEvent, EventService, LogPosition, Subscription, SubscriptionStart, MAX_SUBSCRIPTIONS,
 };
@@ -153,6 +156,7 @@ struct Services {
     health: Arc<HealthService>,
     publishing: Arc<PublishingService>,
     backups: Arc<BackupService>,
+    backup_jobs: Arc<BackupJobService>,
     events: Arc<EventService>,
     tasks: Mutex<Vec<smol::Task<()>>>,
 }
@@ -172,8 +176,18 @@ impl Cluster {
         let files = FileService::new(&local, &metrics, &network, &placement, &pins);
         let accounts = AccountService::new(&local, &secrets, &files);
         let membership = MembershipService::new(&local, &metrics, &recovery, &placement, &accounts);
-        let health =
-            HealthService::new(&local, &metrics, &network, &placement, &pins, &files, &naming, &recovery);
+        let backup_jobs = BackupJobService::new(&local, &files);
+        let health = HealthService::new(
+            &local,
+            &metrics,
+            &network,
+            &placement,
+            &pins,
+            &files,
+            &naming,
+            &recovery,
+            &backup_jobs,
+        );
         let publishing = PublishingService::new(&local, &metrics, &secrets, &network, &pins, &files, &health);
         let backups = BackupService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files);
         let events = EventService::new(&local);
@@ -183,6 +197,7 @@ impl Cluster {
         recovery.start();
         network.start();
         pins.start();
+        backup_jobs.start();
         let tasks = [
             health.start(),
             metrics.start(),
@@ -209,6 +224,7 @@ impl Cluster {
             health,
             publishing,
             backups,
+            backup_jobs,
             events,
             tasks,
         }))
@@ -279,6 +295,10 @@ impl Cluster {
 
     pub fn backups(&self) -> &Arc<BackupService> {
         &self.0.backups
+    }
+
+    pub fn backup_jobs(&self) -> &Arc<BackupJobService> {
+        &self.0.backup_jobs
     }
 
     pub fn events(&self) -> &Arc<EventService> {

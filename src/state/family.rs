@@ -11,6 +11,7 @@
 
 use super::alert_secret::AlertSecret;
 use super::audit_log::AuditAppend;
+use super::backup_schedule::ScheduleChange;
 use super::cluster_name::ClusterName;
 use super::draft::{ApplyResult, Transaction};
 use super::links::LinkChange;
@@ -293,4 +294,6 @@ families! {
     Topology(TopologyChange),
     /// Measure durations, and correct the dates at which they end.
     Timer(TimerChange),
+    /// Change the backup schedule, or note how a backup ended.
+    Schedule(ScheduleChange),
 }

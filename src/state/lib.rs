@@ -17,6 +17,7 @@
 
 mod alert_secret;
 pub mod audit_log;
+pub mod backup_schedule;
 mod claims;
 mod cluster_name;
 pub mod codec;

@@ -29,7 +29,7 @@ pub enum Event {
     File(Arc<FileEvent>),
     /// The set of members, or a member's record, changed.
     MembersChanged,
-    /// Who may come in changed: invitations, the secret, the roster, or what is public.
+    /// Who may come in changed: invitations, the secret, the roster, or what is public. Also the settings for alerts and backups.
     TrustChanged,
     /// The whole state was replaced by a snapshot: compare everything again.
     Replaced,

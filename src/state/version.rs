@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 15;
+pub const SPOKEN: u16 = 16;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -71,10 +71,12 @@ pub const LASTING_MARKS: u16 = 15;
 pub const SUCCESSION: u16 = 15;
 /// From this version on the times and modes that an append-only token overwrites are kept for a rewind.
 pub const FORMER_ATTRIBUTES: u16 = 15;
+/// From this version on the cluster has a backup schedule.
+pub const BACKUP_SCHEDULE: u16 = 16;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 15] = [
+const RELEASES: [((u64, u64), u16); 16] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -90,12 +92,17 @@ const RELEASES: [((u64, u64), u16); 15] = [
     ((0, 15), SHARED_ADDRESS),
     ((0, 17), ALERTS),
     ((0, 18), MEASURED_HEIGHTS),
+    ((0, 21), BACKUP_SCHEDULE),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
 /// What is no version speaks the first.
 #[must_use]
 pub fn spoken_by(release: &str) -> u16 {
+    // Builds between two releases have the number of the earlier one, and must be able to join each other.
+    if release == pinfold_base::VERSION {
+        return SPOKEN;
+    }
     let known = RELEASES.iter().rev().find(|(from, _)| major_minor(release) >= Some(*from));
     known.map_or(FIRST, |(_, version)| *version)
 }
@@ -229,8 +236,10 @@ mod tests {
             ("0.16.0", 13),
             ("0.17.0", 14),
             ("0.18.0", 15),
-            ("0.99.0+git", 15),
-            ("7.0.0", 15),
+            ("0.20.9", 15),
+            ("0.21.0", 16),
+            ("0.99.0+git", 16),
+            ("7.0.0", 16),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),
@@ -240,6 +249,7 @@ mod tests {
             assert_eq!(spoken_by(release), speaks, "{release}");
         }
         assert_eq!(spoken_by(pinfold_base::VERSION), SPOKEN, "this release is missing in the table");
+        assert_eq!(spoken_by("999.0.0"), SPOKEN, "the newest version is missing in the table");
         assert_eq!(first_release(REALLOCATE), "0.2.0 or newer");
         assert_eq!(first_release(WITNESS), "0.3.0 or newer");
         assert_eq!(first_release(TRUST), "0.5.0 or newer");

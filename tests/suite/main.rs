@@ -32,7 +32,7 @@ mod commands {
     mod login;
     mod manual;
     mod network_errors;
-    mod notices;
+    pub(crate) mod notices;
     mod transcript;
     mod troubleshooting;
 }
@@ -144,6 +144,7 @@ mod pins {
     mod fresh_writes;
     mod import;
     mod names;
+    mod page_restore;
     mod pin_life;
     mod restore;
     mod restore_accounts;
@@ -152,6 +153,7 @@ mod pins {
     mod restore_race;
     mod restore_releases;
     mod resumed_uploads;
+    mod scheduled_backups;
     mod three_states;
     mod uploads;
     mod versions;

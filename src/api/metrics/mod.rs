@@ -25,6 +25,7 @@ use pinfold_cluster::{Principal, TreeTotals};
 use pinfold_config::{HttpListener, MetricsSection};
 use pinfold_ipfs::embedded::bitswap;
 use pinfold_ipfs::{Ipfs, RepoStat};
+use pinfold_state::backup_schedule::ScheduleRecord;
 use pinfold_state::tree::Viewer;
 use pinfold_tracker::{StatusFilter, TrackerStatus};
 use std::fmt::Write as _;
@@ -44,6 +45,7 @@ const ROWS: usize = 5_000;
 struct Scrape {
     pins: u64,
     tree: Option<TreeTotals>,
+    backup: Option<ScheduleRecord>,
     queued: usize,
     pinning: usize,
     free: Option<u64>,
@@ -121,6 +123,7 @@ impl MetricsApi {
         Scrape {
             pins: self.cluster.local().count(),
             tree: self.cluster.local().tree_totals().ok(),
+            backup: self.cluster.backup_jobs().record().ok().flatten(),
             queued,
             pinning,
             free: self.cluster.metrics().free_space(),

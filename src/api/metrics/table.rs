@@ -158,6 +158,11 @@ pub(super) static TABLE: &[Metric] = &[
         "Pins whose missing copies are being made. Reported by the leader only.",
         |r| number(r.slow.as_ref()?.content.as_ref()?.copying.count),
     ),
+gauge("pinfold_backup_last_good_seconds", "When the last good scheduled backup started, in seconds since 1970; 0 if there is none. Only with a schedule.",
+|r| number(r.backup.as_ref()?.last_good.as_ref().map_or(0, |good| good.started.secs.unsigned_abs()))),
+gauge("pinfold_backup_failed", "1 if the last scheduled backup failed. Only with a schedule.", |r| one(r.backup.as_ref()?.failure.is_some())),
+gauge("pinfold_backup_free_bytes", "Free space on the backup disk after the last good backup.", |r| number(r.backup.as_ref()?.last_good.as_ref()?.free_bytes)),
+gauge("pinfold_backup_damaged_archives", "Damaged archives that the last good backup found.", |r| number(r.backup.as_ref()?.last_good.as_ref()?.damaged)),
     gauge(
         "pinfold_scrub_finished_seconds",
         "When this board last finished a scrub, in seconds since 1970; 0 if it never has.",

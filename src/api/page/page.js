@@ -3,6 +3,7 @@
 import { at } from "./common.js";
 import { prepareAddress, showAddress } from "./address.js";
 import { prepareAlerts, showAlerts } from "./alerts.js";
+import { prepareBackups, showBackups } from "./backups.js";
 import { showOverview } from "./boards.js";
 import { dismissError } from "./controls.js";
 import { prepareScrub } from "./damage.js";
@@ -27,7 +28,7 @@ const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); showAlerts(); } };
+const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); showAlerts(); showBackups(); } };
 const showPlace = () => PLACES[here().place]();
 
 let overview = null;
@@ -80,6 +81,7 @@ if (visitor) {
   prepareWelcome(visitor);
   prepareAddress();
   prepareAlerts();
+  prepareBackups(showOverview);
   at("diagnostics").hidden = !visitor.admin;
   if (visitor.admin) watchRecovery();
   document.addEventListener("visibilitychange", () => { listen(); renew(); });

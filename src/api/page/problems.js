@@ -1,11 +1,13 @@
 // What needs attention, each with the buttons that put it right.
 
 import { changeAlerts } from "./alerts.js";
+import { backUpNow } from "./backups.js";
 import { at, button, make, renewLines } from "./common.js";
-import { sentence } from "./controls.js";
+import { attempt, sentence } from "./controls.js";
 import { reviewLeftovers } from "./leftovers.js";
 import { named } from "./names.js";
 import { currentVisitor } from "./roles.js";
+import { changeSchedule } from "./schedule.js";
 
 /** @typedef {{ concern: string, peer?: string, what: string, command: string }} Problem */
 /** @typedef {Record<"replace" | "remove", (peer: string) => void>} BoardActions */
@@ -25,6 +27,7 @@ function remedies({ concern, peer }, { replace, remove }) {
     case "few": case "colocated": case "votes": return [["Add a board", press("invite")]];
     case "full": return [["Open Removed", () => location.assign("#/removed")], ["Add a board", press("invite")]];
     case "failed": return [["Open Pins", () => location.assign("#/pins")]];
+    case "backup": return [["Back up now", () => attempt(backUpNow)], ["Change the schedule", () => attempt(changeSchedule)]];
     case "leftovers": return [["Review …", reviewLeftovers]];
     case "logins": return [["Open People", () => location.assign("#/people")]];
     case "undelivered": return [["Change the alerts", changeAlerts]];

@@ -31,7 +31,8 @@ export function prepareWelcome({ user, admin }) {
   ];
   if (admin) {
     steps.push(step("people", "Give everyone their own login and a private folder.", button("Add a user", thereAnd("people", addUser))),
-      step("boards", "With more boards, your files survive the loss of one.", button("Invite a board", thereAnd("boards", () => at("invite").click()))));
+      step("boards", "With more boards, your files survive the loss of one.", button("Invite a board", thereAnd("boards", () => at("invite").click()))),
+      step("folder", "Had pinfold before? Bring your files back from its backup disk.", button("Restore a backup", thereAnd("boards", () => at("restore-backup").click()))));
   }
   at("welcome").querySelector("ul").replaceChildren(...steps);
 }

@@ -10,6 +10,7 @@ pub mod add;
 mod alerts;
 mod at_risk;
 mod backup;
+mod backup_jobs;
 mod bulk;
 mod content;
 mod editing;
@@ -70,8 +71,8 @@ pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 /// Largest body with a name and a password, bytes.
 const MAX_FORM: usize = 16 << 10;
 
-/// The routes of the file tree, which go by paths, not by CIDs, and are not bound to ipfs-cluster's statuses.
-const TREE_ROUTES: [&str; 6] = ["dav", "files", "previews", "removed", "rewind", "tree"];
+/// The routes of the file tree and its backups, which go by paths, not by CIDs, and are not bound to ipfs-cluster's statuses.
+const TREE_ROUTES: [&str; 7] = ["backups", "dav", "files", "previews", "removed", "rewind", "tree"];
 
 pub struct Rest {
     cluster: Cluster,
@@ -123,6 +124,7 @@ impl Rest {
                         | ProblemKind::Votes
                         | ProblemKind::Leftovers
                         | ProblemKind::Opening
+                        | ProblemKind::Backup
                 )
             };
             overview.attention.retain(|item| !is_new(item.concern));

@@ -117,7 +117,7 @@ impl Rest {
             let saved = |record| Ok(SavedEntry { record, content: SavedContent::Absent, is_ancestor: false });
             Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
         });
-        let report = files.import(rules, entries.try_flatten().boxed()).await?;
+        let report = files.import(rules.into(), entries.try_flatten().boxed()).await?;
         answer(&serde_json::json!({ "restored": report.restored, "skipped": report.failed }))
     }
 }

@@ -154,6 +154,26 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.backup(&call, false).await;
         GET "/backup/secrets" Socket Pinfold Holders "The same with users, tokens, keys and the addresses of links.",
             |api, call| api.backup(&call, true).await;
+        GET "/backups/schedule" Reader Pinfold Holders "The backup schedule with its `last_good` run, a `failure` since then, and the `running` one; `null` without a schedule.",
+            |api, _| answer(&api.cluster.backup_jobs().status().await?);
+        PUT "/backups/schedule" Admin Pinfold Holders "Sets it; JSON with any of `peer`, `folder`, `minute` of the day (UTC) and `keep`. `take_over` accepts a folder with another cluster's backups, `same_disk` one on the board's own disk.",
+            |api, call| api.set_backup_schedule(call).await;
+        DELETE "/backups/schedule" Admin Pinfold Holders "Turns it off. The backups stay.",
+            |api, call| api.cluster.backup_jobs().clear_schedule(&call.principal).await.map(|()| no_content());
+        POST "/backups/run" Admin Pinfold Holders "Starts the scheduled backup now, and returns its job.",
+            |api, call| answer(&api.cluster.backup_jobs().back_up_now(&call.principal).await?);
+        GET "/backups/jobs" Admin Pinfold Holders "Each board's running or last backup, preview or restore, without its result.",
+            |api, call| answer(&api.cluster.backup_jobs().jobs(&call.principal).await?);
+        GET "/backups/ID/places" Admin Pinfold Holders "The places that a board allows, with the backups up to two levels below them and in `folder`. It wakes their disks.",
+            |api, call| api.backup_places(&call).await;
+        GET "/backups/ID/files" Admin Pinfold Holders "What backup `number` in `folder` has at `path`; of others' private files, only counts.",
+            |api, call| api.saved_files(&call).await;
+        POST "/backups/ID/restore" Admin Pinfold Holders "Starts a restore on that board, and returns its job; JSON with `folder`, `number`, and any of `only`, `accounts` and `dry_run`.",
+            |api, call| api.start_restore(call).await;
+        GET "/backups/ID/jobs/JOB" Admin Pinfold Holders "A job's progress, then its `error` or `summary`. Of a restore, only for who started it.",
+            |api, call| api.backup_job(&call).await;
+        DELETE "/backups/ID/jobs/JOB" Admin Pinfold Holders "Stops it.",
+            |api, call| api.stop_backup_job(&call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;
         POST "/restore/tree" Owner Pinfold Holders "For `pinfold restore`: merges files and folders into the tree, and lists what that changes.",

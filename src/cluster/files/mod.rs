@@ -83,7 +83,7 @@ mod upgrade;
 mod write;
 
 pub(super) use dag::{entry_of, folder_body};
-pub use import::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
+pub use import::{ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry, TreeReport, TreeRules};
 pub use link_access::{DropBox, LinkAccess, SharedEntry};
 pub use links::LinkOptions;
 pub use locks::{Lock, LockRequest, Locks};

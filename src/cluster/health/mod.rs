@@ -17,6 +17,7 @@ mod ping;
 mod recent;
 mod zones;
 
+use crate::backup_jobs::BackupJobService;
 use crate::files::FileService;
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
@@ -38,6 +39,7 @@ pub struct HealthService {
     files: Arc<FileService>,
     naming: Arc<NameService>,
     recovery: Arc<RecoveryService>,
+    backup_jobs: Arc<BackupJobService>,
     last_look: smol::lock::Mutex<Option<recent::CachedSurvey>>,
     store_sample: parking_lot::Mutex<Option<zones::StoreSample>>,
 }
@@ -53,6 +55,7 @@ impl HealthService {
         files: &Arc<FileService>,
         naming: &Arc<NameService>,
         recovery: &Arc<RecoveryService>,
+        backup_jobs: &Arc<BackupJobService>,
     ) -> Arc<Self> {
         Arc::new(HealthService {
             local: local.clone(),
@@ -63,6 +66,7 @@ impl HealthService {
             files: files.clone(),
             naming: naming.clone(),
             recovery: recovery.clone(),
+            backup_jobs: backup_jobs.clone(),
             last_look: Default::default(),
             store_sample: Default::default(),
         })

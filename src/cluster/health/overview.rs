@@ -1,6 +1,7 @@
 //! The whole cluster on one screen: boards, content, and what needs attention, each with the command that helps.
 
 use super::HealthService;
+use crate::backup_jobs::BackupStatus;
 use crate::placement::repin::StrandedPart;
 use crate::recovery::{SeparatedBoard, Separation};
 use crate::{BoardLeftovers, ContentHealth, Principal};
@@ -61,6 +62,8 @@ pub enum ProblemKind {
     Leftovers,
     /// A board is still opening its block store.
     Opening,
+    /// The scheduled backup has failed or is overdue; with a peer, it has found damage on its disk.
+    Backup,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -87,6 +90,9 @@ pub struct Overview {
     /// All members, sorted by peer id.
     pub boards: Vec<MemberHealth>,
     pub content: ContentHealth,
+    /// Left out without a schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
     /// Most urgent first.
     pub attention: Vec<Problem>,
     /// Whether who asks may change nothing; left out where he may.
@@ -99,26 +105,41 @@ impl Overview {
     #[must_use]
     pub fn of(health: ConsensusHealth, content: ContentHealth) -> Overview {
         let attention = attention(&health, &content);
-        Overview { leader: health.leader, boards: health.members, content, attention, read_only: false }
+        Overview {
+            leader: health.leader,
+            boards: health.members,
+            content,
+            backup: None,
+            attention,
+            read_only: false,
+        }
+    }
+
+    pub(crate) fn with_backup(mut self, backup: Option<BackupStatus>) -> Overview {
+        let advice = self.attention.iter().position(|problem| problem.concern == ProblemKind::Few);
+        let at = advice.unwrap_or(self.attention.len());
+        self.attention.splice(at..at, backup.iter().flat_map(BackupStatus::problems));
+        Overview { backup, ..self }
     }
 }
 
 impl HealthService {
     /// See the module.
     pub async fn overview(&self, by: &Principal) -> Result<Overview> {
-        let (content, wrong_clocks, health, separated, leftovers) = futures::join!(
+        let (content, wrong_clocks, health, separated, leftovers, backup) = futures::join!(
             self.content_health_for(by),
             self.local.wrong_clocks(),
             self.probed_health(),
             self.recovery.separated(),
-            self.placement.boards_with_leftovers(0)
+            self.placement.boards_with_leftovers(0),
+            Box::pin(self.backup_jobs.status())
         );
         let mut content = content?;
         match &mut content.zone_backlog {
             Some(backlog) => backlog.seconds_left = self.seconds_for(backlog.bytes).await,
             None => *self.store_sample.lock() = None,
         }
-        let mut overview = Overview::of(health, content);
+        let mut overview = Overview::of(health, content).with_backup(backup?);
         overview.attention.splice(..0, separated?.into_iter().map(separation));
         overview.attention.extend(leftovers.into_iter().map(undecided));
         for (peer, its, others) in wrong_clocks {

@@ -96,6 +96,13 @@ impl LocalPeer {
         Ok(recoveries(&*self.state)?.iter().map(|recovery| format!("{:016x}", recovery.from)).collect())
     }
 
+    /// The same with its present id.
+    pub(crate) fn cluster_ids(&self) -> Result<Vec<String>> {
+        let mut ids = self.ancestors()?;
+        ids.push(format!("{:016x}", self.consensus.status().cluster_id));
+        Ok(ids)
+    }
+
     pub(crate) fn member_ids(&self) -> Vec<PeerId> {
         self.consensus.members().into_iter().map(|m| m.peer_id).collect()
     }

@@ -56,11 +56,19 @@ impl LocalPeer {
         Timestamp { secs: now.secs.saturating_add(agreed), ..now }
     }
 
+    async fn clocks_in_reach(&self) -> Vec<ClockOf> {
+        let reachable = self.consensus.members().into_iter().filter(|member| self.consensus.answers(member));
+        self.clocks_of(reachable.collect()).await
+    }
+
+    /// The time for what removes nothing. It waits for no silent member.
+    pub(crate) async fn agreed_time(&self) -> Timestamp {
+        self.time_by(self.clocks_in_reach().await)
+    }
+
     /// The members in reach whose clocks are off: each one's peer id, and its time and that of the others.
     pub(crate) async fn wrong_clocks(&self) -> Vec<(String, Timestamp, Timestamp)> {
-        let consensus = &self.consensus;
-        let reachable = consensus.members().into_iter().filter(|member| consensus.answers(member));
-        let (offsets, agreed) = self.offsets(self.clocks_of(reachable.collect()).await);
+        let (offsets, agreed) = self.offsets(self.clocks_in_reach().await);
         let now = Timestamp::now().secs;
         let at = |offset: i64| Timestamp::from_secs(now.saturating_add(offset));
         let wrong =

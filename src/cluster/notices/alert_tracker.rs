@@ -95,6 +95,7 @@ fn is_told(concern: ProblemKind) -> bool {
         | ProblemKind::Disk
         | ProblemKind::Certificate
         | ProblemKind::Logins
+        | ProblemKind::Backup
         | ProblemKind::Expired => true,
         // Whoever could hear of alerts that do not arrive does hear.
         ProblemKind::Undelivered
@@ -166,7 +167,11 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         ProblemKind::Disk => format!("{board} no longer finds damaged blocks"),
         ProblemKind::Certificate => format!("the certificate of {board} was renewed"),
         ProblemKind::Logins => format!("the failed logins at {board} have stopped"),
+        ProblemKind::Backup if peer.is_empty() && now.backup.is_some() => {
+            "the scheduled backup runs again".to_owned()
+        }
         ProblemKind::Expired
+        | ProblemKind::Backup
         | ProblemKind::Undelivered
         | ProblemKind::Clock
         | ProblemKind::Few

@@ -929,6 +929,25 @@ commands! {
         [folder: Option<String>]
     }
 
+    BackupSchedule = command("backup-schedule", Programs::P, CommandSide::Client, "Shows or sets the daily backup that a board makes")
+        .args("[FOLDER]", 0, 1)
+        .completed_by(Values::Folder)
+        .details(
+            "FOLDER is an absolute path on that board, in one of its cluster.backup_places. What you leave out stays as \
+             it is; a new schedule uses the contacted board, pinfold-backup in its first place, 03:00 and 14 backups. The \
+             first backup starts at once. The disk holds everybody's files and the cluster's keys, unencrypted.",
+        ) => {
+        board: Option<String> = Flag::value("board", &[], "BOARD", "name or peer ID of the board with the disk"),
+        at: Option<String> = Flag::value("at", &[], "HH:MM", "time of day, in your time zone"),
+        keep: Option<usize> = Flag::value("keep", &["k"], "N", "how many backups to keep"),
+        take_over: bool = Flag::switch("take-over", &[], "accept a folder with another cluster's backups, which new ones replace"),
+        same_disk: bool = Flag::switch("same-disk", &[], "accept a folder on the board's own disk"),
+        now: bool = Flag::switch("now", &[], "start a backup now"),
+        wait: bool = Flag::switch("wait", &["w"], "wait while a backup runs, and exit with 1 unless it was good"),
+        off: bool = Flag::switch("off", &[], "make no more backups; the existing ones stay"),
+        [folder: Option<String>]
+    }
+
     Restore = command("restore", Programs::P, CommandSide::Client, "Restores what `backup` saved")
         .args("<FOLDER>", 1, 1)
         .completed_by(Values::Folder)

@@ -10,7 +10,8 @@ use super::output::{Encoding, Output};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, WaitOptions};
 use super::{
-    add, at_risk, dot, get, import, leftovers, moves, overview, restore, scrub, share, text, versions, zones,
+    add, at_risk, backup_schedule, dot, get, import, leftovers, moves, overview, restore, scrub, share, text,
+    versions, zones,
 };
 use hyper::Method;
 use pinfold_base::advice::{elsewhere, here};
@@ -67,6 +68,7 @@ impl Ctl<'_> {
             Parsed::Drain(args) => moves::drain(self, &args),
             Parsed::Rebalance(args) => moves::rebalance(self, &args),
             Parsed::Scrub(args) => scrub::run(self, &args),
+            Parsed::BackupSchedule(args) => backup_schedule::run(self, &args),
             Parsed::Leftovers(args) => leftovers::run(self, &args),
             Parsed::Add(args) => add::run(self, &args),
             Parsed::Get(args) => get::get(self, &args),

@@ -39,6 +39,8 @@ mod add;
 mod archives;
 mod at_risk;
 mod backup;
+pub(crate) mod backup_listing;
+mod backup_schedule;
 mod check;
 mod config;
 mod doctor;
@@ -52,6 +54,7 @@ pub(crate) mod get;
 mod hashing;
 mod import;
 mod invite;
+pub(crate) mod job;
 mod keys;
 mod leftovers;
 mod local;
@@ -207,6 +210,7 @@ impl Invocation {
     }
 
     fn ask(self, encoding: Encoding) -> Outcome {
+        job::end_with_peer()?;
         self.program_name.client_reader(&self.globals).listens();
         match &self.command {
             Parsed::Login(args) => return login::login(args, &self.globals, encoding),

@@ -85,6 +85,7 @@ pub(crate) fn text(all: &Overview) -> String {
         0 => format!("\nNothing is kept yet: {}\n", own("add FILE")),
         _ => format!("\n{}: {}\n", plain(&copies(content)), own("ls")),
     });
+    out.extend(all.backup.iter().map(super::backup_schedule::summary));
     if !attention.is_empty() {
         out.push_str("\nWhat needs attention:\n");
         for Problem { what, command, .. } in attention {

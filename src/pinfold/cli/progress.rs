@@ -3,9 +3,12 @@
 //! Drawn on standard error, and only when that is a terminal: a script never sees a bar. A thread of its
 //! own redraws, so that a slow network does not freeze it. Whoever prints a result in between does it
 //! inside [`Progress::print`], which takes the bar away first.
+//!
+//! In a peer's [job], the same thread reports to the peer instead.
 
-use super::humanize;
+use super::{humanize, job};
 use parking_lot::Mutex;
+use pinfold_cluster::backup_jobs::JobProgress;
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
@@ -13,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two drawings.
 const TICK: Duration = Duration::from_millis(100);
+/// Time between two reports of a job.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Nothing is drawn before this: what is done at once needs no bar.
 const PATIENCE: Duration = Duration::from_millis(300);
 /// Columns when the terminal does not say.
@@ -48,7 +53,7 @@ pub struct Progress {
 impl Progress {
     /// Whether progress would be shown at all.
     pub fn wanted() -> bool {
-        std::io::stderr().is_terminal()
+        std::io::stderr().is_terminal() || job::reader().is_some()
     }
 
     /// Starts showing progress, if standard error is a terminal. A `total` of 0 is not known (yet).
@@ -68,6 +73,9 @@ impl Progress {
         let thread = std::thread::Builder::new().name("progress".into()).spawn({
             let shared = Arc::clone(&shared);
             move || {
+                if job::reader().is_some() {
+                    return shared.report_until_stopped();
+                }
                 while !shared.stop.load(Relaxed) {
                     std::thread::park_timeout(TICK);
                     if shared.started.elapsed() >= PATIENCE && !shared.stop.load(Relaxed) {
@@ -155,6 +163,15 @@ fn clear() {
 }
 
 impl Shared {
+    fn report_until_stopped(&self) {
+        while !self.stop.load(Relaxed) {
+            let phase = self.label.lock().clone();
+            let (done, total) = (self.done.load(Relaxed), self.total.load(Relaxed));
+            job::report(&JobProgress { phase, done, total, in_bytes: self.unit == Unit::Bytes });
+            std::thread::park_timeout(REPORT_INTERVAL);
+        }
+    }
+
     fn draw(&self) {
         let columns = rustix::termios::tcgetwinsize(std::io::stderr())
             .map(|size| usize::from(size.ws_col))

@@ -409,6 +409,7 @@ pub const COMMANDS: &[Command] = &[
     ),
     group("ipfs", Programs::PC, CommandSide::Client, "Manages the IPFS nodes", &[IpfsGc::COMMAND]),
     Backup::COMMAND,
+    BackupSchedule::COMMAND,
     Restore::COMMAND,
     Notify::COMMAND,
     Completion::COMMAND,

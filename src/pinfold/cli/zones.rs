@@ -12,7 +12,6 @@ use serde_json::{json, Value};
 use std::io::Write as _;
 
 const LIMIT: &str = "/zones/limit";
-const MINUTES_PER_DAY: i64 = 24 * 60;
 
 pub(super) fn zone(ctl: &mut Ctl<'_>, words: &[String]) -> Outcome {
     let [board, zone] = words else { return Err(Failure::Usage("name a board and a zone".into())) };
@@ -75,22 +74,14 @@ fn rate(text: &str) -> Outcome<u64> {
 
 /// Minutes after midnight UTC, for a time zone that is `offset` minutes ahead.
 fn hours(text: &str, offset: i64) -> Option<(u16, u16)> {
-    let minute = |time: &str| {
-        let (hour, minute) = time.trim().split_once(':').unwrap_or((time.trim(), "0"));
-        let (hour, minute) = (i64::from(hour.parse::<u8>().ok()?), i64::from(minute.parse::<u8>().ok()?));
-        let local = Some(hour * 60 + minute).filter(|local| minute < 60 && *local <= MINUTES_PER_DAY)?;
-        Some((local - offset).rem_euclid(MINUTES_PER_DAY) as u16)
-    };
+    let minute = |time| local_time::utc_minute(time, offset);
     let (from, until) = text.split_once(['-', '–'])?;
     minute(from).zip(minute(until))
 }
 
 fn text(limit: ZoneLimit, offset: i64) -> String {
     let Some(rate) = limit.bytes_per_second else { return "no limit between zones\n".into() };
-    let time = |minute: u16| {
-        let local = (i64::from(minute) + offset).rem_euclid(MINUTES_PER_DAY);
-        format!("{:02}:{:02}", local / 60, local % 60)
-    };
+    let time = |minute| local_time::time_of_day(minute, offset);
     let except = limit.except.map(|(from, until)| format!(", except from {} to {}", time(from), time(until)));
     format!("at most {} per second between zones{}\n", humanize::bytes(rate), except.unwrap_or_default())
 }

@@ -4,6 +4,7 @@
 #[path = "../../../tests/fuzz/targets/whole_peer.rs"]
 pub(crate) mod fuzz;
 
+use super::backup_jobs::ChildRunner;
 use super::control::DaemonControl;
 use super::enter::{self, StartContext, StartDecision};
 use super::restart::{restart, RecoveryOrder};
@@ -134,7 +135,7 @@ struct RunningPeer {
     /// What admins ask for on the page.
     requests: async_channel::Receiver<StopReason>,
     _lock: FolderLock,
-    /// What watches the peer, and tells systemd and people how it is. It ends first.
+    /// What watches the peer and tells systemd and people how it is, and the backup jobs. They end first.
     tasks: Vec<smol::Task<()>>,
     /// These keep the members within reach, so they run until the peer has left or handed over. Empty once the services
     /// have stopped.
@@ -366,6 +367,8 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let how = config.notifications.clone().unwrap_or_default();
     let telling = workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().to_owned()));
     let certificates = certificates::watch(&cluster, &config, &folder);
+    let runner = Arc::new(ChildRunner::new(&config, &folder));
+    let backup_jobs = (!config.consensus.witness).then(|| cluster.backup_jobs().run_with(runner));
     Ok(RunningPeer {
         folder,
         config,
@@ -385,6 +388,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
             .into_iter()
             .chain([runtime::spawn(watch), telling, state_check])
             .chain(certificates)
+            .chain(backup_jobs)
             .collect(),
     })
 }

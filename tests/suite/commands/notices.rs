@@ -15,13 +15,13 @@ use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
 /// A web server that keeps what it gets.
-pub(super) struct Webhook {
-    pub(super) url: String,
-    pub(super) got: Arc<Mutex<Vec<String>>>,
+pub(crate) struct Webhook {
+    pub(crate) url: String,
+    pub(crate) got: Arc<Mutex<Vec<String>>>,
 }
 
 impl Webhook {
-    pub(super) fn start() -> Webhook {
+    pub(crate) fn start() -> Webhook {
         let server = tiny_http::Server::http("127.0.0.1:0").expect("a server");
         let url = format!("http://{}/topic", server.server_addr());
         let got = Arc::new(Mutex::new(Vec::new()));
@@ -38,7 +38,7 @@ impl Webhook {
     }
 
     /// What was told so far: event, state, board.
-    pub(super) fn told(&self) -> Vec<String> {
+    pub(crate) fn told(&self) -> Vec<String> {
         let told = self.got.lock().expect("unpoisoned");
         let text = |notice: &Value, key: &str| notice[key].as_str().expect(key).to_owned();
         let notices = told.iter().map(|body| serde_json::from_str::<Value>(body).expect("JSON"));
@@ -47,7 +47,7 @@ impl Webhook {
             .collect()
     }
 
-    pub(super) fn wait_for(&self, notice: &str) {
+    pub(crate) fn wait_for(&self, notice: &str) {
         wait_for(notice, PATIENCE, || match self.told() {
             told if told.iter().any(|told| told == notice) => Ok(()),
             told => Err(format!("{told:?}")),

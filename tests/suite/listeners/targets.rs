@@ -107,7 +107,9 @@ impl<'p> Targets<'p> {
             (_, "/api/v0/block/put") => with(plain, &is_form, &form),
             ("POST", "/peers") => with(plain, &[], &json!({ "peer_id": board.id() })),
             (_, "/peers/ID/drain") => format!("/peers/{}/drain?undo=true", board.id()),
-            (_, "/peers/ID/continue" | "/peers/ID/rejoin") => route.replace("ID", &board.id()),
+            (_, "/peers/ID/continue" | "/peers/ID/rejoin" | "/backups/ID/places") => {
+                route.replace("ID", &board.id())
+            }
             (_, "/peers/ID/zone") => with(route.replace("ID", &board.id()), &[], &json!({ "zone": "home" })),
             ("PUT", "/alerts" | "/zones/limit") => with(plain, &[], &json!({})),
             (_, "/invitations/ID") => format!("/invitations/{}", id("POST", "/invitations")),

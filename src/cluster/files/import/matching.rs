@@ -44,9 +44,7 @@ fn is_twin(saved: &Entry, present: &Entry, has_its_name: bool) -> bool {
 impl Files {
     /// Whether a backup is of this cluster. A recovery changes the id, on either side, but keeps the accounts.
     fn is_own_backup(&self, rules: &TreeRules) -> Result<bool> {
-        let local = &self.service.local;
-        let mut ids = local.ancestors()?;
-        ids.push(format!("{:016x}", local.consensus().status().cluster_id));
+        let ids = self.service.local.cluster_ids()?;
         Ok(ids.iter().any(|id| *id == rules.cluster || rules.ancestors.contains(id)))
     }
 

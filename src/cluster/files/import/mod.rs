@@ -6,7 +6,7 @@
 //! | `claims` | the pins that keep what comes back |
 //! | `settings` | what a present entry gets of the saved one's settings |
 //! | `queue` | committing in batches, in which one entry can fail alone |
-//! | `report` | what the caller is told |
+//! | `report`, `visibility` | what the caller is told, and which entries that may name |
 //!
 //! Records come folders first, and their pins exist already. It must never replace or move a live entry, change present
 //! rights, or do anything when it is repeated.
@@ -16,6 +16,7 @@ mod matching;
 mod queue;
 mod report;
 mod settings;
+mod visibility;
 
 pub use report::{ChangeKind, MergeChange, TreeReport};
 
@@ -32,7 +33,7 @@ use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
     noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _, Node,
-    NodePath, Op, DERIVED_IDS, REMOVED, ROOT,
+    NodePath, Op, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use queue::CommitQueue;
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,20 @@ pub struct TreeRules {
     pub no_accounts: bool,
     /// The owner of each private folder in the backup, and when that was created.
     pub homes: Vec<(String, i64)>,
+}
+
+#[derive(Deserialize)]
+pub struct MergeRequest {
+    #[serde(flatten)]
+    rules: TreeRules,
+    /// Who gets the report, if not the caller. It counts what they may not read, and is shorter.
+    reader: Option<Viewer>,
+}
+
+impl From<TreeRules> for MergeRequest {
+    fn from(rules: TreeRules) -> MergeRequest {
+        MergeRequest { rules, reader: None }
+    }
 }
 
 /// What has arrived of the content of an entry.
@@ -89,6 +104,8 @@ struct FolderLevel {
     is_removed: bool,
     /// Whether it, or a folder above it, was an added entry in the backup.
     is_added: bool,
+    /// From the reader of the report.
+    is_hidden: bool,
     place: MergeTarget,
     /// Files that need a number. They wait, so that they take no name that a later record has.
     deferred: Vec<SavedEntry>,
@@ -118,6 +135,7 @@ struct Destination {
 struct TreeMerge {
     files: Files,
     rules: TreeRules,
+    reader: Option<Viewer>,
     /// Users who only have the name of one in the backup.
     namesakes: Vec<String>,
     levels: Vec<FolderLevel>,
@@ -135,7 +153,7 @@ impl Files {
     /// Adds what the tree lacks of saved entries.
     pub async fn import(
         &self,
-        rules: TreeRules,
+        MergeRequest { rules, reader }: MergeRequest,
         mut entries: impl Stream<Item = Result<SavedEntry>> + Unpin,
     ) -> Result<TreeReport> {
         self.check_unrestricted().await?;
@@ -143,7 +161,8 @@ impl Files {
         let files = self.service.view(Principal::board());
         let mut merge = Box::new(TreeMerge {
             namesakes: files.namesakes(&rules)?,
-            queue: CommitQueue::new(files.clone(), rules.dry_run),
+            queue: CommitQueue::new(files.clone(), rules.dry_run, reader.is_some()),
+            reader,
             files,
             rules,
             levels: Vec::new(),
@@ -163,11 +182,13 @@ impl TreeMerge {
     async fn take(&mut self, mut saved: SavedEntry) -> Result<()> {
         let folder = saved.record.folder;
         if saved.record.entry.id == ROOT {
+            self.queue.hides_names = false;
             return self.restore_settings(&self.files.tree.area(ROOT)?, &saved.record, "/").await;
         }
         let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
         if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
             let name = saved.record.entry.name;
+            self.queue.hides_names = self.reader.is_some();
             self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
             return Ok(());
         }
@@ -178,6 +199,7 @@ impl TreeMerge {
                 path: String::new(),
                 is_removed: folder == REMOVED,
                 is_added: false,
+                is_hidden: false,
                 place: MergeTarget::At(Destination { id: folder, ..Destination::default() }),
                 deferred: Vec::new(),
             });
@@ -223,6 +245,8 @@ impl TreeMerge {
     /// Restores one entry into the innermost level, and opens a level for a folder.
     async fn restore(&mut self, saved: SavedEntry, may_defer: bool) -> Result<()> {
         let EntryRecord { entry, claim, .. } = &saved.record;
+        let is_hidden = self.hides(entry)?;
+        self.queue.hides_names = is_hidden;
         let parent = self.level();
         let path = match &entry.origin {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
@@ -234,6 +258,7 @@ impl TreeMerge {
             path,
             is_removed: parent.is_removed,
             is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
+            is_hidden,
             place: MergeTarget::Skipped,
             deferred: Vec::new(),
         };
@@ -455,6 +480,7 @@ impl TreeMerge {
 
     async fn finish(mut self: Box<Self>) -> Result<TreeReport> {
         self.close_levels(0).await?;
+        self.queue.hides_names = false;
         for (quota, change) in std::mem::take(&mut self.quotas) {
             self.queue.push(vec![quota], Some(change)).await?;
         }

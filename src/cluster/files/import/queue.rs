@@ -1,11 +1,15 @@
 //! Collects the operations of many entries into batches, and reports what has come of each.
 
-use super::{ChangeKind, MergeChange, TreeReport};
+use super::{MergeChange, TreeReport};
 use crate::files::Files;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_state::tree::{EntryId, Op, OpBatch};
 use std::collections::HashSet;
+
+/// Most changes that are listed, in a full report and in a brief one; more are counted.
+const MAX_LISTED: usize = 100_000;
+const MAX_LISTED_BRIEFLY: usize = 500;
 
 pub(super) struct CommitQueue {
     files: Files,
@@ -17,12 +21,26 @@ pub(super) struct CommitQueue {
     is_dry_run: bool,
     has_committed: bool,
     report: TreeReport,
+    max_listed: usize,
+    /// Whether the changes that come in now are only counted.
+    pub(super) hides_names: bool,
 }
 
 impl CommitQueue {
-    pub(super) fn new(files: Files, is_dry_run: bool) -> CommitQueue {
+    pub(super) fn new(files: Files, is_dry_run: bool, is_brief: bool) -> CommitQueue {
         let (batch, items, names, report) = Default::default();
-        CommitQueue { files, batch, items, names, is_dry_run, has_committed: false, report }
+        let max_listed = if is_brief { MAX_LISTED_BRIEFLY } else { MAX_LISTED };
+        CommitQueue {
+            files,
+            batch,
+            items,
+            names,
+            is_dry_run,
+            has_committed: false,
+            report,
+            max_listed,
+            hides_names: false,
+        }
     }
 
     pub(super) fn reserve(&mut self, folder: EntryId, name: Name) {
@@ -34,11 +52,23 @@ impl CommitQueue {
     }
 
     pub(super) fn tell(&mut self, change: MergeChange) {
-        self.report.add(change, self.is_dry_run);
+        self.record(self.masked(change));
+    }
+
+    pub(super) fn masked(&self, change: MergeChange) -> MergeChange {
+        if self.hides_names {
+            MergeChange::new(change.kind, "")
+        } else {
+            change
+        }
+    }
+
+    fn record(&mut self, change: MergeChange) {
+        self.report.add(change, self.is_dry_run, self.max_listed);
     }
 
     pub(super) fn fail(&mut self, path: String, error: &Error) {
-        self.tell(MergeChange { kind: ChangeKind::Failed, path, detail: error.message().to_owned() });
+        self.tell(MergeChange::failed(path, error));
     }
 
     pub(super) fn count_skipped(&mut self) {
@@ -49,7 +79,7 @@ impl CommitQueue {
         if ops.is_empty() && change.is_none() {
             return Ok(());
         }
-        self.items.push((ops.len(), change));
+        self.items.push((ops.len(), change.map(|change| self.masked(change))));
         self.batch.push(ops);
         if self.batch.is_full() {
             self.flush().await?;
@@ -65,8 +95,8 @@ impl CommitQueue {
         self.has_committed |= !ops.is_empty();
         for (change, refusal) in changes.into_iter().zip(self.files.commit_each(ops, sizes).await?) {
             match (change, refusal) {
-                (Some(change), None) => self.tell(change),
-                (Some(change), Some(error)) => self.fail(change.path, &error),
+                (Some(change), None) => self.record(change),
+                (Some(change), Some(error)) => self.record(MergeChange::failed(change.path, &error)),
                 // Its entry has just been changed by somebody, or has failed itself.
                 (None, _) => {}
             }

@@ -1,11 +1,9 @@
 //! What a merge has done, or would do.
 
+use pinfold_base::error::Error;
 use pinfold_state::tree::EntryId;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
-
-/// Most changes that are listed; more are counted.
-const MAX_LISTED: usize = 100_000;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,6 +17,8 @@ pub struct TreeReport {
     /// What simply came back is listed only in a dry run.
     pub changes: Vec<MergeChange>,
     pub unlisted: u64,
+    /// Changes that the reader may not see, other than failures.
+    pub hidden: u64,
     /// The saved and the present id of each folder that has another one now.
     pub folders: Vec<(EntryId, EntryId)>,
 }
@@ -31,7 +31,7 @@ pub struct MergeChange {
     pub detail: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
     Restored,
@@ -58,6 +58,10 @@ impl MergeChange {
         MergeChange { kind, path: path.to_owned(), detail: String::new() }
     }
 
+    pub(super) fn failed(path: String, error: &Error) -> MergeChange {
+        MergeChange { kind: ChangeKind::Failed, path, detail: error.message().to_owned() }
+    }
+
     pub(super) fn with(self, detail: String) -> MergeChange {
         MergeChange { detail, ..self }
     }
@@ -75,17 +79,20 @@ impl TreeReport {
         self.folders.dedup_by_key(|(saved, _)| *saved);
         self.restored += second.restored;
         self.unlisted = self.unlisted.max(second.unlisted);
+        self.hidden = self.hidden.max(second.hidden);
         (self.skipped, self.failed) = (second.skipped, second.failed);
     }
 
-    pub(super) fn add(&mut self, change: MergeChange, lists_all: bool) {
+    /// A change without a path is hidden.
+    pub(super) fn add(&mut self, change: MergeChange, lists_all: bool, max_listed: usize) {
         let is_plain = matches!(change.kind, ChangeKind::Restored | ChangeKind::RestoredToRemoved);
         self.restored +=
             u64::from(is_plain || matches!(change.kind, ChangeKind::Renamed | ChangeKind::Ownerless));
         self.failed += u64::from(change.kind == ChangeKind::Failed);
         match self.changes.len() {
             _ if is_plain && !lists_all => {}
-            MAX_LISTED.. => self.unlisted += 1,
+            _ if change.path.is_empty() => self.hidden += u64::from(change.kind != ChangeKind::Failed),
+            listed if listed >= max_listed => self.unlisted += 1,
             _ => self.changes.push(change),
         }
     }

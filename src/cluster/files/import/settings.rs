@@ -67,9 +67,9 @@ impl TreeMerge {
             match saved {
                 None => {}
                 Some(_) if is_set => self.queue.tell(change(ChangeKind::KeptSetting)),
-                Some(quota @ EntrySetting::Quota(_)) => {
-                    self.quotas.push((Op::Set(present.id, quota), change(ChangeKind::Setting)))
-                }
+                Some(quota @ EntrySetting::Quota(_)) => self
+                    .quotas
+                    .push((Op::Set(present.id, quota), self.queue.masked(change(ChangeKind::Setting)))),
                 Some(setting) => {
                     self.queue
                         .push(vec![Op::Set(present.id, setting)], Some(change(ChangeKind::Setting)))

@@ -34,6 +34,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
         &[
             "doctor",
             "backup",
+            "backup-schedule",
             "restore",
             "scrub",
             "leftovers",
@@ -133,6 +134,8 @@ const EXAMPLES: &[&str] = &[
     "key export site",
     "doctor",
     "backup --content /mnt/usb/pinfold",
+    "backup-schedule --board attic --at 02:30 /media/backup/pinfold-backup",
+    "backup-schedule --now --wait",
     "restore --dry-run /mnt/usb/pinfold",
     "scrub --wait",
     "leftovers",

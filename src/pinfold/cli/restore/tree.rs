@@ -7,8 +7,10 @@ use crate::cli::backup::reading::SavedBackup;
 use crate::cli::backup::records::records;
 use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
+use crate::cli::job;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::backup::FinishReport;
+use pinfold_cluster::counted;
 use pinfold_cluster::files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
 use serde::Serialize;
 
@@ -36,7 +38,9 @@ pub fn merge(
         };
         Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Relevance::Ancestor }))
     });
-    post(client, "/restore/tree", [line(rules)].into_iter().chain(entries)).map(Some)
+    let mut request = serde_json::json!(rules);
+    request["reader"] = serde_json::json!(job::reader());
+    post(client, "/restore/tree", [line(&request)].into_iter().chain(entries)).map(Some)
 }
 
 /// The same on a board of an earlier release, which has rules of its own.
@@ -65,6 +69,12 @@ impl RestoreReport {
         self.missing.extend((unnamed > 0).then(|| format!("{unnamed} more files and folders")));
         self.notes
             .extend((done.unlisted > 0).then(|| format!("{} more changes are not listed", done.unlisted)));
+        self.notes.extend((done.hidden > 0).then(|| {
+            format!(
+                "not listed: {} in Removed or in other users' private folders",
+                counted(done.hidden, "change")
+            )
+        }));
         self.changes = changes;
     }
 }

@@ -1,0 +1,169 @@
+//! The backups on a board's disks, and the files in one of them. Both wake the disk.
+
+use super::{BackupJobService, BackupPlace, ListedBackup, RestoreOrder, DISK_TIMEOUT};
+use crate::files::Files;
+use crate::rpc::Handlers;
+use crate::Principal;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::fold;
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_net::rpc::Method;
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::{EntryId, Viewer, DERIVED_IDS, ROOT};
+use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
+
+/// Most entries of one folder that are listed; more are counted.
+const MAX_LISTED: usize = 1_000;
+
+const PLACES: Method<Option<String>, Vec<BackupPlace>> = Method::of_holders("backups.places", DISK_TIMEOUT);
+const FILES: Method<(BackupPath, Viewer), SavedListing> = Method::of_holders("backups.files", DISK_TIMEOUT);
+
+/// A path in the tree of one backup.
+#[derive(Serialize, Deserialize)]
+pub struct BackupPath {
+    pub folder: String,
+    pub number: u64,
+    pub path: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct SavedListing {
+    entries: Vec<SavedItem>,
+    unlisted: u64,
+    /// Files here and below that the admin may not read.
+    private_files: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedItem {
+    name: String,
+    folder: bool,
+    files: u64,
+    /// `None` for another user's private folder, which can only be restored as a whole.
+    size: Option<u64>,
+}
+
+pub(super) fn answers(calls: &Handlers<'_, BackupJobService>) {
+    calls.one(&PLACES, |service, _, also| Box::pin(service.places_here(also)));
+    calls.one(&FILES, |service, _, (at, reader)| Box::pin(service.list_here(at, reader)));
+}
+
+impl ListedBackup {
+    pub(super) fn is_of(&self, cluster_ids: &[String]) -> bool {
+        self.clusters.iter().any(|id| cluster_ids.contains(id))
+    }
+}
+
+impl BackupJobService {
+    pub async fn places(
+        &self,
+        by: &Principal,
+        board: PeerId,
+        also: Option<String>,
+    ) -> Result<Vec<BackupPlace>> {
+        by.check_admin("list backups")?;
+        let scheduled = self.record()?.map(|record| record.schedule.folder);
+        self.ask(board, &PLACES, &also.or(scheduled)).await
+    }
+
+    pub async fn saved_files(&self, by: &Principal, board: PeerId, at: BackupPath) -> Result<SavedListing> {
+        by.check_admin("look into backups")?;
+        self.ask(board, &FILES, &(at, by.viewer.clone())).await
+    }
+
+    /// Refuses a hidden path like one that does not exist, so that nobody finds names by trying them.
+    pub(super) async fn check_visible(&self, order: &RestoreOrder, reader: &Viewer) -> Result<()> {
+        if order.only.is_empty() {
+            return Ok(());
+        }
+        let at = BackupPath { folder: order.folder.clone(), number: order.number, path: order.only.clone() };
+        self.list_here(at, reader.clone()).await.map(drop)
+    }
+
+    async fn places_here(&self, also: Option<String>) -> Result<Vec<BackupPlace>> {
+        let own_ids = self.local.cluster_ids()?;
+        let mut places = self.on_disk(move |runner| Ok(runner.places(also.as_deref()))).await?;
+        for backup in
+            places.iter_mut().flat_map(|place| &mut place.folders).flat_map(|folder| &mut folder.backups)
+        {
+            backup.own = backup.is_of(&own_ids);
+        }
+        Ok(places)
+    }
+
+    async fn list_here(&self, at: BackupPath, mut reader: Viewer) -> Result<SavedListing> {
+        let (wanted, own_ids) = (TreePath::parse(&at.path)?, self.local.cluster_ids()?);
+        self.local.catch_up().await?;
+        let files = self.files.view(Principal::board());
+        self.on_disk(move |runner| {
+            let backup = runner.describe(&at.folder, at.number)?;
+            if let (Viewer::User(user), Some(taken)) = (&reader, backup.taken.filter(|_| backup.is_of(&own_ids))) {
+                // An account that is newer than the backup only has the name of the one in it.
+                if files.home(user)?.is_none_or(|home| home.created / 1_000_000_000 > taken.secs) {
+                    reader = Viewer::Other;
+                }
+            }
+            let mut search = FolderSearch { files, reader, wanted, found: vec![ROOT], listing: SavedListing::default() };
+            runner.read_tree(&at.folder, at.number, &mut |record| search.take(record))?;
+            if search.next_name().is_some() {
+                return Err(Error::not_found(format!(
+                    "the backup has nothing at {:?} that you may read: check the path, or choose another backup",
+                    at.path
+                )));
+            }
+            Ok(search.listing)
+        })
+        .await
+    }
+}
+
+/// Follows a path through the records of a tree, and lists what is at its end.
+struct FolderSearch {
+    files: Files,
+    reader: Viewer,
+    wanted: TreePath,
+    /// The top folder, and the entries of the path so far.
+    found: Vec<EntryId>,
+    listing: SavedListing,
+}
+
+impl FolderSearch {
+    fn next_name(&self) -> Option<&Name> {
+        self.wanted.0.get(self.found.len() - 1)
+    }
+
+    fn take(&mut self, EntryRecord { folder, entry, .. }: EntryRecord) -> Result<ControlFlow<()>> {
+        if self.found.last() != Some(&folder) {
+            let has_left_it = self.found.contains(&folder);
+            return Ok(if has_left_it { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+        }
+        let is_readable = self.files.shows_saved(&self.reader, &entry)?;
+        // A private folder has the name of its user, whom admins know.
+        let owner =
+            entry.access().and_then(|access| access.owner.as_deref()).filter(|_| entry.id >= DERIVED_IDS);
+        let is_named = is_readable || owner == Some(&fold(&entry.name));
+        match self.next_name() {
+            Some(name) if is_named && Name::new(&entry.name)?.key == name.key => {
+                self.found.push(entry.id);
+                if !is_readable {
+                    self.listing.private_files = entry.files();
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+            Some(_) => {}
+            None if !is_named => {
+                self.listing.private_files = self.listing.private_files.saturating_add(entry.files())
+            }
+            None if self.listing.entries.len() >= MAX_LISTED => self.listing.unlisted += 1,
+            None => self.listing.entries.push(SavedItem {
+                folder: entry.is_folder(),
+                files: entry.files(),
+                size: is_readable.then_some(entry.size),
+                name: entry.name,
+            }),
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}

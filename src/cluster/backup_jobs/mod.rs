@@ -1,0 +1,133 @@
+//! Backups and restores that a board runs by itself: on the cluster's schedule, or for an admin on any board. See decision 55.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `schedule` | setting the schedule |
+//! | `timing` | when a backup is due, and when it is overdue (pure) |
+//! | `status` | how the backups are doing |
+//! | `jobs`, `worker` | starting, watching and stopping a board's one job; running it |
+//! | `browsing` | the backups on a board's disks, and the files in one |
+//! | `runner` | what the daemon does for all this |
+//!
+//! It must never touch a backup disk for a status, or name anything that the admin may not read.
+
+mod browsing;
+mod jobs;
+mod runner;
+mod schedule;
+mod status;
+mod timing;
+mod worker;
+
+pub use browsing::{BackupPath, SavedListing};
+pub use jobs::{BackupJob, JobKind, RestoreOrder};
+pub use runner::{
+    BackupFolder, BackupPlace, BackupRunner, BackupTotals, FolderFacts, JobProgress, ListedBackup,
+    ListedChange, RestoreSummary, SharedProgress, TreeVisitor,
+};
+pub use schedule::{ScheduleRequest, DEFAULT_FOLDER};
+pub use status::BackupStatus;
+
+use crate::files::FileService;
+use crate::local::LocalPeer;
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, Notify};
+use pinfold_net::rpc::Method;
+use pinfold_state::backup_schedule::ScheduleRecord;
+use pinfold_state::version;
+use serde::{de::DeserializeOwned, Serialize};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// For a disk to spin up, and for the list of a large backup to be read from it.
+const DISK_TIMEOUT: Duration = Duration::from_secs(300);
+
+pub struct BackupJobService {
+    local: Arc<LocalPeer>,
+    files: Arc<FileService>,
+    runner: OnceLock<Arc<dyn BackupRunner>>,
+    /// The running job, or else the last one.
+    job: Mutex<Option<jobs::JobSlot>>,
+    /// A backup that has waited for it must not take its result away.
+    last_restore: Mutex<Option<jobs::JobSlot>>,
+    job_waiting: Notify,
+    /// A disk that hangs must not take more than one thread.
+    disk_turn: Arc<smol::lock::Mutex<()>>,
+}
+
+impl BackupJobService {
+    pub(crate) fn new(local: &Arc<LocalPeer>, files: &Arc<FileService>) -> Arc<Self> {
+        Arc::new(BackupJobService {
+            local: local.clone(),
+            files: files.clone(),
+            runner: OnceLock::new(),
+            job: Mutex::default(),
+            last_restore: Mutex::default(),
+            job_waiting: Notify::default(),
+            disk_turn: Arc::default(),
+        })
+    }
+
+    /// Starts answering the other peers.
+    pub(crate) fn start(self: &Arc<Self>) {
+        let calls = self.local.rpc.answers(self.clone());
+        browsing::answers(&calls);
+        jobs::answers(&calls);
+        schedule::answers(&calls);
+    }
+
+    /// Runs jobs until the task is dropped. They use the API, so that must be open.
+    pub fn run_with(self: &Arc<Self>, runner: Arc<dyn BackupRunner>) -> smol::Task<()> {
+        self.runner.get_or_init(|| runner);
+        self.local.workers.start(worker::JobWorker::new(self.clone()))
+    }
+
+    pub fn record(&self) -> Result<Option<ScheduleRecord>> {
+        ScheduleRecord::read(&*self.local.state)
+    }
+
+    fn runner(&self) -> Result<&Arc<dyn BackupRunner>> {
+        self.runner
+            .get()
+            .ok_or_else(|| Error::unavailable(format!("{} is still starting: try again", self.local.name)))
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn BackupRunner) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let runner = self.runner()?.clone();
+        runtime::timeout(DISK_TIMEOUT, "the backup disk", async {
+            let turn = self.disk_turn.lock_arc().await;
+            runtime::unblock(move || {
+                let _turn = turn;
+                work(&*runner)
+            })
+            .await
+        })
+        .await
+    }
+
+    async fn ask<Q: Serialize + Sync, A: DeserializeOwned>(
+        &self,
+        board: PeerId,
+        method: &Method<Q, A>,
+        request: &Q,
+    ) -> Result<A> {
+        let name = self.local.describe(&board);
+        if !self.local.holder_ids().contains(&board) {
+            return Err(Error::not_found(format!(
+                "{name} is no board of this cluster that keeps files: choose another"
+            )));
+        }
+        self.local.rpc.ask(board, method, request).await.map_err(|error| match method.is_unknown(&error) {
+            true => Error::conflict(format!(
+                "{name} cannot run backups yet: install pinfold {} on it",
+                version::first_release(version::BACKUP_SCHEDULE)
+            )),
+            false => error,
+        })
+    }
+}

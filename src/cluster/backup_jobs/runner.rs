@@ -1,0 +1,126 @@
+//! What the daemon does for backup jobs, since it knows this board's disks, the files of a backup and the commands.
+//!
+//! These types also travel between peers, so a new field needs a new call.
+
+use super::RestoreOrder;
+use crate::files::ChangeKind;
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_state::backup_schedule::ScheduleRecord;
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::Viewer;
+use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+pub type SharedProgress = Arc<Mutex<JobProgress>>;
+pub type TreeVisitor<'v> = dyn FnMut(EntryRecord) -> Result<ControlFlow<()>> + 'v;
+
+/// Every method refuses a folder outside `cluster.backup_places`. Those that are not async block; dropping one that is ends
+/// its job.
+#[async_trait]
+pub trait BackupRunner: Send + Sync {
+    /// The folder for a schedule that names none.
+    fn default_folder(&self) -> Result<String>;
+
+    /// The allowed places, with the folders in them that have backups. `also` is looked at however deep it is.
+    fn places(&self, also: Option<&str>) -> Vec<BackupPlace>;
+
+    /// Creates a folder and puts the marker into it, if `approve` agrees. Returns whether it had that marker already.
+    fn mark(&self, folder: &str, marker: u64, approve: &dyn Fn(&FolderFacts) -> Result<()>) -> Result<bool>;
+
+    fn check_marker(&self, folder: &str, marker: u64) -> Result<()>;
+
+    fn describe(&self, folder: &str, number: u64) -> Result<ListedBackup>;
+
+    /// Visits the saved tree without Removed, each folder directly before its contents.
+    fn read_tree(&self, folder: &str, number: u64, visit: &mut TreeVisitor<'_>) -> Result<()>;
+
+    async fn back_up(&self, record: &ScheduleRecord, progress: SharedProgress) -> Result<BackupTotals>;
+
+    async fn restore(
+        &self,
+        order: &RestoreOrder,
+        reader: &Viewer,
+        progress: SharedProgress,
+    ) -> Result<RestoreSummary>;
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobProgress {
+    pub phase: String,
+    pub done: u64,
+    /// 0 if it is not known.
+    pub total: u64,
+    pub in_bytes: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct BackupPlace {
+    pub path: String,
+    /// Why no backup can be written there.
+    pub error: Option<String>,
+    pub free_bytes: u64,
+    /// It is on the disk of the system, or of the peer's folder.
+    pub same_disk: bool,
+    pub folders: Vec<BackupFolder>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct BackupFolder {
+    pub path: String,
+    /// Newest first.
+    pub backups: Vec<ListedBackup>,
+}
+
+/// Without a readable manifest, only its number is known.
+#[derive(Default, Serialize, Deserialize)]
+pub struct ListedBackup {
+    pub number: u64,
+    pub taken: Option<Timestamp>,
+    /// It has the content of all its pins.
+    pub complete: bool,
+    pub accounts: bool,
+    /// The ids that its cluster has had.
+    pub clusters: Vec<String>,
+    /// It is of this cluster. The service fills that in.
+    pub own: bool,
+}
+
+/// What decides whether a schedule may use a folder.
+pub struct FolderFacts {
+    pub same_disk: bool,
+    pub backups: Vec<ListedBackup>,
+}
+
+pub struct BackupTotals {
+    pub new_bytes: u64,
+    pub verified_bytes: u64,
+    pub damaged: u64,
+    pub free_bytes: u64,
+}
+
+/// What a restore has done, or would do.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RestoreSummary {
+    /// Files and folders that come back, whether or not they are listed.
+    pub entries: u64,
+    pub pins: u64,
+    pub changes: Vec<ListedChange>,
+    /// In a preview, the users, keys and links that would come back.
+    pub accounts: Vec<String>,
+    /// What does not come back.
+    pub missing: Vec<String>,
+    pub notes: Vec<String>,
+}
+
+/// A [`MergeChange`](crate::files::MergeChange) with all its fields, as the encoding between peers needs it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ListedChange {
+    pub kind: ChangeKind,
+    pub path: String,
+    #[serde(default)]
+    pub detail: String,
+}

@@ -1,0 +1,105 @@
+//! How the scheduled backups are doing. All but the progress is replicated, so every board can tell.
+
+use super::{timing, BackupJobService, JobKind, JobProgress};
+use crate::{counted, Problem, ProblemKind};
+use pinfold_base::advice::own;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_state::backup_schedule::{BackupSchedule, FailedBackup, GoodBackup, ScheduleRecord};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BackupStatus {
+    #[serde(flatten)]
+    pub schedule: BackupSchedule,
+    pub last_good: Option<GoodBackup>,
+    /// Of the last run.
+    pub failure: Option<FailedBackup>,
+    pub running: Option<JobProgress>,
+    pub next: Timestamp,
+    pub overdue: bool,
+    pub board_removed: bool,
+}
+
+impl BackupJobService {
+    /// `None` without a schedule.
+    pub async fn status(&self) -> Result<Option<BackupStatus>> {
+        let Some(mut record) = self.record()? else { return Ok(None) };
+        let members = self.local.consensus.members();
+        let board = members.iter().find(|member| member.peer_id.to_string() == record.schedule.peer);
+        let (now, job) = futures::join!(self.local.agreed_time(), async { self.job_of(board?).await });
+        if let Some(board) = board {
+            record.schedule.peername.clone_from(&board.name);
+        }
+        let running = job.filter(|job| job.kind == JobKind::Backup).and_then(|job| job.running);
+        Ok(Some(BackupStatus {
+            board_removed: board.is_none(),
+            ..BackupStatus::of(record, running, now.secs)
+        }))
+    }
+}
+
+impl BackupStatus {
+    fn of(record: ScheduleRecord, running: Option<JobProgress>, now: i64) -> BackupStatus {
+        let next = Timestamp::from_secs(timing::next_run(&record, now));
+        let overdue = running.is_none() && timing::is_overdue(&record, now);
+        let ScheduleRecord { schedule, last_good, failure, .. } = record;
+        BackupStatus { schedule, last_good, failure, running, next, overdue, board_removed: false }
+    }
+
+    /// A problem that stops the backups names no peer, so that it stays one alert when the schedule moves.
+    pub fn problems(&self) -> Vec<Problem> {
+        let BackupSchedule { peer, peername, .. } = &self.schedule;
+        let problem = |peer: &str, what, command| Problem {
+            concern: ProblemKind::Backup,
+            peer: peer.to_owned(),
+            what,
+            command: own(command),
+        };
+        let last = match &self.last_good {
+            Some(good) => format!("the last good one is from {} UTC", good.started.plain()),
+            None => "there is no good one yet".to_owned(),
+        };
+        let stopped = match &self.failure {
+            _ if self.board_removed => Some((
+                format!("no backups are made, because {peername} has left the cluster, and {last}: choose another board"),
+                "backup-schedule --board BOARD",
+            )),
+            Some(failure) => {
+                Some((format!("the backup on {peername} failed, and {last}: {}", failure.reason), "backup-schedule --now"))
+            }
+            None if self.overdue => Some((
+                format!("the backup on {peername} is overdue, and {last}: check that board, or choose another"),
+                "backup-schedule --now",
+            )),
+            None => None,
+        };
+        let damage = self.last_good.as_ref().filter(|good| good.damaged > 0).map(|good| {
+            let what = format!(
+                "the backup disk of {peername} had {}, so older backups may lack files: replace the disk if that happens again",
+                counted(good.damaged, "damaged archive")
+            );
+            problem(peer, what, "backup-schedule")
+        });
+        stopped.map(|(what, command)| problem("", what, command)).into_iter().chain(damage).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::timing::tests::record;
+    use super::*;
+
+    #[test]
+    fn a_long_backup_is_not_overdue_and_damage_hides_no_other_problem() {
+        const LATE: i64 = 500_000;
+        let mut record = record(Some(3));
+        assert_eq!(BackupStatus::of(record.clone(), Some(JobProgress::default()), LATE).problems(), []);
+        record.last_good.as_mut().unwrap().damaged = 2;
+        let [overdue, damage] = &BackupStatus::of(record, None, LATE).problems()[..] else {
+            panic!("two problems")
+        };
+        assert!(overdue.what.contains("is overdue") && damage.what.contains("2 damaged archives"));
+        assert_ne!(overdue.peer, damage.peer);
+    }
+}

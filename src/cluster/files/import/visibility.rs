@@ -1,0 +1,28 @@
+//! Which entries of a backup may be named to an admin: those that they could read then, and can read wherever they are now.
+
+use super::{MergeTarget, TreeMerge};
+use crate::files::Files;
+use pinfold_base::error::Result;
+use pinfold_state::tree::{Entry, Lookup as _, Viewer};
+
+impl Files {
+    /// For an entry whose saved folder the reader sees.
+    pub(crate) fn shows_saved(&self, reader: &Viewer, saved: &Entry) -> Result<bool> {
+        let present = self.tree.trail(saved.id)?.map(|trail| self.tree.access(&trail)).transpose()?;
+        Ok(reader.sees(saved.access()) && reader.sees(present.flatten().as_ref()))
+    }
+}
+
+impl TreeMerge {
+    /// For an entry of the innermost level. Who may read what is in Removed depends on folders that may not be back yet, so
+    /// none of that is named.
+    pub(super) fn hides(&self, saved: &Entry) -> Result<bool> {
+        let Some((reader, parent)) = self.reader.as_ref().zip(self.levels.last()) else { return Ok(false) };
+        let goes_out_of_sight =
+            matches!(&parent.place, MergeTarget::At(to) if !reader.sees(to.access.as_ref()));
+        Ok(parent.is_hidden
+            || parent.is_removed
+            || goes_out_of_sight
+            || !self.files.shows_saved(reader, saved)?)
+    }
+}

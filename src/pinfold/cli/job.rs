@@ -1,0 +1,38 @@
+//! A command that a peer has started as its job (`daemon/backup_jobs`).
+//!
+//! It reports its progress as lines on standard error, and ends when its standard input is closed, which also happens when the
+//! peer is killed.
+
+use pinfold_base::error::{Context as _, Kind, Result};
+use pinfold_cluster::backup_jobs::JobProgress;
+use pinfold_state::tree::Viewer;
+use std::io::{self, Write as _};
+
+/// Marks a job, and has the [`Viewer`] who reads its result, as JSON.
+pub const READER: &str = "PINFOLD_JOB_READER";
+/// Begins a line with a [`JobProgress`]. No message has control characters.
+pub const PROGRESS: &str = "\u{1e}";
+
+/// `None` unless this process is a job.
+pub(super) fn reader() -> Option<Viewer> {
+    std::env::var(READER).ok().map(|json| serde_json::from_str(&json).unwrap_or(Viewer::Other))
+}
+
+pub(super) fn end_with_peer() -> Result<()> {
+    if reader().is_none() {
+        return Ok(());
+    }
+    let watch = || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        std::process::exit(Kind::Cancelled.exit_code().into())
+    };
+    std::thread::Builder::new()
+        .name("peer watch".into())
+        .spawn::<_, ()>(watch)
+        .map(drop)
+        .context("starting a thread")
+}
+
+pub(super) fn report(progress: &JobProgress) {
+    let _ = writeln!(io::stderr(), "{PROGRESS}{}", serde_json::json!(progress));
+}

@@ -1,0 +1,201 @@
+//! What a job has printed, fit for an admin or an alert. The command runs as the board and may name anything, so lists of pins
+//! and of damaged files are only counted, and sentences lose what they quote. The merge has filtered the changes already.
+
+use super::child::JobOutput;
+use super::folder::OpenFolder;
+use cid::Cid;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::types::ErrorBody;
+use pinfold_cluster::backup_jobs::{BackupTotals, ListedChange, RestoreSummary};
+use pinfold_cluster::counted;
+use pinfold_state::codec::cut;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::Deserialize;
+use std::io::{BufReader, Seek as _};
+
+/// Most sentences of one kind, and the longest sentence or path in bytes.
+const MAX_SENTENCES: usize = 100;
+const MAX_TEXT: usize = 1_024;
+
+/// A list of which only the length is kept.
+type Counted = Vec<IgnoredAny>;
+
+#[derive(Deserialize)]
+struct BackupReport {
+    content: ContentReport,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ContentReport {
+    bytes: u64,
+    scrubbed: u64,
+    damaged: u64,
+    unavailable: u64,
+    affected_files: Counted,
+}
+
+/// What a restore and its dry run both print.
+#[derive(Deserialize)]
+struct MergeReport {
+    entries: u64,
+    changes: Vec<ListedChange>,
+    missing: Vec<String>,
+    notes: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct PreviewReport {
+    pins: Counted,
+    accounts: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct PinsReport {
+    added: u64,
+    refused: u64,
+    without_content: u64,
+    short_of_copies: u64,
+    affected_files: Counted,
+}
+
+impl JobOutput {
+    fn json<T: DeserializeOwned>(&self) -> Option<T> {
+        (&self.stdout).rewind().ok()?;
+        serde_json::from_reader(BufReader::new(&self.stdout)).ok()
+    }
+
+    fn report<T: DeserializeOwned>(&self) -> Result<T> {
+        self.json().ok_or_else(|| self.failure())
+    }
+
+    fn failure(&self) -> Error {
+        let said = self.json::<ErrorBody>().map(|body| body.message).or(self.error.clone());
+        Error::io(match said.filter(|_| self.status.code().is_some()) {
+            Some(sentence) => without_names(&sentence),
+            None => format!(
+                "its process ended early ({}): check the board's free memory, and start it again",
+                self.status
+            ),
+        })
+    }
+}
+
+pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTotals> {
+    if output.status.code() == Some(Kind::Full.exit_code().into()) {
+        return Err(Error::full(format!(
+            "the disk of {:?} is full: free some space on it, or use a larger one",
+            folder.path
+        )));
+    }
+    let ContentReport { bytes, scrubbed, damaged, unavailable, affected_files } =
+        output.report::<BackupReport>()?.content;
+    if unavailable > 0 {
+        return Err(Error::unavailable(format!(
+            "it has all but {} with {}, which no board could give: start the boards that are off, or remove what is lost",
+            counted(unavailable, "pin"),
+            counted(affected_files.len() as u64, "file")
+        )));
+    }
+    if !output.status.success() && damaged == 0 {
+        return Err(output.failure());
+    }
+    Ok(BackupTotals { new_bytes: bytes, verified_bytes: scrubbed, damaged, free_bytes: folder.free_bytes() })
+}
+
+pub(super) fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
+    let MergeReport { entries, mut changes, missing, notes } = output.report()?;
+    for text in changes.iter_mut().flat_map(|change| [&mut change.path, &mut change.detail]) {
+        text.truncate(cut(text, MAX_TEXT).len());
+    }
+    let mut summary = RestoreSummary {
+        entries,
+        changes,
+        missing: sentences(&missing),
+        notes: sentences(&notes),
+        ..RestoreSummary::default()
+    };
+    if is_preview {
+        let PreviewReport { pins, accounts } = output.report()?;
+        return Ok(RestoreSummary { pins: pins.len() as u64, accounts: sentences(&accounts), ..summary });
+    }
+    let pins: PinsReport = output.report()?;
+    for (count, noun, what) in [
+        (
+            pins.affected_files.len() as u64,
+            "file",
+            "that this backup has only in part or not at all: try another backup",
+        ),
+        (pins.without_content, "pin", "with missing or damaged content"),
+        (pins.refused, "pin", "that the cluster refused: check that it has enough boards and space"),
+        (pins.short_of_copies, "pin", "with too few copies: check the boards' free space"),
+    ] {
+        summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));
+    }
+    if !output.status.success() && summary.missing.is_empty() {
+        return Err(output.failure());
+    }
+    Ok(RestoreSummary { pins: pins.added, ..summary })
+}
+
+/// Without names, and each only once.
+fn sentences(all: &[String]) -> Vec<String> {
+    let (mut distinct, mut more) = (Vec::<(String, u64)>::new(), 0);
+    for sentence in all.iter().map(|sentence| without_names(sentence)) {
+        match distinct.iter().position(|(known, _)| *known == sentence) {
+            Some(at) => distinct[at].1 += 1,
+            None if distinct.len() < MAX_SENTENCES => distinct.push((sentence, 1)),
+            None => more += 1,
+        }
+    }
+    let listed = distinct
+        .into_iter()
+        .map(|(text, times)| if times == 1 { text } else { format!("{text} ({times} times)") });
+    listed.chain((more > 0).then(|| format!("and {more} more"))).collect()
+}
+
+/// Messages put names in quotes, or after a CID. Admins know those of users and tokens.
+fn without_names(sentence: &str) -> String {
+    let mut text = match sentence.split_once('"') {
+        Some(("the user " | "the token ", _)) | None => sentence.to_owned(),
+        // From the first quote to the last, because a name may contain quotes itself.
+        Some((before, rest)) => format!("{before}…{}", rest.rsplit_once('"').map_or("", |(_, after)| after)),
+    };
+    let cid = text.split(|c: char| !c.is_ascii_alphanumeric()).find(|word| word.parse::<Cid>().is_ok());
+    if let Some((before, rest)) = cid.and_then(|cid| text.split_once(cid)) {
+        text = format!("{before}…{}", rest.rfind(": ").map_or("", |cause| &rest[cause..]));
+        return without_names(&text);
+    }
+    cut(&text, MAX_TEXT).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_users_and_tokens_are_named() {
+        let said = [
+            r#"the link to "my "best" plan""#,
+            r#"the link to "diary""#,
+            r#"the public mark of "bob/site": that is missing"#,
+            r#"the user "bob""#,
+            "reading QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o bob/a: b: the disk failed",
+            r#"cut off "bob/di"#,
+        ];
+        assert_eq!(
+            sentences(&said.map(String::from)),
+            [
+                "the link to … (2 times)",
+                "the public mark of …: that is missing",
+                said[3],
+                "reading …: the disk failed",
+                "cut off …"
+            ]
+        );
+        assert_eq!(
+            sentences(&Vec::from_iter((0..103).map(|n| n.to_string())))[MAX_SENTENCES..],
+            ["and 3 more"]
+        );
+    }
+}
