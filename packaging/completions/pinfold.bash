@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup backup-schedule restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
@@ -218,6 +218,9 @@ _pinfold_at() {
     'backup')
         arguments='folder'
         flags='--content --keep -k --no-secrets --secrets --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'backup-schedule')
+        arguments='folder'
+        flags='--board --at --keep -k --take-over --same-disk --now --wait -w --off --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'restore')
         arguments='folder'
         flags='--accounts --dry-run --no-accounts --only --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -232,7 +235,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub leftovers add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup backup-schedule restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -418,6 +421,8 @@ _pinfold_value() {
     'ipfs gc:c' | \
     'backup:config' | \
     'backup:c' | \
+    'backup-schedule:config' | \
+    'backup-schedule:c' | \
     'restore:config' | \
     'restore:c' | \
     'notify:config' | \
@@ -917,6 +922,15 @@ _pinfold_value() {
     'backup:timeout' | \
     'backup:t' | \
     'backup:basic-auth' | \
+    'backup-schedule:board' | \
+    'backup-schedule:at' | \
+    'backup-schedule:keep' | \
+    'backup-schedule:k' | \
+    'backup-schedule:host' | \
+    'backup-schedule:l' | \
+    'backup-schedule:timeout' | \
+    'backup-schedule:t' | \
+    'backup-schedule:basic-auth' | \
     'restore:host' | \
     'restore:l' | \
     'restore:timeout' | \
@@ -1093,6 +1107,8 @@ _pinfold_value() {
     'ipfs gc:enc' | \
     'backup:encoding' | \
     'backup:enc' | \
+    'backup-schedule:encoding' | \
+    'backup-schedule:enc' | \
     'restore:encoding' | \
     'restore:enc' | \
     'notify:encoding' | \

@@ -50,6 +50,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps finding damaged blocks"
           description: "Replace its card or disk: pinfold doctor says how."
+      - alert: PinfoldBackupMissing
+        expr: max by (job) (pinfold_backup_failed) == 1 or time() - max by (job) (pinfold_backup_last_good_seconds) > 86400
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "the scheduled backup has failed or is overdue"
+          description: "pinfold backup-schedule says why."
       - alert: PinfoldSlowDisk
         expr: rate(pinfold_log_flush_seconds_sum[30m]) / rate(pinfold_log_flush_seconds_count[30m]) > 0.5
         for: 30m

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
 
+const LISTING: &str = "listing the backups";
 /// More than a schedule keeps.
 const MAX_LISTED: usize = 400;
 /// Most recoveries of a backup's cluster that are listed.
@@ -16,15 +17,24 @@ const MAX_ANCESTORS: usize = 16;
 
 /// Newest first.
 pub fn backups_in(folder: &Path) -> Result<Vec<ListedBackup>> {
-    const DOING: &str = "listing the backups";
     let mut numbers = BTreeSet::new();
-    for entry in fs::read_dir(folder).context(DOING)? {
-        numbers.extend(entry.context(DOING)?.file_name().to_str().and_then(BackupRotation::number_of));
+    for entry in fs::read_dir(folder).context(LISTING)? {
+        numbers.extend(entry.context(LISTING)?.file_name().to_str().and_then(BackupRotation::number_of));
         if numbers.len() > MAX_LISTED {
             numbers.pop_first();
         }
     }
     Ok(numbers.into_iter().rev().filter_map(|number| describe(folder, number).ok()).collect())
+}
+
+/// First backups that were interrupted. They have no number yet, but may be all that is left of their cluster.
+pub fn unfinished_in(folder: &Path) -> Result<Vec<ListedBackup>> {
+    let unfinished = fs::read_dir(folder).context(LISTING)?.flatten().filter_map(|entry| {
+        let name = entry.file_name();
+        let cluster = name.to_str()?.strip_prefix("unfinished-")?.strip_suffix(".ndjson")?;
+        Some(ListedBackup { clusters: vec![cluster.to_owned()], ..ListedBackup::default() })
+    });
+    Ok(unfinished.take(MAX_LISTED).collect())
 }
 
 /// Only a regular file: a link may lead out of the allowed places, and a pipe never ends.

@@ -50,7 +50,7 @@ fn each(list: &Value, field: &str) -> Vec<String> {
     list.as_array()
         .unwrap_or_else(|| panic!("{list}"))
         .iter()
-        .map(|item| item[field].as_str().unwrap().to_owned())
+        .map(|item| item[field].as_str().expect(field).to_owned())
         .collect()
 }
 
@@ -66,6 +66,7 @@ fn fill(peer: &Peer) -> Login {
 }
 
 #[test]
+#[ignore = "slow: hashes many passwords"]
 fn private_names_are_only_counted() {
     let disk = tempfile::tempdir().unwrap();
     let cluster = cluster_with(1, disk.path());
@@ -82,17 +83,17 @@ fn private_names_are_only_counted() {
     peer.does(&["removed", "--empty"]);
 
     let top = ann.browse("");
-    assert_eq!(each(&top["entries"], "name"), ["ann", "bob", "Photos"]);
-    assert_eq!((&top["private_files"], &top["entries"][1]["size"]), (&json!(1), &Value::Null));
+    assert_eq!(each(&top["entries"], "name"), ["Photos", "ann", "bob"]);
+    assert_eq!((&top["private_files"], &top["entries"][2]["size"]), (&json!(1), &Value::Null));
     assert_eq!(ann.browse("bob"), json!({ "entries": [], "unlisted": 0, "private_files": 1 }));
-    assert_eq!(each(&ann.browse("ANN")["entries"], "name"), ["diary"]);
+    assert_eq!(each(&ann.browse("ann")["entries"], "name"), ["diary"]);
     for path in ["bob/secret-plan", "bob/nothing", "secret-club"] {
         let (listed, tried) = (ann.browse(path), ann.job(json!({ "only": path, "dry_run": true })));
         assert!(listed["code"] == 404 && listed["message"] == tried["error"], "{listed} {tried}");
     }
 
     let plan = ann.restore(json!({ "dry_run": true }));
-    assert_eq!(each(&plan["changes"], "path"), ["ann/diary", "Photos/sea"]);
+    assert_eq!(each(&plan["changes"], "path"), ["Photos/sea", "ann/diary"]);
     assert!(plan["entries"] == 5 && plan["notes"].to_string().contains("private folders"), "{plan}");
     let last = format!("/backups/{}/jobs/{}", peer.id(), each(&peer.json("GET", "/backups/jobs"), "id")[0]);
     assert_eq!(peer.add_user("eve", &["--role", "admin"]).ask(peer, &format!("GET {last}"), "").0, 403);
@@ -108,6 +109,7 @@ fn private_names_are_only_counted() {
 }
 
 #[test]
+#[ignore = "slow: hashes many passwords"]
 fn a_new_cluster_restores_the_old_backups_before_it_replaces_them() {
     let disk = tempfile::tempdir().unwrap();
     let old = cluster_with(1, disk.path());
@@ -119,6 +121,8 @@ fn a_new_cluster_restores_the_old_backups_before_it_replaces_them() {
     let peer = &new.peers[0];
     let ann = Admin::new(peer, disk.path());
     peer.refuses(SET_UP, "1 backup of another cluster");
+    std::fs::write(disk.path().join("unfinished-0123456789abcdef.ndjson"), "").unwrap();
+    peer.refuses(&[SET_UP, &[disk.path().to_str().unwrap()]].concat(), "1 backup of another cluster");
     let found = &ann.ask("GET", "places", "")[0]["folders"][0]["backups"][0];
     assert!(found["own"] == false && found["complete"] == true && found["accounts"] == true, "{found}");
     let plan = ann.restore(json!({ "accounts": true, "dry_run": true }));

@@ -57,7 +57,7 @@ fn another_board_backs_up_and_a_missing_disk_raises_an_alert() {
     assert_eq!(fs::read_dir(&disk).unwrap().count(), 0);
 
     assert!(peer
-        .does(&[SET_UP, &[&board, "--at=4:30", "--keep=1"]].concat())
+        .does(&[SET_UP, &[board.as_str(), "--at=4:30", "--keep=1"]].concat())
         .contains("every day at 04:30, and keeps 1"));
     assert!(peer.does(&["overview"]).contains("last good backup: 2"));
     let good = status(peer)["last_good"].take();
@@ -131,7 +131,7 @@ fn the_others_tell_that_a_dead_board_is_overdue() {
 
 /// How many processes work in a folder.
 fn processes_in(folder: &Path) -> usize {
-    let processes = fs::read_dir("/proc").unwrap().flatten();
+    let processes = fs::read_dir("/proc").expect("the processes").flatten();
     processes
         .filter(|process| fs::read_link(process.path().join("cwd")).is_ok_and(|cwd| cwd == folder))
         .count()
@@ -181,7 +181,7 @@ fn a_full_disk_fails_the_backup_and_an_unmounted_one_is_not_set_up_again() {
     let cluster = cluster_with(1, &place);
     let peer = &cluster.peers[0];
     peer.put("diary", "one");
-    peer.does(&["backup-schedule", "--keep=1", "--wait"]);
+    peer.does(&["backup-schedule", "--keep=2", "--wait"]);
     disk.fill_to(2 << 20);
     peer.put("film", Vec::from_iter((0..1_000_000u32).flat_map(u32::to_le_bytes)));
     peer.refuses(NOW, "is full");

@@ -28,9 +28,6 @@ use pinfold_state::tree::Viewer;
 use places::AllowedPlaces;
 use std::path::PathBuf;
 
-/// The share of the old archives that a run verifies, so that all are read within a month.
-const SCRUB_PERCENT: u8 = 4;
-
 pub(super) struct ChildRunner(AllowedPlaces);
 
 impl ChildRunner {
@@ -73,8 +70,7 @@ impl BackupRunner for ChildRunner {
         let job = JobCommand::new(&places.peer_folder, &Viewer::Other, progress);
         job.supervise(move |job| {
             let folder = places.open_marked(&schedule.folder, marker)?;
-            let (keep, scrub) = (format!("--keep={}", schedule.keep), format!("--scrub={SCRUB_PERCENT}"));
-            let _ = scrub;
+            let keep = format!("--keep={}", schedule.keep);
             reports::backup(&job.run_in(&folder, &["backup", "--content", "--secrets", &keep, "."])?, &folder)
         })
         .await

@@ -1,7 +1,7 @@
 //! The folders that the board's owner allows for backups, and those below them.
 
 use super::folder::{missing, OpenFolder};
-use crate::cli::backup_listing::backups_in;
+use crate::cli::backup_listing::{backups_in, unfinished_in};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_cluster::backup_jobs::{BackupFolder, BackupPlace, FolderFacts, DEFAULT_FOLDER};
 use std::collections::VecDeque;
@@ -87,7 +87,10 @@ impl AllowedPlaces {
         if absent.is_empty() && open.has_marker(marker) {
             return Ok(true);
         }
-        let backups = if absent.is_empty() { backups_in(&open.handle())? } else { Vec::new() };
+        let mut backups = Vec::new();
+        if absent.is_empty() {
+            backups.extend(backups_in(&open.handle())?.into_iter().chain(unfinished_in(&open.handle())?));
+        }
         approve(&FolderFacts { same_disk: self.is_on_own_disk(&open), backups })?;
         absent.into_iter().try_fold(open, |open, name| open.create_child(name))?.write_marker(marker)?;
         Ok(false)
