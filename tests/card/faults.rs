@@ -98,7 +98,7 @@ fn content_moves_to_a_disk_and_outlasts_a_reset_but_not_erasing() {
     sign_in(&browser);
     board.plug("disk");
     shows(&browser, "A disk is here");
-    browser.click("Use it …");
+    browser.click("Use it for files …");
     shows(&browser, "erased, including HOLIDAY");
     agree(&browser, "card-disk", "Erase and use it");
     shows(&browser, "Files are now kept on the disk");

@@ -173,6 +173,8 @@ mod public {
 }
 
 mod machine {
+    mod card_backup_disk;
+    mod card_restore;
     mod disk_work;
     mod gate;
     mod lifecycle;

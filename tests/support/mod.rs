@@ -4,6 +4,7 @@
 
 pub mod boards;
 pub mod browser;
+pub mod card;
 pub mod certificates;
 pub mod clock;
 pub mod cluster;

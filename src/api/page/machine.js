@@ -1,9 +1,11 @@
-// On a card image: new boards and disks nearby, updates, the clock, restart and reset.
+// On a card image: new boards and disks nearby, the backup disk, updates, the clock, restart and reset.
 
 import { ask, at, button, bytes, make, moment, reasonOf, renewLines, seconds } from "./common.js";
-import { agreed, checkbox, field, report, showError, showForm, toast } from "./controls.js";
+import { agreed, checkbox, choice, field, report, showError, showForm, toast } from "./controls.js";
+import { backupsOn, diskName, erasing, hasBackups } from "./erasing.js";
 import { ownHost } from "./failover.js";
 import { named } from "./names.js";
+import { UNENCRYPTED } from "./schedule.js";
 
 /** Between two questions while the board works, and while it does not, in milliseconds. */
 const BUSY = 2_000;
@@ -13,6 +15,15 @@ const DRIFT = 300_000;
 
 const PLACES = { card: "Files are kept on the card. Plug in a USB disk for more room.", disk: "Files are kept on a disk.", missing_disk: "The disk with the files is missing: plug it in again." };
 const ONE_AT_A_TIME = "The board restarts when the others can do without it. Repeat this on each board.";
+const RESTORE_AGAIN = "To restore again, choose “Use it for backups” for the disk and keep what is on it. Then choose “Restore” under Boards, Backups.";
+const BACKUP_DISK = {
+  none: "This board has no backup disk. Plug in a USB disk for backups.",
+  missing: "The backup disk is not plugged in.",
+  checking: "The backup disk is being checked.",
+  released: "The backup disk is released. It is used again when you next plug it in.",
+};
+
+/** @typedef {import("./erasing.js").Disk & { usable?: string | null, forFiles?: boolean, forBackups?: boolean }} OfferedDisk */
 
 let timer;
 /** What the board says of itself, with its id as `peer`. At the cluster's name, that can be another board each time. */
@@ -32,12 +43,70 @@ async function adopt({ name, address }) {
   await order("adopt", { address, token });
 }
 
-async function useDisk({ id, model, size, holds }) {
+async function useDisk(disk) {
+  const { id, model, size } = disk;
   const { name, peer } = machine;
   const after = machine.content === "card" ? "The files then move there from the card. This page is unavailable until that is done."
     : "The board gives up the missing disk, and fetches its files from the other boards. What only that disk had is lost.";
-  const erased = make("p", {}, "Everything on this disk is erased", ...(holds.length ? [", including ", named(holds.join(", "))] : []), ".");
-  if (await agreed(["Use ", named(model), ` (${bytes(size)}) at ${name}?`], "Erase and use it", erased, after)) await order("disk", { id }, peer);
+  const erase_backups = hasBackups(disk) || undefined;
+  const yes = erase_backups ? "Erase the backups and use it" : "Erase and use it";
+  if (await agreed(["Use ", named(model), ` (${bytes(size)}) at ${name}?`], yes, ...erasing(disk), after)) await order("disk", { id, erase_backups }, peer);
+}
+
+/** @param {OfferedDisk} disk */
+function useForBackups(disk) {
+  const { name, peer, backup_disk } = machine;
+  const how = choice("What is on the disk", "how", [...(disk.usable ? [["keep", "Keep it"]] : []), ["erase", "Erase it"]], disk.usable ? "keep" : "erase");
+  const effect = make("div", { className: "fields" });
+  const notes = [UNENCRYPTED, ...(backup_disk.state === "missing" ? ["The other backup disk still works, so the two can take turns."] : [])];
+  showForm(["Back up to ", named(diskName(disk)), ` at ${name}?`], "", [how, effect, ...notes.map((note) => report(note, ""))],
+    (/** @type {{ how: string }} */ values) => order("backup_disk", { id: disk.id, erase: values.how === "erase", erase_backups: hasBackups(disk) }, peer));
+  const kept = [...(hasBackups(disk) ? [backupsOn(disk)] : []),
+    ...(disk.usable?.endsWith("fat") ? ["A power cut during a backup can damage its file system. Erasing gives it a safer one, which only Linux reads."] : [])];
+  const unusable = disk.usable ? [] : [report("It is not formatted as ext4, exFAT or FAT, so it cannot be used as it is.", "")];
+  how.onchange = () => {
+    const erases = how.lastChild.value === "erase";
+    effect.replaceChildren(...(erases ? [...unusable, ...erasing(disk)] : kept.map((text) => report(text, ""))));
+    effect.hidden = !effect.firstChild;
+    at("form").querySelector(".main").textContent = !erases ? "Use it as it is" : hasBackups(disk) ? "Erase the backups and use it" : "Erase and use it";
+  };
+  how.onchange();
+}
+
+async function forgetBackupDisk() {
+  const { name, peer } = machine;
+  if (await agreed([`Stop using the backup disk of ${name}?`], "Stop using it", "Its backups stay on it, and it gets no new ones. The same goes for any disk that takes turns with it.", UNENCRYPTED)) await order("release", { forget: true }, peer);
+}
+
+/** @param {OfferedDisk} disk */
+function diskLine(disk) {
+  const forBackups = disk.forBackups ? [offer("Use it for backups …", () => useForBackups(disk))] : [];
+  const forFiles = disk.forFiles ? [offer(hasBackups(disk) ? "Erase it for files …" : "Use it for files …", () => useDisk(disk))] : [];
+  if (hasBackups(disk)) return line(named(`A backup disk is here: ${diskName(disk)}. ${backupsOn(disk)}`), ...forBackups, ...forFiles);
+  return line(named(`A disk is here: ${diskName(disk)}.`), ...forFiles, ...forBackups);
+}
+
+/** @param {OfferedDisk & { state: string, reason?: string }} disk */
+function backupDiskLine(disk) {
+  const forget = disk.state === "none" ? [] : [offer("Stop using it …", forgetBackupDisk)];
+  if (disk.state !== "mounted") return line(disk.reason ? report(disk.reason) : BACKUP_DISK[disk.state], ...forget);
+  return line(named(`The backup disk is ${diskName(disk)}. Release it before you unplug it.`), offer("Release", () => order("release", {})), ...forget);
+}
+
+/** @param {string[]} sentences */
+async function showNotRestored(sentences) {
+  const { peer } = machine;
+  if (await agreed(["What was not restored"], "Do not show this again", ...sentences.map((text) => report(text, "")), RESTORE_AGAIN)) await order("dismiss", {}, peer);
+}
+
+/**
+ * Each spare disk once, with what it can be used for.
+ * @returns {OfferedDisk[]}
+ */
+function offeredDisks() {
+  const all = new Map(machine.disks.map((disk) => [disk.id, { ...disk, forFiles: true }]));
+  for (const disk of machine.disks_for_backups ?? []) all.set(disk.id, { ...all.get(disk.id), ...disk, forBackups: true });
+  return [...all.values()];
 }
 
 function uploadPackages() {
@@ -64,7 +133,7 @@ async function restart() {
 
 function reset() {
   const { name, peer } = machine;
-  const words = report("The board stops and shows its set-up page again, to anyone on your network. Its files are kept unless you erase them.", "");
+  const words = report("The board stops and shows its set-up page again, to anyone on your network. Its files are kept unless you erase them. A backup disk is never erased.", "");
   showForm([`Reset ${name}`], "Reset", [words, checkbox("Also erase everything on it, for good", "erase")], async ({ erase }) => {
     const host = ownHost();
     await ask(`peers/${peer}/machine/reset`, "POST", JSON.stringify({ erase: Boolean(erase) }));
@@ -77,7 +146,9 @@ const show = (list, lines) => renewLines(list, lines, ([kind, item]) => `${kind}
 
 const LINES = {
   board: (board) => line(named(`A new board is here: ${board.name}. Add it?`), offer("Add it …", () => adopt(board))),
-  disk: (disk) => line(named(`A disk is here: ${disk.model}, ${bytes(disk.size)}. Keep the files on it?`), offer("Use it …", () => useDisk(disk))),
+  disk: diskLine,
+  backupDisk: backupDiskLine,
+  notRestored: (sentences) => line("Not everything in the backup came back.", offer("Show what is missing …", () => showNotRestored(sentences))),
   clock: () => line("This board has no time server, and its clock differs from yours.", offer("Set it to this device's time", () => order("clock", { now: seconds() }))),
   job: ({ text, state }) => line(state === "running" ? make("p", { role: "status" }, named(`${text} …`)) : report(text, state === "failed" ? "state" : "")),
   problem: (text) => line(report(text)),
@@ -89,17 +160,21 @@ const LINES = {
 };
 
 function showMachine() {
-  const { job, new_boards, disks, problems } = machine;
+  const { job, new_boards, problems, backup_disk, not_restored } = machine;
+  const disks = offeredDisks();
   const each = (kind, items) => items.map((item) => [kind, item]);
   const runs = job?.state === "running";
   const isOff = !machine.time_server && Math.abs(Date.parse(machine.now) - Date.now()) > DRIFT;
-  // A built-in disk is always there, so it is no news.
-  const news = runs ? [["job", job]] : [...each("board", new_boards), ...each("disk", disks.filter((disk) => disk.usb)), ...(isOff ? [["clock", null]] : [])];
+  // A built-in disk is always there, so it is no news. Nor is one that was just released.
+  const isNews = (disk) => disk.usb && disk.id !== backup_disk?.id;
+  const news = runs ? [["job", job]] : [...each("board", new_boards), ...each("disk", disks.filter(isNews)), ...(isOff ? [["clock", null]] : [])];
+  if (not_restored?.length) news.unshift(["notRestored", not_restored]);
   show(at("news"), news);
   at("news").hidden = !news.length;
   at("machine").hidden = false;
   show(at("machine").querySelector("ul"), [...(job && !runs ? [["job", job]] : []), ...each("problem", problems), ["content", machine.content],
-    ...each("disk", disks.filter((disk) => !disk.usb)), ["debian", machine.checked], ["pinfold", machine.repository], ["power", machine.restart_needed]]);
+    ...(backup_disk ? [["backupDisk", backup_disk]] : []), ...each("disk", disks.filter((disk) => !isNews(disk))),
+    ["debian", machine.checked], ["pinfold", machine.repository], ["power", machine.restart_needed]]);
 }
 
 async function renew() {

@@ -52,10 +52,10 @@ macro_rules! assets {
 
 static ASSETS: &[(&str, &str, &[u8])] = assets! {
     "actions.js" "address.js" "alerts.js" "audit.js" "backups.js" "boards.js" "browse.js" "common.js" "controls.js" "damage.js" "devices.js"
-    "disks.js" "dragging.js" "drop.js" "failover.js" "files.js" "gallery.js" "guest.js" "invitations.js" "keys.js"
+    "disks.js" "dragging.js" "drop.js" "erasing.js" "failover.js" "files.js" "gallery.js" "guest.js" "invitations.js" "keys.js"
     "leftovers.js" "links.js" "listing.js" "machine.js" "names.js" "page.js" "people.js" "pins.js" "places.js"
     "previews.js" "problems.js" "progress.js" "recovery.js" "removed.js" "replacement.js" "restore.js" "rewind.js" "roles.js"
-    "schedule.js" "selection.js" "session.js" "settings.js" "snapshot.js"
+    "schedule.js" "selection.js" "session.js" "settings.js" "setup-restore.js" "snapshot.js"
     "tiles.js" "toolbar.js" "transfer.js" "uploads.js" "versions.js" "viewer.js" "welcome.js" "zones.js"
 };
 

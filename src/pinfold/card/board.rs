@@ -1,6 +1,7 @@
 //! The running service: what it knows of the board, and the one job that it does at a time.
 
 use crate::card::control::ControlApi;
+use crate::card::disk_watch::{self, DiskWatch};
 use crate::card::nearby::NearbyBoards;
 use crate::card::paths::{self, CardPaths};
 use crate::card::programs::systemctl;
@@ -30,6 +31,7 @@ pub struct Board {
     pub places: CardPaths,
     pub name: String,
     pub settings: CardSettings,
+    pub disks: DiskWatch,
     job: Mutex<Option<Job>>,
 }
 
@@ -51,7 +53,13 @@ pub enum JobState {
 impl Board {
     pub fn new(places: CardPaths) -> Arc<Board> {
         let settings = CardSettings::read(&places.boot());
-        Arc::new(Board { places, name: lan::host_label(), settings, job: Mutex::default() })
+        Arc::new(Board {
+            places,
+            name: lan::host_label(),
+            settings,
+            disks: DiskWatch::default(),
+            job: Mutex::default(),
+        })
     }
 
     pub fn job(&self) -> Option<Job> {
@@ -153,6 +161,7 @@ pub fn serve(places: CardPaths) -> Result<()> {
     let board = Board::new(places);
     // Before anyone can ask for another job.
     setup::resume(&board)?;
+    disk_watch::start(board.clone())?;
     let socket = board.places.socket();
     let control = ControlApi { board: board.clone(), nearby: NearbyBoards::start(&board.name) };
     let _control = listen(format!("/unix{}", socket.display()), control)?;

@@ -1,10 +1,11 @@
 //! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins through.
 
+use crate::card::backup_disk::{self, BackupDiskOffer, BackupDiskState};
 use crate::card::board::{Board, Job};
 use crate::card::disks::{self, ContentLocation, Disk};
 use crate::card::nearby::{self, NearbyBoards, NewBoard};
 use crate::card::updates::{self, UpdateSource};
-use crate::card::{paths, settings, setup, web};
+use crate::card::{devices, paths, restore_report, settings, setup, web};
 use async_trait::async_trait;
 use hyper::StatusCode;
 use pinfold_api::http::{Request, Response, Service};
@@ -30,6 +31,10 @@ struct MachineStatus {
     new_boards: Vec<NewBoard>,
     content: ContentLocation,
     disks: Vec<Disk>,
+    backup_disk: BackupDiskState,
+    disks_for_backups: Vec<BackupDiskOffer>,
+    /// What the restore on the set-up page has not brought back.
+    not_restored: Vec<String>,
     repository: Option<String>,
     restart_needed: bool,
     /// When Debian's updates were last looked for with success.
@@ -49,7 +54,21 @@ enum Action {
     },
     Disk {
         id: u64,
+        #[serde(default)]
+        erase_backups: bool,
     },
+    BackupDisk {
+        id: u64,
+        erase: bool,
+        #[serde(default)]
+        erase_backups: bool,
+    },
+    Release {
+        #[serde(default)]
+        forget: bool,
+    },
+    /// Clears `not_restored`.
+    Dismiss {},
     Update {
         from: UpdateSource,
     },
@@ -74,7 +93,8 @@ impl ControlApi {
             let places = &board.places;
             // Before the rest, which is then at least as new as a job that has ended.
             let job = board.job();
-            let (content, disks) = disks::look(places)?;
+            let devices = devices::list()?;
+            let (content, disks) = disks::look(&board, &devices);
             Ok(MachineStatus {
                 name: board.name.clone(),
                 version: pinfold_base::VERSION,
@@ -83,6 +103,9 @@ impl ControlApi {
                 new_boards,
                 content,
                 disks,
+                backup_disk: backup_disk::state(places, &devices),
+                disks_for_backups: backup_disk::offers(&board, &devices),
+                not_restored: restore_report::load(places),
                 repository: updates::repository(places),
                 restart_needed: updates::is_pending(places),
                 checked: paths::note(&places.state("checked")),
@@ -124,7 +147,17 @@ fn act(board: &Arc<Board>, action: Action) -> Result<()> {
                 Ok(Some(format!("{name} has joined.")))
             })
         }
-        Action::Disk { id } => board.begin("Erasing the disk", move |board| disks::adopt(board, id)),
+        Action::Disk { id, erase_backups } => {
+            board.begin("Erasing the disk", move |board| disks::adopt(board, id, erase_backups))
+        }
+        Action::BackupDisk { id, erase, erase_backups } => board
+            .begin("Preparing the backup disk", move |board| {
+                backup_disk::choose(board, id, erase, erase_backups)
+            }),
+        Action::Release { forget } => {
+            board.begin("Releasing the backup disk", move |board| backup_disk::release(board, forget))
+        }
+        Action::Dismiss {} => restore_report::clear(&board.places),
         Action::Update { from } => {
             board.begin("Looking for updates", move |board| updates::install(board, from))
         }

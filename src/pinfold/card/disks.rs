@@ -1,20 +1,22 @@
 //! Other disks than the card, and moving the content to one.
 
+use crate::card::backup_search::DiskFindings;
 use crate::card::board::Board;
+use crate::card::devices::{self, Device, CONTENT_MOUNT};
+use crate::card::disk_watch;
 use crate::card::paths::{self, CardPaths};
 use crate::card::{peer, programs};
+use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::process::Command;
+use std::sync::Arc;
 
-const MOUNT: &str = "/srv/blocks";
 pub const CONTENT: &str = "/srv/blocks/ipfs";
 const KEY: &str = "ipfs_connector.embedded.data_folder";
 /// Exists from the end of the copy until the content on the card is removed.
 const COPIED: &str = "content-copied";
-/// Smaller devices are boot areas of eMMC chips, and empty card readers.
-const MIN_SIZE: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -24,102 +26,106 @@ pub enum ContentLocation {
     MissingDisk,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A spare disk that has been searched for backups.
+#[derive(Debug, Serialize)]
 pub struct Disk {
-    /// The kernel never gives this number to another disk, unlike a name such as sda.
     pub id: u64,
-    #[serde(skip)]
-    path: String,
-    model: String,
+    pub model: String,
     size: u64,
     usb: bool,
     /// The labels or types of its file systems: what would be erased.
     holds: Vec<String>,
+    backups: BackupsOnDisk,
+    #[serde(skip)]
+    pub device: Device,
+    #[serde(skip)]
+    pub findings: Arc<DiskFindings>,
 }
 
-/// A device, as `lsblk` describes it.
-#[derive(Debug, Deserialize)]
-struct Device {
-    path: String,
-    #[serde(rename = "type")]
-    kind: String,
-    size: u64,
-    ro: bool,
-    model: Option<String>,
-    tran: Option<String>,
-    label: Option<String>,
-    fstype: Option<String>,
-    mountpoints: Vec<Option<String>>,
-    #[serde(rename = "disk-seq")]
-    sequence: Option<u64>,
-    #[serde(default)]
-    children: Vec<Device>,
+#[derive(Debug, Serialize)]
+struct BackupsOnDisk {
+    count: usize,
+    newest: Option<Timestamp>,
+    /// All of the disk was searched.
+    complete: bool,
 }
 
-impl Device {
-    fn parts(&self) -> Vec<&Device> {
-        std::iter::once(self).chain(self.children.iter().flat_map(Device::parts)).collect()
-    }
-
-    fn mounts(&self) -> impl Iterator<Item = &String> {
-        self.parts().into_iter().flat_map(|part| part.mountpoints.iter().flatten())
-    }
-}
-
-/// Where the content is, and the disks that it can go to.
-pub fn look(places: &CardPaths) -> Result<(ContentLocation, Vec<Disk>)> {
-    let columns = "NAME,PATH,TYPE,SIZE,RO,MODEL,TRAN,LABEL,FSTYPE,MOUNTPOINTS,DISK-SEQ";
-    let listing = programs::run(Command::new("lsblk").args(["--json", "--bytes", "--output", columns]))?;
-    offers(&listing, is_on_disk(places))
-}
-
-fn is_on_disk(places: &CardPaths) -> bool {
-    peer::setting(places, KEY).is_some_and(|folder| folder == CONTENT)
-}
-
-fn offers(listing: &str, is_on_disk: bool) -> Result<(ContentLocation, Vec<Disk>)> {
-    #[derive(Deserialize)]
-    struct Listing {
-        blockdevices: Vec<Device>,
-    }
-    let listing = serde_json::from_str::<Listing>(listing);
-    let devices = listing
-        .map_err(|error| Error::corrupt(format!("cannot read the list of disks: {error}")))?
-        .blockdevices;
-    if is_on_disk && devices.iter().flat_map(Device::mounts).any(|at| at == MOUNT) {
-        return Ok((ContentLocation::Disk, Vec::new()));
-    }
-    let is_free = |device: &&Device| {
-        device.kind == "disk"
-            && !device.ro
-            && device.size >= MIN_SIZE
-            && device.mounts().all(|at| at == MOUNT)
-    };
-    let disks = devices.iter().filter(is_free).filter_map(|device| {
+impl Disk {
+    fn of(device: &Device, findings: Arc<DiskFindings>) -> Option<Disk> {
         Some(Disk {
-            id: device.sequence?,
-            path: device.path.clone(),
-            model: device.model.as_deref().unwrap_or("Disk").trim().into(),
+            id: device.id?,
+            model: device.model(),
             size: device.size,
-            usb: device.tran.as_deref() == Some("usb"),
+            usb: device.is_usb(),
             holds: device
                 .parts()
                 .iter()
                 .filter_map(|part| part.label.clone().or(part.fstype.clone()))
                 .collect(),
+            backups: BackupsOnDisk {
+                count: findings.count,
+                newest: findings.backups.first().and_then(|(_, backup)| backup.facts.taken),
+                complete: findings.is_complete,
+            },
+            device: device.clone(),
+            findings,
         })
-    });
-    Ok((if is_on_disk { ContentLocation::MissingDisk } else { ContentLocation::Card }, disks.collect()))
+    }
+
+    /// Backups are erased only for a caller who says that they know of them.
+    pub fn check_erasing(&self, erase_backups: bool) -> Result<()> {
+        if erase_backups || self.backups.count == 0 {
+            return Ok(());
+        }
+        Err(Error::conflict(
+            "that disk holds pinfold backups, so it was not erased: reload the page and choose it again, or send \"erase_backups\": true",
+        ))
+    }
+}
+
+pub fn is_on_disk(places: &CardPaths) -> bool {
+    peer::setting(places, KEY).is_some_and(|folder| folder == CONTENT)
+}
+
+/// The disks that the board does not use. One that has not been searched yet is left out, so that nobody takes it for empty.
+pub fn spare(board: &Board, devices: &[Device]) -> Vec<Disk> {
+    searched(devices, is_on_disk(&board.places), |device| board.disks.findings(device))
+}
+
+fn searched(
+    devices: &[Device],
+    is_on_disk: bool,
+    findings: impl Fn(&Device) -> Option<Arc<DiskFindings>>,
+) -> Vec<Disk> {
+    let spare = devices.iter().filter(|device| device.is_spare(is_on_disk));
+    spare.filter_map(|device| Disk::of(device, findings(device)?)).collect()
+}
+
+/// Where the content is, and the disks that it can go to.
+pub fn look(board: &Board, devices: &[Device]) -> (ContentLocation, Vec<Disk>) {
+    offers(devices, is_on_disk(&board.places), spare(board, devices))
+}
+
+fn offers(devices: &[Device], is_on_disk: bool, mut spare: Vec<Disk>) -> (ContentLocation, Vec<Disk>) {
+    if is_on_disk && devices.iter().any(|device| device.is_mounted_at(CONTENT_MOUNT)) {
+        return (ContentLocation::Disk, Vec::new());
+    }
+    spare.retain(|disk| !disk.device.ro);
+    (if is_on_disk { ContentLocation::MissingDisk } else { ContentLocation::Card }, spare)
+}
+
+pub fn not_offered() -> Error {
+    Error::not_found("that disk is no longer plugged in, or is in use: choose again")
 }
 
 /// Erases a disk, and makes it the place for content. Until the peer's key changes, the card has everything.
-pub fn adopt(board: &Board, id: u64) -> Result<Option<String>> {
-    let places = &board.places;
-    let (place, disks) = look(places)?;
-    let disk = disks.into_iter().find(|disk| disk.id == id);
-    let disk = disk
-        .ok_or_else(|| Error::not_found("that disk is no longer plugged in, or is in use: choose again"))?;
-    programs::run(Command::new(places.script("format-disk")).arg(&disk.path))?;
+pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<String>> {
+    let (places, lock) = (&board.places, board.disks.lock());
+    disk_watch::catch_up(board, &lock)?;
+    let (place, disks) = look(board, &devices::list()?);
+    let disk = disks.into_iter().find(|disk| disk.id == id).ok_or_else(not_offered)?;
+    disk.check_erasing(erase_backups)?;
+    programs::run(Command::new(places.script("format-disk")).arg(&disk.device.path))?;
     board.say_farewell("Moving the files to the disk; this page is unavailable until that is done");
     peer::stop(places)?;
     let moved = match place {
@@ -164,8 +170,10 @@ mod tests {
     }
 
     fn offered(devices: &[Value], is_on_disk: bool) -> (ContentLocation, Vec<u64>) {
+        let devices: Vec<Device> = serde_json::from_value(json!(devices)).expect("a list");
+        assert!(searched(&devices, is_on_disk, |_| None).is_empty(), "not before they are searched");
         let (place, disks) =
-            offers(&json!({ "blockdevices": devices }).to_string(), is_on_disk).expect("a list");
+            offers(&devices, is_on_disk, searched(&devices, is_on_disk, |_| Some(Arc::default())));
         assert!(disks.iter().all(|disk| disk.usb && disk.holds == ["PHOTOS"]), "{disks:?}");
         (place, disks.iter().map(|disk| disk.id).collect())
     }
@@ -176,7 +184,7 @@ mod tests {
             device(1, 1 << 34, Some("/")),
             device(2, 1 << 40, None),
             device(3, 0, None),
-            device(4, 1 << 40, Some(MOUNT)),
+            device(4, 1 << 40, Some(CONTENT_MOUNT)),
         ];
         assert_eq!(offered(&all, false), (ContentLocation::Card, vec![2, 4]));
         assert_eq!(offered(&all, true), (ContentLocation::Disk, vec![]));

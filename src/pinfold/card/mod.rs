@@ -6,7 +6,9 @@
 //! | `settings`, `network`, `prepare` | pinfold.txt, and what is made of it early in each boot |
 //! | `stage` | how far the board is set up, on disk |
 //! | `board` | the running service, and its one job at a time |
-//! | `setup`, `disks`, `updates` | the jobs |
+//! | `setup`, `restore`, `disks`, `backup_disk`, `updates` | the jobs |
+//! | `devices`, `disk_watch`, `backup_search` | which disks are there, and which backups are on them |
+//! | `restore_choices`, `restore_report` | what can be restored; what has come of it |
 //! | `welcome`, `qr` | the set-up page on port 80 |
 //! | `control` | the socket behind the peer's `/machine` |
 //! | `nearby`, `status_file` | multicast DNS; pinfold-says.txt |
@@ -17,8 +19,12 @@
 //! It must never: let anyone set up a board that is set up, erase content that nobody asked it to erase, or depend on a step
 //! that a power cut could leave half done.
 
+mod backup_disk;
+mod backup_search;
 mod board;
 mod control;
+mod devices;
+mod disk_watch;
 mod disks;
 mod nearby;
 mod network;
@@ -27,6 +33,9 @@ mod peer;
 mod prepare;
 mod programs;
 mod qr;
+mod restore;
+mod restore_choices;
+mod restore_report;
 mod settings;
 mod setup;
 mod stage;
@@ -62,6 +71,7 @@ enum Command {
     Status(Status),
     Update(Update),
     ReadQr(ReadQr),
+    FindBackups(FindBackups),
     Version(Version),
 }
 
@@ -89,6 +99,11 @@ struct Update {}
 #[derive(FromArgs)]
 #[argh(subcommand, name = "read-qr")]
 struct ReadQr {}
+
+/// print the backups in the current folder and below it, as JSON
+#[derive(FromArgs)]
+#[argh(subcommand, name = "find-backups")]
+struct FindBackups {}
 
 /// print the version
 #[derive(FromArgs)]
@@ -133,6 +148,9 @@ fn run(command: Command) -> Result<()> {
         Command::Status(Status {}) => print(&format!("{:#}", ask(Method::GET, "/", Value::Null)?)),
         Command::Update(Update {}) => ask(Method::POST, "/update", json!({ "from": "debian" })).map(drop),
         Command::ReadQr(ReadQr {}) => print(&qr::read(std::io::stdin())?),
+        Command::FindBackups(FindBackups {}) => {
+            print(&json!(backup_search::search_folder(Path::new("."))).to_string())
+        }
         Command::Version(Version {}) => print(pinfold_base::VERSION),
     }
 }

@@ -3,7 +3,7 @@
 use crate::card::board::Board;
 use crate::card::paths::{self, CardPaths};
 use crate::card::stage::SetupStage;
-use crate::card::{disks, peer, programs, updates};
+use crate::card::{backup_disk, disks, peer, programs, restore, restore_report, updates};
 use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};
@@ -35,6 +35,8 @@ pub fn resume(board: &Arc<Board>) -> Result<()> {
         }
         // After a reset, a token in pinfold.txt is a leftover that would undo it.
         (SetupStage::New { .. }, _) => Ok(()),
+        // The owner repeats it: the disk may be gone, and a new admin's password is not stored.
+        (SetupStage::Restoring { .. }, _) => Ok(()),
     }
 }
 
@@ -49,7 +51,7 @@ fn tidy(board: &Board) -> Result<Option<String>> {
 }
 
 /// Begins a job that only a board which is not set up may do.
-fn begin_once(
+pub fn begin_once(
     board: &Arc<Board>,
     text: &str,
     now: Option<i64>,
@@ -66,7 +68,7 @@ fn begin_once(
 
 pub fn must_be_new(places: &CardPaths) -> Result<()> {
     match SetupStage::load(places) {
-        SetupStage::New { .. } | SetupStage::Joining { .. } => {
+        SetupStage::New { .. } | SetupStage::Joining { .. } | SetupStage::Restoring { .. } => {
             places.storage_failure().map(Error::full).map_or(Ok(()), Err)
         }
         SetupStage::Leaving | SetupStage::Erasing => {
@@ -75,6 +77,14 @@ pub fn must_be_new(places: &CardPaths) -> Result<()> {
         SetupStage::Ready => {
             Err(Error::forbidden("this board is already set up: sign in on its page, or reset it"))
         }
+    }
+}
+
+/// Whoever starts or joins a cluster must not get the files that an unfinished restore has left.
+fn must_not_be_restoring(places: &CardPaths) -> Result<()> {
+    match SetupStage::load(places).is_restoring() {
+        true => Err(Error::conflict("this board has not finished a restore: repeat it on the board's set-up page, or start over there")),
+        false => Ok(()),
     }
 }
 
@@ -90,6 +100,7 @@ pub fn begin_cluster(
     must_be_new(&board.places)?;
     let (name, password) = (login::name(name)?, login::password(password)?);
     begin_once(board, "Starting pinfold", now, move |board| {
+        must_not_be_restoring(&board.places)?;
         open(board, |places| {
             if SetupStage::load(places).has_kept_files() {
                 need_majority(board, &lost)?;
@@ -103,27 +114,32 @@ pub fn begin_join(board: &Arc<Board>, token: String, now: Option<i64>) -> Result
     begin_once(board, JOINING, now, move |board| join(board, token, 1))
 }
 
-/// Erases what a reset has kept.
+/// Erases what a reset has kept, or an unfinished restore has left.
 pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
-    begin_once(board, ERASING, None, |board| reset(board, true))
+    begin_once(board, ERASING, None, |board| match SetupStage::load(&board.places).is_restoring() {
+        true => restore::discard(board).map(|()| None),
+        false => reset(board, true),
+    })
 }
 
 /// Starts the peer, and opens its page once `admit` has named a user. If that fails, the peer is stopped again, unless a
 /// cluster may be counting on its vote.
-fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Result<Option<String>> {
+pub fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Result<Option<String>> {
     let places = &board.places;
     let opened = peer::start(places).and_then(|()| admit(places)).and_then(|user| {
         board.tell("Opening the page");
         programs::run(peer::command(places).arg("open").arg(format!("--user={user}")))?;
         SetupStage::Ready.save(places)
     });
-    if opened.is_err() && SetupStage::load(places) == (SetupStage::New { kept: false }) {
+    if opened.is_err()
+        && matches!(SetupStage::load(places), SetupStage::New { kept: false } | SetupStage::Restoring { .. })
+    {
         peer::stop(places)?;
     }
     opened.map(|()| None)
 }
 
-fn is_alone(places: &CardPaths) -> Result<bool> {
+pub fn is_alone(places: &CardPaths) -> Result<bool> {
     Ok(peer::get::<ConsensusHealth>(places, "/health/consensus")?.members.len() < 2)
 }
 
@@ -155,7 +171,7 @@ fn need_majority(board: &Board, lost: &str) -> Result<()> {
 }
 
 /// After a reset the user may exist, with a forgotten password.
-fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
+pub fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
     // Anyone may open this page, and only a reset lets them into a cluster that exists.
     if !SetupStage::load(places).has_kept_files() && !is_alone(places)? {
         return Err(Error::conflict("this board has already joined a cluster: restart it to finish that"));
@@ -172,6 +188,7 @@ fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
 }
 
 fn join(board: &Board, token: String, attempts: usize) -> Result<Option<String>> {
+    must_not_be_restoring(&board.places)?;
     let before = SetupStage::load(&board.places);
     let kept = before.has_kept_files();
     SetupStage::Joining { token: token.clone(), kept }.save(&board.places)?;
@@ -227,6 +244,8 @@ fn erase(board: &Board) -> Result<Option<String>> {
         SetupStage::Erasing.save(places)?;
     }
     peer::stop(places)?;
+    backup_disk::forget(places, &board.disks.lock())?;
+    restore_report::clear(places)?;
     let others = [places.at(disks::CONTENT)].into_iter().chain(updates::owners_files(places));
     paths::files(places.peer().path()).into_iter().chain(others).try_for_each(|path| paths::remove(&path))?;
     rustix::fs::sync();

@@ -20,6 +20,11 @@ pub enum SetupStage {
         token: String,
         kept: bool,
     },
+    /// A part of a backup may be on the board, without the accounts that guard it. Only the restore of the backup with this
+    /// id may keep that; with `None`, it is being deleted.
+    Restoring {
+        backup: Option<String>,
+    },
     Ready,
     /// About to erase everything; it leaves its cluster first.
     Leaving,
@@ -46,6 +51,10 @@ impl SetupStage {
         matches!(self, SetupStage::New { kept: true } | SetupStage::Joining { kept: true, .. })
     }
 
+    pub fn is_restoring(&self) -> bool {
+        matches!(self, SetupStage::Restoring { .. })
+    }
+
     /// A reset that keeps the files leaves the peer running: people still read them, and other boards count on its vote.
     pub fn runs_peer(&self) -> bool {
         *self == SetupStage::Ready || self.has_kept_files()
@@ -55,7 +64,8 @@ impl SetupStage {
         match self {
             SetupStage::Leaving | SetupStage::Erasing => self,
             _ if erase => SetupStage::Leaving,
-            SetupStage::Ready => SetupStage::New { kept: true },
+            SetupStage::Restoring { backup: None } => self,
+            SetupStage::Ready | SetupStage::Restoring { .. } => SetupStage::New { kept: true },
             _ => SetupStage::New { kept: self.has_kept_files() },
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::card::board::{Board, Job, JobState};
 use crate::card::stage::SetupStage;
-use crate::card::{nearby, peer, qr, settings, setup, web};
+use crate::card::{nearby, peer, qr, restore, restore_choices, restore_report, settings, setup, web};
 use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderValue, CACHE_CONTROL, HOST, LOCATION};
 use hyper::{Method, StatusCode};
@@ -38,6 +38,10 @@ pub struct SetupState {
     /// With those files: the boards that it lacks for a majority, and where its users can still read.
     missing: Vec<String>,
     kept_page: Option<String>,
+    /// A restore has begun, and not finished.
+    restoring: bool,
+    /// A restore has finished without bringing everything back.
+    partly_restored: bool,
     /// There is no data partition, so it cannot be set up.
     unusable: bool,
     pub job: Option<Job>,
@@ -49,7 +53,10 @@ pub struct SetupState {
 
 impl SetupState {
     pub fn is_waiting(&self) -> bool {
-        !self.set_up && !self.unusable && self.job.as_ref().is_none_or(|job| job.state != JobState::Running)
+        !self.set_up
+            && !self.unusable
+            && !self.restoring
+            && self.job.as_ref().is_none_or(|job| job.state != JobState::Running)
     }
 
     /// `host` is the name or address under which it was asked for. It blocks.
@@ -65,6 +72,7 @@ impl SetupState {
                 name,
                 kept,
                 unusable,
+                restoring: stage.is_restoring(),
                 job: board.job(),
                 problems: board.problems(),
                 ..SetupState::default()
@@ -84,7 +92,8 @@ impl SetupState {
         let host = if is_shared { format!("{label}.local") } else { host.into() };
         let page = answers
             .then(|| format!("{}/", cluster_url.unwrap_or_else(|| format!("https://{host}:{PAGE_PORT}"))));
-        SetupState { name, set_up: true, page, fingerprint, ..SetupState::default() }
+        let partly_restored = !restore_report::load(places).is_empty();
+        SetupState { name, set_up: true, partly_restored, page, fingerprint, ..SetupState::default() }
     }
 }
 
@@ -150,6 +159,10 @@ impl SetupApi {
             },
             "/state" => web::answer(&state.await),
             "/setup.js" => Ok(page::served(SCRIPT, include_str!("page/setup.js"))),
+            "/backups" => {
+                let board = self.board.clone();
+                web::answer(&runtime::unblock(move || restore_choices::list(&board)).await?)
+            }
             _ => page::part(path.trim_start_matches('/'), headers),
         }
     }
@@ -177,6 +190,10 @@ impl SetupApi {
             ("POST", "/join") => {
                 let JoinForm { token, now } = web::form(request).await?;
                 setup::begin_join(board, settings::token(&token)?, now)?;
+            }
+            ("POST", "/restore") => {
+                let (board, form) = (board.clone(), web::form(request).await?);
+                runtime::unblock(move || restore::begin(&board, form)).await?;
             }
             ("POST", "/erase") => setup::begin_erasing(board)?,
             ("POST", "/qr") => {

@@ -18,7 +18,7 @@
 pub(super) mod checked;
 pub(super) mod damage;
 pub(super) mod list;
-pub(super) mod manifest;
+pub(crate) mod manifest;
 pub(super) mod pack;
 pub(super) mod reading;
 pub(super) mod records;

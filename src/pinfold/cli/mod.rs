@@ -38,7 +38,7 @@ mod zones;
 mod add;
 mod archives;
 mod at_risk;
-mod backup;
+pub(crate) mod backup;
 pub(crate) mod backup_listing;
 mod backup_schedule;
 mod check;

@@ -6,7 +6,7 @@
 //! each step within a limit, closing everything within [`STOP_LIMIT`]; a stop that leaves the cluster first takes as
 //! long as that takes, and the export of the pins at the very end as long as there are pins.
 
-mod backup_jobs;
+pub(crate) mod backup_jobs;
 mod build;
 mod certificates;
 mod control;

@@ -2,6 +2,7 @@
 
 import { ask, at, make, renewLines, seconds } from "./common.js";
 import { agreed, onSubmit, report, sentence } from "./controls.js";
+import { prepareRestore, renewRestore } from "./setup-restore.js";
 
 /** Between two questions to the board, in milliseconds. */
 const RENEWED_EVERY = 1_500;
@@ -37,11 +38,15 @@ async function renew() {
   at("lost").hidden = !state.missing?.length;
   at("lost").querySelector("b").textContent = state.missing?.join(", ");
   Object.assign(at("kept-page"), { hidden: !state.kept_page, href: state.kept_page });
+  at("unfinished").hidden = !state.restoring;
+  at("start").hidden = at("join").hidden = state.restoring;
+  at("partly-restored").hidden = !state.partly_restored;
   at("ready").hidden = !page;
   if (page) {
     at("ready").querySelector("a").href = page;
     at("ready").querySelector("code").textContent = state.fingerprint;
   }
+  if (!at("choices").hidden && !kept) await renewRestore(state.restoring);
 }
 
 async function send(path, values, board = at("name").textContent) {
@@ -97,6 +102,12 @@ at("erase").addEventListener("click", async () => {
   if (!await agreed([`Erase everything on ${board}?`], "Erase", "Files that no other board has are lost for good.")) return;
   await send("erase", {}, board).catch((error) => start.querySelector("[role=alert]").replaceChildren(report(error.message)));
 });
+at("unfinished").querySelector("button").addEventListener("click", async () => {
+  const board = at("name").textContent;
+  if (!await agreed([`Start over on ${board}?`], "Start over", "What has been restored so far is deleted from this board.")) return;
+  await send("erase", {}, board).catch((error) => at("unfinished").querySelector("[role=alert]").replaceChildren(report(error.message)));
+});
+prepareRestore(send);
 
 for (;;) {
   await renew();

@@ -51,7 +51,9 @@ fn a_new_board_shows_its_page_and_the_mistakes_in_pinfold_txt() {
     let page = Page::with("country = Norway");
     page.expect("GET /", OWN, "", 200, "nothing else on it can be reached");
     page.expect("GET /state", OWN, "", 200, "pinfold.txt, line 1: a country");
-    for part in ["setup.js", "common.js", "controls.js", "names.js", "page.css"] {
+    for part in
+        ["setup.js", "setup-restore.js", "erasing.js", "common.js", "controls.js", "names.js", "page.css"]
+    {
         page.expect(&format!("GET /{part}"), OWN, "", 200, "Content-Security-Policy");
     }
     page.expect("GET /allocations", OWN, "", 404, "not found");
@@ -108,10 +110,20 @@ fn only_its_own_network_may_ask() {
 fn a_board_that_is_set_up_takes_no_orders_and_tells_no_problems() {
     let page = Page::with("country = Norway");
     SetupStage::Ready.save(&page.board.places).expect("saved");
-    for request in ["POST /start", "POST /join", "POST /qr"] {
+    for request in ["POST /start", "POST /join", "POST /qr", "POST /restore", "GET /backups"] {
         page.expect(request, OWN, START, 403, "already set up");
     }
     assert!(!page.expect("GET /state", OWN, "", 200, r#""set_up":true"#).contains("country"));
+}
+
+#[test]
+fn a_board_with_files_or_a_cluster_takes_no_restore() {
+    let page = Page::with("");
+    for stage in [SetupStage::New { kept: true }, SetupStage::Joining { token: String::new(), kept: false }] {
+        stage.save(&page.board.places).expect("saved");
+        page.expect("POST /restore", OWN, r#"{"backup": "1"}"#, 409, "belongs to a cluster");
+        page.expect("GET /backups", OWN, "", 409, "belongs to a cluster");
+    }
 }
 
 #[test]

@@ -18,13 +18,14 @@ const MAX_LINE: u64 = 2_048;
 /// A service manager signals the peer and its child together. That is no failure, and the peer drops the job within this time.
 const SIGNAL_GRACE: Duration = Duration::from_secs(2);
 
-pub(super) struct JobCommand {
+pub(crate) struct JobCommand {
     command: Command,
-    peer_folder: PathBuf,
+    /// The folder for temporary files.
+    temporary: PathBuf,
     progress: SharedProgress,
 }
 
-pub(super) struct JobOutput {
+pub(crate) struct JobOutput {
     pub status: ExitStatus,
     /// In a file, because it may name every pin.
     pub stdout: File,
@@ -35,11 +36,22 @@ pub(super) struct JobOutput {
 impl JobCommand {
     pub fn new(peer_folder: &Path, reader: &Viewer, progress: SharedProgress) -> JobCommand {
         let mut command = own_program();
-        command.arg("-c").arg(peer_folder).args(["--enc", "json"]);
+        command.arg("-c").arg(peer_folder);
+        JobCommand::with(command, peer_folder, reader, progress)
+    }
+
+    /// `command` ends with this program and its `-c FOLDER`.
+    pub fn with(
+        mut command: Command,
+        temporary: &Path,
+        reader: &Viewer,
+        progress: SharedProgress,
+    ) -> JobCommand {
+        command.args(["--enc", "json"]);
         command.env(READER, serde_json::json!(reader).to_string());
         // With credentials it would not use the socket, and /tmp may be in memory.
-        command.env_remove("CLUSTER_CREDENTIALS").env("TMPDIR", peer_folder);
-        JobCommand { command, peer_folder: peer_folder.to_owned(), progress }
+        command.env_remove("CLUSTER_CREDENTIALS").env("TMPDIR", temporary);
+        JobCommand { command, temporary: temporary.to_owned(), progress }
     }
 
     /// Does `work` on a thread of its own, since it may block for days. Dropping the future ends the child.
@@ -55,9 +67,14 @@ impl JobCommand {
         outcome.recv().await.map_err(|_| Error::internal("the job ended without a result"))?
     }
 
-    pub fn run_in(mut self, folder: &OpenFolder, words: &[&str]) -> Result<JobOutput> {
-        let stdout = tempfile::tempfile_in(&self.peer_folder).context(STARTING)?;
-        self.command.args(words).current_dir(folder.handle());
+    pub(super) fn run_in(mut self, folder: &OpenFolder, words: &[&str]) -> Result<JobOutput> {
+        self.command.current_dir(folder.handle());
+        self.run(words)
+    }
+
+    pub fn run(mut self, words: &[&str]) -> Result<JobOutput> {
+        let stdout = tempfile::tempfile_in(&self.temporary).context(STARTING)?;
+        self.command.args(words);
         self.command.stdout(stdout.try_clone().context(STARTING)?).stderr(Stdio::piped());
         let mut child = self.command.spawn().context(STARTING)?;
         let error = child.stderr.take().and_then(|stderr| self.follow(stderr).ok()?);

@@ -8,10 +8,10 @@
 //! | `child` | running a command in one |
 //! | `reports` | what it has printed, without private names |
 
-mod child;
+pub(crate) mod child;
 mod folder;
 mod places;
-mod reports;
+pub(crate) mod reports;
 
 use crate::cli::backup_listing;
 use async_trait::async_trait;

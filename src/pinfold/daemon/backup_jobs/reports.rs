@@ -103,7 +103,7 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     Ok(BackupTotals { new_bytes: bytes, verified_bytes: scrubbed, damaged, free_bytes: folder.free_bytes() })
 }
 
-pub(super) fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
+pub(crate) fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSummary> {
     let MergeReport { entries, mut changes, missing, notes } = output.report()?;
     for text in changes.iter_mut().flat_map(|change| [&mut change.path, &mut change.detail]) {
         text.truncate(cut(text, MAX_TEXT).len());

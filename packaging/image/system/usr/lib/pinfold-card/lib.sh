@@ -23,6 +23,15 @@ partition() {
     esac
 }
 
+NOT_FORMATTED="the disk could not be formatted: plug it in again, with a power supply of its own if it has a socket for one"
+
+# format DISK LABEL: one partition, with ext4.
+format() {
+    echo ,,L | sfdisk --quiet --lock=yes --label gpt --wipe always --wipe-partitions always "$1" &&
+        udevadm settle &&
+        mkfs.ext4 -q -F -L "$2" -m 0 "$(partition "$1" 1)"
+}
+
 # By the mounted root, not by a label: another card with the same image may be plugged in.
 root_in_sys=$(readlink -f "/sys/dev/block/$(mountpoint -d /)")
 card=/dev/$(basename "$(dirname "$root_in_sys")")

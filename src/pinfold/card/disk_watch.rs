@@ -1,0 +1,81 @@
+//! Notices disks that come and go: mounts the backup disk, and searches each spare disk for backups once, so that it can
+//! sleep afterwards.
+
+use crate::card::backup_search::{self, DiskFindings};
+use crate::card::board::Board;
+use crate::card::devices::{self, Device};
+use crate::card::{backup_disk, disks};
+use parking_lot::{Mutex, MutexGuard};
+use pinfold_base::error::{Context as _, Result};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// udev replaces a file in this folder whenever a device comes, changes or goes.
+const UDEV_DATABASE: &str = "/run/udev/data";
+const LOOK: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub struct DiskWatch {
+    searched: Mutex<Vec<(Device, Arc<DiskFindings>)>>,
+    /// A disk was asked about that has not been searched.
+    is_behind: AtomicBool,
+    exclusive: Mutex<()>,
+}
+
+/// Held by whoever mounts, formats or searches a disk.
+pub struct DiskLock<'a> {
+    _guard: MutexGuard<'a, ()>,
+}
+
+impl DiskWatch {
+    pub fn lock(&self) -> DiskLock<'_> {
+        DiskLock { _guard: self.exclusive.lock() }
+    }
+
+    /// What is on a spare disk; `None` until it has been searched.
+    pub fn findings(&self, disk: &Device) -> Option<Arc<DiskFindings>> {
+        let found = self.known(disk);
+        self.is_behind.fetch_or(found.is_none(), Relaxed);
+        found
+    }
+
+    fn known(&self, disk: &Device) -> Option<Arc<DiskFindings>> {
+        self.searched.lock().iter().find(|(known, _)| known == disk).map(|(_, findings)| findings.clone())
+    }
+
+    /// Has a disk searched again when it is next spare, because it may be written to until then.
+    pub fn forget(&self, disk: &Device) {
+        self.searched.lock().retain(|(known, _)| known.id != disk.id);
+    }
+}
+
+pub fn start(board: Arc<Board>) -> Result<()> {
+    let watch = move || {
+        let mut handled = None;
+        loop {
+            let changed = board.places.at(UDEV_DATABASE).metadata().and_then(|folder| folder.modified()).ok();
+            if board.disks.is_behind.swap(false, Relaxed) || handled != Some(changed) {
+                handled = Some(changed);
+                if let Err(error) = catch_up(&board, &board.disks.lock()) {
+                    log::warn!(target: "service", "{error}");
+                }
+            }
+            std::thread::sleep(LOOK);
+        }
+    };
+    std::thread::Builder::new().spawn(watch).map(drop).context("starting a thread")
+}
+
+/// Deals with every disk that has come or gone.
+pub fn catch_up(board: &Board, lock: &DiskLock<'_>) -> Result<()> {
+    backup_disk::follow(board, &devices::list_settled()?, lock)?;
+    let (mut spare, is_on_disk) = (devices::list()?, disks::is_on_disk(&board.places));
+    spare.retain(|disk| disk.is_spare(is_on_disk));
+    board.disks.searched.lock().retain(|(known, _)| spare.contains(known));
+    for disk in spare.into_iter().filter(|disk| board.disks.known(disk).is_none()) {
+        let findings = Arc::new(backup_search::search_disk(&board.places, &disk));
+        board.disks.searched.lock().push((disk, findings));
+    }
+    Ok(())
+}
