@@ -175,3 +175,9 @@ fn a_migration_of_the_block_index_survives_a_power_cut() {
         search("migration", 100, |seed, images, only| images::migration::search(bits, seed, images, only));
     }
 }
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn every_kept_backup_survives_a_power_cut() {
+    search("backup", 50, images::backup::search);
+}

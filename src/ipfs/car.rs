@@ -13,7 +13,7 @@
 mod completeness;
 mod salvage;
 
-pub use completeness::{key, CompletenessCheck};
+pub use completeness::{key, stored_links, CompletenessCheck};
 pub use salvage::SalvageReader;
 
 use super::ipld::{self, Value};

@@ -242,7 +242,8 @@ static long do_write(long nr, long *a, const struct iovec *parts, int count, int
 static long do_open(long nr, long *a, int dir, const char *path, long flags) {
     if (!resolve(dir, path, first) || !(flags & (O_CREAT | O_TRUNC | O_WRONLY | O_RDWR)))
         return recorder_call(nr, a[0], a[1], a[2], a[3], a[4], a[5]);
-    if ((flags & O_TMPFILE) == O_TMPFILE) note(ODD, 0, 0, 0, "a file without a name", 0, 0);
+    /* As on FAT. The caller then creates a file and removes its name, which the images can show. */
+    if ((flags & O_TMPFILE) == O_TMPFILE) return -EOPNOTSUPP;
     uint64_t before = inode_at(first);
     int created = (flags & O_CREAT) && !before;
     if ((created || (flags & O_TRUNC)) && fails()) return -fail_with;

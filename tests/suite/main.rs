@@ -139,6 +139,7 @@ mod members {
 mod pins {
     mod acknowledgements;
     mod backup;
+    mod backup_folder;
     mod bulk_import;
     mod events;
     mod fresh_writes;

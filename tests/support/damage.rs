@@ -15,6 +15,19 @@ pub fn files_below(folder: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
+/// The files with the blocks of a backup folder, oldest first.
+pub fn archives_of(backup: impl AsRef<Path>) -> Vec<PathBuf> {
+    let mut files = files_below(&backup.as_ref().join("content"));
+    files.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("blocks-")));
+    files.sort();
+    files
+}
+
+pub fn only_archive(backup: impl AsRef<Path>) -> PathBuf {
+    let [archive] = archives_of(backup).try_into().expect("one archive");
+    archive
+}
+
 /// Overwrites the end of every copy of these bytes in the block files below a folder.
 pub fn overwrite(folder: &Path, bytes: &[u8]) {
     let mut hits = 0;
@@ -46,7 +59,8 @@ impl Damage {
         let mut archives = files_below(&backup.join("content"));
         // Not by name, which follows from random ids.
         archives.sort_by_key(|path| path.metadata().expect("an archive").len());
-        let victim = dice.below(archives.len().max(1));
+        // The largest has most of the blocks.
+        let victim = dice.below(archives.len() + 2).min(archives.len().saturating_sub(1));
         let mut damage = Damage::default();
         for (n, path) in archives.iter().enumerate() {
             let mut bytes = std::fs::read(path).expect("an archive");

@@ -1,18 +1,25 @@
 //! `/backup` and `/restore`, which `pinfold backup` and `pinfold restore` use.
 
 use super::add::upload;
+use super::content::{labelled, CAR};
 use super::removed::objects;
 use super::{answer, as_json, switch, Rest, RestCall};
+use crate::http::recheck::while_readable;
 use crate::http::stream::{written, OnSuccess};
-use crate::http::Response;
+use crate::http::{streamed, Response};
+use crate::query::decode_cid;
+use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
+use crate::serving::car;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{ListEntry, PinListReader};
-use pinfold_cluster::backup::{ExtraLine, PinRules, SavedAccounts};
+use pinfold_cluster::backup::{ExtraLine, PinRules, SavedAccounts, MAX_BLOCKS};
 use serde::de::DeserializeOwned;
 
 /// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
 pub(super) const MAX_ACCOUNTS: usize = 16 << 20;
+/// Largest body that asks for blocks.
+const MAX_CIDS: usize = 256 * MAX_BLOCKS;
 
 impl Rest {
     pub(super) async fn backup(&self, call: &RestCall, with_secrets: bool) -> Result<Response> {
@@ -22,6 +29,21 @@ impl Rest {
             Ok(())
         };
         written(lines, append, OnSuccess::EmptyTrailer).await.map(as_json)
+    }
+
+    pub(super) async fn backup_blocks(&self, call: RestCall) -> Result<Response> {
+        let files = self.files(&call);
+        let texts = serde_json::from_slice::<Vec<String>>(&call.body.collect(MAX_CIDS).await?).ok();
+        let texts = texts.filter(|texts| texts.len() <= MAX_BLOCKS).ok_or_else(|| {
+            Error::invalid(format!("the request body must be a JSON array of at most {MAX_BLOCKS} CIDs"))
+        })?;
+        let cids = texts.iter().map(|text| decode_cid(text)).collect::<Result<Vec<_>>>()?;
+        files.check_without_search(cids.clone()).await?;
+        // Rights are checked on the canonical form, whatever spelling was sent.
+        let texts = Vec::from_iter(cids.iter().map(ToString::to_string));
+        let blocks = BlockReader::of(files.backup_reader(&texts).await?, FIRST_BLOCKS, &call.memory);
+        let archive = Response::new(streamed(car::selection(blocks, cids).await?, None));
+        Ok(while_readable(labelled(archive, CAR), files, texts))
     }
 
     pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {

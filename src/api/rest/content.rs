@@ -37,7 +37,7 @@ use std::sync::Arc;
 /// Longest path, bytes.
 const MAX_PATH: usize = 4096;
 const BYTES: HeaderValue = HeaderValue::from_static(media::UNKNOWN);
-const CAR: &str = "application/vnd.ipld.car";
+pub(super) const CAR: &str = "application/vnd.ipld.car";
 /// The header that says what the path points to.
 pub const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
 

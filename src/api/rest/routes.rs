@@ -174,6 +174,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.backup_job(&call).await;
         DELETE "/backups/ID/jobs/JOB" Admin Pinfold Holders "Stops it.",
             |api, call| api.stop_backup_job(&call).await;
+        POST "/backup/blocks" Reader Pinfold Holders "For `pinfold backup`: takes a JSON array of up to 512 CIDs, and returns a CAR archive of the blocks that a board has, in that order.",
+            |api, call| api.backup_blocks(call).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;
         POST "/restore/tree" Owner Pinfold Holders "For `pinfold restore`: merges files and folders into the tree, and lists what that changes.",

@@ -44,7 +44,7 @@ pub(crate) async fn archive(
         }
         DagScope::All => all(BlockWalk::after(blocks.clone(), cid, visited, options.repeats)),
     };
-    blocks.begin(encode(cid, before.chain(content).boxed())).await
+    blocks.begin(encode(&[cid], before.chain(content).boxed())).await
 }
 
 /// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still leads to its files.
@@ -53,12 +53,29 @@ pub(crate) async fn salvage(
     pin: Cid,
     memory: &RequestMemory,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
-    let blocks = BlockReader::of(files.backup_reader(&pin).await?, FIRST_BLOCKS, memory);
+    let blocks = BlockReader::of(files.backup_reader(&[pin.to_string()]).await?, FIRST_BLOCKS, memory);
     let salvage = SalvageWalk { walk: BlockWalk::new(blocks.clone(), pin), files, pin, roots: None };
     let found = stream::try_unfold(salvage, |mut salvage| async move {
         Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
     });
-    Ok(encode(pin, blocks.begin(found.boxed()).await?))
+    Ok(encode(&[pin], blocks.begin(found.boxed()).await?))
+}
+
+/// An archive without roots, with those of some blocks that a board has, in their order.
+pub(crate) async fn selection(
+    blocks: Arc<BlockReader>,
+    cids: Vec<Cid>,
+) -> Result<BoxStream<'static, Result<Bytes>>> {
+    let found = stream::try_unfold(BlockWalk::only(blocks.clone(), cids), |mut walk| async move {
+        loop {
+            match walk.next().await {
+                Ok(block) => return Ok(block.map(|block| (block, walk))),
+                Err((_, error)) if error.kind() == Kind::Unavailable => return Err(error),
+                Err(_) => {}
+            }
+        }
+    });
+    Ok(encode(&[], blocks.begin(found.boxed()).await?))
 }
 
 struct SalvageWalk {
@@ -91,14 +108,17 @@ impl SalvageWalk {
     }
 }
 
-fn encode(root: Cid, blocks: BoxStream<'static, Result<(Cid, Bytes)>>) -> BoxStream<'static, Result<Bytes>> {
+fn encode(
+    roots: &[Cid],
+    blocks: BoxStream<'static, Result<(Cid, Bytes)>>,
+) -> BoxStream<'static, Result<Bytes>> {
     let sections = blocks.map_ok(|(cid, block)| {
         // What a CID carries in itself is no block.
         let there = hash::inline_content(&cid).is_none();
         let pieces = there.then(|| [Bytes::from(car::section_head(&cid, block.len())), block]);
         stream::iter(pieces.into_iter().flatten().map(Ok))
     });
-    stream::iter([Ok(Bytes::from(car::header(&[root])))]).chain(sections.try_flatten()).boxed()
+    stream::iter([Ok(Bytes::from(car::header(roots)))]).chain(sections.try_flatten()).boxed()
 }
 
 fn all(walk: BlockWalk) -> BoxStream<'static, Result<(Cid, Bytes)>> {

@@ -60,6 +60,7 @@ pub(crate) struct BlockWalk {
     memory: Reservation,
     visited: VisitedSet,
     repeats: bool,
+    follows_links: bool,
     ahead: usize,
 }
 
@@ -71,7 +72,13 @@ impl BlockWalk {
     /// A walk that leaves out what was `visited` before; with `repeats` it leaves out nothing.
     pub(crate) fn after(blocks: Arc<dyn BlockGetter>, root: Cid, visited: VisitedSet, repeats: bool) -> Self {
         let waiting = vec![PendingBlock::new(root)];
-        BlockWalk { blocks, waiting, memory: BUDGET.empty(), visited, repeats, ahead: 0 }
+        BlockWalk { blocks, waiting, memory: BUDGET.empty(), visited, repeats, follows_links: true, ahead: 0 }
+    }
+
+    /// A walk of these blocks alone, in their order.
+    pub(crate) fn only(blocks: Arc<dyn BlockGetter>, cids: Vec<Cid>) -> Self {
+        let waiting = cids.into_iter().rev().map(PendingBlock::new).collect();
+        BlockWalk { waiting, follows_links: false, ..BlockWalk::new(blocks, Cid::default()) }
     }
 
     /// Walks below one more root.
@@ -93,6 +100,9 @@ impl BlockWalk {
                 None => self.blocks.get(&cid).await,
             };
             let block = block.map_err(|e| (cid, e))?;
+            if !self.follows_links {
+                return Ok(Some((cid, block)));
+            }
             let links = links_of(&cid, &block).map_err(|e| (cid, e))?;
             if self.waiting.len() + links.len() > MAX_WAITING {
                 let error =

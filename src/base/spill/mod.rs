@@ -2,10 +2,13 @@
 //!
 //! Small ones touch neither the disk nor another thread. The files have no names, so a crash leaves nothing behind.
 
+mod numbers;
 mod run;
 mod set;
+mod sorted_file;
 mod sorter;
 
+pub use numbers::NumberSet;
 pub use run::use_folder;
 pub use set::FingerprintSet;
 pub use sorter::{Record, Sorter};

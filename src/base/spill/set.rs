@@ -1,23 +1,18 @@
 //! A set whose older members are in sorted files.
 
-use super::run::{failed, merge, Run};
+use super::run::failed;
+use super::sorted_file::{self, SortedFile};
 use super::Allowance;
 use crate::budget::MAX_RESERVATION;
 use crate::error::Result;
 use crate::runtime;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, Hash, RandomState};
-use std::io::{self, BufReader, Read as _, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::io;
 use std::sync::Arc;
 
-/// Bytes of a fingerprint in a file, and in memory with its share of the hash table.
-const WIDTH: usize = 8;
+/// Bytes of a fingerprint in memory, with its share of the hash table.
 const IN_MEMORY: usize = 19;
-/// Fingerprints that a lookup reads of each file.
-const PAGE: usize = 512;
-/// Each file is over this many times as long as the next, so there are few.
-const GROWTH: u64 = 4;
 
 /// Remembers values by keyed 64-bit hashes: nobody can construct two that are taken for one.
 ///
@@ -34,12 +29,6 @@ pub struct FingerprintSet {
     retry_at: usize,
 }
 
-struct SortedFile {
-    run: Run,
-    /// The first fingerprint of each page.
-    index: Vec<u64>,
-}
-
 impl FingerprintSet {
     pub fn count(&self) -> usize {
         self.count
@@ -52,9 +41,9 @@ impl FingerprintSet {
 
     fn has(&self, fingerprint: u64) -> Result<bool> {
         let is_recent = self.recent.contains(&fingerprint);
-        self.files
-            .iter()
-            .try_fold(is_recent, |found, file| Ok(found || file.has(fingerprint).map_err(failed)?))
+        self.files.iter().try_fold(is_recent, |found, file| {
+            Ok(found || !file.range(&(fingerprint..=fingerprint)).map_err(failed)?.is_empty())
+        })
     }
 
     /// Returns whether the value is new.
@@ -79,58 +68,10 @@ impl FingerprintSet {
 
     async fn spill(&mut self) -> io::Result<()> {
         let recent = Vec::from_iter(self.recent.iter().copied());
-        let (mut kept, mut bytes) = (self.files.len(), (recent.len() * WIDTH) as u64);
-        while kept > 0 && self.files[kept - 1].run.size() <= GROWTH * bytes {
-            kept -= 1;
-            bytes += self.files[kept].run.size();
-        }
-        let older = self.files[kept..].to_vec();
-        let merged = runtime::unblock(move || SortedFile::write(recent, &older, bytes)).await?;
-        self.files.truncate(kept);
-        self.files.push(Arc::new(merged));
+        let files = self.files.clone();
+        self.files = runtime::unblock(move || sorted_file::add(files, recent)).await?;
         (self.recent, self.memory, self.retry_at) = Default::default();
         Ok(())
-    }
-}
-
-type MergeSource = Box<dyn Iterator<Item = io::Result<(u64, ())>>>;
-
-impl SortedFile {
-    fn write(mut recent: Vec<u64>, older: &[Arc<SortedFile>], bytes: u64) -> io::Result<SortedFile> {
-        let mut index = Vec::new();
-        let run = Run::write(None, bytes, |out| {
-            recent.sort_unstable();
-            let mut sources: Vec<_> = older.iter().map(|file| file.read()).collect();
-            sources.push(Box::new(recent.into_iter().map(|fingerprint| Ok((fingerprint, ())))));
-            for (position, found) in merge(sources).enumerate() {
-                let (fingerprint, ()) = found?;
-                if position % PAGE == 0 {
-                    index.push(fingerprint);
-                }
-                out.write_all(&fingerprint.to_ne_bytes())?;
-            }
-            Ok(())
-        })?;
-        Ok(SortedFile { run, index })
-    }
-
-    fn read(&self) -> MergeSource {
-        let mut reader = BufReader::new(self.run.clone());
-        Box::new((0..self.run.size() / WIDTH as u64).map(move |_| {
-            let mut bytes = [0; WIDTH];
-            reader.read_exact(&mut bytes).map(|()| (u64::from_ne_bytes(bytes), ()))
-        }))
-    }
-
-    fn has(&self, fingerprint: u64) -> io::Result<bool> {
-        let Some(number) = self.index.partition_point(|first| *first <= fingerprint).checked_sub(1) else {
-            return Ok(false);
-        };
-        let start = number as u64 * (PAGE * WIDTH) as u64;
-        let length = ((self.run.size() - start) / WIDTH as u64).min(PAGE as u64);
-        let page = &mut [[0; WIDTH]; PAGE][..length as usize];
-        self.run.file.read_exact_at(page.as_flattened_mut(), start)?;
-        Ok(page.binary_search_by_key(&fingerprint, |bytes| u64::from_ne_bytes(*bytes)).is_ok())
     }
 }
 

@@ -11,17 +11,19 @@ use pinfold_state::tree::{Entry, EntryId, LinkTerms, StoredCid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The format of a manifest whose content is in archives that a folder's backups share. Older releases would not find it.
+pub const FORMAT_WITH_SHARED_ARCHIVES: u32 = 3;
 pub const FORMAT: u32 = 2;
 /// The format of a backup without members, guests, scoped tokens and restricted links. Older releases would lift their limits.
 pub const FORMAT_WITHOUT_LIMITS: u32 = 1;
 
 /// Refuses what a newer release wrote.
 pub fn check_format(format: u32) -> Result<()> {
-    if format <= FORMAT {
+    if format <= FORMAT_WITH_SHARED_ARCHIVES {
         return Ok(());
     }
     Err(Error::version(format!(
-        "the backup has format {format}, but pinfold {} reads only up to {FORMAT}: upgrade pinfold",
+        "the backup has format {format}, but pinfold {} reads only up to {FORMAT_WITH_SHARED_ARCHIVES}: upgrade pinfold",
         pinfold_base::VERSION
     )))
 }

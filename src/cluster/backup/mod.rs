@@ -24,7 +24,7 @@ pub use accounts::{AccountsReport, SavedAccounts};
 pub use finish::{FinishReport, InterimPin};
 pub use format::{
     check_format, BackupHeader, ExtraLine, LeftOut, SavedSecrets, SavedSharing, SnapshotInfo, FORMAT,
-    FORMAT_WITHOUT_LIMITS,
+    FORMAT_WITHOUT_LIMITS, FORMAT_WITH_SHARED_ARCHIVES,
 };
 pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
 
@@ -36,6 +36,9 @@ use crate::pins::PinService;
 use crate::placement::PlacementService;
 use crate::publishing::PublicNetwork;
 use std::sync::Arc;
+
+/// Most blocks that one `POST /backup/blocks` may ask for.
+pub const MAX_BLOCKS: usize = 512;
 
 /// Makes and restores backups.
 pub struct BackupService {

@@ -184,29 +184,37 @@ impl PinRestore {
             Some(group) => group,
             None => PinGroup { upload: self.begin(&holders).await?, lines: Vec::new() },
         };
-        let mut dag = car::CompletenessCheck::of(&[root]);
+        // The check takes memory for each block, and has no say if an incomplete archive is taken too.
+        let mut dag = (!self.rules.partial).then(|| car::CompletenessCheck::of(&[root]));
+        // A holder that gets each block after its children can pin them without reading them back.
+        let mut root_block = block.take_if(|first| first.cid == root);
+        let mut has_only_root = root_block.is_some();
         let read = loop {
-            let Some(next) = block else { break Ok(()) };
-            if let Err(error) = dag.add(&next) {
+            if block.is_none() {
+                block = match archive.next().await {
+                    Ok(block) => block,
+                    Err(error) => break Err(error),
+                };
+            }
+            let Some(next) = block.take().or_else(|| root_block.take()) else { break Ok(()) };
+            has_only_root &= next.cid == root;
+            if let Some(Err(error)) = dag.as_mut().map(|dag| dag.add(&next)) {
                 break Err(error);
             }
             if let Err(error) = group.upload.sink().put(next).await {
                 self.fail(&group.lines, &error);
                 return Err(error);
             }
-            block = match archive.next().await {
-                Ok(block) => block,
-                Err(error) => break Err(error),
-            };
         };
-        if self.rules.provisional && dag.blocks() == 1 && dag.has(&root) {
+        if self.rules.provisional && has_only_root {
             // That is what the archive of a direct pin looks like. It can still become recursive, but not the other way round.
             line.pin.mode = PinMode::Direct;
             line.json["mode"] = "direct".into();
         }
-        let is_whole = dag.covers(&root, line.pin.mode);
-        let lacking = || Error::corrupt(format!("it lacks at least {} of its blocks", dag.missing()));
-        let taken = read.and_then(|()| (is_whole || self.rules.partial).then_some(()).ok_or_else(lacking));
+        let taken = read.and_then(|()| match dag.filter(|dag| !dag.covers(&root, line.pin.mode)) {
+            Some(dag) => Err(Error::corrupt(format!("it lacks at least {} of its blocks", dag.missing()))),
+            None => Ok(()),
+        });
         group.lines.extend(taken.is_ok().then_some(line));
         self.groups.insert(holders, group);
         taken.map_err(damaged)

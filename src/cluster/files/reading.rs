@@ -53,9 +53,17 @@ impl Files {
         Ok(())
     }
 
-    /// Reads the blocks of a CID for a backup. It gives up on a block as soon as no reachable board has it.
-    pub async fn backup_reader(&self, cid: &Cid) -> Result<Arc<dyn BlockGetter>> {
-        let blocks = self.ipfs_for(&[cid.to_string()]).await?.block_reader(true)?;
+    /// Refuses CIDs that [`Files::check_contents`] would have to search the tree for, which is too slow for every block of a pin.
+    pub async fn check_without_search(&self, cids: Vec<Cid>) -> Result<()> {
+        let files = self.clone();
+        let check =
+            move |cid: &Cid| if files.needs_search(cid)? { Err(private_content(cid)) } else { Ok(()) };
+        runtime::unblock(move || cids.iter().try_for_each(check)).await
+    }
+
+    /// Reads the blocks of these CIDs for a backup. It gives up on a block as soon as no reachable board has it.
+    pub async fn backup_reader(&self, cids: &[String]) -> Result<Arc<dyn BlockGetter>> {
+        let blocks = self.ipfs_for(cids).await?.block_reader(true)?;
         Ok(self.service.placement.only_stored(blocks))
     }
 
@@ -92,20 +100,7 @@ impl Files {
 
     /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content somewhere. Blocks.
     pub(super) fn check_bundled(&self, cid: &Cid) -> Result<()> {
-        if self.principal.viewer == Viewer::Board {
-            return Ok(());
-        }
-        let mut is_hidden = false;
-        for id in self.bundled_with(cid)? {
-            let Some(trail) = self.tree.trail(id)?.filter(|trail| has_content(&trail.node, cid)) else {
-                continue;
-            };
-            if self.principal.sees(self.tree.access(&trail)?.as_ref()) {
-                return Ok(());
-            }
-            is_hidden = true;
-        }
-        if !is_hidden || self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)) {
+        if !self.needs_search(cid)? {
             return Ok(());
         }
         for found in self.tree.walk(ROOT).only(|node| self.principal.sees(node.access())) {
@@ -114,6 +109,24 @@ impl Files {
             }
         }
         Err(private_content(cid))
+    }
+
+    /// Whether a CID is inside an uploaded folder that is hidden from the viewer, and not known to be visible elsewhere. Blocks.
+    fn needs_search(&self, cid: &Cid) -> Result<bool> {
+        if self.principal.viewer == Viewer::Board {
+            return Ok(false);
+        }
+        let mut is_hidden = false;
+        for id in self.bundled_with(cid)? {
+            let Some(trail) = self.tree.trail(id)?.filter(|trail| has_content(&trail.node, cid)) else {
+                continue;
+            };
+            if self.principal.sees(self.tree.access(&trail)?.as_ref()) {
+                return Ok(false);
+            }
+            is_hidden = true;
+        }
+        Ok(is_hidden && !self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)))
     }
 
     /// The [`BundledFiles`] that may have this content. Blocks.

@@ -110,24 +110,32 @@ impl CompletenessCheck {
         self.needed.keys().filter(|block| !self.unfinished.contains_key(block)).count()
     }
 
+    /// Counts a DAG that was checked elsewhere as whole, for [`CompletenessCheck::is_whole`].
+    pub fn include_whole(&mut self, cid: &Cid) {
+        self.whole.extend(stored_blocks(vec![*cid]));
+    }
+
     /// Counts what another archive has whole as whole here, for [`CompletenessCheck::is_whole`].
     pub fn include(&mut self, other: CompletenessCheck) {
         self.whole.extend(other.whole);
     }
 }
 
-/// The keys of links. One that contains its block stands for the links of that.
-fn stored_blocks(mut links: Vec<Cid>) -> Vec<u64> {
-    let mut keys = Vec::with_capacity(links.len());
-    while let Some(link) = links.pop() {
-        match hash::inline_content(&link) {
-            Some(content) => {
-                links.extend(links_of(&link, &Bytes::copy_from_slice(content)).unwrap_or_default())
-            }
-            None => keys.push(key(&link)),
+/// Replaces each link that contains its block with the links of that.
+pub fn stored_links(mut links: Vec<Cid>) -> Vec<Cid> {
+    let mut next = 0;
+    while let Some(link) = links.get(next).copied() {
+        if let Some(content) = hash::inline_content(&link) {
+            links.extend(links_of(&link, &Bytes::copy_from_slice(content)).unwrap_or_default());
         }
+        next += 1;
     }
-    keys
+    links.retain(|link| hash::inline_content(link).is_none());
+    links
+}
+
+fn stored_blocks(links: Vec<Cid>) -> Vec<u64> {
+    stored_links(links).iter().map(key).collect()
 }
 
 #[cfg(test)]

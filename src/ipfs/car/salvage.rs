@@ -10,25 +10,37 @@ use crate::Block;
 use bytes::{Buf as _, BytesMut};
 use cid::Cid;
 use std::io::{self, Read};
+use std::ops::Range;
 
 /// Bytes that are read at once, at most.
 const PIECE: usize = 64 << 10;
 /// The first read is smaller, since most archives are.
 const FIRST_PIECE: usize = 4 << 10;
 
+#[derive(Default)]
 pub struct SalvageReader {
     buffer: BytesMut,
     /// What the archive should begin with, until that has been read.
     header: Option<Vec<u8>>,
     has_ended: bool,
     has_skipped: bool,
+    bytes_read: u64,
+    last_section: Range<u64>,
 }
 
 impl SalvageReader {
     /// For a version 1 archive with one root.
     pub fn of(root: &Cid) -> SalvageReader {
-        let header = Some(super::header(&[*root]));
-        SalvageReader { buffer: BytesMut::new(), header, has_ended: false, has_skipped: false }
+        SalvageReader::with_roots(&[*root])
+    }
+
+    pub fn with_roots(roots: &[Cid]) -> SalvageReader {
+        SalvageReader { header: Some(super::header(roots)), ..SalvageReader::default() }
+    }
+
+    /// Where in the archive the block that was returned last is, with its length and CID.
+    pub fn last_section(&self) -> Range<u64> {
+        self.last_section.clone()
     }
 
     /// Whether any bytes so far were neither the header nor an intact section.
@@ -53,6 +65,8 @@ impl SalvageReader {
                 self.fill(from, end)?;
                 if self.buffer.get(start..end).is_some_and(|data| hash::matches(cid.hash(), data) == Ok(true))
                 {
+                    let offset = self.bytes_read - self.buffer.len() as u64;
+                    self.last_section = offset..offset + end as u64;
                     return Ok(Some(Block::hashed(cid, self.buffer.split_to(end).freeze().slice(start..))));
                 }
             }
@@ -77,6 +91,7 @@ impl SalvageReader {
             self.buffer.resize(had + (wanted - had).clamp(FIRST_PIECE, PIECE), 0);
             let read = from.read(&mut self.buffer[had..]);
             self.buffer.truncate(had + *read.as_ref().unwrap_or(&0));
+            self.bytes_read += (self.buffer.len() - had) as u64;
             match read {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 read => self.has_ended = read? == 0,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `manifest` | the files of one backup |
 //! | `snapshot` | fetching them from the peer |
+//! | `folder`, `room` | storing them in a folder; the space that is left free there |
 //! | `list`, `pack` | the pin list; archives with many pins |
 //! | `records` | the files in the list |
 //! | `source`, `checked` | reading an archive past bad sectors, and past damaged blocks |
@@ -17,15 +18,18 @@
 
 pub(super) mod checked;
 pub(super) mod damage;
+pub(super) mod folder;
 pub(super) mod list;
 pub(crate) mod manifest;
 pub(super) mod pack;
 pub(super) mod reading;
 pub(super) mod records;
-mod snapshot;
+pub(super) mod room;
+pub(super) mod snapshot;
 pub(super) mod source;
 mod verify;
 
+use super::archives::lock::FolderLock;
 use super::archives::{self, CopySummary, TarTarget};
 use super::client::Client;
 use super::commands::{self, Parsed};
@@ -33,17 +37,16 @@ use super::failure::{Failure, Outcome};
 use super::output::{pretty, Encoding, Output};
 use super::service;
 use super::text::plain;
+use folder::{FolderBackup, LatestBackup};
 use hyper::Method;
-use manifest::{read_json, sha256, to_json, BackupPart, ContentCoverage, Manifest};
+use manifest::{to_json, BackupPart, ContentCoverage, Manifest};
 use pinfold_base::advice::here;
-use pinfold_base::durable::{write_private, write_private_with};
-use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_cluster::backup::{LeftOut, SavedSecrets};
+use pinfold_base::durable::make_folder;
+use pinfold_base::error::Kind;
+use pinfold_cluster::backup::LeftOut;
 use pinfold_config::{PeerFolder, ProgramName};
-use pinfold_state::transfer::BackupRotation;
 use serde_json::json;
 use snapshot::{FetchedSnapshot, WithSecrets};
-use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
@@ -55,12 +58,6 @@ const STANDARD_STREAM: &str = "-";
 const ONLY: u64 = 1;
 /// Where they are, in the folder of the peer: beside those of clean stops, which have numbers of their own.
 const PLACE: &str = "backups/daily";
-/// Free space that a backup leaves: twice of what the peer itself needs in order to take new pins.
-const RESERVE: u64 = 128 << 20;
-/// On a small file system the reserve is this part of it at most.
-const LARGEST_PART: u64 = 10;
-/// After so many bytes the free space is measured again.
-const MEASURE: u64 = 1 << 20;
 
 /// Writes into the folder of a service as its owner, when root asks for it; `None` when that is not so.
 pub fn on_behalf(config: Option<&str>, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
@@ -94,6 +91,14 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
     if args.keep == Some(0) {
         return wrong("--keep 0 would keep no backups: use at least 1");
     }
+    let Some(scrub) = u8::try_from(args.scrub.unwrap_or(0)).ok().filter(|percent| *percent <= 100) else {
+        return wrong("--scrub is a percentage: use a number from 0 to 100");
+    };
+    if args.scrub.is_some() && (!args.content || is_stream || args.verify) {
+        return wrong(
+            "--scrub is part of a backup into a folder: use it with --content FOLDER, and without --verify",
+        );
+    }
     let dir = match &args.folder {
         Some(folder) => PathBuf::from(folder),
         None if args.content => return wrong(
@@ -107,7 +112,11 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
     if is_stream {
         return into_stream(client, args.content, secrets, encoding);
     }
-    // Asked before anything is made on disk.
+    // The peer is asked before anything is made on disk, and for its snapshot only after any wait for the lock.
+    let _lock = match args.content {
+        true => client.call(&Method::GET, "/version").and_then(|_| Ok(Some(FolderLock::exclusive(&dir)?)))?,
+        false => FolderLock::shared(&dir),
+    };
     let arriving = match snapshot::ask(client, secrets) {
         // The packages start a daily backup on every board.
         Err(Failure::Api(_)) if args.folder.is_none() && is_witness(client) => {
@@ -115,112 +124,31 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         }
         arriving => arriving?,
     };
-    let rotation = BackupRotation::of(&dir)?;
-    let fetched = arriving.fetch(&dir)?;
-    into_folder(client, &dir, store(rotation, &dir, fetched, args)?, args.content, encoding)
+    make_folder(&dir)?;
+    let fetched = match arriving.fetch(&dir) {
+        // Only the snapshot tells which content can be freed.
+        Err(Failure::Local(error)) if args.content && error.kind() == Kind::Full => {
+            snapshot::ask(client, secrets)?.fetch(&std::env::temp_dir()).map_err(|_| error)?
+        }
+        fetched => fetched?,
+    };
+    let backup = FolderBackup { dir: &dir, fetched: &fetched, keep: args.keep.unwrap_or(KEEP) };
+    let (latest, copied) = match args.content {
+        true => backup.save_with_content(client, scrub).map(|(latest, copied)| (latest, Some(copied)))?,
+        false => (backup.save_list()?, None),
+    };
+    report(&dir, latest, fetched.manifest.pins, copied, encoding)
 }
 
-/// The newest backup of a folder.
-struct LatestBackup {
-    number: u64,
-    /// `None` if an earlier release wrote it.
-    manifest: Option<Manifest>,
-    /// Of the snapshot that was fetched.
+/// Says what a folder holds. `pins` are those of the snapshot that was fetched.
+fn report(
+    dir: &Path,
+    latest: LatestBackup,
     pins: u64,
-    /// Why that was not stored.
-    not_saved: Option<&'static str>,
-}
-
-fn store(
-    rotation: BackupRotation,
-    dir: &Path,
-    fetched: FetchedSnapshot,
-    args: &commands::Backup,
-) -> Result<LatestBackup> {
-    let pins = fetched.manifest.pins;
-    let newest = rotation.newest().and_then(|list| BackupRotation::number_of(list.file_name()?.to_str()?));
-    if let Some(number) = newest {
-        let open = |part: BackupPart| File::open(dir.join(part.name(number))).ok();
-        let manifest = open(BackupPart::Manifest).and_then(|file| Manifest::read(&file).ok());
-        let has_pins =
-            open(BackupPart::List).and_then(|list| list.metadata().ok()).is_none_or(|list| list.len() > 0);
-        if pins == 0 && has_pins {
-            let why = "the peer has no pins, and an empty backup does not replace existing ones";
-            return Ok(LatestBackup { number, manifest, pins, not_saved: Some(why) });
-        }
-        if manifest.as_ref().is_some_and(|old| is_unchanged(&fetched, old, open)) {
-            return Ok(LatestBackup {
-                number,
-                manifest,
-                pins,
-                not_saved: Some("nothing has changed since then"),
-            });
-        }
-    }
-    let number = newest.map_or(1, |newest| newest.saturating_add(1));
-    let FetchedSnapshot { mut manifest, mut files, .. } = fetched;
-    manifest.content = if args.content { ContentCoverage::Unfinished } else { ContentCoverage::None };
-    let mut room = DiskReserve::on(dir);
-    let mut copy = |mut file: File, out: &mut dyn Write| {
-        let writing = || format!("writing a backup to {}", dir.display());
-        room.take(usize::try_from(file.metadata().context(writing())?.len()).unwrap_or(usize::MAX))?;
-        io::copy(&mut file, out).map(drop).context(writing())
-    };
-    // What an interrupted backup left under this number must not become part of this one.
-    remove_strays(dir)?;
-    let added = rotation.add(args.keep.unwrap_or(KEEP), |out| {
-        files.remove(&BackupPart::List).map_or(Ok(()), |list| copy(list, out))?;
-        for (part, file) in files {
-            write_private_with(&dir.join(part.name(number)), |out| copy(file, out))?;
-        }
-        write_private(&dir.join(BackupPart::Manifest.name(number)), &to_json(&manifest)?)
-    });
-    added.and(remove_strays(dir))?;
-    Ok(LatestBackup { number, manifest: Some(manifest), pins, not_saved: None })
-}
-
-/// Whether an older backup is intact, and holds just what was fetched.
-fn is_unchanged(new: &FetchedSnapshot, old: &Manifest, open: impl Fn(BackupPart) -> Option<File>) -> bool {
-    let is_intact = |(part, sum): (&BackupPart, &String)| {
-        open(*part).is_some_and(|file| sha256(&file).is_ok_and(|is| is == *sum))
-    };
-    let has_same_secrets = match (&new.secrets, open(BackupPart::Secrets)) {
-        (Some(new), Some(file)) => read_json::<SavedSecrets>(&file).is_ok_and(|old| old.is_like(new)),
-        (new, file) => new.is_none() && file.is_none(),
-    };
-    let new = &new.manifest;
-    has_same_secrets
-        && [BackupPart::List, BackupPart::Entries]
-            .iter()
-            .all(|part| new.sha256.get(part) == old.sha256.get(part))
-        && new.snapshot.cluster == old.snapshot.cluster
-        && new.snapshot.sharing == old.snapshot.sharing
-        && new.snapshot.left_out == old.snapshot.left_out
-        && old.sha256.iter().all(is_intact)
-}
-
-/// Removes the files of backups whose list is gone.
-fn remove_strays(dir: &Path) -> Result<()> {
-    for name in archives::names_in(dir)? {
-        if BackupPart::of(&name).is_some_and(|(part, number)| {
-            part != BackupPart::List && !dir.join(BackupPart::List.name(number)).exists()
-        }) {
-            let path = dir.join(name);
-            fs::remove_file(&path).context(format!("removing {}", path.display()))?;
-        }
-    }
-    Ok(())
-}
-
-/// Copies the content of the newest backup if that is wanted, and says what the folder holds.
-fn into_folder(
-    client: &Client,
-    dir: &Path,
-    stored: LatestBackup,
-    with_content: bool,
+    copied: Option<CopySummary>,
     encoding: Encoding,
 ) -> Outcome {
-    let LatestBackup { number, mut manifest, pins, not_saved } = stored;
+    let LatestBackup { number, manifest, not_saved } = latest;
     let mut out = Output::stdout(encoding);
     let list = dir.join(BackupPart::List.name(number));
     if encoding == Encoding::Text {
@@ -228,15 +156,6 @@ fn into_folder(
             None => format!("saved {pins} pins to {}\n", list.display()),
             Some(why) => format!("{} remains the newest backup: {why}\n", list.display()),
         })?;
-        out.flush()?;
-    }
-    let copied = with_content.then(|| archives::into_folder(client, dir, &list)).transpose()?;
-    if let Some((manifest, copied)) = manifest.as_mut().zip(copied.as_ref()) {
-        if (manifest.content, manifest.unavailable) != (ContentCoverage::Saved, copied.unavailable) {
-            manifest.content = ContentCoverage::Saved;
-            manifest.unavailable = copied.unavailable;
-            write_private(&dir.join(BackupPart::Manifest.name(number)), &to_json(manifest)?)?;
-        }
     }
     let has_secrets =
         manifest.as_ref().is_some_and(|manifest| manifest.sha256.contains_key(&BackupPart::Secrets));
@@ -322,37 +241,4 @@ fn tell_secrets(file: &str) -> io::Result<()> {
 
 pub(super) fn tell_left_out(left_out: &[LeftOut]) -> io::Result<()> {
     left_out.iter().try_for_each(|left_out| writeln!(io::stderr(), "left out: {}", plain(&left_out.text)))
-}
-
-/// The room on the disk that a backup leaves to others.
-pub(super) struct DiskReserve<'a> {
-    dir: &'a Path,
-    unmeasured: u64,
-}
-
-impl DiskReserve<'_> {
-    pub(super) fn on(dir: &Path) -> DiskReserve<'_> {
-        DiskReserve { dir, unmeasured: MEASURE }
-    }
-
-    /// Refuses to go on with so many bytes more when the disk would be full soon.
-    pub(super) fn take(&mut self, bytes: usize) -> Result<()> {
-        self.unmeasured += bytes as u64;
-        if self.unmeasured < MEASURE {
-            return Ok(());
-        }
-        self.unmeasured = 0;
-        // What cannot be measured is found out by writing.
-        let Ok(stat) = rustix::fs::statvfs(self.dir) else { return Ok(()) };
-        let (free, all) =
-            (stat.f_bavail.saturating_mul(stat.f_frsize), stat.f_blocks.saturating_mul(stat.f_frsize));
-        if free >= RESERVE.min(all / LARGEST_PART) {
-            return Ok(());
-        }
-        Err(Error::full(format!(
-            "only {} MiB are free at {}, and the peer needs them: free some space, or name a folder on another disk",
-            free >> 20,
-            self.dir.display()
-        )))
-    }
 }

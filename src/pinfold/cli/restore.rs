@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `scope` | which pins and entries are wanted |
 //! | `sending` | pins, with the intact blocks of their archives |
+//! | `stored` | putting those archives together from a folder's blocks |
 //! | `tree` | files and folders |
 //! | `accounts` | users, tokens, keys, links and public marks |
 //! | `copies` | waiting for the further copies |
@@ -18,8 +19,10 @@ mod copies;
 mod preview;
 mod scope;
 mod sending;
+mod stored;
 mod tree;
 
+use super::archives::store::ArchiveStore;
 use super::backup::checked::VerifiedSource;
 use super::backup::damage::{AffectedFile, DamageReport};
 use super::backup::list::{key, PinList};
@@ -207,6 +210,14 @@ impl BackupVisitor for Restorer<'_> {
         Ok(self.scope.read(saved, self.permission.restores_links())?)
     }
 
+    fn reads_content(&self) -> bool {
+        !self.is_dry_run
+    }
+
+    fn shared_archives(&mut self, list: &PinList, store: &mut ArchiveStore) -> Outcome {
+        self.send_stored(list, store)
+    }
+
     fn wants(&self, cid: &Cid) -> bool {
         !self.is_dry_run && self.scope.wants(cid) && !self.findings.is_whole(cid)
     }
@@ -231,9 +242,8 @@ impl BackupVisitor for Restorer<'_> {
             None => VerifiedSource::of(cid, archive),
         };
         self.sender.push(self.rules, cid, line, Some(&mut archive))?;
-        if list.and_then(|list| list.mode(&cid)) == Some(PinMode::Recursive) && archive.dag.awaits_any() {
-            self.sender
-                .tell(&cid, &format!("at least {} blocks, which its archive lacks", archive.dag.missing()))?;
+        if list.and_then(|list| list.mode(&cid)) == Some(PinMode::Recursive) {
+            self.sender.tell_missing(&cid, archive.dag.missing())?;
         }
         self.findings.add(&cid, archive.dag);
         Ok(())

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use support::cluster::{cid_of, ok, Cluster, Peer, SECRET};
+use support::damage::{archives_of, files_below, only_archive};
 use support::disk::SmallDisk;
 use support::files::becomes;
 use support::kubo::KuboDaemon;
@@ -52,11 +53,11 @@ fn assert_whole(tmp: &Path, peer: &Peer) {
     }
 }
 
-fn archives(backup: &Path) -> Vec<String> {
-    let entries = fs::read_dir(backup.join("content")).expect("a folder").flatten();
-    let mut names: Vec<String> = entries.map(|e| e.file_name().to_string_lossy().into_owned()).collect();
-    names.sort();
-    names
+/// Whether any archive of a backup has this text.
+fn holds(backup: &Path, content: &str) -> bool {
+    let has =
+        |archive| memchr::memmem::find(&fs::read(archive).expect("an archive"), content.as_bytes()).is_some();
+    archives_of(backup).into_iter().any(has)
 }
 
 #[test]
@@ -88,17 +89,16 @@ fn files_come_back_on_a_fresh_board_and_beside_what_another_one_has() {
 
 #[test]
 #[ignore = "slow: long waits"]
-fn an_archive_stays_as_long_as_a_list_names_it() {
+fn content_stays_as_long_as_a_list_names_it() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = with_content(tmp.path());
     let backup = tmp.path().join("backup");
     let keep = || ok(peer.ctl(&["backup", "--keep", "2", "--content", text(&backup)]));
     keep();
-    let all = archives(&backup);
     fs::write(backup.join("content/read me.txt"), "somebody's").expect("a file");
     ok(peer.ctl(&["pin", "rm", "note"]));
     keep();
-    assert_eq!(archives(&backup).len(), all.len() + 1, "the older list has it still");
+    assert!(holds(&backup, "milk"), "the older list has it still");
     // What was there then can be had back.
     let then = running(tmp.path().join("then"));
     ok(then.ctl(&["restore", text(&backup.join("pinset-000001.ndjson"))]));
@@ -112,9 +112,8 @@ fn an_archive_stays_as_long_as_a_list_names_it() {
         String::from_utf8_lossy(&short.stdout).contains("the content of 1 is currently unavailable"),
         "{short:?}"
     );
-    let left = archives(&backup);
-    assert_eq!(left.len(), all.len(), "one archive less, and what somebody put there: {left:?}");
-    assert!(left.contains(&"read me.txt".to_owned()));
+    assert!(!holds(&backup, "milk"));
+    assert!(backup.join("content/read me.txt").exists());
 }
 
 /// `restore` from standard input.
@@ -166,11 +165,9 @@ fn what_is_damaged_is_named_and_the_rest_comes_back() {
     let mut peer = with_content(tmp.path());
     let backup = tmp.path().join("backup");
     ok(peer.ctl(&["backup", "--content", text(&backup)]));
+    let holiday = peer.json("GET", "/files/holiday?format=stat")["cid"].as_str().expect("a CID").to_owned();
     peer.stop();
-    let large =
-        |name: &&String| fs::metadata(backup.join("content").join(name)).expect("a file").len() > 1 << 20;
-    let name = archives(&backup).iter().find(large).expect("the large one").clone();
-    let path = backup.join("content").join(&name);
+    let path = only_archive(&backup);
     let mut bytes = fs::read(&path).expect("the archive");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -181,7 +178,7 @@ fn what_is_damaged_is_named_and_the_rest_comes_back() {
     let done = other.ctl(&["restore", text(&backup)]);
     assert_eq!(done.status.code(), Some(1), "{done:?}");
     let told = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert!(told.contains(&format!("not restored: {}", name.trim_end_matches(".car"))), "{told}");
+    assert!(told.contains(&format!("not restored: {holiday}")), "{told}");
     assert_eq!(ok(other.ctl(&["cat", "note"])), "milk");
 
     let none = other.ctl(&["restore", text(&tmp.path().join("holiday"))]);
@@ -192,14 +189,16 @@ fn what_is_damaged_is_named_and_the_rest_comes_back() {
 fn what_the_backup_lacks_is_named() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = with_content(tmp.path());
-    let note = ok(peer.ctl(&["add", "-Q", text(&tmp.path().join("note"))])).trim().to_owned();
     let backup = tmp.path().join("backup");
+    ok(peer.ctl(&["pin", "rm", "note"]));
+    ok(peer.ctl(&["backup", "--content", text(&backup)]));
+    let note = peer.does(&["add", "-Q", text(&tmp.path().join("note"))]);
     ok(peer.ctl(&["backup", "--content", text(&backup)]));
     peer.stop();
-    fs::remove_file(backup.join("content").join(format!("{note}.car"))).expect("an archive less");
+    fs::remove_file(&archives_of(&backup)[1]).expect("an archive less");
     // As a browser names what it has downloaded twice.
-    let list = backup.join("pinset-000001 (1).ndjson");
-    fs::rename(backup.join("pinset-000001.ndjson"), &list).expect("renamed");
+    let list = backup.join("pinset-000002 (1).ndjson");
+    fs::rename(backup.join("pinset-000002.ndjson"), &list).expect("renamed");
 
     let other = running(tmp.path().join("other"));
     let done = other.ctl(&["restore", text(&list)]);
@@ -227,11 +226,16 @@ fn a_full_disk_ends_the_backup_with_what_is_whole() {
     let refused = keep();
     assert_eq!(refused.status.code(), Some(9), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("free some space"), "{refused:?}");
-    assert!(archives(&backup).iter().all(|name| name.ends_with(".car")), "{:?}", archives(&backup));
+    let files = files_below(&backup.join("content"));
+    assert!(files.iter().all(|path| path.extension().is_some_and(|end| end == "car")), "{files:?}");
+    let is_unfinished = || files_below(&backup).iter().any(|path| text(path).contains("/unfinished-"));
+    assert!(is_unfinished());
     // With room it goes on where it was.
     disk.make_room();
-    ok(keep());
-    assert_eq!(archives(&backup).len(), 2);
+    let (code, report) = peer.report(&["backup", "--content", text(&backup)]);
+    assert!(code == 0 && report["content"]["bytes"].as_u64() < Some(LARGE as u64 * 2 / 3), "{report}");
+    assert!(!is_unfinished());
+    peer.does(&["backup", "--verify", text(&backup)]);
 }
 
 /// Text that differs in every block.
@@ -317,15 +321,13 @@ fn small_pins_share_an_archive_that_kubo_reads() {
     let cids: Vec<String> = (0..20).map(|n| peer.put(&format!("f{n}"), content(n))).collect();
     let backup = source.path("backup");
     let keep = || peer.does(&["backup", "--keep", "1", "--content", text(&backup)]);
-    let pack = || match &archives(&backup)[..] {
-        [name] => backup.join("content").join(name),
-        names => panic!("{names:?}"),
-    };
+    let pack = || only_archive(&backup);
     assert!(keep().contains("20 pins (20 new"));
     assert!(keep().contains("20 pins (0 new"));
     assert!(peer.does(&["backup", "--verify", text(&backup)]).contains("is whole: 20 pins"));
     if let Some(kubo) = KuboDaemon::start(None) {
-        kubo.ok(&["dag", "import", text(&pack())]);
+        let files = files_below(&backup.join("content"));
+        kubo.ok(&Vec::from_iter(["dag", "import"].into_iter().chain(files.iter().map(|path| text(path)))));
         assert!(cids.iter().all(|cid| kubo.has_pinned(cid, "recursive")));
     }
 
@@ -382,7 +384,7 @@ fn an_archive_that_ends_early_and_a_list_that_was_changed_are_found() {
         &[],
         None,
     );
-    fs::write(format!("{backup}/content/{cid}.car"), first.expect("an answer").body).expect("written");
+    fs::write(only_archive(&backup), first.expect("an answer").body).expect("written");
     let refused = |words: &str| {
         peer.refuses(&["backup", "--verify", &backup], words);
         target.peers[0].refuses(&["restore", &backup], words);

@@ -267,6 +267,6 @@ fn followed_names_keep_their_sequence_numbers_and_a_newer_format_is_refused() {
     peer.does(&["backup", &backup]);
     assert_eq!(read(2)["sharing"]["followed"], json!([["k51name", 7]]));
 
-    edit("/format", (pinfold_cluster::backup::FORMAT + 1).into());
+    edit("/format", (pinfold_cluster::backup::FORMAT_WITH_SHARED_ARCHIVES + 1).into());
     assert_eq!(peer.ctl(&["restore", &format!("{backup}/pinset-000001.ndjson")]).status.code(), Some(13));
 }

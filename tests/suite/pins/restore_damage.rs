@@ -4,12 +4,13 @@ use crate::support;
 
 use serde_json::Value;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
-use support::cluster::{Cluster, Peer};
+use support::cluster::{ok, under_test, Cluster, Peer};
 use support::copy_tree;
-use support::damage::{files_below, overwrite, Damage};
+use support::damage::{archives_of, only_archive, overwrite, Damage};
 use support::dice::Dice;
+use support::executable::executable;
 use support::files::becomes;
 
 const ALBUM: [&str; 4] = ["a", "b", "trip/c", "trip/d"];
@@ -26,13 +27,12 @@ fn add(cluster: &Cluster, folder: &str, names: &[&str]) -> String {
     cluster.peers[0].does(&["add", "-Q", "--wait", &cluster.local(folder, &files)])
 }
 
-/// A board with the folder `album`, the path for its backup, and that of the folder's archive there.
-fn with_album() -> (Cluster, String, PathBuf) {
+/// A board with the folder `album`, and the path for its backup.
+fn with_album() -> (Cluster, String) {
     let cluster = Cluster::of(1);
-    let cid = add(&cluster, "album", &ALBUM);
-    let archive = cluster.path(&format!("backup/content/{cid}.car"));
+    add(&cluster, "album", &ALBUM);
     let backup = cluster.local("backup", &[]);
-    (cluster, backup, archive)
+    (cluster, backup)
 }
 
 fn lose(peer: &Peer, bytes: &[u8]) {
@@ -63,7 +63,7 @@ fn lost(peer: &Peer) -> Vec<Value> {
 
 #[test]
 fn a_backup_saves_all_but_a_lost_file_and_the_next_one_completes_it() {
-    let (source, backup, _) = with_album();
+    let (source, backup) = with_album();
     let peer = &source.peers[0];
     lose(peer, text("album/b").as_bytes());
     let began = Instant::now();
@@ -84,7 +84,8 @@ fn a_backup_saves_all_but_a_lost_file_and_the_next_one_completes_it() {
     lose(peer, text("album/a").as_bytes());
     peer.does(&["backup", "--content", &backup]);
     peer.does(&["backup", "--verify", &backup]);
-    assert_eq!(files_below(&source.path("backup/content")).len(), 1);
+    let [_, added] = &archives_of(&backup)[..] else { panic!("one more archive") };
+    assert!(added.metadata().expect("an archive").len() < 2 * text("album/b").len() as u64);
     for peer in [peer, other] {
         peer.does(&["restore", &backup]);
         peer.does(&["ipfs", "gc"]);
@@ -97,7 +98,7 @@ fn a_backup_saves_all_but_a_lost_file_and_the_next_one_completes_it() {
 
 #[test]
 fn the_files_of_a_folder_whose_block_is_lost_are_saved_and_restored() {
-    let (source, backup, _) = with_album();
+    let (source, backup) = with_album();
     let peer = &source.peers[0];
     // The name of a link in the top folder's block.
     lose(peer, b"\x12\x04trip");
@@ -118,16 +119,16 @@ fn the_files_of_a_folder_whose_block_is_lost_are_saved_and_restored() {
 
 #[test]
 fn an_archive_is_written_again_if_its_size_has_changed_or_a_check_has_found_damage() {
-    let (source, backup, archive) = with_album();
+    let (source, backup) = with_album();
     let peer = &source.peers[0];
     let back_up = || peer.report(&["backup", "--content", &backup]);
     back_up();
-    let intact = fs::read(&archive).expect("an archive");
-    fs::write(&archive, "").expect("emptied");
+    let intact = fs::read(only_archive(&backup)).expect("an archive");
+    fs::write(only_archive(&backup), "").expect("emptied");
     assert_eq!(back_up().1["content"]["new"], 1);
-    assert!(fs::read(&archive).expect("an archive") == intact);
+    assert!(fs::read(only_archive(&backup)).expect("an archive") == intact);
 
-    spoil(&archive, text("album/trip/c").as_bytes());
+    spoil(&only_archive(&backup), text("album/trip/c").as_bytes());
     assert_eq!(back_up().1["content"]["new"], 0, "an archive of the right size is not read");
     let (code, report) = peer.report(&["backup", "--verify", &backup]);
     assert_eq!((code, affected(&report)), (1, vec!["album/trip/c"]));
@@ -135,7 +136,10 @@ fn an_archive_is_written_again_if_its_size_has_changed_or_a_check_has_found_dama
     lose(peer, text("album/a").as_bytes());
     assert_eq!(back_up().0, 0);
     peer.does(&["backup", "--verify", &backup]);
-    assert_eq!(fs::read(&archive).expect("an archive").len(), intact.len());
+    let header = pinfold_ipfs::car::header(&[]).len();
+    let blocks =
+        archives_of(&backup).into_iter().map(|archive| fs::read(archive).expect("an archive").len() - header);
+    assert_eq!(blocks.sum::<usize>(), intact.len() - header);
 }
 
 #[test]
@@ -158,16 +162,19 @@ fn a_damaged_header_in_a_stream_costs_only_the_file_behind_it() {
     }
 }
 
-/// Damages copies of a backup with a pack and a large archive. `--verify` and `restore` name exactly the files that were hit, the
+/// Damages copies of a backup with small pins and a large one. `--verify` and `restore` name exactly the files that were hit, the
 /// others come back, and a backup mends it.
-fn damage_at_random(rounds: usize, restores: usize) {
-    let (source, backup, _) = with_album();
+fn damage_at_random(written_by: &Path, rounds: usize, restores: usize) {
+    let (source, backup) = with_album();
     let peer = &source.peers[0];
     let singles: Vec<String> = (0..16).map(|n| format!("single{n}")).collect();
     singles.iter().for_each(|name| drop(peer.put(name, text(name))));
     let large = ["a", "1d", "2d", "3d", "sub/4d", "z"];
     add(&source, "large", &large);
-    peer.does(&["backup", "--content", &backup]);
+    ok(under_test(written_by)
+        .args(["-c", peer.path(), "backup", "--content", &backup])
+        .output()
+        .expect("it starts"));
     let paths = [
         ALBUM.map(|name| format!("album/{name}")).to_vec(),
         large.map(|name| format!("large/{name}")).to_vec(),
@@ -215,21 +222,28 @@ fn damage_at_random(rounds: usize, restores: usize) {
 
 #[test]
 fn random_damage_costs_exactly_the_files_that_it_touches() {
-    damage_at_random(3, 1);
+    damage_at_random(&executable(), 3, 1);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn random_damage_to_a_backup_of_the_last_release_costs_the_same() {
+    let Some(program) = support::older_build(support::LAST_RELEASE) else { return };
+    damage_at_random(&program, 40, 8);
 }
 
 #[test]
 #[ignore = "slow: CPU time"]
 fn much_random_damage_costs_exactly_the_files_that_it_touches() {
-    damage_at_random(150, 25);
+    damage_at_random(&executable(), 150, 25);
 }
 
 #[test]
 #[ignore = "slow: three peers"]
 fn the_intact_files_of_a_damaged_folder_get_their_copies() {
-    let (source, backup, archive) = with_album();
+    let (source, backup) = with_album();
     source.peers[0].does(&["backup", "--content", &backup]);
-    spoil(&archive, text("album/a").as_bytes());
+    spoil(&only_archive(&backup), text("album/a").as_bytes());
     let target = Cluster::of(3);
     target.peers[0].refuses(&["restore", &backup], "affected file: album/a\n");
     for name in &ALBUM[1..] {
@@ -245,22 +259,24 @@ fn one_file_comes_back_from_the_archive_of_its_folder_and_no_other_is_read() {
     let shared = "x".repeat(256 << 10);
     let (early, late) = (format!("{shared}early"), format!("{shared}late"));
     let local = source.local("docs", &[("a", &early), ("sub/b", &late), ("sub/c", "other")]);
-    let folder = peer.does(&["add", "-Q", &local]);
-    peer.json("POST", &format!("/pins/{}", peer.put("note", "milk")));
-    peer.does(&["quota", "docs", "5MB"]);
+    peer.does(&["add", "-Q", &local]);
     let backup = source.local("backup", &[]);
     peer.does(&["backup", "--content", &backup]);
-    for archive in files_below(&source.path("backup/content")) {
-        if !archive.ends_with(format!("{folder}.car")) {
-            fs::remove_file(&archive).and_then(|()| fs::create_dir(&archive)).expect("unreadable");
-        }
-    }
+    peer.json("POST", &format!("/pins/{}", peer.put("note", "milk")));
+    peer.does(&["quota", "docs", "5MB"]);
+    peer.does(&["backup", "--content", &backup]);
+    let [_, of_note] = &archives_of(&backup)[..] else { panic!("an archive for each run") };
+    let long_ago = std::time::UNIX_EPOCH + Duration::from_secs(1_000_000);
+    fs::File::open(of_note)
+        .and_then(|file| file.set_times(fs::FileTimes::new().set_accessed(long_ago)))
+        .expect("set");
 
     let target = Cluster::of(1);
     let other = &target.peers[0];
     other.refuses(&["restore", &backup, "--only", "docs/nothing"], "has no file or folder \"docs/nothing\"");
     let done = other.ctl(&["restore", &backup, "--only", "/docs/sub/b"]);
     assert!(done.status.success() && !String::from_utf8_lossy(&done.stderr).contains("reading"), "{done:?}");
+    assert_eq!(of_note.metadata().and_then(|file| file.accessed()).expect("a time"), long_ago);
     assert_eq!(other.report(&["ipfs", "gc"]).0, 0);
     assert!(other.read("docs/sub/b") == late);
     assert_eq!([other.names(""), other.names("docs"), other.names("docs/sub")], [["docs"], ["sub"], ["b"]]);

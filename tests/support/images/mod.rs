@@ -5,11 +5,12 @@
 //! ```
 //!
 //! [`trace`] runs a workload in a child under the recorder; [`disk`] is the model of what a disk may hold; [`search`]
-//! builds the images and hands them to a contract; [`store`], [`node`], [`migration`] and [`files`] are
+//! builds the images and hands them to a contract; [`store`], [`node`], [`migration`], [`backup`] and [`files`] are
 //! workloads with contracts.
 
 #![allow(dead_code)]
 
+pub mod backup;
 pub mod disk;
 pub mod files;
 pub mod migration;

@@ -99,16 +99,23 @@ impl Recording {
         Recording { trace: PathBuf::from("/dev/null"), ..Recording::new(folder) }
     }
 
+    /// A program under the recorder.
+    pub fn command(&self, program: &Path) -> Result<Command, String> {
+        let mut command = Command::new(program);
+        command
+            .env("LD_PRELOAD", library().as_ref().map_err(String::clone)?)
+            .env("PINFOLD_RECORD_ROOT", &self.root)
+            .env("PINFOLD_RECORD_TRACE", &self.trace)
+            .env("PINFOLD_RECORD_MARKS", &self.marks);
+        Ok(command)
+    }
+
     /// Runs the child test `name` with `work` as its task until it ends; what it printed. A second run goes on in the
     /// same trace.
     pub fn run(&self, name: &str, work: &str) -> Result<String, String> {
-        let library = library().as_ref().map_err(String::clone)?;
-        let output = Command::new(std::env::current_exe().expect("the test executable"))
+        let output = self
+            .command(&std::env::current_exe().expect("the test executable"))?
             .args(["--exact", name, "--ignored", "--nocapture", "--test-threads=1"])
-            .env("LD_PRELOAD", library)
-            .env("PINFOLD_RECORD_ROOT", &self.root)
-            .env("PINFOLD_RECORD_TRACE", &self.trace)
-            .env("PINFOLD_RECORD_MARKS", &self.marks)
             .env(WORK, work)
             .output()
             .map_err(|e| format!("the child: {e}"))?;

@@ -1,289 +1,212 @@
-//! A folder as the target of a backup.
+//! A folder as the target of a backup's content.
 //!
-//! An archive that turns out to be damaged becomes a partial one. Blocks are only ever appended to that, so what the folder has
-//! and what the cluster has add up, and it gets its name back once it is whole.
+//! Damage needs no repair of its own: a damaged archive is indexed with the blocks that it still has, the others are fetched like
+//! new ones, and pruning replaces it. So what the folder has and what the cluster has add up.
 
-use super::inventory::Inventory;
-use super::{copy, names_in, write_small, ArchiveName, ArchiveTarget, CopySummary, FOLDER};
-use crate::cli::backup::checked::VerifiedSource;
-use crate::cli::backup::list::{key, pins, ListedContent, PinList};
-use crate::cli::backup::pack::{self, is_pack, Pack};
-use crate::cli::backup::source::{ArchiveFile, BackupBlocks};
-use crate::cli::backup::DiskReserve;
-use crate::cli::client::Client;
+use super::fetch::{BlockSource, Fetcher};
+use super::pin_files::PinFiles;
+use super::prune::prune;
+use super::store::{remove, ArchiveStore};
+use super::survey::{next_batch, BundledEntries, PinRoot, Survey};
+use super::{each_name, ArchiveName, CopySummary, FOLDER};
+use crate::cli::backup::list::{key, pins};
+use crate::cli::backup::manifest::{BackupPart, ContentCoverage, Manifest};
+use crate::cli::backup::room::DiskReserve;
 use crate::cli::failure::Outcome;
-use cid::Cid;
-use pinfold_base::durable::{make_folder, sync_folder, write_private, write_private_with};
-use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_ipfs::car::CompletenessCheck;
+use crate::cli::progress::{Progress, Unit};
+use pinfold_base::durable::sync_folder;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_ipfs::car;
 use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
-use std::collections::HashSet;
-use std::fs::{self, File, OpenOptions};
-use std::io::{Read, Write};
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// Bytes that are written at once.
-const BUFFER: usize = 256 << 10;
-
-struct FolderTarget<'a> {
+pub struct FolderContent<'a> {
     folder: &'a Path,
-    place: PathBuf,
-    room: DiskReserve<'a>,
-    inventory: Inventory,
-    /// The [`key`]s of the pins that it has, and of those with a partial archive.
-    whole: HashSet<u64>,
-    direct: HashSet<u64>,
-    partial: HashSet<u64>,
-}
-
-/// Copies what `list` names into a folder, and deletes what none of the folder's lists name.
-///
-/// # Errors
-/// The folder cannot be written, or the API is gone.
-pub fn into_folder(client: &Client, folder: &Path, list: &Path) -> Outcome<CopySummary> {
-    let (whole, direct, partial) = Default::default();
-    let (place, inventory) = (folder.join(FOLDER), Inventory::of(folder));
-    let mut disk =
-        FolderTarget { folder, place, room: DiskReserve::on(folder), inventory, whole, direct, partial };
-    make_folder(&disk.place)?;
-    disk.take_stock()?;
-    let copied = copy(client, &open(list)?, &mut disk)?;
-    disk.forget()?;
-    Ok(copied)
+    store: ArchiveStore,
+    survey: Survey,
 }
 
 fn open(path: &Path) -> Result<File> {
     File::open(path).context(format!("reading {}", path.display()))
 }
 
-fn size(path: &Path) -> Result<u64> {
-    Ok(fs::metadata(path).context(format!("reading {}", path.display()))?.len())
-}
-
-fn remove(path: &Path) -> Result<()> {
-    fs::remove_file(path).context(format!("removing {}", path.display()))
-}
-
-/// What an archive has, and whether it has anything besides.
-fn examine(cid: Cid, source: &mut dyn BackupBlocks) -> Result<(CompletenessCheck, bool)> {
-    let mut archive = VerifiedSource::of(cid, source);
-    archive.skip().context("reading an archive")?;
-    let has_garbage = archive.has_garbage();
-    Ok((archive.dag, has_garbage))
-}
-
-fn pour(from: &mut dyn Read, to: &mut dyn Write, room: &mut DiskReserve<'_>, path: &Path) -> Result<()> {
-    let mut buffer = Vec::new();
-    while from.take(BUFFER as u64).read_to_end(&mut buffer).context("reading an archive")? > 0 {
-        room.take(buffer.len())?;
-        to.write_all(&buffer).context(format!("writing {}", path.display()))?;
-        buffer.clear();
-    }
-    Ok(())
-}
-
-impl FolderTarget<'_> {
-    fn path(&self, archive: ArchiveName) -> PathBuf {
-        self.place.join(archive.to_string())
+impl FolderContent<'_> {
+    /// The caller must hold the folder's lock.
+    pub fn open(folder: &Path) -> Result<FolderContent<'_>> {
+        Ok(FolderContent { folder, store: ArchiveStore::for_writing(folder)?, survey: Survey::default() })
     }
 
-    /// Finds out which pins the folder has. Reads the archives that the inventory does not vouch for.
-    fn take_stock(&mut self) -> Outcome {
-        let place = self.place.clone();
-        self.inventory.retain(|name, then| size(&place.join(name)) == Ok(then))?;
-        let names = names_in(&place)?;
-        for name in &names {
-            if let Some(ArchiveName::Partial(cid)) = ArchiveName::of(name) {
-                self.partial.insert(key(&cid));
-            }
+    /// Verifies `scrub` percent of the archives, and then makes durable what `list` needs and the folder lacks.
+    ///
+    /// # Errors
+    /// The folder cannot be written, or the API is gone.
+    pub fn copy(&mut self, source: &dyn BlockSource, list: &File, scrub: u8) -> Outcome<CopySummary> {
+        let mut copied = CopySummary::default();
+        if scrub > 0 {
+            let bytes = (self.store.size() * u64::from(scrub)).div_ceil(100);
+            let progress = Progress::start("verifying", Unit::Bytes, bytes);
+            copied.scrubbed = self.store.scrub(bytes, &progress.counter())?;
         }
-        for name in &names {
-            match ArchiveName::of(name) {
-                Some(ArchiveName::Whole(cid)) if self.inventory.has(name) => {
-                    self.note(&[(cid, PinMode::Recursive)])
-                }
-                Some(ArchiveName::Whole(cid)) => self.check_archive(cid)?,
-                None if is_pack(name) => match pack::contents(ArchiveFile::at(place.join(name))) {
-                    Ok(pins) if self.inventory.has(name) => self.note(&pins),
-                    Err(error) if error.kind() == Kind::Version => {}
-                    _ => self.check_pack(name)?,
-                },
-                _ => {}
+        for archive in self.store.damaged() {
+            copied.damaged += 1;
+            writeln!(io::stderr(), "{archive} is damaged, and will be replaced: check the disk")?;
+        }
+        let progress = Progress::start("copying", Unit::Bytes, 0);
+        let mut fetcher = Fetcher::new(source, DiskReserve::on(self.folder), progress.counter());
+        let mut pin_files = PinFiles::in_folder(self.folder.join(FOLDER));
+        let (mut listed, mut is_complete) = (pins(list), true);
+        while let Some(batch) = next_batch(&self.store.index, &mut listed, |_| true)? {
+            let (mut covered, lacking) = self.partition(batch)?;
+            fetcher.fetch_pins(&mut self.store, &self.survey.walk.whole, &lacking)?;
+            self.survey.walk.forget_failures();
+            let (new, lacking) = self.partition(lacking)?;
+            is_complete &= lacking.is_empty();
+            copied.new += new.len() as u64;
+            copied.bytes += new.iter().map(|pin| car::header(&[pin.cid()]).len() as u64).sum::<u64>();
+            covered.extend(new);
+            copied.pins += covered.len() as u64;
+            pin_files.add(self.pinnable(covered)?)?;
+        }
+        if !is_complete {
+            self.copy_parts(list, &mut fetcher, &mut copied, &progress)?;
+        }
+        self.store.commit()?;
+        pin_files.remove_others()?;
+        drop(progress);
+        copied.bytes += fetcher.bytes;
+        if copied.unavailable > 0 {
+            copied.affected_files = self.survey.findings.name_affected(list, |_| true)?;
+        }
+        Ok(copied)
+    }
+
+    /// The pins whose content the folder has, and the others.
+    fn partition(&mut self, pins: Vec<PinRoot>) -> Result<(Vec<PinRoot>, Vec<PinRoot>)> {
+        let (mut covered, mut lacking) = (Vec::new(), Vec::new());
+        for pin in pins {
+            let missing = self.survey.examine(&self.store.index, &pin.cid(), pin.mode)?;
+            if missing == 0 { &mut covered } else { &mut lacking }.push(pin);
+        }
+        Ok((covered, lacking))
+    }
+
+    /// Leaves out direct pins with links, since Kubo pins every root recursively.
+    fn pinnable(&self, pins: Vec<PinRoot>) -> Result<Vec<PinRoot>> {
+        let (mut pinnable, direct): (Vec<_>, _) =
+            pins.into_iter().partition(|pin| pin.mode == PinMode::Recursive);
+        for pin in direct {
+            let Some(block) = self.store.index.find(&pin.bytes)? else { continue };
+            let (page, position) = self.store.index.locate(block)?;
+            pinnable.extend(page.link(position, 0).is_none().then_some(pin));
+        }
+        Ok(pinnable)
+    }
+
+    /// Saves the files of the pins that still lack blocks, and names those pins.
+    fn copy_parts(
+        &mut self,
+        list: &File,
+        fetcher: &mut Fetcher<'_>,
+        copied: &mut CopySummary,
+        progress: &Progress,
+    ) -> Outcome {
+        let entries = BundledEntries::of(list, |pin| !self.survey.findings.is_whole(pin))?;
+        fetcher.fetch(&mut self.store, &self.survey.walk.whole, entries.all(), PinMode::Recursive)?;
+        self.survey.walk.forget_failures();
+        for pin in pins(list) {
+            let Some(pin) = Some(pin?).filter(|pin| !self.survey.findings.covers(pin)) else { continue };
+            match self.survey.examine_parts(&self.store.index, &pin, &entries)? {
+                0 => (copied.pins, copied.new) = (copied.pins + 1, copied.new + 1),
+                missing => progress.print(|| {
+                    copied.add_unavailable(&pin, missing, fetcher.refusals.remove(&key(&pin.cid)))
+                })?,
             }
         }
         Ok(())
     }
 
-    fn note(&mut self, pins: &[(Cid, PinMode)]) {
-        for (cid, mode) in pins {
-            let keys = if *mode == PinMode::Direct { &mut self.direct } else { &mut self.whole };
-            keys.insert(key(cid));
-        }
-    }
-
-    fn vouch_for(&mut self, name: &str) -> Result<()> {
-        self.inventory.add(name, size(&self.place.join(name))?)
-    }
-
-    fn examine_file(&self, archive: ArchiveName) -> Result<(CompletenessCheck, bool)> {
-        let mut file = ArchiveFile::at(self.path(archive));
-        let found = examine(archive.cid(), &mut file)?;
-        file.check().map(|()| found)
-    }
-
-    fn check_archive(&mut self, cid: Cid) -> Outcome {
-        let archive = ArchiveName::Whole(cid);
-        let (dag, has_garbage) = self.examine_file(archive)?;
-        if dag.is_whole(&cid) && !has_garbage {
-            self.note(&[(cid, PinMode::Recursive)]);
-            return Ok(self.vouch_for(&archive.to_string())?);
-        }
-        if self.partial.insert(key(&cid)) {
-            return Ok(self.rename(archive, ArchiveName::Partial(cid))?);
-        }
-        self.complete(cid, &mut ArchiveFile::at(self.path(archive)))?;
-        // If that has made it whole, it has this name again.
-        Ok(if self.partial.contains(&key(&cid)) { remove(&self.path(archive)) } else { Ok(()) }?)
-    }
-
-    fn check_pack(&mut self, name: &str) -> Outcome {
-        let path = self.place.join(name);
-        let read = |lists: &[&PinList]| {
-            let mut file = ArchiveFile::at(path.clone());
-            Pack::read(&mut file, lists).and_then(|pack| file.check().map(|()| pack))
+    /// Whether damage or an interruption since the newest backup may have left blocks that no stored root leads to.
+    pub fn may_have_orphans(&self) -> Result<bool> {
+        let has_lost_more = |list: PathBuf| {
+            let incomplete =
+                open(&list).and_then(|list| Survey::default().examine_list(&self.store.index, &list));
+            let saved =
+                Manifest::of_list(&list).filter(|manifest| manifest.content == ContentCoverage::Saved);
+            saved.zip(incomplete.ok()).is_some_and(|(saved, incomplete)| incomplete > saved.unavailable)
         };
-        let mut pack = read(&[])?;
-        if pack.is_rescued {
-            let rotation = BackupRotation::of(self.folder)?;
-            let lists = rotation.all().map(|list| PinList::read(open(&list)?));
-            pack = read(&lists.collect::<Result<Vec<_>>>()?.iter().collect::<Vec<_>>())?;
-        }
-        let mut is_intact = !pack.is_rescued;
-        for pin in std::mem::take(&mut pack.pins) {
-            let archive = pin.archive();
-            let (dag, has_garbage) = examine(pin.cid, &mut &archive[..])?;
-            if dag.covers(&pin.cid, pin.mode) && !has_garbage {
-                self.note(&[(pin.cid, pin.mode)]);
-                pack.pins.push(pin);
-                continue;
-            }
-            is_intact = false;
-            if self.complete(pin.cid, &mut &archive[..])?.is_none() {
-                self.write_archive(pin.cid, Vec::new(), &mut VerifiedSource::of(pin.cid, &mut &archive[..]))?;
-            }
-        }
-        if is_intact {
-            return Ok(self.vouch_for(name)?);
-        }
-        self.replace_pack(name, pack)
+        Ok(self.store.has_resumed
+            || self.store.damaged().next().is_some()
+            || BackupRotation::of(self.folder)?.newest().is_some_and(has_lost_more))
     }
 
-    /// Writes some pins of a pack anew, and removes it.
-    fn replace_pack(&mut self, name: &str, rest: Pack) -> Outcome {
-        self.inventory.retain(|known, _| known != name)?;
-        write_small(rest, self)?;
-        // With the same pins, the new one has the same name.
-        Ok(if self.inventory.has(name) { Ok(()) } else { remove(&self.place.join(name)) }?)
+    /// Frees what no list of the folder needs. The list with the number `copied` is not read again. Returns false if it has met
+    /// damage, which the next copy mends.
+    pub fn free(mut self, copied: Option<u64>) -> Outcome<bool> {
+        let is_intact = self.prune(copied)?;
+        self.store.close()?;
+        Ok(is_intact)
     }
 
-    fn rename(&self, from: ArchiveName, to: ArchiveName) -> Result<()> {
-        fs::rename(self.path(from), self.path(to)).context(format!("writing {}", self.path(to).display()))?;
-        sync_folder(&self.place)
+    /// Frees what neither those lists nor one that is still to be saved need. Returns whether there was any.
+    pub fn free_for(mut self, list: &File) -> Outcome<bool> {
+        let before = self.store.size();
+        self.survey.examine_list(&self.store.index, list)?;
+        self.prune(None)?;
+        Ok(self.store.size() < before)
     }
 
-    fn write_partial(&mut self, cid: Cid, archive: &mut dyn Read) -> Result<()> {
-        let path = self.path(ArchiveName::Partial(cid));
-        self.partial.insert(key(&cid));
-        write_private_with(&path, |out| pour(archive, out, &mut self.room, &path))
-    }
-
-    /// Gives a partial archive that is whole now the name that says so.
-    fn promote(&mut self, cid: Cid) -> Result<()> {
-        self.rename(ArchiveName::Partial(cid), ArchiveName::Whole(cid))?;
-        self.partial.remove(&key(&cid));
-        self.note(&[(cid, PinMode::Recursive)]);
-        self.vouch_for(&ArchiveName::Whole(cid).to_string())
-    }
-
-    /// Deletes the content that no list names. Whatever else somebody has put there stays.
-    fn forget(&mut self) -> Outcome {
-        // Before the lists are read, so that the archives of a backup that begins meanwhile are not among them.
-        let names = names_in(&self.place)?;
-        let mut named = HashSet::new();
-        for list in BackupRotation::of(self.folder)?.all() {
-            for pin in pins(&open(&list)?) {
-                named.insert(key(&pin?.cid));
+    fn prune(&mut self, copied: Option<u64>) -> Outcome<bool> {
+        // A list that was removed must not come back after a power cut.
+        sync_folder(self.folder)?;
+        let rotation = BackupRotation::of(self.folder)?;
+        let mut keeps_all = false;
+        for list in rotation.all().filter(|list| BackupPart::number_of_list(list) != copied) {
+            if let Err(error) = self.examine_saved(&list) {
+                keeps_all = true;
+                writeln!(
+                    io::stderr(),
+                    "no space is freed until {} is dropped or deleted: {error}",
+                    list.display()
+                )?;
             }
         }
-        let is_named = |cid: &Cid| named.contains(&key(cid));
-        for name in names {
-            let path = self.place.join(&name);
-            let has_unnamed = || {
-                open(&path).and_then(pack::contents).unwrap_or_default().iter().any(|(cid, _)| !is_named(cid))
-            };
-            match ArchiveName::of(&name) {
-                Some(archive) if !is_named(&archive.cid()) => remove(&path)?,
-                Some(ArchiveName::Partial(cid)) if self.whole.contains(&key(&cid)) => remove(&path)?,
-                None if is_pack(&name) && has_unnamed() => {
-                    let mut pack = Pack::read(open(&path)?, &[])?;
-                    pack.pins.retain(|pin| is_named(&pin.cid));
-                    self.replace_pack(&name, pack)?;
-                }
-                _ => {}
+        if !keeps_all {
+            self.remove_pieces(&rotation)?;
+        }
+        Ok(prune(&mut self.store, &|block| keeps_all || self.survey.needed.contains(block))?)
+    }
+
+    /// Marks the blocks that a backup needs. Fails if they are unknown: what a lost block links to may be needed again, when
+    /// an archive is put back or a board returns.
+    fn examine_saved(&mut self, list: &Path) -> Result<()> {
+        let incomplete = self.survey.examine_list(&self.store.index, &open(list)?)?;
+        match Manifest::of_list(list).map_or(incomplete > 0, |manifest| manifest.has_lost_content(incomplete))
+        {
+            true => {
+                Err(Error::corrupt(format!("the content of {incomplete} of its pins is damaged or missing")))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Removes the pieces of an unpacked stream that no list names. They are not indexed, because their blocks span files.
+    fn remove_pieces(&self, rotation: &BackupRotation) -> Result<()> {
+        let (content, mut pieces) = (self.folder.join(FOLDER), HashMap::<_, Vec<_>>::new());
+        each_name(&content, |name| {
+            if let Some(ArchiveName::Piece(cid, _)) = ArchiveName::of(&name) {
+                pieces.entry(key(&cid)).or_default().push(name);
+            }
+            Ok(())
+        })?;
+        for list in rotation.all() {
+            if !pieces.is_empty() {
+                pins(&open(&list)?).try_for_each(|pin| pin.map(|pin| drop(pieces.remove(&key(&pin.cid)))))?;
             }
         }
-        Ok(())
-    }
-}
-
-impl ArchiveTarget for FolderTarget<'_> {
-    fn has(&self, pin: &ListedContent) -> bool {
-        let key = key(&pin.cid);
-        self.whole.contains(&key) || pin.mode == PinMode::Direct && self.direct.contains(&key)
-    }
-
-    fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome {
-        self.room.take(bytes.len())?;
-        write_private(&self.place.join(name), bytes)?;
-        Ok(self.vouch_for(name)?)
-    }
-
-    fn write_archive(&mut self, cid: Cid, start: Vec<u8>, rest: &mut VerifiedSource<'_>) -> Outcome {
-        self.write_partial(cid, &mut start.chain(&mut *rest))?;
-        Ok(if rest.dag.is_whole(&cid) { self.promote(cid) } else { Ok(()) }?)
-    }
-
-    fn complete(&mut self, cid: Cid, source: &mut dyn BackupBlocks) -> Outcome<Option<CompletenessCheck>> {
-        if !self.partial.contains(&key(&cid)) {
-            return Ok(None);
-        }
-        let path = self.path(ArchiveName::Partial(cid));
-        let (mut dag, has_garbage) = self.examine_file(ArchiveName::Partial(cid))?;
-        // Even an empty file has no header to append to.
-        let is_unclean = has_garbage || dag.blocks() == 0;
-        if !dag.is_whole(&cid) {
-            let writing = || format!("writing {}", path.display());
-            let mut file = OpenOptions::new().append(true).open(&path).context(writing())?;
-            let mut rest = VerifiedSource::after(dag, cid, source);
-            pour(&mut rest, &mut file, &mut self.room, &path)?;
-            file.sync_data().context(writing())?;
-            dag = rest.dag;
-        }
-        if dag.is_whole(&cid) && is_unclean {
-            let mut file = ArchiveFile::at(path.clone());
-            let mut clean = VerifiedSource::of(cid, &mut file);
-            let room = &mut self.room;
-            write_private_with(&path, |out| {
-                pour(&mut clean, out, room, &path)?;
-                let changed =
-                    || Error::io(format!("{} has changed while it was read: check the disk", path.display()));
-                clean.dag.is_whole(&cid).then_some(()).ok_or_else(changed)
-            })?;
-        }
-        if dag.is_whole(&cid) {
-            self.promote(cid)?;
-        }
-        Ok(Some(dag))
+        pieces.values().flatten().try_for_each(|name| remove(&content.join(name)))
     }
 }

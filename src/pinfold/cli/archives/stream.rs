@@ -1,17 +1,29 @@
 //! Standard output as the target of a backup.
 
-use super::{copy, ArchiveName, ArchiveTarget, CopySummary, FOLDER};
+use super::download::Download;
+use super::{ArchiveName, CopySummary, FOLDER};
 use crate::cli::backup::checked::VerifiedSource;
+use crate::cli::backup::damage::DamageReport;
+use crate::cli::backup::list::{pins, ListedContent};
+use crate::cli::backup::pack::{self, Pack, PackedPin};
 use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
+use crate::cli::progress::{Progress, Unit};
+use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::Context as _;
+use pinfold_ipfs::car::{self, CompletenessCheck};
+use pinfold_state::PinMode;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, StdoutLock, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Bytes of a piece of an archive: it is held in memory.
 const PIECE: usize = 8 << 20;
+/// Fewer small pins than this get an archive each, which is easier to find.
+const MIN_PACKED: usize = 16;
+/// Most bytes of the archive of a direct pin, which has one block.
+const MAX_DIRECT: usize = 4 << 20;
 
 pub struct TarTarget(tar::Builder<BufWriter<StdoutLock<'static>>>);
 
@@ -36,13 +48,12 @@ impl TarTarget {
     pub fn finish(self) -> io::Result<()> {
         self.0.into_inner()?.flush()
     }
-}
 
-impl ArchiveTarget for TarTarget {
     fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome {
         Ok(self.append_bytes(&format!("{FOLDER}/{name}"), bytes)?)
     }
 
+    /// Writes an archive that begins with `piece`, and may turn out to lack blocks.
     fn write_archive(&mut self, cid: Cid, mut piece: Vec<u8>, rest: &mut VerifiedSource<'_>) -> Outcome {
         for number in 1.. {
             let room = PIECE.saturating_sub(piece.len());
@@ -65,5 +76,69 @@ impl ArchiveTarget for TarTarget {
 
 /// Appends the content of a list's pins to a stream.
 pub fn into_stream(client: &Client, list: &File, tar: &mut TarTarget) -> Outcome<CopySummary> {
-    copy(client, list, tar)
+    let progress = Progress::start("copying", Unit::Bytes, 0);
+    let mut copied = CopySummary::default();
+    let mut findings = DamageReport::default();
+    let mut pack = Pack::default();
+    for pin in pins(list) {
+        let pin = pin?;
+        let mut download = Download::of_pin(client, pin.cid, pin.mode, progress.counter());
+        let dag = copy_one(&pin, &mut download, tar, &mut pack)?;
+        let missing = dag.missing();
+        findings.add(&pin.cid, dag);
+        if findings.covers(&pin) {
+            copied.pins += 1;
+            copied.new += 1;
+            copied.bytes += download.bytes;
+        } else {
+            let refusal = download.refusal()?;
+            progress.print(|| copied.add_unavailable(&pin, missing, refusal))?;
+        }
+        if pack.is_full() {
+            write_small(std::mem::take(&mut pack), tar)?;
+        }
+    }
+    write_small(pack, tar)?;
+    drop(progress);
+    if copied.unavailable > 0 {
+        copied.affected_files = findings.name_affected(list, |_| true)?;
+    }
+    Ok(copied)
+}
+
+/// Writes an archive, or adds it to `pack` if it is small and whole; what the target has of the pin then.
+fn copy_one(
+    pin: &ListedContent,
+    download: &mut Download<'_>,
+    target: &mut TarTarget,
+    pack: &mut Pack,
+) -> Outcome<CompletenessCheck> {
+    let limit = if pin.mode == PinMode::Direct { MAX_DIRECT } else { pack::SMALL };
+    let mut archive = VerifiedSource::of(pin.cid, download);
+    let mut start = Vec::new();
+    archive.by_ref().take(limit as u64 + 1).read_to_end(&mut start).context("reading an archive")?;
+    if start.len() <= limit && archive.dag.covers(&pin.cid, pin.mode) {
+        let blocks = Bytes::from(start).slice(car::header(&[pin.cid]).len()..);
+        pack.pins.push(PackedPin { cid: pin.cid, mode: pin.mode, blocks });
+    } else if archive.dag.blocks() > 0 {
+        target.write_archive(pin.cid, start, &mut archive)?;
+    }
+    Ok(archive.dag)
+}
+
+fn write_small(mut pack: Pack, target: &mut TarTarget) -> Outcome {
+    if pack.pins.len() < MIN_PACKED {
+        // Only an index can say that an archive has just the first block: the pin may become recursive later.
+        let (single, direct): (Vec<_>, _) =
+            pack.pins.into_iter().partition(|pin| pin.mode == PinMode::Recursive);
+        for pin in single {
+            target.write(&ArchiveName::Whole(pin.cid).to_string(), &pin.archive())?;
+        }
+        pack.pins = direct;
+    }
+    if pack.pins.is_empty() {
+        return Ok(());
+    }
+    let (name, bytes) = pack.encode()?;
+    target.write(&name, &bytes)
 }

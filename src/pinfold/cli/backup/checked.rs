@@ -1,4 +1,4 @@
-//! An archive with nothing but its intact blocks, each once. Backups are written, verified and restored through it.
+//! An archive with nothing but its intact blocks, each once. Every archive of a single pin is written and read through it.
 
 use super::source::BackupBlocks;
 use bytes::{Buf as _, Bytes};
@@ -14,29 +14,13 @@ pub struct VerifiedSource<'a> {
     pub dag: CompletenessCheck,
     /// If only some files are wanted, how many blocks had arrived when this pass over the source began.
     pass: Option<usize>,
-    head: Bytes,
-    data: Bytes,
+    encoder: CarEncoder,
 }
 
 impl<'a> VerifiedSource<'a> {
     pub fn of(root: Cid, source: &'a mut dyn BackupBlocks) -> VerifiedSource<'a> {
-        VerifiedSource {
-            head: car::header(&[root]).into(),
-            ..VerifiedSource::after(CompletenessCheck::of(&[root]), root, source)
-        }
-    }
-
-    /// Only the sections that another archive lacks, to be appended to it.
-    pub fn after(dag: CompletenessCheck, root: Cid, source: &'a mut dyn BackupBlocks) -> VerifiedSource<'a> {
-        VerifiedSource {
-            root,
-            source,
-            blocks: SalvageReader::of(&root),
-            dag,
-            pass: None,
-            head: Bytes::new(),
-            data: Bytes::new(),
-        }
+        let (blocks, dag) = (SalvageReader::of(&root), CompletenessCheck::of(&[root]));
+        VerifiedSource { root, source, blocks, dag, pass: None, encoder: CarEncoder::of(root) }
     }
 
     /// Only the blocks of some files. That can take several passes, since an archive has a shared block only where it first
@@ -50,12 +34,6 @@ impl<'a> VerifiedSource<'a> {
             pass: Some(0),
             ..VerifiedSource::of(root, source)
         }
-    }
-
-    /// Reads the rest for nothing but what it has.
-    pub fn skip(&mut self) -> io::Result<()> {
-        while self.next_block()?.is_some() {}
-        Ok(())
     }
 
     /// Whether the source had anything but its header and intact blocks.
@@ -83,10 +61,38 @@ impl<'a> VerifiedSource<'a> {
 
 impl Read for VerifiedSource<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.head.is_empty() && self.data.is_empty() {
+        if self.encoder.is_empty() {
             let Some(block) = self.next_block()? else { return Ok(0) };
-            (self.head, self.data) = (car::section_head(&block.cid, block.data.len()).into(), block.data);
+            self.encoder.push(block);
         }
+        self.encoder.read(buffer)
+    }
+}
+
+/// Turns blocks into the bytes of an archive, one at a time.
+pub struct CarEncoder {
+    head: Bytes,
+    data: Bytes,
+}
+
+impl CarEncoder {
+    pub fn of(root: Cid) -> CarEncoder {
+        CarEncoder { head: car::header(&[root]).into(), data: Bytes::new() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.head.is_empty() && self.data.is_empty()
+    }
+
+    /// The previous block must have been read.
+    pub fn push(&mut self, block: Block) {
+        self.head = [&self.head[..], &car::section_head(&block.cid, block.data.len())].concat().into();
+        self.data = block.data;
+    }
+}
+
+impl Read for CarEncoder {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let next = if self.head.is_empty() { &mut self.data } else { &mut self.head };
         let length = buffer.len().min(next.len());
         next.copy_to_slice(&mut buffer[..length]);

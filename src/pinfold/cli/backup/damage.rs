@@ -20,7 +20,7 @@ pub struct DamageReport {
     whole: HashSet<u64>,
     /// Pins with an archive that lacks blocks.
     partial: HashSet<u64>,
-    /// Those of them that have their root block, which is all that a direct pin needs.
+    /// Pins that have their root block, which is all that a direct pin needs.
     rooted: HashSet<u64>,
     /// What those archives have whole.
     parts: CompletenessCheck,
@@ -47,6 +47,20 @@ impl DamageReport {
 
     pub fn add_whole(&mut self, pin: &Cid) {
         self.whole.insert(key(pin));
+    }
+
+    /// Records that all is there that a pin of this mode keeps.
+    pub fn add_covered(&mut self, pin: &Cid, mode: PinMode) {
+        if mode == PinMode::Direct { &mut self.rooted } else { &mut self.whole }.insert(key(pin));
+    }
+
+    pub fn add_partial(&mut self, pin: &Cid) {
+        self.partial.insert(key(pin));
+    }
+
+    /// Records that an entry of a partial pin is whole.
+    pub fn add_part(&mut self, entry: &Cid) {
+        self.parts.include_whole(entry);
     }
 
     pub fn is_whole(&self, pin: &Cid) -> bool {

@@ -12,7 +12,7 @@
 
 use data_encoding::HEXLOWER;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_cluster::backup::{check_format, LeftOut, SnapshotInfo};
+use pinfold_cluster::backup::{check_format, LeftOut, SnapshotInfo, FORMAT_WITH_SHARED_ARCHIVES};
 use pinfold_state::transfer::BackupRotation;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
+use std::path::Path;
 
 const PREFIX: &str = "manifest-";
 /// Largest manifest, and largest file of secrets.
@@ -47,6 +48,10 @@ impl BackupPart {
         }
     }
 
+    pub fn number_of_list(list: &Path) -> Option<u64> {
+        BackupRotation::number_of(list.file_name()?.to_str()?)
+    }
+
     /// The part and the number of the backup that a file's name stands for.
     pub fn of(name: &str) -> Option<(BackupPart, u64)> {
         if let Some(number) = BackupRotation::number_of(name) {
@@ -66,7 +71,7 @@ pub enum ContentCoverage {
     Saved,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Manifest {
     #[serde(flatten)]
     pub snapshot: SnapshotInfo,
@@ -78,6 +83,17 @@ pub struct Manifest {
     pub unavailable: u64,
     /// It was written as a stream, in which nothing but its own files comes before the archives.
     pub streamed: bool,
+    /// Its content is in the archives that the folder's backups share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared: Option<SharedContent>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedContent {
+    /// The stored manifest has [`FORMAT_WITH_SHARED_ARCHIVES`] in its place.
+    snapshot_format: u32,
+    /// How many pins are known to have always been incomplete in the folder. Any more have lost content there.
+    never_saved: u64,
 }
 
 impl Manifest {
@@ -87,7 +103,45 @@ impl Manifest {
             format: u32,
         }
         check_format(read_json::<Versioned>(file)?.format)?;
-        read_json(file)
+        let mut manifest: Manifest = read_json(file)?;
+        if let Some(shared) = manifest.shared {
+            manifest.snapshot.format = shared.snapshot_format;
+        }
+        Ok(manifest)
+    }
+
+    /// The manifest beside a list, if it can be read.
+    pub fn of_list(list: &Path) -> Option<Manifest> {
+        let name = BackupPart::Manifest.name(BackupPart::number_of_list(list)?);
+        Manifest::read(&File::open(list.with_file_name(name)).ok()?).ok()
+    }
+
+    pub fn encode(&self) -> Result<Vec<u8>> {
+        let mut stored = self.clone();
+        if stored.shared.is_some() {
+            stored.snapshot.format = FORMAT_WITH_SHARED_ARCHIVES;
+        }
+        to_json(&stored)
+    }
+
+    /// Records that the folder has the content of all but so many pins. Returns whether that changes anything.
+    pub fn note_shared_content(&mut self, unavailable: u64, may_be_lost: bool) -> bool {
+        let never_saved =
+            if may_be_lost { 0 } else { self.never_saved().unwrap_or(u64::MAX).min(unavailable) };
+        let shared = Some(SharedContent { snapshot_format: self.snapshot.format, never_saved });
+        let is_changed = (self.shared, self.unavailable) != (shared, unavailable);
+        (self.content, self.shared, self.unavailable) = (ContentCoverage::Saved, shared, unavailable);
+        is_changed
+    }
+
+    fn never_saved(&self) -> Option<u64> {
+        let is_in_folder = self.content == ContentCoverage::Saved && !self.streamed;
+        self.shared.map(|shared| shared.never_saved).or(is_in_folder.then_some(self.unavailable))
+    }
+
+    /// Whether the folder once had more of this backup, now that so many pins are `incomplete`.
+    pub fn has_lost_content(&self, incomplete: u64) -> bool {
+        self.never_saved().is_some_and(|never_saved| incomplete > never_saved)
     }
 
     pub fn left_out(&self) -> Vec<LeftOut> {

@@ -83,7 +83,7 @@ pub fn is_pack(name: &str) -> bool {
 }
 
 /// What a reader has, for [`car::CarReader`]. Polling it blocks.
-fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
+pub fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
     stream::iter(std::iter::from_fn(move || {
         let mut piece = Vec::new();
         let read = from.by_ref().take(PIECE).read_to_end(&mut piece).context("reading it");

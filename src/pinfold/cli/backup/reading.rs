@@ -5,7 +5,9 @@ use super::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
 use super::pack::{self, is_pack, Pack};
 use super::source::{ArchiveFile, BackupBlocks, PastBadSectors};
 use super::STANDARD_STREAM;
-use crate::cli::archives::{names_in, ArchiveName, FOLDER};
+use crate::cli::archives::lock::FolderLock;
+use crate::cli::archives::store::{ArchiveId, ArchiveStore};
+use crate::cli::archives::{names_in, pin_files, ArchiveName, FOLDER};
 use crate::cli::failure::Outcome;
 use crate::cli::text::plain;
 use cid::Cid;
@@ -18,8 +20,11 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::iter::Peekable;
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use tempfile::TempDir;
 
+const UNPACKING: &str = "unpacking the backup folder into TMPDIR";
 const CUT_OFF: &str = "standard input was cut off: try again with the whole backup";
 /// Most blocks of 512 bytes in a row that are skipped in search of a file in a stream.
 const MAX_SKIPPED: u32 = 128 << 10;
@@ -41,6 +46,11 @@ pub trait BackupVisitor {
     /// Called once: before the archives, unless the list comes after them in a stream.
     fn begin(&mut self, saved: &SavedBackup) -> Outcome;
 
+    /// Whether any archive of a folder is to be read.
+    fn reads_content(&self) -> bool {
+        true
+    }
+
     /// Whether the archive of a pin is to be read.
     fn wants(&self, cid: &Cid) -> bool;
 
@@ -53,8 +63,11 @@ pub trait BackupVisitor {
         archive: &mut dyn BackupBlocks,
     ) -> Outcome;
 
-    /// A pack whose index is damaged. What can be found in it follows.
-    fn damaged_pack(&mut self, _name: &str) {}
+    /// The archives that a folder's backups share, after those of single pins.
+    fn shared_archives(&mut self, list: &PinList, store: &mut ArchiveStore) -> Outcome;
+
+    /// A file with damage outside of its blocks.
+    fn damaged_file(&mut self, _name: &str) {}
 }
 
 /// Shows `visitor` the archives of the backup `from`: a folder, one of its lists, or standard input.
@@ -77,7 +90,7 @@ pub fn locate(from: &Path) -> Result<(&Path, PathBuf)> {
     }
     let none = || {
         Error::not_found(format!(
-            "{} has no list of pins: name the folder that `backup` wrote, or one of its lists",
+            "{} has no list of pins: name the folder that `backup` wrote, or a list there (*.ndjson)",
             from.display()
         ))
     };
@@ -85,8 +98,10 @@ pub fn locate(from: &Path) -> Result<(&Path, PathBuf)> {
 }
 
 fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
+    let reads_content = visitor.reads_content();
+    let _lock = Some(locate(from)?.0).filter(|_| reads_content).and_then(FolderLock::shared);
     let (folder, list) = locate(from)?;
-    let number = list.file_name().and_then(|name| BackupRotation::number_of(name.to_str()?));
+    let number = BackupPart::number_of_list(&list);
     let mut files = BTreeMap::from([(BackupPart::List, File::open(&list).context(reading(&list))?)]);
     for (part, number) in [BackupPart::Manifest, BackupPart::Entries, BackupPart::Secrets]
         .into_iter()
@@ -108,6 +123,10 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
         saved.lone_list = Some(list);
     }
     visitor.begin(&saved)?;
+    if !reads_content {
+        return Ok(saved);
+    }
+    let has_shared = names.iter().any(|name| ArchiveId::of(name).is_some() || pin_files::is_pin_file(name));
     // What is left of an archive counts only if there is no whole one.
     names.sort_by_key(|name| matches!(ArchiveName::of(name), Some(ArchiveName::Partial(_))));
     let members = names.into_iter().map(|name| {
@@ -117,6 +136,9 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
     let mut members = members.peekable();
     while let Some(member) = members.next() {
         visit(member?, &mut members, Some(&saved.list), visitor)?;
+    }
+    if has_shared {
+        visitor.shared_archives(&saved.list, &mut ArchiveStore::for_reading(folder)?)?;
     }
     Ok(saved)
 }
@@ -141,6 +163,7 @@ fn read_stream(visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     let mut input = BufReader::with_capacity(64 << 10, PastBadSectors::of(stdin));
     let mut parts = BackupParts::default();
     let mut saved = None;
+    let mut unpacked = None;
     let mut skipped = 0;
     // A damaged header looks like garbage or like the end, and costs only the file behind it.
     while skipped < MAX_SKIPPED && !input.fill_buf().map_err(broken)?.is_empty() {
@@ -156,6 +179,10 @@ fn read_stream(visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
             skipped = 0;
             if let Some((part, number)) = BackupPart::of(&member.name) {
                 parts.take(part, number, &mut member.content).map_err(broken)?;
+                continue;
+            }
+            if ArchiveId::of(&member.name).is_some() && visitor.reads_content() {
+                unpack(&mut member, &mut unpacked).context(UNPACKING)?;
                 continue;
             }
             if saved.is_none() && parts.is_complete_stream() {
@@ -176,7 +203,23 @@ fn read_stream(visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     if !has_begun {
         visitor.begin(&saved)?;
     }
+    if let Some(folder) = unpacked {
+        visitor.shared_archives(&saved.list, &mut ArchiveStore::for_reading(folder.path())?)?;
+    }
     Ok(saved)
+}
+
+/// Copies a shared archive out of somebody's own tar of a folder: its blocks are needed in another order.
+fn unpack(member: &mut BackupFile<'_>, folder: &mut Option<TempDir>) -> io::Result<()> {
+    let folder = match folder {
+        Some(folder) => folder,
+        None => {
+            folder.insert(tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir()?)
+        }
+    };
+    let content = folder.path().join(FOLDER);
+    fs::create_dir_all(&content)?;
+    io::copy(&mut member.content, &mut File::create(content.join(&member.name))?).map(drop)
 }
 
 /// The files of the newest backup in a stream so far.
@@ -312,13 +355,16 @@ fn visit<'a>(
             }
             let pack = Pack::read(&mut member.content, list.as_slice()).context(plain(&name).into_owned())?;
             if pack.is_rescued {
-                visitor.damaged_pack(&name);
+                visitor.damaged_file(&name);
             }
             for pin in &pack.pins {
                 if is_wanted(visitor, &pin.cid, pin.mode) {
                     visitor.archive(list, &name, pin.cid, &mut &pin.archive()[..])?;
                 }
             }
+        }
+        None if pin_files::is_pin_file(&name) && !pin_files::is_intact(&name, &mut member.content) => {
+            visitor.damaged_file(&name)
         }
         None => {}
     }

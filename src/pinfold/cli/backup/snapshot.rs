@@ -1,7 +1,7 @@
 //! Fetches a snapshot from the peer into temporary files, so that the peer need not hold it while content is copied.
 
 use super::manifest::{sha256, to_json, BackupPart, ContentCoverage, Manifest};
-use super::DiskReserve;
+use super::room::DiskReserve;
 use crate::cli::client::stream::StreamedResponse;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};
@@ -132,6 +132,7 @@ impl IncomingSnapshot {
             content: ContentCoverage::None,
             unavailable: 0,
             streamed: false,
+            shared: None,
         };
         let mut files = BTreeMap::new();
         for (part, file) in spool.files {

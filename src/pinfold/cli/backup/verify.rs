@@ -1,5 +1,5 @@
-//! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It changes nothing
-//! but the inventory, so that the next backup mends what is damaged.
+//! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It only marks the
+//! damaged archives, so that the next backup mends them.
 
 use super::checked::VerifiedSource;
 use super::damage::DamageReport;
@@ -7,8 +7,9 @@ use super::list::{pins, PinList};
 use super::manifest::Manifest;
 use super::reading::{self, BackupVisitor, SavedBackup};
 use super::source::BackupBlocks;
-use super::{tell_left_out, STANDARD_STREAM};
-use crate::cli::archives::inventory::Inventory;
+use super::tell_left_out;
+use crate::cli::archives::store::ArchiveStore;
+use crate::cli::archives::survey::Survey;
 use crate::cli::archives::ArchiveName;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::humanize;
@@ -16,27 +17,33 @@ use crate::cli::output::{Encoding, Output};
 use crate::cli::progress::{Progress, Unit};
 use crate::cli::text::plain;
 use cid::Cid;
-use pinfold_base::error::Context as _;
+use pinfold_base::error::{Context as _, Error};
 use pinfold_state::PinMode;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
-use std::path::Path;
 
 struct BackupVerifier {
     progress: Progress,
     findings: DamageReport,
     /// The names of files with damage, whether or not a block is lost by it.
     damaged: BTreeSet<String>,
+    /// Why they could not be marked.
+    unmarked: Option<Error>,
     bytes: u64,
 }
 
 pub fn run(from: &str, out: &mut Output) -> Outcome {
     let progress = Progress::start("verifying", Unit::Bytes, 0);
-    let mut checking =
-        BackupVerifier { progress, findings: DamageReport::default(), damaged: BTreeSet::new(), bytes: 0 };
+    let mut checking = BackupVerifier {
+        progress,
+        findings: DamageReport::default(),
+        damaged: BTreeSet::new(),
+        unmarked: None,
+        bytes: 0,
+    };
     let mut saved = reading::read(from, &mut checking)?;
-    let BackupVerifier { progress, findings, damaged, bytes } = checking;
+    let BackupVerifier { progress, findings, damaged, unmarked, bytes } = checking;
     drop(progress);
     let mut lost = 0;
     for pin in pins(&saved.list.file).filter(|_| saved.has_content()) {
@@ -48,13 +55,9 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
     }
     let affected = if lost > 0 { findings.name_affected(&saved.list.file, |_| true)? } else { Vec::new() };
     saved.problems.extend(damaged.iter().map(|name| format!("{} is damaged", plain(name))));
-    if from != STANDARD_STREAM && !damaged.is_empty() {
-        if let Err(error) = Inventory::distrust(reading::locate(Path::new(from))?.0, &damaged) {
-            saved.problems.push(format!(
-                "{error}: check the backup again where it can be written, or the next one will not mend it"
-            ));
-        }
-    }
+    saved.problems.extend(unmarked.map(|error| {
+        format!("{error}: check the backup again where it can be written, or the next one will not mend it")
+    }));
     for problem in &saved.problems {
         writeln!(io::stderr(), "{problem}")?;
     }
@@ -122,7 +125,20 @@ impl BackupVisitor for BackupVerifier {
         Ok(())
     }
 
-    fn damaged_pack(&mut self, name: &str) {
+    fn shared_archives(&mut self, list: &PinList, store: &mut ArchiveStore) -> Outcome {
+        self.progress.set_total(self.bytes + store.size());
+        for archive in Vec::from_iter(store.index.archives().keys().copied()) {
+            store.check(archive, &self.progress.counter())?;
+        }
+        self.damaged.extend(store.damaged().map(|archive| archive.to_string()));
+        self.unmarked = store.damaged().try_for_each(|archive| store.distrust(archive)).err();
+        let mut survey = Survey { findings: std::mem::take(&mut self.findings), ..Survey::default() };
+        survey.examine_list(&store.index, &list.file)?;
+        (self.findings, self.bytes) = (survey.findings, self.bytes + survey.bytes);
+        Ok(())
+    }
+
+    fn damaged_file(&mut self, name: &str) {
         self.damaged.insert(name.to_owned());
     }
 }

@@ -212,12 +212,15 @@ impl Client {
 
     /// As [`Client::call`], with a body.
     pub fn call_with(&self, method: &Method, path: &str, body: &Value) -> Outcome<Option<Value>> {
+        parse(method, path, &self.open_with(method, path, body)?.read_whole(MAX_ANSWER)?)
+    }
+
+    /// As [`Client::open`], with a body.
+    pub fn open_with(&self, method: &Method, path: &str, body: &Value) -> Outcome<stream::StreamedResponse> {
         let (sender, pieces) = async_channel::bounded(1);
         let _ = sender.try_send(Ok(body.to_string().into()));
         drop(sender);
-        let mut answer =
-            self.send(method, path, stream::UploadBody { content_type: "application/json".into(), pieces })?;
-        parse(method, path, &answer.read_whole(MAX_ANSWER)?)
+        self.send(method, path, stream::UploadBody { content_type: "application/json".into(), pieces })
     }
 
     fn send(

@@ -105,7 +105,15 @@ impl<'a> PinSender<'a> {
         self.send(&mut io::empty())
     }
 
-    pub fn tell(&self, pin: &Cid, why: &str) -> io::Result<()> {
+    /// Names a pin whose archive lacks blocks, if it does.
+    pub fn tell_missing(&self, pin: &Cid, blocks: usize) -> io::Result<()> {
+        match blocks {
+            0 => Ok(()),
+            _ => self.tell(pin, &format!("at least {blocks} blocks, which its archive lacks")),
+        }
+    }
+
+    fn tell(&self, pin: &Cid, why: &str) -> io::Result<()> {
         self.progress.print(|| writeln!(io::stderr(), "not restored: {pin}: {}", plain(why)))
     }
 

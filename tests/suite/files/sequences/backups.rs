@@ -4,12 +4,18 @@ use super::driver::Driver;
 use super::promises::{entries_of, Effect, Entry};
 use crate::support::damage::Damage;
 use crate::support::dice::Dice;
+use pinfold_state::transfer::BackupRotation;
 use serde_json::Value;
 use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+/// All backups of a sequence share it.
+const FOLDER: &str = "backup";
 
 #[derive(Clone)]
 pub struct Backup {
-    folder: PathBuf,
+    list: PathBuf,
     entries: Vec<Entry>,
 }
 
@@ -19,7 +25,7 @@ impl Backup {
     }
 
     fn path(&self) -> &str {
-        self.folder.to_str().expect("UTF-8")
+        self.list.to_str().expect("UTF-8")
     }
 }
 
@@ -45,16 +51,38 @@ fn stands_for(present: &Entry, saved: &Entry) -> bool {
 }
 
 impl Driver {
-    pub fn back_up(&mut self) -> Option<()> {
-        let name = format!("backup-{}", self.backups.len());
-        self.command(&["backup", "--content", &name])?;
+    /// Every second backup follows one that was killed. All that are kept must be whole after both.
+    pub fn back_up(&mut self, [keep, is_killed, moment]: [usize; 3]) -> Result<(), String> {
+        let args = ["backup", "--content", "--keep", ["1", "2", "3"][keep % 3], FOLDER];
+        if is_killed % 2 == 0 {
+            let mut child =
+                self.prepare(&args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts");
+            std::thread::sleep(Duration::from_micros(20 * moment as u64));
+            child.kill().and_then(|()| child.wait()).expect("a child");
+            self.commands.push(format!("pinfold {} (killed)", args.join(" ")));
+            self.verify_backups()?;
+        }
+        self.command(&args);
         // A restore tells a later pin from a saved one by its time, which is in seconds.
         self.jump(1);
-        let folder = self.cluster.path(&name);
-        let list = std::fs::read_to_string(folder.join("pinset-000001.ndjson")).expect("a list");
-        let lines: Vec<Value> = list.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-        self.backups.push(Backup { folder, entries: entries_of(&lines) });
-        Some(())
+        self.verify_backups()
+    }
+
+    fn verify_backups(&mut self) -> Result<(), String> {
+        self.backups.clear();
+        for list in BackupRotation::of(&self.cluster.path(FOLDER)).expect("a folder").all() {
+            let text = std::fs::read_to_string(&list).expect("a list");
+            let lines: Vec<Value> =
+                text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+            let backup = Backup { list, entries: entries_of(&lines) };
+            match self.peer().report(&["backup", "--verify", backup.path()]) {
+                (0, _) => self.backups.push(backup),
+                // A pin of a CID that was collected has never had content.
+                (_, report) if report["left_out"][0]["what"] == "content" => {}
+                (_, report) => return Err(format!("{} is not whole: {report}", backup.path())),
+            }
+        }
+        Ok(())
     }
 
     pub fn restore(&mut self, backup: &Backup) -> Result<(), String> {
@@ -113,7 +141,9 @@ impl Driver {
         let Some((backup, mut fresh)) = self.backups.pop().zip(Driver::start(1)) else { return Ok(()) };
         self.commands.push("in a fresh cluster:".to_owned());
         let done = match dice {
-            Some(mut dice) => fresh.restore_damaged(&backup, &Damage::at_random(&backup.folder, &mut dice)),
+            Some(mut dice) => {
+                fresh.restore_damaged(&backup, &Damage::at_random(&self.cluster.path(FOLDER), &mut dice))
+            }
             None => {
                 fresh.pass(self.passed);
                 fresh.restore(&backup).and_then(|()| fresh.unpin_all()).and_then(|()| fresh.wind_down())

@@ -65,12 +65,16 @@ impl Driver {
         self.succeeded += usize::from(has_succeeded);
     }
 
-    /// Runs `pinfold`; its output if it succeeds.
-    pub fn command(&mut self, args: &[&str]) -> Option<String> {
+    pub fn prepare(&self, args: &[&str]) -> std::process::Command {
         let mut command = pinfold();
         command.args(["-c", self.peer().path()]).args(args).current_dir(self.cluster.folder.path());
         self.clock.iter().for_each(|clock| clock.of(&mut command));
-        let output = command.output().expect("the executable starts");
+        command
+    }
+
+    /// Runs `pinfold`; its output if it succeeds.
+    pub fn command(&mut self, args: &[&str]) -> Option<String> {
+        let output = self.prepare(args).output().expect("the executable starts");
         crash::check(&args.join(" "), Some(output.status), &String::from_utf8_lossy(&output.stderr));
         self.record(format!("pinfold {}", args.join(" ")), output.status.success());
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
@@ -182,6 +186,9 @@ impl Driver {
         self.at = step.choices.iter().sum::<usize>() % self.cluster.peers.len();
         if step.action == Action::Restore {
             return pick(&self.backups, step.choices[0]).map_or(Ok(()), |backup| self.restore(&backup));
+        }
+        if step.action == Action::Backup {
+            return self.back_up(step.choices).and_then(|()| self.observe(Some(Effect::Adds)));
         }
         let effect = self.perform(step);
         self.observe(effect)?;

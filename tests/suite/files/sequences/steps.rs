@@ -103,6 +103,11 @@ pub fn draw(dice: &mut Dice, count: usize, always_restores: bool) -> Vec<Step> {
         actions[2 + dice.below(count / 4)] = Action::Backup;
         actions[count - 1 - dice.below(count / 4)] = Action::Restore;
     }
+    if always_restores {
+        // Later backups drop the first one, and free its blocks.
+        actions.insert(count / 2, Action::Backup);
+        actions.insert(count * 3 / 4, Action::Backup);
+    }
     actions.into_iter().map(|action| Step { action, choices: [(); 3].map(|()| dice.below(5_040)) }).collect()
 }
 
@@ -300,8 +305,7 @@ impl Driver {
                 self.request(&format!("PATCH /files/{}", self.folder(one)), &keep.to_string())
                     .map(|_| Effect::Adds)
             }
-            Action::Backup => self.back_up().map(|()| Effect::Adds),
-            Action::Restore => unreachable!("a restore is judged as it is taken"),
+            Action::Backup | Action::Restore => unreachable!("these are judged as they are taken"),
             Action::Wait => {
                 self.pass([0, 0, 0, 2 * HOUR, 3 * DAY, 31 * DAY][one % 6]);
                 Some(Effect::Adds)

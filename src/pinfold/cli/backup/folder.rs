@@ -1,0 +1,219 @@
+//! One more numbered backup in a folder.
+//!
+//! The content is copied first, then the list is written, and only then do older backups go. So an interrupted run leaves every
+//! backup as it was, and the next one finds its blocks.
+
+use super::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
+use super::room::DiskReserve;
+use super::snapshot::FetchedSnapshot;
+use crate::cli::archives::store::remove;
+use crate::cli::archives::{self, BlockSource, CopySummary, FolderContent};
+use crate::cli::failure::{Failure, Outcome};
+use pinfold_base::durable::{sync_folder, write_private, write_private_with};
+use pinfold_base::error::{Context as _, Kind, Result};
+use pinfold_cluster::backup::SavedSecrets;
+use pinfold_state::transfer::BackupRotation;
+use std::fs::File;
+use std::io::{self, Seek as _, Write};
+use std::path::{Path, PathBuf};
+
+/// The list of a folder's first backup has this prefix and its cluster's id while its content is copied, which can take a day.
+const UNFINISHED: &str = "unfinished-";
+
+/// The newest backup of a folder.
+pub struct LatestBackup {
+    pub number: u64,
+    /// `None` if an earlier release wrote it.
+    pub manifest: Option<Manifest>,
+    /// Why the snapshot that was fetched was not stored.
+    pub not_saved: Option<&'static str>,
+}
+
+pub struct FolderBackup<'a> {
+    pub dir: &'a Path,
+    pub fetched: &'a FetchedSnapshot,
+    pub keep: usize,
+}
+
+impl FolderBackup<'_> {
+    pub fn save_list(&self) -> Result<LatestBackup> {
+        self.remaining()?.map_or_else(|| self.store(self.fetched.manifest.clone()), Ok)
+    }
+
+    /// Also verifies `scrub` percent of the archives. The caller must hold the folder's lock.
+    pub fn save_with_content(
+        &self,
+        source: &dyn BlockSource,
+        scrub: u8,
+    ) -> Outcome<(LatestBackup, CopySummary)> {
+        self.keep_abandoned()?;
+        let (mut latest, mut copied, is_intact) = match self.attempt(source, scrub) {
+            Err(Failure::Local(error)) if error.kind() == Kind::Full && self.make_room()? => {
+                self.attempt(source, 0)?
+            }
+            done => done?,
+        };
+        if !is_intact {
+            let (mended, again, _) = self.attempt(source, 0)?;
+            (latest.manifest, copied) = (mended.manifest, again.after(&copied));
+        }
+        Ok((latest, copied))
+    }
+
+    fn unfinished_list(&self) -> PathBuf {
+        let cluster = self.fetched.manifest.snapshot.cluster.replace(|c: char| !c.is_ascii_hexdigit(), "");
+        self.dir.join(format!("{UNFINISHED}{cluster}.ndjson"))
+    }
+
+    /// Numbers an unfinished backup whose cluster has been replaced or emptied: it may be all that is left.
+    fn keep_abandoned(&self) -> Result<()> {
+        for name in archives::names_in(self.dir)? {
+            let path = self.dir.join(&name);
+            let is_abandoned = path != self.unfinished_list() || self.fetched.manifest.pins == 0;
+            if name.starts_with(UNFINISHED)
+                && name.ends_with(".ndjson")
+                && is_abandoned
+                && self.newest()?.is_none()
+            {
+                self.remove_strays()?;
+                std::fs::rename(&path, self.dir.join(BackupPart::List.name(1)))
+                    .context(format!("renaming {}", path.display()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The last value is false if damage came to light only at the end, while space was freed.
+    fn attempt(&self, source: &dyn BlockSource, scrub: u8) -> Outcome<(LatestBackup, CopySummary, bool)> {
+        let mut content = FolderContent::open(self.dir)?;
+        let (latest, copied) = if let Some(mut latest) = self.remaining()? {
+            let path = self.dir.join(BackupPart::List.name(latest.number));
+            let copied = content.copy(
+                source,
+                &File::open(&path).context(format!("reading {}", path.display()))?,
+                scrub,
+            )?;
+            if let Some(manifest) = &mut latest.manifest {
+                if manifest.note_shared_content(
+                    copied.unavailable,
+                    copied.unavailable > 0 && content.may_have_orphans()?,
+                ) {
+                    write_private(
+                        &self.dir.join(BackupPart::Manifest.name(latest.number)),
+                        &manifest.encode()?,
+                    )?;
+                }
+            }
+            (latest, copied)
+        } else {
+            if self.newest()?.is_none() {
+                write_private_with(&self.unfinished_list(), |out| self.copy(self.list(), out))?;
+            }
+            let copied = content.copy(source, self.list(), scrub)?;
+            let mut manifest = self.fetched.manifest.clone();
+            manifest.note_shared_content(
+                copied.unavailable,
+                copied.unavailable > 0 && content.may_have_orphans()?,
+            );
+            (self.store(manifest)?, copied)
+        };
+        remove(&self.unfinished_list())?;
+        let is_intact = content.free((copied.unavailable == 0).then_some(latest.number))?;
+        Ok((latest, copied, is_intact))
+    }
+
+    /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether there was any.
+    fn make_room(&self) -> Outcome<bool> {
+        let mut lists = Vec::from_iter(BackupRotation::of(self.dir)?.all());
+        let has_content =
+            |list: &Path| Manifest::of_list(list).is_some_and(|it| it.content == ContentCoverage::Saved);
+        // No new backup takes their place yet, so the last one with content stays.
+        let droppable =
+            lists.iter().rposition(|list| has_content(list)).filter(|_| self.fetched.manifest.pins > 0);
+        lists.truncate(lists.len().saturating_sub(self.keep).min(droppable.unwrap_or(0)));
+        lists.iter().try_for_each(|list| remove(list))?;
+        self.remove_strays()?;
+        Ok(FolderContent::open(self.dir)?.free_for(self.list())? || !lists.is_empty())
+    }
+
+    fn list(&self) -> &File {
+        &self.fetched.files[&BackupPart::List]
+    }
+
+    fn newest(&self) -> Result<Option<u64>> {
+        Ok(BackupRotation::of(self.dir)?.newest().and_then(|list| BackupPart::number_of_list(&list)))
+    }
+
+    /// The newest backup, if the snapshot is not to replace it.
+    fn remaining(&self) -> Result<Option<LatestBackup>> {
+        let Some(number) = self.newest()? else { return Ok(None) };
+        let open = |part: BackupPart| File::open(self.dir.join(part.name(number))).ok();
+        let manifest = open(BackupPart::Manifest).and_then(|file| Manifest::read(&file).ok());
+        let has_pins =
+            open(BackupPart::List).and_then(|list| list.metadata().ok()).is_none_or(|list| list.len() > 0);
+        let why = if self.fetched.manifest.pins == 0 && has_pins {
+            "the peer has no pins, and an empty backup does not replace existing ones"
+        } else if manifest.as_ref().is_some_and(|old| is_unchanged(self.fetched, old, open)) {
+            "nothing has changed since then"
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(LatestBackup { number, manifest, not_saved: Some(why) }))
+    }
+
+    fn copy(&self, mut file: &File, out: &mut dyn Write) -> Result<()> {
+        let writing = || format!("writing a backup to {}", self.dir.display());
+        let length = file.metadata().context(writing())?.len();
+        DiskReserve::on(self.dir).take(usize::try_from(length).unwrap_or(usize::MAX))?;
+        file.rewind().and_then(|()| io::copy(&mut file, out)).map(drop).context(writing())
+    }
+
+    fn store(&self, manifest: Manifest) -> Result<LatestBackup> {
+        let number = self.newest()?.map_or(1, |newest| newest.saturating_add(1));
+        // What an interrupted backup left under this number must not become part of this one.
+        self.remove_strays()?;
+        let added = BackupRotation::of(self.dir)?.add(self.keep, |out| {
+            self.copy(self.list(), out)?;
+            for (part, file) in self.fetched.files.iter().filter(|(part, _)| **part != BackupPart::List) {
+                write_private_with(&self.dir.join(part.name(number)), |out| self.copy(file, out))?;
+            }
+            write_private(&self.dir.join(BackupPart::Manifest.name(number)), &manifest.encode()?)
+        });
+        added.and(self.remove_strays())?;
+        Ok(LatestBackup { number, manifest: Some(manifest), not_saved: None })
+    }
+
+    /// Removes the files of backups whose list is gone.
+    fn remove_strays(&self) -> Result<()> {
+        // A list must not come back after a power cut once anything of it has been deleted.
+        sync_folder(self.dir)?;
+        archives::each_name(self.dir, |name| match BackupPart::of(&name) {
+            Some((part, number))
+                if part != BackupPart::List && !self.dir.join(BackupPart::List.name(number)).exists() =>
+            {
+                remove(&self.dir.join(name))
+            }
+            _ => Ok(()),
+        })
+    }
+}
+
+/// Whether an older backup is intact, and holds just what was fetched.
+fn is_unchanged(new: &FetchedSnapshot, old: &Manifest, open: impl Fn(BackupPart) -> Option<File>) -> bool {
+    let is_intact = |(part, sum): (&BackupPart, &String)| {
+        open(*part).is_some_and(|file| sha256(&file).is_ok_and(|is| is == *sum))
+    };
+    let has_same_secrets = match (&new.secrets, open(BackupPart::Secrets)) {
+        (Some(new), Some(file)) => read_json::<SavedSecrets>(&file).is_ok_and(|old| old.is_like(new)),
+        (new, file) => new.is_none() && file.is_none(),
+    };
+    let new = &new.manifest;
+    has_same_secrets
+        && [BackupPart::List, BackupPart::Entries]
+            .iter()
+            .all(|part| new.sha256.get(part) == old.sha256.get(part))
+        && new.snapshot.cluster == old.snapshot.cluster
+        && new.snapshot.sharing == old.snapshot.sharing
+        && new.snapshot.left_out == old.snapshot.left_out
+        && old.sha256.iter().all(is_intact)
+}
