@@ -43,7 +43,7 @@ pub struct GoodBackup {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedBackup {
-    pub started: Timestamp,
+    pub finished: Timestamp,
     pub reason: String,
     /// The marked folder was not there.
     pub disk_missing: bool,
@@ -191,7 +191,7 @@ mod tests {
     fn failed(marker: u64) -> ScheduleChange {
         ScheduleChange::Ran {
             marker,
-            outcome: Err(FailedBackup { started: TIME, reason: "r".into(), disk_missing: true }),
+            outcome: Err(FailedBackup { finished: TIME, reason: "r".into(), disk_missing: true }),
         }
     }
 

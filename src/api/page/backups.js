@@ -10,7 +10,7 @@ import { UNENCRYPTED, changeSchedule, localTime } from "./schedule.js";
 
 /** @typedef {import("./restore.js").Job} Job */
 /** @typedef {{ started: string, new_bytes: number, free_bytes: number }} GoodBackup */
-/** @typedef {import("./schedule.js").Schedule & { last_good: GoodBackup | null, failure: { started: string, reason: string } | null }} Status */
+/** @typedef {import("./schedule.js").Schedule & { last_good: GoodBackup | null, failure: { finished: string, reason: string } | null }} Status */
 /** @typedef {{ key: string, text: string, detail?: string, job?: Job, actions: [string, () => Promise<unknown>][] }} Line */
 
 const POLL = 1_000;
@@ -37,7 +37,7 @@ function scheduleLines(status) {
   const { peername, folder, minute, keep, last_good: good, failure } = status;
   const sizes = good ? `${bytes(good.new_bytes)} new, ${bytes(good.free_bytes)} free on the disk.` : "";
   return [
-    { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}`, detail: failure ? `The backup of ${moment(failure.started)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
+    { key: "last", text: `Last good backup: ${good ? moment(good.started) : "none yet"}`, detail: failure ? `The backup of ${moment(failure.finished)} failed: ${failure.reason}` : sizes, actions: [["Back up now", backUpNow]] },
     { key: "schedule", text: `Every day at ${localTime(minute)}, ${peername} backs up to ${folder} and keeps the last ${keep}.`, detail: UNENCRYPTED, actions: [["Change the schedule", changeSchedule], ["Turn off …", turnOff]] },
   ];
 }

@@ -48,12 +48,22 @@ export async function changeSchedule() {
   const folder = field("Folder on it", { name: "folder", value: folderIn(places[first], present) ?? "pinfold-backup", required: false, autocapitalize: "none" });
   const sameDisk = checkbox("This is the board's own disk, so the backups are lost with it. Use it anyway.", "same_disk");
   const takeOver = checkbox("This folder has backups of another cluster. I have restored what I need, and new backups may replace them.", "take_over");
+  const keep = field("Backups to keep", { name: "keep", type: "number", min: 1, max: 365, value: present?.keep ?? 14 });
+  const surplus = sentence("", "state");
   const target = () => {
     const place = places[disk.control.value];
     const isPresent = folderIn(place, present) === folder.control.value;
     return { place, path: isPresent ? present.folder : tidy(`${place.path}/${folder.control.value}`) };
   };
+  const warnOfSurplus = () => {
+    const { place, path } = target();
+    const count = place.folders.find((found) => tidy(found.path) === tidy(path))?.backups.length ?? 0;
+    surplus.hidden = !keep.control.value || count <= Number(keep.control.value);
+    surplus.textContent = `This folder has ${count} backups. The next run deletes all but the newest ${keep.control.value}.`;
+  };
+  keep.oninput = warnOfSurplus;
   const offerConfirmations = () => {
+    warnOfSurplus();
     const { place, path } = target();
     sameDisk.hidden = !place.same_disk || Boolean(place.error);
     takeOver.hidden = !place.folders.some((found) => tidy(found.path) === tidy(path) && found.backups.some(({ own }) => !own));
@@ -64,8 +74,7 @@ export async function changeSchedule() {
   showForm(["Daily backup"], "Save", [
     disk, folder,
     field("Every day at", { name: "time", type: "time", value: present ? localTime(present.minute) : "03:00" }),
-    field("Backups to keep", { name: "keep", type: "number", min: 1, max: 365, value: present?.keep ?? 14 }),
-    sameDisk, takeOver, sentence(UNENCRYPTED, "state"),
+    keep, surplus, sameDisk, takeOver, sentence(UNENCRYPTED, "state"),
   ], async (/** @type {Record<string, string>} */ values) => {
     const { place, path } = target();
     const confirmed = { same_disk: "same_disk" in values, take_over: "take_over" in values };

@@ -23,7 +23,7 @@ pub use browsing::{BackupPath, SavedListing};
 pub use jobs::{BackupJob, JobKind, RestoreOrder};
 pub use runner::{
     BackupFolder, BackupPlace, BackupRunner, BackupTotals, FolderFacts, JobProgress, ListedBackup,
-    ListedChange, RestoreSummary, SharedProgress, TreeVisitor,
+    ListedChange, MarkedFolder, RestoreSummary, SharedProgress, TreeVisitor,
 };
 pub use schedule::{ScheduleRequest, DEFAULT_FOLDER};
 pub use status::BackupStatus;

@@ -28,8 +28,13 @@ pub trait BackupRunner: Send + Sync {
     /// The allowed places, with the folders in them that have backups. `also` is looked at however deep it is.
     fn places(&self, also: Option<&str>) -> Vec<BackupPlace>;
 
-    /// Creates a folder and puts the marker into it, if `approve` agrees. Returns whether it had that marker already.
-    fn mark(&self, folder: &str, marker: u64, approve: &dyn Fn(&FolderFacts) -> Result<()>) -> Result<bool>;
+    /// Creates a folder and puts the marker into it, if `approve` agrees.
+    fn mark(
+        &self,
+        folder: &str,
+        marker: u64,
+        approve: &dyn Fn(&FolderFacts) -> Result<()>,
+    ) -> Result<MarkedFolder>;
 
     fn check_marker(&self, folder: &str, marker: u64) -> Result<()>;
 
@@ -93,6 +98,16 @@ pub struct ListedBackup {
 pub struct FolderFacts {
     pub same_disk: bool,
     pub backups: Vec<ListedBackup>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct MarkedFolder {
+    /// It can differ from the one that was asked for: a board's own disk never shares one with another disk.
+    pub marker: u64,
+    /// Whether the folder had it already.
+    pub was_marked: bool,
+    /// How many backups a newly marked folder has.
+    pub backups: usize,
 }
 
 pub struct BackupTotals {

@@ -1,13 +1,13 @@
 //! Setting the schedule. The chosen board checks and marks the folder first.
 
-use super::{BackupJobService, FolderFacts, DISK_TIMEOUT};
+use super::{BackupJobService, FolderFacts, MarkedFolder, DISK_TIMEOUT};
 use crate::rpc::Handlers;
 use crate::{counted, AuditLog, Principal};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
 use pinfold_net::rpc::Method;
-use pinfold_state::backup_schedule::{BackupSchedule, ScheduleChange};
+use pinfold_state::backup_schedule::{BackupSchedule, ScheduleChange, MAX_KEPT};
 use pinfold_state::{version, Command};
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +16,8 @@ pub const DEFAULT_FOLDER: &str = "pinfold-backup";
 const DEFAULT_MINUTE: u16 = 3 * 60;
 const DEFAULT_KEPT: u16 = 14;
 
-/// Answers with the folder, and whether it had the marker already.
-const MARK: Method<MarkRequest, (String, bool)> = Method::of_holders("backups.mark", DISK_TIMEOUT);
+/// The answer begins with the path of the folder.
+const MARK: Method<MarkRequest, (String, MarkedFolder)> = Method::of_holders("backups.mark", DISK_TIMEOUT);
 
 /// What is absent stays as it is, or gets its default.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -95,7 +95,11 @@ impl BackupJobService {
         let same = on_board.filter(|record| record.schedule.folder == schedule.folder);
         let marker = same.map_or_else(random::id, |same| Ok(same.marker))?;
         let mark = MarkRequest { folder, marker, take_over: request.take_over, same_disk: request.same_disk };
-        let (folder, was_marked) = self.ask(board, &MARK, &mark).await?;
+        let (folder, MarkedFolder { marker, was_marked, backups }) = self.ask(board, &MARK, &mark).await?;
+        if request.keep.is_none() {
+            // A default must not delete the backups that somebody has collected there.
+            schedule.keep = schedule.keep.max(backups.min(MAX_KEPT.into()) as u16);
+        }
         let action =
             format!("scheduled backups to {folder:?} on {}, keeping {}", schedule.peername, schedule.keep);
         schedule.folder = folder;
@@ -124,13 +128,13 @@ impl BackupJobService {
         Box::pin(self.local.consensus.propose(Command::Schedule(change))).await.map(drop)
     }
 
-    async fn mark_here(&self, request: MarkRequest) -> Result<(String, bool)> {
+    async fn mark_here(&self, request: MarkRequest) -> Result<(String, MarkedFolder)> {
         let own_ids = self.local.cluster_ids()?;
         self.on_disk(move |runner| {
             let folder = request.folder.clone().map_or_else(|| runner.default_folder(), Ok)?;
-            let was_marked =
+            let marked =
                 runner.mark(&folder, request.marker, &|facts| request.approve(&folder, facts, &own_ids))?;
-            Ok((folder, was_marked))
+            Ok((folder, marked))
         })
         .await
     }

@@ -42,7 +42,7 @@ impl BackupJobService {
 impl BackupStatus {
     fn of(record: ScheduleRecord, running: Option<JobProgress>, now: i64) -> BackupStatus {
         let next = Timestamp::from_secs(timing::next_run(&record, now));
-        let overdue = running.is_none() && timing::is_overdue(&record, now);
+        let overdue = timing::is_overdue(&record, running.is_some(), now);
         let ScheduleRecord { schedule, last_good, failure, .. } = record;
         BackupStatus { schedule, last_good, failure, running, next, overdue, board_removed: false }
     }
@@ -95,6 +95,10 @@ mod tests {
         const LATE: i64 = 500_000;
         let mut record = record(Some(3));
         assert_eq!(BackupStatus::of(record.clone(), Some(JobProgress::default()), LATE).problems(), []);
+        assert!(
+            BackupStatus::of(record.clone(), Some(JobProgress::default()), 2 * LATE).overdue,
+            "an endless one is"
+        );
         record.last_good.as_mut().unwrap().damaged = 2;
         let [overdue, damage] = &BackupStatus::of(record, None, LATE).problems()[..] else {
             panic!("two problems")

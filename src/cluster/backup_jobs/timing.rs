@@ -6,6 +6,8 @@ const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
 /// How late a backup may start, for a reboot or a restore that is in its way.
 const GRACE: i64 = 2 * HOUR;
+/// How long it may run. A weak power supply can restart it for ever.
+const LONGEST_RUN: i64 = 7 * DAY;
 
 /// The first scheduled time after another time.
 fn time_after(record: &ScheduleRecord, time: i64) -> i64 {
@@ -18,7 +20,7 @@ pub(super) fn next_run(record: &ScheduleRecord, now: i64) -> i64 {
     let last = match (&record.failure, &record.last_good) {
         // Any other attempt may leave an incomplete backup behind, so it is not repeated all day.
         (Some(failure), _) if failure.disk_missing => return now,
-        (Some(failure), _) => failure.started.secs,
+        (Some(failure), _) => failure.finished.secs,
         (None, Some(good)) => good.started.secs,
         (None, None) => return now,
     };
@@ -29,14 +31,17 @@ pub(super) fn next_run(record: &ScheduleRecord, now: i64) -> i64 {
     time_after(record, last).max(now)
 }
 
-/// Whether a backup should have started well before now.
-pub(super) fn is_overdue(record: &ScheduleRecord, now: i64) -> bool {
+/// Whether a backup should have started, or finished, well before now.
+pub(super) fn is_overdue(record: &ScheduleRecord, is_running: bool, now: i64) -> bool {
     let since = record.schedule.since.secs;
     let due = match &record.last_good {
         Some(good) if since > now + DAY => time_after(record, good.started.secs),
         Some(good) => time_after(record, good.started.secs).max(good.finished.secs).max(since),
         None => since,
     };
+    if is_running {
+        return due < now - LONGEST_RUN;
+    }
     !(now - GRACE..=now + 2 * DAY).contains(&due)
 }
 
@@ -85,7 +90,11 @@ pub(super) mod tests {
             ("set back by a year", Some(9_000), 20, 20, true),
         ] {
             let (record, now) = (record(good), now * HOUR);
-            assert_eq!((next_run(&record, now), is_overdue(&record, now)), (next * HOUR, overdue), "{case}");
+            assert_eq!(
+                (next_run(&record, now), is_overdue(&record, false, now)),
+                (next * HOUR, overdue),
+                "{case}"
+            );
         }
     }
 
@@ -93,7 +102,7 @@ pub(super) mod tests {
     fn only_a_missing_disk_is_tried_again_on_the_same_day() {
         for (disk_missing, next) in [(true, 28), (false, 51)] {
             let failure = Some(FailedBackup {
-                started: Timestamp::from_secs(27 * HOUR),
+                finished: Timestamp::from_secs(27 * HOUR),
                 reason: String::new(),
                 disk_missing,
             });

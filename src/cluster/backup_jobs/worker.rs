@@ -102,15 +102,19 @@ impl JobWorker {
         // A disk that has gone meanwhile is the cause of whatever else went wrong.
         let disk = self.check_disk(&record).await;
         let (disk_missing, ran) = (disk.is_err(), disk.and(ran));
+        let finished = local.agreed_time().await.trunc();
         let outcome = match &ran {
             &Ok(BackupTotals { new_bytes, verified_bytes, damaged, free_bytes }) => {
                 log::info!(target: "cluster", "backed up {new_bytes} new bytes to {:?}", record.schedule.folder);
-                let finished = local.agreed_time().await.trunc();
                 Ok(GoodBackup { started, finished, new_bytes, verified_bytes, damaged, free_bytes })
             }
             Err(error) => {
                 log::warn!(target: "cluster", "the scheduled backup failed: {error}");
-                Err(FailedBackup { started, reason: cut(error.message(), MAX_TEXT).to_owned(), disk_missing })
+                Err(FailedBackup {
+                    finished,
+                    reason: cut(error.message(), MAX_TEXT).to_owned(),
+                    disk_missing,
+                })
             }
         };
         // Nothing else can run without a majority either.

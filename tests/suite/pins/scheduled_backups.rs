@@ -129,6 +129,23 @@ fn the_others_tell_that_a_dead_board_is_overdue() {
     assert!(peer.does(&["overview"]).contains("is overdue"));
 }
 
+#[test]
+fn a_run_finds_and_mends_damage_in_old_archives() {
+    let disk = tempfile::tempdir().unwrap();
+    let cluster = cluster_with(1, disk.path());
+    let (peer, folder) = (&cluster.peers[0], disk.path().join("pinfold-backup"));
+    peer.put("diary", "a long day ".repeat(1_000));
+    peer.does(SET_UP);
+    let archive = support::damage::only_archive(&folder);
+    let mut bytes = fs::read(&archive).unwrap();
+    bytes[5_000] ^= 1;
+    fs::write(archive, bytes).unwrap();
+    assert!(peer.does(NOW).contains("1 damaged archive"));
+    assert!(status(peer)["last_good"]["verified_bytes"].as_u64() > Some(0));
+    peer.does(&["backup", "--verify", folder.to_str().unwrap()]);
+    assert!(!peer.does(NOW).contains("damaged"));
+}
+
 /// How many processes work in a folder.
 fn processes_in(folder: &Path) -> usize {
     let processes = fs::read_dir("/proc").expect("the processes").flatten();
@@ -181,7 +198,7 @@ fn a_full_disk_fails_the_backup_and_an_unmounted_one_is_not_set_up_again() {
     let cluster = cluster_with(1, &place);
     let peer = &cluster.peers[0];
     peer.put("diary", "one");
-    peer.does(&["backup-schedule", "--keep=2", "--wait"]);
+    peer.does(&["backup-schedule", "--keep=1", "--wait"]);
     disk.fill_to(2 << 20);
     peer.put("film", Vec::from_iter((0..1_000_000u32).flat_map(u32::to_le_bytes)));
     peer.refuses(NOW, "is full");
@@ -190,4 +207,24 @@ fn a_full_disk_fails_the_backup_and_an_unmounted_one_is_not_set_up_again() {
     peer.does(NOW);
     drop(disk);
     peer.refuses(&["backup-schedule", "--keep=2"], "the backup disk may be missing");
+}
+
+#[test]
+fn a_folder_that_was_confirmed_below_a_mount_point_does_not_stand_in_for_the_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let place = root.path().join("disk");
+    fs::create_dir(&place).unwrap();
+    let cluster = cluster_with(1, &place);
+    let peer = &cluster.peers[0];
+    peer.does(&["backup-schedule", "--same-disk", "--keep=1", "--wait"]);
+    let Some(disk) = SmallDisk::mount(&place, 16) else { return };
+    for name in ["a", "b"] {
+        peer.put(name, name);
+        peer.does(&["backup", "--content", place.join("pinfold-backup").to_str().unwrap()]);
+    }
+    peer.does(&["backup-schedule", "--at=5:00", "--wait"]);
+    assert_eq!(status(peer)["keep"], 2, "the backups that the disk has");
+    assert!(status(peer)["last_good"]["verified_bytes"].as_u64() > Some(0));
+    drop(disk);
+    peer.refuses(NOW, "disk is missing");
 }

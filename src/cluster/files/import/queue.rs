@@ -1,6 +1,6 @@
 //! Collects the operations of many entries into batches, and reports what has come of each.
 
-use super::{MergeChange, TreeReport};
+use super::{ChangeKind, MergeChange, TreeReport};
 use crate::files::Files;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
@@ -56,7 +56,8 @@ impl CommitQueue {
     }
 
     pub(super) fn masked(&self, change: MergeChange) -> MergeChange {
-        if self.hides_names {
+        // The admins are about to see an ownerless folder, and should know that beforehand.
+        if self.hides_names && change.kind != ChangeKind::Ownerless {
             MergeChange::new(change.kind, "")
         } else {
             change

@@ -9,6 +9,7 @@ use crate::cli::backup::reading::SavedBackup;
 use crate::cli::client::Client;
 use crate::cli::ctl::Ctl;
 use crate::cli::failure::{Failure, Outcome};
+use crate::cli::job;
 use crate::cli::output::Encoding;
 use crate::cli::text::plain;
 use hyper::Method;
@@ -27,10 +28,13 @@ pub fn run(
 ) -> Outcome {
     let client = ctl.client;
     let (existing, mut pins) = (existing_pins(client)?, Vec::new());
+    // The peer shows only their number, and their labels can outgrow a small board.
+    let (is_job, mut count) = (job::reader().is_some(), 0);
     for pin in scope.pins(&saved.list) {
         let pin = pin?;
         if scope.interim(&pin).is_none() && !existing.contains(&key(&pin.cid)) {
-            pins.push(pin.label());
+            count += 1;
+            pins.extend((!is_job).then(|| pin.label()));
         }
     }
     let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
@@ -39,7 +43,7 @@ pub fn run(
     report.tell_notes()?;
     if ctl.out.encoding == Encoding::Json {
         let RestoreReport { entries, changes, missing, notes, .. } = report;
-        let plan = json!({ "pins": pins, "entries": entries, "changes": changes, "accounts": accounts, "missing": missing, "notes": notes });
+        let plan = json!({ "pins": pins, "pin_count": count, "entries": entries, "changes": changes, "accounts": accounts, "missing": missing, "notes": notes });
         return ctl.out.json(&plan);
     }
     let pinned = pins.iter().map(|pin| format!("the pin {pin}"));
@@ -52,7 +56,7 @@ pub fn run(
         io::stderr(),
         "dry run: {} files and folders and {} pins would be restored",
         report.entries,
-        pins.len()
+        count
     )?)
 }
 

@@ -18,8 +18,8 @@ use async_trait::async_trait;
 use child::JobCommand;
 use pinfold_base::error::Result;
 use pinfold_cluster::backup_jobs::{
-    BackupPlace, BackupRunner, BackupTotals, FolderFacts, ListedBackup, RestoreOrder, RestoreSummary,
-    SharedProgress, TreeVisitor,
+    BackupPlace, BackupRunner, BackupTotals, FolderFacts, ListedBackup, MarkedFolder, RestoreOrder,
+    RestoreSummary, SharedProgress, TreeVisitor,
 };
 use pinfold_config::{Config, PeerFolder};
 use pinfold_state::backup_schedule::ScheduleRecord;
@@ -27,6 +27,9 @@ use pinfold_state::transfer::BackupRotation;
 use pinfold_state::tree::Viewer;
 use places::AllowedPlaces;
 use std::path::PathBuf;
+
+/// Each run verifies this share of the old archives, so that all are read within a month.
+const SCRUB: &str = "--scrub=4";
 
 pub(super) struct ChildRunner(AllowedPlaces);
 
@@ -49,7 +52,12 @@ impl BackupRunner for ChildRunner {
         self.0.survey(also)
     }
 
-    fn mark(&self, folder: &str, marker: u64, approve: &dyn Fn(&FolderFacts) -> Result<()>) -> Result<bool> {
+    fn mark(
+        &self,
+        folder: &str,
+        marker: u64,
+        approve: &dyn Fn(&FolderFacts) -> Result<()>,
+    ) -> Result<MarkedFolder> {
         self.0.mark(folder, marker, approve)
     }
 
@@ -71,7 +79,10 @@ impl BackupRunner for ChildRunner {
         job.supervise(move |job| {
             let folder = places.open_marked(&schedule.folder, marker)?;
             let keep = format!("--keep={}", schedule.keep);
-            reports::backup(&job.run_in(&folder, &["backup", "--content", "--secrets", &keep, "."])?, &folder)
+            reports::backup(
+                &job.run_in(&folder, &["backup", "--content", "--secrets", SCRUB, &keep, "."])?,
+                &folder,
+            )
         })
         .await
     }

@@ -3,7 +3,7 @@
 use super::folder::{missing, OpenFolder};
 use crate::cli::backup_listing::{backups_in, unfinished_in};
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_cluster::backup_jobs::{BackupFolder, BackupPlace, FolderFacts, DEFAULT_FOLDER};
+use pinfold_cluster::backup_jobs::{BackupFolder, BackupPlace, FolderFacts, MarkedFolder, DEFAULT_FOLDER};
 use std::collections::VecDeque;
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
@@ -81,19 +81,23 @@ impl AllowedPlaces {
         folder: &str,
         marker: u64,
         approve: &dyn Fn(&FolderFacts) -> Result<()>,
-    ) -> Result<bool> {
+    ) -> Result<MarkedFolder> {
         let (open, absent) = self.descend(folder)?;
         open.check_writable()?;
+        // With a common marker, the folder below a mount point would stand in for its missing disk.
+        let same_disk = self.is_on_own_disk(&open);
+        let marker = marker & !1 | u64::from(same_disk);
         if absent.is_empty() && open.has_marker(marker) {
-            return Ok(true);
+            return Ok(MarkedFolder { marker, was_marked: true, backups: 0 });
         }
         let mut backups = Vec::new();
         if absent.is_empty() {
             backups.extend(backups_in(&open.handle())?.into_iter().chain(unfinished_in(&open.handle())?));
         }
-        approve(&FolderFacts { same_disk: self.is_on_own_disk(&open), backups })?;
+        let marked = MarkedFolder { marker, was_marked: false, backups: backups.len() };
+        approve(&FolderFacts { same_disk, backups })?;
         absent.into_iter().try_fold(open, |open, name| open.create_child(name))?.write_marker(marker)?;
-        Ok(false)
+        Ok(marked)
     }
 
     pub fn survey(&self, also: Option<&str>) -> Vec<BackupPlace> {
@@ -167,7 +171,10 @@ mod tests {
         let folder = format!("{disk}/a/b");
         assert!(places.mark(&folder, 1, &|_| Err(Error::conflict("no"))).is_err());
         assert_eq!(fs::read_dir(&disk).unwrap().count(), 0);
-        assert_eq!([1, 1].map(|marker| places.mark(&folder, marker, &|_| Ok(())).unwrap()), [false, true]);
+        assert_eq!(
+            [1, 1].map(|marker| places.mark(&folder, marker, &|_| Ok(())).unwrap().was_marked),
+            [false, true]
+        );
         assert!(places.open_marked(&folder, 2).is_err());
 
         let open = places.open_marked(&folder, 1).unwrap();

@@ -6,6 +6,7 @@ use super::folder::OpenFolder;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::ErrorBody;
+use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::backup_jobs::{BackupTotals, ListedChange, RestoreSummary};
 use pinfold_cluster::counted;
 use pinfold_state::codec::cut;
@@ -22,12 +23,14 @@ type Counted = Vec<IgnoredAny>;
 
 #[derive(Deserialize)]
 struct BackupReport {
+    pins: u64,
     content: ContentReport,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ContentReport {
+    pins: u64,
     bytes: u64,
     scrubbed: u64,
     damaged: u64,
@@ -46,7 +49,7 @@ struct MergeReport {
 
 #[derive(Deserialize)]
 struct PreviewReport {
-    pins: Counted,
+    pin_count: u64,
     accounts: Vec<String>,
 }
 
@@ -56,6 +59,8 @@ struct PinsReport {
     refused: u64,
     without_content: u64,
     short_of_copies: u64,
+    #[serde(default)]
+    left_out: Vec<LeftOut>,
     affected_files: Counted,
 }
 
@@ -88,11 +93,17 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
             folder.path
         )));
     }
-    let ContentReport { bytes, scrubbed, damaged, unavailable, affected_files } =
-        output.report::<BackupReport>()?.content;
+    let report: BackupReport = output.report()?;
+    let ContentReport { pins, bytes, scrubbed, damaged, unavailable, affected_files } = report.content;
+    if report.pins == 0 && pins + unavailable > 0 {
+        return Err(Error::conflict(
+            "the cluster is empty, and does not replace backups that have content: restore one, or choose another folder",
+        ));
+    }
     if unavailable > 0 {
+        let disk = if damaged > 0 { "; also check the backup disk, which had damaged archives" } else { "" };
         return Err(Error::unavailable(format!(
-            "it has all but {} with {}, which no board could give: start the boards that are off, or remove what is lost",
+            "it has all but {} with {}, which no board could give: start the boards that are off, or remove what is lost{disk}",
             counted(unavailable, "pin"),
             counted(affected_files.len() as u64, "file")
         )));
@@ -116,8 +127,8 @@ pub(crate) fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSum
         ..RestoreSummary::default()
     };
     if is_preview {
-        let PreviewReport { pins, accounts } = output.report()?;
-        return Ok(RestoreSummary { pins: pins.len() as u64, accounts: sentences(&accounts), ..summary });
+        let PreviewReport { pin_count, accounts } = output.report()?;
+        return Ok(RestoreSummary { pins: pin_count, accounts: sentences(&accounts), ..summary });
     }
     let pins: PinsReport = output.report()?;
     for (count, noun, what) in [
@@ -131,6 +142,11 @@ pub(crate) fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSum
         (pins.short_of_copies, "pin", "with too few copies: check the boards' free space"),
     ] {
         summary.missing.extend((count > 0).then(|| format!("{} {what}", counted(count, noun))));
+    }
+    if pins.without_content == 0 && pins.left_out.iter().any(|left_out| left_out.what == "content") {
+        summary.notes.push(
+            "this backup lacks content, so some files can be read only if a board still has them".to_owned(),
+        );
     }
     if !output.status.success() && summary.missing.is_empty() {
         return Err(output.failure());
