@@ -99,10 +99,6 @@ const RELEASES: [((u64, u64), u16); 16] = [
 /// What is no version speaks the first.
 #[must_use]
 pub fn spoken_by(release: &str) -> u16 {
-    // Builds between two releases have the number of the earlier one, and must be able to join each other.
-    if release == pinfold_base::VERSION {
-        return SPOKEN;
-    }
     let known = RELEASES.iter().rev().find(|(from, _)| major_minor(release) >= Some(*from));
     known.map_or(FIRST, |(_, version)| *version)
 }

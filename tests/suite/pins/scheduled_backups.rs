@@ -6,7 +6,7 @@ use crate::support::cluster::{Cluster, Peer, PATIENCE};
 use crate::support::disk::SmallDisk;
 use crate::support::files::becomes;
 use crate::support::logins::{open_to_users, Login};
-use crate::support::{http, wait_for};
+use crate::support::{self, http, wait_for};
 use serde_json::{json, Value};
 use std::fs;
 use std::path::Path;
