@@ -7,7 +7,7 @@ use super::format::{
 use super::{links, BackupService};
 use crate::accounts::Vault;
 use crate::Principal;
-use futures::stream::{BoxStream, StreamExt as _};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -28,6 +28,8 @@ static READERS: Semaphore = Semaphore::new(4);
 const TURN: Duration = Duration::from_secs(60);
 /// How long it waits for a majority. A board without one is backed up all the same.
 const CATCH_UP: Duration = Duration::from_secs(5);
+/// Bytes of lines that are read ahead.
+const PAGE: usize = 256 << 10;
 
 const BOARDS: &str =
     "the boards themselves: members, invitations, the audit log, service.json and identity.json";
@@ -56,7 +58,7 @@ impl BackupService {
             }
             lines(&head, &tree, viewer)
         });
-        Ok(runtime::unblocked(lines.await?).inspect(move |_| _ = &reader).boxed())
+        Ok(in_pages(lines.await?).inspect(move |_| _ = &reader).boxed())
     }
 
     fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<BackupHeader> {
@@ -96,6 +98,24 @@ impl BackupService {
         }
         Ok(BackupHeader { snapshot, secrets: Some(secrets) })
     }
+}
+
+/// As [`runtime::unblocked`], but by size: a line with a part of the tree is a hundred times as long as one without.
+fn in_pages(
+    lines: impl Iterator<Item = Result<Vec<u8>>> + Send + 'static,
+) -> BoxStream<'static, Result<Vec<u8>>> {
+    let pages = stream::unfold(lines.fuse(), |mut lines| {
+        runtime::unblock(move || {
+            let (mut page, mut bytes) = (Vec::new(), 0);
+            while bytes < PAGE {
+                let Some(line) = lines.next() else { break };
+                bytes += line.as_ref().map_or(PAGE, Vec::len);
+                page.push(line);
+            }
+            (!page.is_empty()).then(|| (stream::iter(page), lines))
+        })
+    });
+    pages.flatten().boxed()
 }
 
 fn lines(
