@@ -4,7 +4,9 @@
 use crate::card::devices::Device;
 use crate::card::paths::CardPaths;
 use crate::card::programs;
-use crate::cli::backup::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
+use crate::cli::backup::manifest::{
+    read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest,
+};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::types::Role;
 use pinfold_cluster::backup::SavedSecrets;
@@ -28,8 +30,6 @@ const MAX_PER_FOLDER: usize = 50;
 /// How long one file system is searched, and after how many seconds the process is ended.
 const PATIENCE: Duration = Duration::from_secs(30);
 const KILL_AFTER: &str = "180";
-/// Begins the name of the only list in a folder whose first backup was interrupted.
-const UNFINISHED_LIST: &str = "unfinished-";
 const CONTENT: &str = "content";
 
 #[derive(Debug, Default)]
@@ -133,7 +133,7 @@ impl Search {
                     numbers.insert(numbers.partition_point(|newer| *newer > number), number);
                     numbers.truncate(MAX_PER_FOLDER);
                 }
-                _ if name.starts_with(UNFINISHED_LIST) && name.ends_with(".ndjson") => is_unfinished = true,
+                _ if unfinished_cluster(&name).is_some() => is_unfinished = true,
                 _ => self.found.count += usize::from(name.ends_with(".tar") && is_stream(&entry.path())),
             }
         }

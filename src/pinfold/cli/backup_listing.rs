@@ -1,6 +1,6 @@
 //! What the peer shows of the backups in a folder, without reading their content.
 
-use super::backup::manifest::{BackupPart, ContentCoverage, Manifest};
+use super::backup::manifest::{unfinished_cluster, BackupPart, ContentCoverage, Manifest};
 use super::backup::records::records;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::backup_jobs::{ListedBackup, TreeVisitor};
@@ -31,7 +31,7 @@ pub fn backups_in(folder: &Path) -> Result<Vec<ListedBackup>> {
 pub fn unfinished_in(folder: &Path) -> Result<Vec<ListedBackup>> {
     let unfinished = fs::read_dir(folder).context(LISTING)?.flatten().filter_map(|entry| {
         let name = entry.file_name();
-        let cluster = name.to_str()?.strip_prefix("unfinished-")?.strip_suffix(".ndjson")?;
+        let cluster = unfinished_cluster(name.to_str()?)?;
         Some(ListedBackup { clusters: vec![cluster.to_owned()], ..ListedBackup::default() })
     });
     Ok(unfinished.take(MAX_LISTED).collect())

@@ -3,7 +3,9 @@
 //! The content is copied first, then the list is written, and only then do older backups go. So an interrupted run leaves every
 //! backup as it was, and the next one finds its blocks.
 
-use super::manifest::{read_json, sha256, BackupPart, ContentCoverage, Manifest};
+use super::manifest::{
+    read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest, UNFINISHED,
+};
 use super::room::DiskReserve;
 use super::snapshot::FetchedSnapshot;
 use crate::cli::archives::store::remove;
@@ -16,9 +18,6 @@ use pinfold_state::transfer::BackupRotation;
 use std::fs::File;
 use std::io::{self, Seek as _, Write};
 use std::path::{Path, PathBuf};
-
-/// The list of a folder's first backup has this prefix and its cluster's id while its content is copied, which can take a day.
-const UNFINISHED: &str = "unfinished-";
 
 /// The newest backup of a folder.
 pub struct LatestBackup {
@@ -70,11 +69,7 @@ impl FolderBackup<'_> {
         for name in archives::names_in(self.dir)? {
             let path = self.dir.join(&name);
             let is_abandoned = path != self.unfinished_list() || self.fetched.manifest.pins == 0;
-            if name.starts_with(UNFINISHED)
-                && name.ends_with(".ndjson")
-                && is_abandoned
-                && self.newest()?.is_none()
-            {
+            if unfinished_cluster(&name).is_some() && is_abandoned && self.newest()?.is_none() {
                 self.remove_strays()?;
                 std::fs::rename(&path, self.dir.join(BackupPart::List.name(1)))
                     .context(format!("renaming {}", path.display()))?;

@@ -23,6 +23,8 @@ use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
 use std::path::Path;
 
 const PREFIX: &str = "manifest-";
+/// The list of a folder's first backup has this prefix and its cluster's id while its content is copied, which can take a day.
+pub const UNFINISHED: &str = "unfinished-";
 /// Largest manifest, and largest file of secrets.
 const MAX_JSON: u64 = 32 << 20;
 
@@ -60,6 +62,11 @@ impl BackupPart {
         let number = name.strip_prefix(PREFIX)?.split_once('.')?.0.parse().ok()?;
         BackupPart::ALL.into_iter().find(|part| part.name(number) == name).map(|part| (part, number))
     }
+}
+
+/// The cluster's id, if a file is the list of an unfinished first backup.
+pub fn unfinished_cluster(name: &str) -> Option<&str> {
+    name.strip_prefix(UNFINISHED)?.strip_suffix(".ndjson")
 }
 
 /// Whether the content of the pins was saved too.
