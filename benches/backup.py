@@ -4,12 +4,16 @@
 usage: benches/backup.py [--files 100000] [--gibibytes 10] [--blocks 16000000] [files] [photos] [blocks]
 files   Many small files, once as an added folder and once with a pin each. They are backed up twice, and restored twice.
 photos  An added folder of photos, of which one is changed between two backups.
-blocks  Files of 64-byte blocks, for the memory that a large index takes. restic has no such small blocks.
-Each runs on one peer with an embedded node, and restores into a fresh one. Memory is the peak of anonymous memory.
+blocks  One pin of 64-byte blocks, for the memory that a large index takes. restic has no such small blocks.
+Each runs on one peer with an embedded node. Memory is the peak of anonymous memory.
 """
 import argparse
+import base64
 import concurrent.futures
+import hashlib
+import json
 import os
+import random
 import re
 import subprocess
 import sys
@@ -17,16 +21,22 @@ import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 import fleet
 import prune
+from reference.block_files import varint
 
 CLIENTS = 16
 PHOTO = 4_000_000
 PHOTOS_PER_ALBUM = 100
 TINY_BLOCK = 64
-BLOCKS_PER_FILE = 1_000
+LEAVES = 31
+FILES_PER_FOLDER = 500
+# What precedes the SHA-256 in a CID, and a CID in dag-cbor.
+RAW, DAG_CBOR = b"\x01\x55\x12\x20", b"\x01\x71\x12\x20"
+CBOR_LINK = b"\xd8\x2a\x58\x25\x00"
+CAR_HEADER = b"\xa2eroots\x80gversion\x01"
 
 
 class Cost(NamedTuple):
@@ -134,23 +144,40 @@ def photos(work: Path, args: argparse.Namespace) -> None:
     )
 
 
+def write_dag(out: BinaryIO, widths: Sequence[int]) -> bytes:
+    """Writes CAR sections of a tree with so many links at each level, and returns its binary CID."""
+    if widths:
+        links = (CBOR_LINK + write_dag(out, widths[1:]) for _ in range(widths[0]))
+        codec, data = DAG_CBOR, b"\x99" + widths[0].to_bytes(2, "big") + b"".join(links)
+    else:
+        codec, data = RAW, random.randbytes(TINY_BLOCK)
+    cid = codec + hashlib.sha256(data).digest()
+    out.write(varint(len(cid) + len(data)) + cid + data)
+    return cid
+
+
+def write_old_backup(backup: Path, count: int) -> None:
+    """One pin of about so many blocks, as releases before 0.21 saved it. That is much quicker than uploading it."""
+    archive = backup / "content/archive"
+    archive.parent.mkdir(parents=True)
+    with archive.open("wb") as out:
+        out.write(varint(len(CAR_HEADER)) + CAR_HEADER)
+        root = write_dag(out, [max(1, count // FILES_PER_FOLDER // (LEAVES + 1)), FILES_PER_FOLDER, LEAVES])
+    cid = "b" + base64.b32encode(root).decode().lower().rstrip("=")
+    archive.rename(archive.with_name(f"{cid}.car"))
+    (backup / "pinset-000001.ndjson").write_text(json.dumps({"cid": cid, "max_depth": -1}) + "\n")
+
+
 def blocks(work: Path, args: argparse.Namespace) -> None:
-    folder, backup = work / "tiny", work / "backup"
-    file = write_random(folder, args.blocks // BLOCKS_PER_FILE, BLOCKS_PER_FILE * TINY_BLOCK)
+    backup = work / "backup"
+    write_old_backup(backup, args.blocks)
     with fleet.Fleet(1, embedded=True) as peers:
         peers.settle()
-        prune.pinfold(peers, "add", "-Q", "--wait", f"--chunker=size-{TINY_BLOCK}", str(folder))
-        peers.restart(0)
-        run(peers, f"{args.blocks:,} blocks: backup", None, "backup", "--content", backup)
-        pins = prune.pinfold(peers, "pin", "ls")
-        prune.pinfold(peers, "rm", str(file.relative_to(work)))
-        prune.pinfold(peers, "removed", "--empty")
-        fleet.wait("the smaller pin", lambda: pins.split()[0] not in prune.pinfold(peers, "pin", "ls"), 600, 1)
-        run(peers, "after a deletion, dropping the first", None, "backup", "--content", "--keep", "1", backup)
-    with fleet.Fleet(1, embedded=True) as peers:
-        peers.settle()
+        run(peers, f"{args.blocks:,} blocks: building the index", None, "backup", "--content", backup)
+        run(peers, f"again, with an index of {size(backup / 'index') // 10**6} MB", None, "backup", "--content", backup)
         run(peers, "restore", None, "restore", backup)
-    print(f"\nThe index has {size(backup / 'index'):,} bytes.\n")
+        peers.restart(0)
+        run(peers, "backup into a new folder", None, "backup", "--content", work / "new")
 
 
 def main() -> None:
