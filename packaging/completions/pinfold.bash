@@ -217,7 +217,7 @@ _pinfold_at() {
         flags='--local --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'backup')
         arguments='folder'
-        flags='--content --keep -k --no-secrets --secrets --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--content --keep -k --no-secrets --scrub --secrets --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'backup-schedule')
         arguments='folder'
         flags='--board --at --keep -k --take-over --same-disk --now --wait -w --off --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -917,6 +917,7 @@ _pinfold_value() {
     'ipfs gc:basic-auth' | \
     'backup:keep' | \
     'backup:k' | \
+    'backup:scrub' | \
     'backup:host' | \
     'backup:l' | \
     'backup:timeout' | \
