@@ -353,8 +353,10 @@ mod tests {
         for route in ROUTES.iter().filter(|route| route.who < RouteAccess::Member) {
             let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path)
                 || route.who == RouteAccess::Linked;
+            // It only reads, but its CIDs would not fit into a URL.
+            let is_query = (route.method, route.path) == ("POST", "/backup/blocks");
             assert!(
-                is_own_login || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
+                is_own_login || is_query || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
                 "{} {}",
                 route.method,
                 route.path
