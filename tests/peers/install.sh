@@ -2,7 +2,7 @@
 # usage: tests/peers/install.sh [DIR [NAME…]]
 #
 # Puts the real Kubo (`ipfs`) and `ipfs-cluster-service` into DIR (default: target/peers), as the Go modules that go.mod
-# names, and the helpers `load` and `mockipfs` beside them, or only those that are named; prints DIR. Needs Go. The first build takes some minutes; later ones come
+# names, and the helpers `dht`, `load` and `mockipfs` beside them, or only those that are named; prints DIR. Needs Go. The first build takes some minutes; later ones come
 # from the user's cache.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -28,14 +28,14 @@ install() {
     cp "$cache/$1" "$dir/$1.$$"
     mv "$dir/$1.$$" "$dir/$1"
 }
-[ $# -gt 1 ] || set -- "$dir" ipfs ipfs-cluster-service load mockipfs
+[ $# -gt 1 ] || set -- "$dir" ipfs ipfs-cluster-service dht load mockipfs
 shift
 for name; do
     case $name in
     ipfs) install "$name" github.com/ipfs/kubo/cmd/ipfs ;;
     ipfs-cluster-service) install "$name" github.com/ipfs-cluster/ipfs-cluster/cmd/ipfs-cluster-service ;;
-    load | mockipfs) (cd "$here/$name" && go build -o "$dir/$name" .) ;;
-    *) echo "install.sh: there is no $name; there are ipfs, ipfs-cluster-service, load and mockipfs" >&2 && exit 2 ;;
+    dht | load | mockipfs) (cd "$here/$name" && go build -o "$dir/$name" .) ;;
+    *) echo "install.sh: there is no $name; there are ipfs, ipfs-cluster-service, dht, load and mockipfs" >&2 && exit 2 ;;
     esac
 done
 echo "$dir"

@@ -6,10 +6,11 @@
 # runs until this script gets TERM. Needs root, iproute2 and nftables.
 #
 #   tests/peers/inside.sh DIR PLACE COMMAND…   runs a command there: p1 … p6 the Kubos, h1 and h2 computers at home, r1 and
-#                                              r2 their routers, web a server (see service.sh)
+#                                              r2 their routers, web and dht servers (see service.sh)
 #
 # The second home also has IPv6, behind a firewall. Each router counts packets to addresses that do not exist here, in the
-# nftables counter `stray`. DIR/bootstrap has the address of the first Kubo as soon as all know it.
+# nftables counter `stray`, and new outgoing IPv4 connections in `dials`.
+# DIR/bootstrap has the address of the first Kubo as soon as all know it.
 set -euo pipefail
 bin=$(cd "$1" && pwd)
 dir=$(mkdir -p "$2" && cd "$2" && pwd)
@@ -33,6 +34,14 @@ wire() {
     ip -n "$1" addr add "2a${3%%.*}:$(cut -d. -f2 <<< "$3")::1/128" dev "$2" nodad
     ip -n "$1" -6 route add default dev "$2"
     [ "$1" = r2 ] || ip -n "$1" route add 2a33:2:1::/64 via 2a33:2::1 dev "$2" onlink
+    # The addresses of the large DHT, which are too many for the kernel's table of neighbours.
+    for network in 23.0.0.0/8 24.0.0.0/7; do
+        if [ "$1" = dht ]; then
+            ip -n dht route add local $network dev lo
+        else
+            ip -n "$1" route add $network via 32.8.0.1 dev "$2" onlink
+        fi
+    done
 }
 
 # home N: a computer behind a router, which lets nothing in that it was not asked for.
@@ -50,11 +59,12 @@ home() {
     ip netns exec "r$1" nft -f - <<'R'
 table inet filter {
     counter stray {}
+    counter dials {}
     chain miniupnpd {}
     chain prerouting_miniupnpd {}
     chain postrouting_miniupnpd {}
     chain arriving { type nat hook prerouting priority -100; jump prerouting_miniupnpd; }
-    chain leaving { type nat hook postrouting priority 100; meta nfproto ipv4 oifname "outside" masquerade; }
+    chain leaving { type nat hook postrouting priority 100; meta nfproto ipv4 oifname "outside" counter name dials masquerade; }
     chain forwarded {
         type filter hook forward priority 0; policy drop;
         iifname "inside" ip daddr != 21.0.0.0-33.255.255.255 counter name stray drop
@@ -124,6 +134,7 @@ ip -n r2 addr add 2a33:2:1::1/64 dev inside nodad
 ip -n h2 addr add 2a33:2:1::2/64 dev eth0 nodad
 ip -n h2 route add default via 2a33:2:1::1
 wire web eth0 31.7.0.1/32
+wire dht eth0 32.8.0.1/32
 echo "nameserver 31.7.0.1" > "$dir/resolv.conf"
 mount --bind "$dir/resolv.conf" /etc/resolv.conf
 for i in 1 2 3 4 5 6; do

@@ -4,6 +4,7 @@
 #        tests/peers/service.sh DIR gateway
 #        tests/peers/service.sh DIR pinning IPFS-CLUSTER-SERVICE
 #        tests/peers/service.sh DIR throttle
+#        tests/peers/service.sh DIR dht PROGRAM
 #
 # Runs one more service in the small Internet that internet.sh made with DIR, until it gets TERM.
 #
@@ -13,6 +14,8 @@
 #            is DIR/web.crt
 #   pinning  an ipfs-cluster beside the third Kubo
 #   throttle http://26.3.0.1: its pinning service API, which answers 429 to more than a request in 2 s; see DIR/throttle.log
+#   dht      a DHT of 500 live and 250 dead servers, separate from the six Kubos; DIR/dht-bootstrap gets the address of one.
+#            At the place dht, http://127.0.0.1:8000/providers/PEER-ID counts the records that a peer has sent
 set -euo pipefail
 inside=$(cd "$(dirname "$0")" && pwd)/inside.sh
 dir=$1 service=$2
@@ -61,5 +64,9 @@ http {
 N
     exec "$inside" "$dir" p3 nginx -e stderr -c "$dir/throttle.conf"
     ;;
-*) echo "service.sh: there is no $service; there are router, dns, gateway, pinning and throttle" >&2 && exit 2 ;;
+dht)
+    "$inside" "$dir" dht nft 'table inet filter { chain incoming { type filter hook input priority 0; tcp dport 4003 drop; }; }'
+    exec "$inside" "$dir" dht "$1" "$dir/dht-bootstrap"
+    ;;
+*) echo "service.sh: there is no $service; there are router, dns, gateway, pinning, throttle and dht" >&2 && exit 2 ;;
 esac

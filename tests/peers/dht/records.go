@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	kbucket "github.com/libp2p/go-libp2p-kbucket"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+const (
+	replication = 20
+	sampleSize  = 100
+)
+
+// recordStore holds the provider records of all servers, so that millions fit in memory and can be counted.
+type recordStore struct {
+	sync.Mutex
+	servers   []peer.ID
+	providers map[peer.ID]*provider
+	foundAt   map[string]float64
+}
+
+type provider struct {
+	info     peer.AddrInfo
+	holders  map[string][]uint16 // the servers that have a record, by key
+	received int
+}
+
+// serverStore is one server's part of the recordStore.
+type serverStore struct {
+	*recordStore
+	server uint16
+}
+
+func (store *recordStore) addServer(id peer.ID) serverStore {
+	store.servers = append(store.servers, id)
+	return serverStore{store, uint16(len(store.servers) - 1)}
+}
+
+func (store serverStore) AddProvider(_ context.Context, key []byte, info peer.AddrInfo) error {
+	store.Lock()
+	defer store.Unlock()
+	from := store.providers[info.ID]
+	if from == nil {
+		from = &provider{holders: map[string][]uint16{}}
+		store.providers[info.ID] = from
+	}
+	from.info = info
+	from.received++
+	if holders := from.holders[string(key)]; !slices.Contains(holders, store.server) {
+		from.holders[string(key)] = append(holders, store.server)
+	}
+	return nil
+}
+
+func (store serverStore) GetProviders(_ context.Context, key []byte) ([]peer.AddrInfo, error) {
+	store.Lock()
+	defer store.Unlock()
+	var found []peer.AddrInfo
+	for _, from := range store.providers {
+		if slices.Contains(from.holders[string(key)], store.server) {
+			found = append(found, from.info)
+		}
+	}
+	if found != nil && store.foundAt[string(key)] == 0 {
+		store.foundAt[string(key)] = float64(time.Now().UnixMicro()) / 1e6
+	}
+	return found, nil
+}
+
+func (serverStore) Close() error { return nil }
+
+// reportFound says when a server first named a provider of a CID, in seconds since 1970, or 0.
+func (store *recordStore) reportFound(response http.ResponseWriter, request *http.Request) {
+	content, err := cid.Decode(request.PathValue("cid"))
+	if err != nil {
+		http.Error(response, err.Error(), http.StatusBadRequest)
+		return
+	}
+	store.Lock()
+	defer store.Unlock()
+	_ = json.NewEncoder(response).Encode(store.foundAt[string(content.Hash())])
+}
+
+// report says how many keys and records a provider has sent, and, on average over a sample of its keys, how many of the
+// 20 closest live servers have the record.
+func (store *recordStore) report(response http.ResponseWriter, request *http.Request) {
+	id, err := peer.Decode(request.PathValue("id"))
+	if err != nil {
+		http.Error(response, err.Error(), http.StatusBadRequest)
+		return
+	}
+	store.Lock()
+	defer store.Unlock()
+	from := store.providers[id]
+	if from == nil {
+		from = &provider{}
+	}
+	sampled, placed := 0, 0
+	for key, holders := range from.holders {
+		closest := kbucket.SortClosestPeers(store.servers, kbucket.ConvertKey(key))[:replication]
+		for _, holder := range holders {
+			if slices.Contains(closest, store.servers[holder]) {
+				placed++
+			}
+		}
+		if sampled++; sampled == sampleSize {
+			break
+		}
+	}
+	_ = json.NewEncoder(response).Encode(map[string]any{
+		"keys": len(from.holders), "records": from.received, "closest": float64(placed) / float64(max(sampled, 1)),
+	})
+}
