@@ -463,6 +463,13 @@ impl Host {
         findings
     }
 
+    /// The DHT servers that this host knows, some of which may be dead.
+    pub async fn routing_table(&self) -> Vec<(PeerId, Vec<Multiaddr>)> {
+        let (reply, servers) = oneshot::channel();
+        self.order(DhtCommand::RoutingTable(reply)).await;
+        servers.await.unwrap_or_default()
+    }
+
     /// Closes connections and listeners. Everything that waits for this host ends with an error.
     pub async fn close(&self) {
         let (reply, done) = oneshot::channel();

@@ -24,7 +24,7 @@ impl Drop for Service {
 pub struct Internet {
     _running: Service,
     kubo: PathBuf,
-    /// The address of the first Kubo.
+    /// Where boards enter the network: the first Kubo, or the large DHT.
     pub bootstrap: String,
     folder: tempfile::TempDir,
 }
@@ -83,6 +83,21 @@ impl Internet {
     pub fn service(&self, args: &[&str]) -> Service {
         let mut command = Command::new(format!("{PEERS}/service.sh"));
         spawn(command.arg(self.folder.path()).args(args), self.folder.path().join(format!("{}.out", args[0])))
+    }
+
+    /// Starts the DHT of 750 nodes, and makes one of them the bootstrap node.
+    pub fn start_large_dht(&mut self) -> Option<Service> {
+        let program = self.kubo.with_file_name("dht");
+        if !program.is_file() {
+            skip("there is no `dht` beside Kubo: build it with tests/peers/install.sh");
+            return None;
+        }
+        let service = self.service(&["dht", program.to_str().expect("UTF-8")]);
+        self.bootstrap = wait_for("the large DHT", 2 * PATIENCE, || {
+            let read = |name| std::fs::read_to_string(self.path(name)).unwrap_or_default();
+            read("dht-bootstrap").strip_suffix('\n').map(str::to_owned).ok_or_else(|| read("dht.out"))
+        });
+        Some(service)
     }
 
     /// Runs words without spaces in them at a place.

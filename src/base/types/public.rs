@@ -52,8 +52,11 @@ pub struct PublicStatus {
     pub announced: usize,
     /// CIDs that should be announced. One that is in several folders may count several times.
     pub to_announce: usize,
-    /// How many the board can keep announced at its current pace.
+    /// How many the board can keep announced: an estimate for a network of 10,000 servers.
     pub announce_capacity: usize,
+    /// The key of `ipfs_connector.embedded` that limits the capacity, if one does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub announce_limited_by: Option<String>,
     pub sent_today: u64,
     /// From peers, routers and gateways. Earlier releases do not count it.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,13 +8,14 @@ mod graph;
 mod run;
 mod table;
 
-pub(super) use graph::Announcement;
+pub(super) use graph::{Announcement, ContentKey, PublicBlocks};
 
+use super::announce::Position;
 use super::PublicNode;
 use crate::PinTask;
 use bytes::Bytes;
 use cid::Cid;
-use graph::{Board, Graph, Link, PublicBlocks};
+use graph::{Board, Graph, Link};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::Notify;
@@ -22,6 +23,7 @@ use pinfold_config::Provide;
 use roaring::RoaringBitmap;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::Arc;
@@ -60,7 +62,7 @@ pub(super) struct Catalogue {
     blocks: Mutex<Option<Arc<PublicBlocks>>>,
     roots: AtomicUsize,
     to_announce: AtomicUsize,
-    announces_again: AtomicBool,
+    is_built: AtomicBool,
     stale: Arc<Notify>,
 }
 
@@ -91,10 +93,10 @@ impl Catalogue {
     pub fn new(folder: &Path, provide: Provide, stale: Arc<Notify>) -> Result<Catalogue> {
         let graph = Graph::new(run::RunFolder::open(folder)?, provide);
         let blocks = Mutex::new(Some(graph.blocks().clone()));
-        let (keys, folders, incomplete, roots, to_announce, announces_again) = Default::default();
+        let (keys, folders, incomplete, roots, to_announce, is_built) = Default::default();
         let state =
             Mutex::new(ReviewState { graph, folders, incomplete, progress: ReviewProgress::Finished });
-        Ok(Catalogue { keys, state, blocks, roots, to_announce, announces_again, stale })
+        Ok(Catalogue { keys, state, blocks, roots, to_announce, is_built, stale })
     }
 
     pub fn roots(&self) -> usize {
@@ -106,16 +108,39 @@ impl Catalogue {
         self.to_announce.load(Relaxed)
     }
 
+    /// Whether a walk has finished since the catalogue was last emptied.
+    pub fn is_built(&self) -> bool {
+        self.is_built.load(Relaxed)
+    }
+
+    pub fn blocks(&self) -> Option<Arc<PublicBlocks>> {
+        self.blocks.lock().clone()
+    }
+
     /// Blocks.
     pub fn contains(&self, cid: &Cid) -> bool {
-        let Some(blocks) = self.blocks.lock().clone() else { return false };
-        blocks.contains(cid).unwrap_or_else(|error| {
+        self.read(|blocks| blocks.contains(cid)).unwrap_or(false)
+    }
+
+    /// [`PublicBlocks::keys_in`], with the list that the keys' owners belong to. Blocks.
+    pub fn keys_in(
+        &self,
+        region: RangeInclusive<Position>,
+        limit: usize,
+    ) -> Option<(Arc<PublicBlocks>, Vec<ContentKey>)> {
+        self.read(|blocks| Ok((blocks.clone(), blocks.keys_in(region, limit)?)))
+    }
+
+    /// Returns `None` if the list is damaged, and has it built again.
+    fn read<T>(&self, read: impl FnOnce(&Arc<PublicBlocks>) -> Result<T>) -> Option<T> {
+        let blocks = self.blocks()?;
+        let discard = |error| {
             if self.blocks.lock().take_if(|current| Arc::ptr_eq(current, &blocks)).is_some() {
                 log::warn!(target: "public", "{error}; building it again");
                 self.stale.notify();
             }
-            false
-        })
+        };
+        read(&blocks).map_err(discard).ok()
     }
 }
 
@@ -126,6 +151,7 @@ impl PublicNode {
     /// When some of them cannot be served. All others are withdrawn even then.
     pub fn review(&self, offers: &mut dyn Iterator<Item = Result<PublicRoot>>) -> Result<ReviewProgress> {
         let (catalogue, state) = (&self.catalogue, &mut *self.catalogue.state.lock());
+        let suspensions = self.announcer.suspensions();
         if catalogue.blocks.lock().is_none() || state.graph.lists_blocks() == self.exposure.is_everything() {
             self.clear_catalogue(state);
         }
@@ -136,18 +162,14 @@ impl PublicNode {
         state.progress = done.clone().unwrap_or(ReviewProgress::Finished);
         catalogue.roots.store(state.graph.root_count(), Relaxed);
         catalogue.to_announce.store(state.graph.to_announce(), Relaxed);
-        self.announcements.filled.notify();
+        catalogue.is_built.fetch_or(state.progress == ReviewProgress::Finished, Relaxed);
+        self.announcer.end_review(suspensions);
         done
     }
 
-    /// Asks for a review that offers every key to the announcer again.
-    pub(super) fn start_over(&self) {
-        self.catalogue.announces_again.store(true, Relaxed);
-        self.stale.notify();
-    }
-
     fn clear_catalogue(&self, state: &mut ReviewState) {
-        self.announcements.clear();
+        self.announcer.retain(|_| false);
+        self.catalogue.is_built.store(false, Relaxed);
         state.graph.clear(!self.exposure.is_everything());
         state.folders.clear();
         let _old = self.catalogue.blocks.lock().replace(state.graph.blocks().clone());
@@ -169,11 +191,7 @@ impl PublicNode {
             let _ = unless_damaged(self.walk(graph, HANDOVER))?;
         }
         graph.retain_roots(&served)?;
-        self.announcements.retain(|owner| graph.blocks().is_served(owner));
-        if self.catalogue.announces_again.swap(false, Relaxed) {
-            self.announcements.clear();
-            graph.announce_all(self)?;
-        }
+        self.announcer.retain(|owner| graph.blocks().is_served(owner));
         if state.progress == ReviewProgress::Finished {
             graph.retry_missing();
         }
@@ -288,8 +306,6 @@ impl Board for PublicNode {
     }
 
     fn offer_announcement(&self, announcement: Announcement<'_>) {
-        if !self.memory.is_announced(announcement.multihash) {
-            self.announcements.push(announcement);
-        }
+        self.announcer.offer(&announcement);
     }
 }

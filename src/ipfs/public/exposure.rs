@@ -96,8 +96,8 @@ impl PublicNode {
     /// Says whether every block may be served and searched for. Takes effect at once.
     pub fn expose_everything(&self, everything: bool) {
         if self.exposure.everything.swap(everything, Relaxed) != everything {
-            self.announcements.clear();
-            self.start_over();
+            self.announcer.suspend();
+            self.stale.notify();
         }
     }
 

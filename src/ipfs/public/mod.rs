@@ -5,7 +5,7 @@
 //! | `exposure` | which blocks may be served, and which searched for |
 //! | `catalogue`, `copies` | from the cluster's public roots to those blocks; copies of what only private boards hold |
 //! | `search`, `gateways`, `dag_stream` | finding providers and fetching from them, by Bitswap and by HTTP |
-//! | `announce`, `provide` | the queue of provider records; delivering one |
+//! | `announce` | sending and renewing provider records |
 //! | `names`, `ipns`, `dns` | looking up and publishing names; their records; TXT queries |
 //! | `routers`, `web` | delegated routing; the HTTP client |
 //! | `reach` | port mapping and AutoNAT |
@@ -29,7 +29,6 @@ pub mod ipns;
 mod known_peers;
 pub mod names;
 mod probe;
-mod provide;
 mod reach;
 mod routers;
 mod saved_state;
@@ -48,6 +47,7 @@ use cid::Cid;
 use futures::FutureExt as _;
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
@@ -80,7 +80,7 @@ pub struct PublicNode {
     exposure: Arc<exposure::ExposedBlocks>,
     catalogue: Arc<catalogue::Catalogue>,
     copies: copies::PublicCopies,
-    announcements: announce::AnnounceQueue,
+    announcer: announce::Announcer,
     recent_dials: upkeep::RecentDials,
     memory: saved_state::SavedState,
     known_peers: known_peers::KnownPeers,
@@ -103,11 +103,13 @@ impl PublicNode {
         settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| limiter.allow((ip, 0).into()));
         let stale = Arc::new(Notify::default());
         let (provide, on_damage) = (settings.provide, stale.clone());
-        let (keypair, catalogue, memory, known_peers) = runtime::unblock(move || {
+        let (keypair, catalogue, memory, journal, known_peers) = runtime::unblock(move || {
+            let (memory, legacy_records) = saved_state::SavedState::load(&folder);
             (
                 Identity::of_node(&folder),
                 catalogue::Catalogue::new(&folder, provide, on_damage),
-                saved_state::SavedState::load(&folder),
+                memory,
+                announce::Journal::load(&folder, legacy_records),
                 known_peers::KnownPeers::load(&folder),
             )
         })
@@ -137,7 +139,7 @@ impl PublicNode {
             web: web::WebClient::new(limiter.clone(), settings.routers.iter().chain(&settings.gateways)),
             reach: reach::State::new(&host)?,
             copies: copies::PublicCopies::default(),
-            announcements: announce::AnnounceQueue::new(settings.new_connections_per_minute),
+            announcer: announce::Announcer::new(journal),
             recent_dials: upkeep::RecentDials::default(),
             searches: search::Searches::default(),
             names: names::NameCache::default(),
@@ -159,7 +161,8 @@ impl PublicNode {
             upkeep::trim(public_node.clone()).boxed(),
             upkeep::account(public_node.clone()).boxed(),
             reach::watch(public_node.clone()).boxed(),
-            announce::run(public_node.clone()).boxed(),
+            announce::announce_new_keys(public_node.clone()).boxed(),
+            announce::sweep(public_node.clone()).boxed(),
             copies::run(public_node.clone()).boxed(),
         ];
         public_node.tasks.lock().extend(tasks.map(runtime::spawn));
@@ -206,14 +209,16 @@ impl PublicNode {
         let (reach, id) = (self.reach.verdict(), self.host.peer_id());
         let addresses = reach.addresses().iter().map(|address| format!("{address}/p2p/{id}")).collect();
         let today = self.traffic_today();
+        let (announce_capacity, limited_by) = self.announce_capacity();
         PublicStatus {
             board: PublicBoard { scope, reach: reach.to_string(), addresses },
             testing: reach == reach::ReachVerdict::Testing,
             connections: self.host.connected().len(),
             roots: self.catalogue.roots(),
-            announced: self.memory.announced(),
+            announced: self.announcer.journal.count(Timestamp::now().secs),
             to_announce: self.catalogue.to_announce(),
-            announce_capacity: self.announcements.capacity(),
+            announce_capacity,
+            announce_limited_by: limited_by.map(str::to_owned),
             sent_today: today.sent,
             received_today: Some(today.received),
             daily_upload: self.settings.daily_upload.0,
@@ -221,7 +226,7 @@ impl PublicNode {
     }
 
     pub fn has_announced(&self, cid: &Cid) -> bool {
-        self.memory.is_announced(&cid.hash().to_bytes())
+        self.announcer.journal.contains(announce::position_of(&cid.hash().to_bytes()), Timestamp::now().secs)
     }
 }
 

@@ -1,23 +1,19 @@
-//! What a public board remembers across restarts: what it has announced, and today's traffic.
-//!
-//! Losing the file only costs announcing everything again.
+//! Today's traffic, which a public board remembers across restarts.
 
-use libp2p::Multiaddr;
+use super::announce::LegacyRecords;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::Result;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
-use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "announced";
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
+/// These two begin with [`LegacyRecords`].
+const FORMAT_WITH_RECORDS: u8 = 2;
 const FORMAT_WITHOUT_RECEIVED: u8 = 1;
-/// After this many seconds a record is renewed. Servers keep it for 48 hours, but our address only for 24.
-pub(super) const RENEW_AFTER: i64 = 22 * 3_600;
 const DAY: i64 = 24 * 3_600;
 /// Less traffic than this is not worth a write to the card. Only what is sent has a daily limit.
 const WORTH_SAVING: Traffic = Traffic { sent: 1 << 20, received: 16 << 20 };
@@ -36,10 +32,6 @@ pub(super) struct SavedState {
 
 #[derive(Default, Serialize, Deserialize)]
 struct State {
-    /// The addresses in the records.
-    addresses: Vec<String>,
-    /// When, by fingerprint.
-    announced: HashMap<u64, i64>,
     day: i64,
     today: Traffic,
     /// The node's own counters, as far as they are included in `today`.
@@ -49,16 +41,13 @@ struct State {
     is_dirty: bool,
 }
 
-fn fingerprint(key: &[u8]) -> u64 {
-    Sha256::digest(key).iter().take(8).fold(0, |all, byte| all << 8 | u64::from(*byte))
-}
-
 impl SavedState {
     /// Blocks.
-    pub fn load(folder: &Path) -> SavedState {
+    pub fn load(folder: &Path) -> (SavedState, LegacyRecords) {
         let file = folder.join(FILE);
         let stored = std::fs::read(&file).ok().and_then(|bytes| State::decode(&bytes));
-        SavedState { file, state: Mutex::new(stored.unwrap_or_default()) }
+        let (records, state) = stored.unwrap_or_default();
+        (SavedState { file, state: Mutex::new(state) }, records)
     }
 
     /// Blocks.
@@ -68,37 +57,6 @@ impl SavedState {
         }
         let bytes = record::encode(FORMAT, &*self.state.lock());
         write_private(&self.file, &bytes).inspect_err(|_| self.state.lock().is_dirty = true)
-    }
-
-    pub fn announced(&self) -> usize {
-        self.state.lock().announced.len()
-    }
-
-    pub fn is_announced(&self, key: &[u8]) -> bool {
-        self.state.lock().announced.contains_key(&fingerprint(key))
-    }
-
-    pub fn announce(&self, key: &[u8], now: Timestamp) {
-        let mut state = self.state.lock();
-        state.announced.insert(fingerprint(key), now.secs);
-        state.is_dirty = true;
-    }
-
-    /// Forgets the records that need renewing, and those from a clock that was ahead; whether there were any.
-    pub fn expire(&self, now: Timestamp) -> bool {
-        let announced = &mut self.state.lock().announced;
-        announced.extract_if(|_, at| !(now.secs - RENEW_AFTER..=now.secs).contains(at)).count() > 0
-    }
-
-    /// Forgets all records if the board has an address that they lack; whether it did.
-    pub fn move_to(&self, addresses: &[Multiaddr]) -> bool {
-        let (mut state, addresses) =
-            (self.state.lock(), Vec::from_iter(addresses.iter().map(Multiaddr::to_string)));
-        if addresses.iter().all(|address| state.addresses.contains(address)) {
-            return false;
-        }
-        state.addresses = addresses;
-        !std::mem::take(&mut state.announced).is_empty()
     }
 
     /// Today's traffic, given that since the node started.
@@ -121,16 +79,11 @@ impl SavedState {
 }
 
 impl State {
-    fn decode(bytes: &[u8]) -> Option<State> {
-        record::decode(FORMAT, bytes).ok().or_else(|| {
-            let (addresses, announced, day, sent) = record::decode(FORMAT_WITHOUT_RECEIVED, bytes).ok()?;
-            Some(State {
-                addresses,
-                announced,
-                day,
-                today: Traffic { sent, received: 0 },
-                ..State::default()
-            })
+    fn decode(bytes: &[u8]) -> Option<(LegacyRecords, State)> {
+        let current = record::decode(FORMAT, bytes).map(|state| (LegacyRecords::default(), state));
+        current.or_else(|_| record::decode(FORMAT_WITH_RECORDS, bytes)).ok().or_else(|| {
+            let (records, day, sent) = record::decode(FORMAT_WITHOUT_RECEIVED, bytes).ok()?;
+            Some((records, State { day, today: Traffic { sent, received: 0 }, ..State::default() }))
         })
     }
 }
@@ -138,36 +91,43 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::public::announce::{position_of, Announcer, Journal};
+    use std::collections::HashMap;
 
     #[test]
-    fn a_file_without_received_bytes_keeps_its_records_and_what_was_sent() {
-        let (folder, now) = (tempfile::tempdir().expect("a folder"), Timestamp::from_secs(100 * DAY));
+    fn files_of_earlier_releases_keep_their_records_and_traffic() {
+        let now = Timestamp::from_secs(100 * DAY);
         let fields = (
             vec!["/ip4/192.0.2.1/tcp/4001"],
-            HashMap::from([(fingerprint(b"key"), now.secs)]),
+            HashMap::from([(0x2c70_e12b_7a06_46f9_u64, now.secs)]),
             100_i64,
             7_u64,
         );
-        std::fs::write(folder.path().join(FILE), record::encode(1, &fields)).expect("written");
-        let state = SavedState::load(folder.path());
-        assert!(state.is_announced(b"key"));
-        assert_eq!(state.traffic_today(Traffic::default(), now), Traffic { sent: 7, received: 0 });
+        for (bytes, received) in [(record::encode(1, &fields), 0), (record::encode(2, &(&fields, 9_u64)), 9)]
+        {
+            let folder = tempfile::tempdir().expect("a folder");
+            std::fs::write(folder.path().join(FILE), bytes).expect("written");
+            let (state, records) = SavedState::load(folder.path());
+            assert_eq!(state.traffic_today(Traffic::default(), now), Traffic { sent: 7, received });
+            Journal::load(folder.path(), records).save().expect("saved");
+            let announcer = Announcer::new(Journal::load(folder.path(), LegacyRecords::default()));
+            announcer.move_to(&[fields.0[0].parse().expect("an address")]);
+            assert!(announcer.journal.contains(position_of(b"key"), now.secs));
+        }
     }
 
     #[test]
-    fn records_and_traffic_survive_a_restart_and_end_in_time() {
+    fn traffic_survives_a_restart_until_midnight() {
         let (folder, hour) =
             (tempfile::tempdir().expect("a folder"), |n: i64| Timestamp::from_secs(100 * DAY + n * 3_600));
-        let (first, load) = (SavedState::load(folder.path()), || SavedState::load(folder.path()));
-        first.announce(b"key", hour(0));
-        let traffic = |sent| Traffic { sent, received: 10 * sent };
+        let load = || SavedState::load(folder.path()).0;
+        let first = load();
+        let traffic = |mib: u64| Traffic { sent: mib << 20, received: mib << 24 };
         let today = |state: &SavedState, total, n| state.traffic_today(traffic(total), hour(n));
         assert_eq!([today(&first, 5, 0), today(&first, 7, 1)], [5, 7].map(traffic));
         first.save().expect("saved");
         assert_eq!([today(&load(), 1, 23), today(&load(), 1, 24)], [8, 1].map(traffic));
-        assert_eq!([21, 23, -24].map(|n| load().expire(hour(n))), [false, true, true]);
-        assert!(load().is_announced(b"key"));
         std::fs::write(folder.path().join(FILE), [FORMAT, 0xff, 0xff]).expect("damaged");
-        assert!(!load().is_announced(b"key"));
+        assert_eq!(today(&load(), 1, 23), traffic(1));
     }
 }

@@ -106,9 +106,19 @@ impl PublicNode {
             .traffic_today(Traffic { sent, received: received + self.web.received() }, Timestamp::now())
     }
 
+    pub(super) fn may_upload(&self) -> bool {
+        self.traffic_today().sent < self.settings.daily_upload.0
+    }
+
     pub(super) async fn save(self: &Arc<Self>) {
         self.traffic_today();
-        self.save_with(|node| node.memory.save(), "everything will be announced again after a restart").await;
+        self.save_journal().await;
+        self.save_with(|node| node.memory.save(), "a restart will forget some of today's traffic").await;
+    }
+
+    pub(super) async fn save_journal(self: &Arc<Self>) {
+        let consequence = "some content will be announced again after a restart";
+        self.save_with(|node| node.announcer.journal.save(), consequence).await;
     }
 
     async fn save_with(self: &Arc<Self>, write: fn(&PublicNode) -> Result<()>, consequence: &str) {
@@ -122,11 +132,7 @@ impl PublicNode {
     pub(super) fn close_surplus_connections(&self) {
         let (host, mut recent) = (&self.host, self.recent_dials.lock());
         recent.retain(|_, at| at.elapsed() < GRACE);
-        let is_announcing = self.announcements.is_sending.load(Relaxed);
-        let is_spared = |peer: &PeerId| {
-            recent.contains_key(peer)
-                || is_announcing && host.peer_info(peer).is_some_and(|info| info.outgoing)
-        };
+        let is_spared = |peer: &PeerId| recent.contains_key(peer) || self.announcer.is_using(peer);
         let mut peers = host.connected();
         peers.retain(|peer| !is_spared(peer));
         peers.sort_by_cached_key(|peer| std::cmp::Reverse(host.last_heard(peer)));
@@ -139,7 +145,7 @@ impl PublicNode {
     /// Tells the host where it is reachable, and whether to serve the DHT.
     pub(super) async fn present(&self) {
         let addresses = self.reach.verdict().addresses().to_vec();
-        let serves = self.settings.dht_server && self.traffic_today().sent < self.settings.daily_upload.0;
+        let serves = self.settings.dht_server && self.may_upload();
         self.host.order(DhtCommand::Present { addresses, serves }).await;
     }
 

@@ -5,6 +5,7 @@ use super::{ConnectionLimiter, PublicHostState};
 use crate::behaviour::Behaviour;
 use crate::{address_book, transport};
 use async_channel::Sender;
+use futures::channel::oneshot;
 use libp2p::core::Endpoint;
 use libp2p::kad::{self, GetProvidersOk, GetRecordOk, Mode, QueryId, QueryInfo, QueryResult, Quorum};
 use libp2p::swarm::{ConnectionId, NetworkBehaviour as _};
@@ -20,7 +21,8 @@ pub const DIALS_PER_QUERY: usize = 50;
 const PARALLELISM: NonZeroUsize = NonZeroUsize::new(10).expect("not zero");
 const MAX_QUERIES: usize = 16;
 const MAX_WAITING: usize = 256;
-const MAX_PACKET: usize = 64 << 10;
+/// The largest message that is accepted, in bytes.
+pub const MAX_PACKET: usize = 64 << 10;
 const REFRESH: Duration = Duration::from_secs(3_600);
 /// kad notices timeouts only when it is polled.
 const TICK: Duration = Duration::from_millis(500);
@@ -72,6 +74,8 @@ pub enum DhtCommand {
     Query(DhtQuery, Sender<DhtResult>),
     /// Tells others these addresses, and serves the DHT on them unless `serves` is false.
     Present { addresses: Vec<Multiaddr>, serves: bool },
+    /// Lists the servers in the routing table, with their addresses.
+    RoutingTable(oneshot::Sender<Vec<(PeerId, Vec<Multiaddr>)>>),
 }
 
 pub(crate) struct Dht {
@@ -105,6 +109,9 @@ impl Dht {
                 self.waiting.push_back((query, found))
             }
             DhtCommand::Query(..) => log::debug!(target: "public", "too many lookups are waiting"),
+            DhtCommand::RoutingTable(reply) => {
+                let _ = reply.send(swarm.behaviour_mut().dht.as_mut().map(routing_table).unwrap_or_default());
+            }
             DhtCommand::Present { addresses, serves } => {
                 self.may_serve = serves && !addresses.is_empty();
                 let old: Vec<Multiaddr> = swarm.external_addresses().cloned().collect();
@@ -188,6 +195,16 @@ impl Dht {
             _ => {}
         }
     }
+}
+
+fn routing_table(kad: &mut Kademlia) -> Vec<(PeerId, Vec<Multiaddr>)> {
+    let mut servers = Vec::new();
+    for bucket in kad.kbuckets() {
+        servers.extend(
+            bucket.iter().map(|entry| (*entry.node.key.preimage(), entry.node.value.clone().into_vec())),
+        );
+    }
+    servers
 }
 
 fn start(kad: &mut Kademlia, query: DhtQuery) -> Option<QueryId> {

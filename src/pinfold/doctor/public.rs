@@ -11,7 +11,14 @@ use pinfold_ipfs::public::Probe;
 pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();
     let Some(PublicStatus {
-        board, testing, sent_today, daily_upload, to_announce, announce_capacity, ..
+        board,
+        testing,
+        sent_today,
+        daily_upload,
+        to_announce,
+        announce_capacity,
+        announce_limited_by,
+        ..
     }) = status.filter(|status| status.board.scope != PublicScope::Off)
     else {
         return;
@@ -33,14 +40,19 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             own("public --all"),
         ));
     }
-    if to_announce > announce_capacity {
+    if daily_upload > 0 && to_announce > announce_capacity {
+        let (advice, setting) = match announce_limited_by.as_deref() {
+            Some("daily_upload") => (", or allow more traffic", Some("daily_upload=SIZE")),
+            Some(_) => (", or allow more connections", Some("new_connections_per_minute=NUMBER")),
+            None => ("", None),
+        };
         findings.push(Finding::warn(
             "network",
             format!(
-                "this board has {to_announce} public CIDs, but can keep only about {announce_capacity} announced, so \
-                 others will not find them all; publish fewer roots, or allow more connections"
+                "this board has {to_announce} public CIDs, but can keep only about {announce_capacity} announced (an \
+                 estimate for a network of 10,000 servers), so others will not find them all; publish fewer CIDs{advice}"
             ),
-            own("config set ipfs_connector.embedded.new_connections_per_minute=NUMBER"),
+            setting.map(|setting| own(&format!("config set ipfs_connector.embedded.{setting}"))).unwrap_or_default(),
         ));
     }
     if daily_upload > 0 && sent_today >= daily_upload {

@@ -1,4 +1,4 @@
-//! What the public network answers: DNS, delegated routers, IPNS records, and blocks of rare codecs.
+//! What the public network answers: DNS, delegated routers, DHT servers, IPNS records, and blocks of rare codecs.
 
 use super::ipns::IpnsRecord;
 use crate::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
@@ -18,7 +18,10 @@ pub fn answers(data: &[u8]) {
         |record: &[u8]| IpnsRecord::verify(&key.public().to_peer_id(), record, Timestamp::from_secs(0));
     match kind {
         0 => drop(super::dns::texts(bytes, "dnslink=")),
-        1 => super::routers::peers(bytes).for_each(drop),
+        1 => {
+            super::routers::peers(bytes).for_each(drop);
+            drop(super::announce::wire::closer_servers(bytes));
+        }
         2 => {
             let real = IpnsRecord {
                 sequence: 1,

@@ -10,6 +10,7 @@
 use super::counts::RefCounts;
 use super::run::{Row, RunFolder};
 use super::table::{SpillPolicy, Table};
+use crate::public::announce::{position_of, Position, MAX_KEY_BYTES};
 use crate::unixfs::hash::{inline_content, DAG_PB};
 use crate::unixfs::node::PbNode;
 use crate::unixfs::{links_of, may_link};
@@ -20,7 +21,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::types::PinMode;
 use pinfold_config::Provide;
 use roaring::RoaringBitmap;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Tables of blocks. Only one is merged at a time, which bounds the extra space, and how long a withdrawal waits.
@@ -56,6 +59,25 @@ impl<'a> Announcement<'a> {
         let (&[since @ .., is_root], multihash) = row.value.split_first_chunk::<9>().expect("as encoded");
         Announcement { multihash, since: i64::from_le_bytes(since), is_root: is_root != 0, owner: row.owner }
     }
+}
+
+/// A key to announce.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::public) struct ContentKey {
+    pub position: Position,
+    pub multihash: Vec<u8>,
+    /// It must not be sent once this node is no longer served.
+    pub owner: u32,
+}
+
+impl ContentKey {
+    pub fn new(multihash: &[u8], owner: u32) -> ContentKey {
+        ContentKey { position: position_of(multihash), multihash: multihash.to_vec(), owner }
+    }
+}
+
+fn row_key(position: Position) -> u32 {
+    (position >> 32) as u32
 }
 
 /// A block, with what it inherits from its root.
@@ -100,12 +122,14 @@ impl LinkStack {
     }
 }
 
-/// The part of the graph that answers strangers, on any thread.
+/// The part of the graph that answers strangers and the announcer, on any thread.
 #[derive(Default)]
-pub(super) struct PublicBlocks {
+pub(in crate::public) struct PublicBlocks {
     /// Secret, so that nobody can crowd one key. A key only says where to look for the whole multihash.
     keys: RandomState,
     shards: [Table; SHARDS],
+    /// The announcements, by their position in the DHT.
+    by_position: Table,
     served: RwLock<RefCounts>,
 }
 
@@ -123,6 +147,23 @@ impl PublicBlocks {
         let multihash = cid.hash().to_bytes();
         let (table, key) = self.locate(&multihash);
         table.any(key, |row| row.value == multihash && self.is_served(row.owner))
+    }
+
+    /// The keys to announce in a region of the DHT, sorted. If there are more than `limit`, roots are preferred.
+    pub fn keys_in(&self, region: RangeInclusive<Position>, limit: usize) -> Result<Vec<ContentKey>> {
+        let mut chosen = BTreeMap::new();
+        self.by_position.each_in(row_key(*region.start())..=row_key(*region.end()), |row| {
+            if self.is_served(row.owner) {
+                let Announcement { multihash, is_root, owner, .. } = Announcement::decode(row);
+                let key = ContentKey::new(multihash, owner);
+                chosen.insert((!is_root, key.position), key);
+                if chosen.len() > limit {
+                    chosen.pop_last();
+                }
+            }
+        })?;
+        let distinct = BTreeMap::from_iter(chosen.into_values().map(|key| (key.position, key)));
+        Ok(distinct.into_values().collect())
     }
 }
 
@@ -246,15 +287,6 @@ impl Graph {
         Ok(())
     }
 
-    pub fn announce_all(&self, board: &dyn Board) -> Result<()> {
-        self.nodes.announcements.scan(|row| {
-            if self.nodes.blocks.is_served(row.owner) {
-                board.offer_announcement(Announcement::decode(row));
-            }
-            Ok(())
-        })
-    }
-
     /// Has the next steps look again for blocks that were missing.
     pub fn retry_missing(&mut self) {
         self.nodes.retries_postponed = true;
@@ -284,7 +316,7 @@ impl Graph {
     /// Returns whether a table had too much in memory.
     fn spill(&self, policy: SpillPolicy) -> Result<bool> {
         let Nodes { blocks, names, children, announcements, kept, .. } = &self.nodes;
-        let mut tables = blocks.shards.iter().chain([names, children, announcements]);
+        let mut tables = blocks.shards.iter().chain([&blocks.by_position, names, children, announcements]);
         let Some(table) = tables.find(|table| table.is_over(policy)) else { return Ok(false) };
         table.spill(&self.folder, policy, kept).map(|()| true)
     }
@@ -389,11 +421,13 @@ impl Nodes {
     }
 
     fn announce(&mut self, board: &dyn Board, owner: u32, link: &Link, is_root: bool) {
-        if inline_content(&link.cid).is_none() {
-            let multihash = &link.cid.hash().to_bytes();
+        let multihash = &link.cid.hash().to_bytes();
+        if inline_content(&link.cid).is_none() && multihash.len() <= MAX_KEY_BYTES {
             let announcement = Announcement { multihash, since: link.since, is_root, owner };
             self.branches.insert(owner);
-            self.announcements.insert(Row { key: owner, owner, value: &announcement.encode() });
+            let value = &announcement.encode();
+            self.announcements.insert(Row { key: owner, owner, value });
+            self.blocks.by_position.insert(Row { key: row_key(position_of(multihash)), owner, value });
             self.to_announce += 1;
             board.offer_announcement(announcement);
         }

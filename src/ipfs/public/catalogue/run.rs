@@ -7,6 +7,7 @@ use rustix::fs::{AtFlags, Mode, OFlags};
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
@@ -111,16 +112,17 @@ impl Run {
         Cursor::new(self, 0..self.first_keys.len(), CHUNK)
     }
 
-    /// Whether `test` accepts a row with this key.
-    pub fn any(&self, key: u32, mut test: impl FnMut(Row<'_>) -> bool) -> Result<bool> {
-        if key > self.last_key {
+    /// Whether `test` accepts a row with one of these keys.
+    pub fn any(&self, keys: RangeInclusive<u32>, mut test: impl FnMut(Row<'_>) -> bool) -> Result<bool> {
+        let (low, high) = keys.into_inner();
+        if low > self.last_key {
             return Ok(false);
         }
-        let start = self.first_keys.partition_point(|first| *first < key).saturating_sub(1);
-        let end = self.first_keys.partition_point(|first| *first <= key);
+        let start = self.first_keys.partition_point(|first| *first < low).saturating_sub(1);
+        let end = self.first_keys.partition_point(|first| *first <= high);
         let mut cursor = Cursor::new(self, start..end, PAGE)?;
-        while let Some(row) = cursor.row().filter(|row| row.key <= key) {
-            if row.key == key && test(row) {
+        while let Some(row) = cursor.row().filter(|row| row.key <= high) {
+            if row.key >= low && test(row) {
                 return Ok(true);
             }
             cursor.advance()?;

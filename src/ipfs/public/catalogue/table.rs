@@ -8,6 +8,7 @@ use super::run::{Row, Run, RunFolder, RunWriter};
 use memmap2::MmapMut;
 use parking_lot::RwLock;
 use pinfold_base::error::{Error, Result};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 #[derive(Clone, Copy)]
@@ -76,14 +77,17 @@ impl RecentRows {
         std::iter::successors(next(Self::bucket_of(key)), move |offset| next(*offset as usize))
     }
 
+    fn offsets(&self) -> impl Iterator<Item = u32> + '_ {
+        (0..Self::BUCKETS).flat_map(|key| self.chain(key))
+    }
+
     fn get(&self, key: u32) -> impl Iterator<Item = Row<'_>> {
         self.chain(key).map(|offset| self.row_at(offset)).filter(move |row| row.key == key)
     }
 
     /// Visits these rows and those of the files, by key.
     fn merge(&self, runs: &[Arc<Run>], mut visit: impl FnMut(Row<'_>) -> Result<()>) -> Result<()> {
-        let offsets = (0..Self::BUCKETS).flat_map(|key| self.chain(key));
-        let mut order = Vec::from_iter(offsets.map(|offset| (self.row_at(offset).key, offset)));
+        let mut order = Vec::from_iter(self.offsets().map(|offset| (self.row_at(offset).key, offset)));
         order.sort_unstable();
         let mut recent = order.into_iter().map(|(_, offset)| self.row_at(offset)).peekable();
         let mut cursors = runs.iter().map(|run| run.rows()).collect::<Result<Vec<_>>>()?;
@@ -111,7 +115,7 @@ impl Table {
         let parts = self.0.read();
         let (is_recent, runs) = (parts.recent.get(key).any(&mut test), parts.runs.clone());
         drop(parts);
-        runs.iter().try_fold(is_recent, |found, run| Ok(found || run.any(key, &mut test)?))
+        runs.iter().try_fold(is_recent, |found, run| Ok(found || run.any(key..=key, &mut test)?))
     }
 
     pub fn each(&self, key: u32, mut visit: impl FnMut(Row<'_>)) -> Result<()> {
@@ -122,9 +126,18 @@ impl Table {
         self.any(key, never).map(drop)
     }
 
-    pub fn scan(&self, visit: impl FnMut(Row<'_>) -> Result<()>) -> Result<()> {
+    /// Visits the rows with these keys, in no particular order.
+    pub fn each_in(&self, keys: RangeInclusive<u32>, mut visit: impl FnMut(Row<'_>)) -> Result<()> {
         let parts = self.0.read();
-        parts.recent.merge(&parts.runs, visit)
+        let recent = parts.recent.offsets().map(|offset| parts.recent.row_at(offset));
+        recent.filter(|row| keys.contains(&row.key)).for_each(&mut visit);
+        let runs = parts.runs.clone();
+        drop(parts);
+        let mut never = |row: Row<'_>| {
+            visit(row);
+            false
+        };
+        runs.iter().try_for_each(|run| run.any(keys.clone(), &mut never).map(drop))
     }
 
     pub fn is_over(&self, policy: SpillPolicy) -> bool {

@@ -261,11 +261,9 @@ impl PublicNode {
 
     async fn conclude(&self, verdict: ReachVerdict) {
         if std::mem::replace(&mut *self.reach.verdict.lock(), verdict.clone()) != verdict {
+            self.announcer.move_to(verdict.addresses());
             self.present().await;
             log::info!(target: "public", "{verdict}");
-            if self.memory.move_to(verdict.addresses()) {
-                self.start_over();
-            }
         }
     }
 }

@@ -131,10 +131,20 @@ fn exactly_what_the_roots_reach_is_served_and_announced() {
         let served = HashSet::from_iter(served.map(|cid| cid.hash().to_bytes()));
         let reached = board.reached_by(&roots);
         assert!(served == reached || !is_finished && served.is_subset(&reached));
-        board.announced.take();
-        graph.announce_all(&board).unwrap();
-        assert_eq!(board.announced.borrow().len(), graph.to_announce());
-        assert!(HashSet::from_iter(board.announced.take()) == served);
+        let (blocks, mut rows) = (graph.blocks(), 0);
+        blocks
+            .by_position
+            .each_in(0..=u32::MAX, |row| rows += usize::from(blocks.is_served(row.owner)))
+            .unwrap();
+        assert_eq!(rows, graph.to_announce());
+        let halves = [0..=u64::MAX >> 1, 1 << 63..=u64::MAX];
+        let keys =
+            Vec::from_iter(halves.into_iter().flat_map(|half| blocks.keys_in(half, usize::MAX).unwrap()));
+        assert!(keys.is_sorted() && keys.len() == served.len());
+        assert!(keys.iter().all(|key| served.contains(&key.multihash)));
+        for key in blocks.keys_in(0..=u64::MAX, 1).unwrap() {
+            assert!(graph.nodes.roots.contains(key.owner), "roots are preferred");
+        }
     }
 }
 
