@@ -13,7 +13,7 @@
 //! | [`PublicNetwork`] | this board's public node, and cached names |
 //! | [`PlacementService`] | failover, drain, rebalance, the guard, the scrub and leftovers |
 //! | `PinService` | changes of pins under way |
-//! | [`FileService`] | uploads and WebDAV locks |
+//! | [`FileService`] | uploads, WebDAV locks and thumbnails |
 //! | [`AccountService`] | changes of users and tokens |
 //! | [`MembershipService`] | removals under way |
 //! | [`BackupJobService`] | this board's running backup or restore |
@@ -25,7 +25,7 @@
 //! - A service uses only services above it in this table, and gets them in its constructor.
 //! - What depends on who asks takes a [`Principal`], and judges by it.
 //! - Other crates reach pins, entries and blocks only through [`FileService::view`], so an API cannot leave out the caller.
-//! - No service holds state that is not replicated, measured or in flight.
+//! - No service holds state that is not replicated, measured, cached or in flight.
 //! - Reads are local and may be a moment old. Writes are answered when a majority has them durably.
 //!
 //! # Tasks

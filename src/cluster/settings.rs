@@ -43,6 +43,8 @@ pub struct ClusterSettings {
     /// The keys to the content that this peer knows.
     pub content_keys: ContentKeys,
     pub folder: PeerFolder,
+    /// Runs this executable again, to decode a picture.
+    pub own_program: fn() -> std::process::Command,
     /// The embedded node's section as it was at the start; `None` without such a node.
     pub public: Option<Box<EmbeddedSection>>,
 }

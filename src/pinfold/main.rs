@@ -15,6 +15,9 @@ static ALLOCATOR: pinfold_base::runtime::CachingAllocator<std::alloc::System> =
 
 fn main() -> ExitCode {
     pinfold_base::log::abort_on_panic();
+    if pinfold_thumbnail::child::is_invoked() {
+        return pinfold_thumbnail::child::main();
+    }
     if pinfold::card::is_invoked() {
         return ExitCode::from(pinfold::card::main());
     }

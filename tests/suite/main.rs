@@ -108,6 +108,7 @@ mod files {
     mod retention;
     mod reverse_proxy;
     mod sequences;
+    mod thumbnails;
     mod upgrade;
 }
 

@@ -13,8 +13,9 @@ use crate::serving::conditions::{judge, wanted, ConditionOutcome};
 use crate::serving::file::{bytes, ServedFile};
 use crate::serving::form::{CarOptions, FormatRequest, ResponseFormat};
 use crate::serving::name::{disposition, given};
+use crate::serving::preview::Picture;
 use crate::serving::tar::{GetterSource, TarWriter};
-use crate::serving::{car, gathered, media, preview};
+use crate::serving::{car, gathered, media};
 use bstr::{BStr, ByteSlice as _};
 use bytes::Bytes;
 use cid::Cid;
@@ -23,7 +24,7 @@ use hyper::header::{self as names, HeaderMap, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::{percent, raw};
-use pinfold_cluster::files::Files;
+use pinfold_cluster::files::{Files, PictureOwner};
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub(super) struct GatewayRequest<'r> {
 
 /// What is being answered, in the form that was wanted.
 struct ResolvedContent<'r> {
+    files: &'r Files,
     asked: &'r GatewayRequest<'r>,
     requested: FormatRequest,
     blocks: Arc<BlockReader>,
@@ -78,11 +80,11 @@ impl Gateway {
         }
         let local = BlockReader::of(ipfs.block_reader(false)?, self.limit, memory);
         match follow(blocks.clone(), &asked.path).await {
-            Ok(found) => ResolvedContent { asked, requested, blocks, local, found }.answer().await,
+            Ok(found) => ResolvedContent { files, asked, requested, blocks, local, found }.answer().await,
             Err(error)
                 if error.kind() == Kind::NotFound && asked.origin.is_some() && requested.form.is_none() =>
             {
-                let redirected = redirected(asked, &blocks, local).await?;
+                let redirected = redirected(files, asked, &blocks, local).await?;
                 redirected.ok_or_else(|| unresolved(&asked.path, &error))
             }
             Err(error) => Err(unresolved(&asked.path, &error)),
@@ -92,6 +94,7 @@ impl Gateway {
 
 /// What the site's own rules say of an address that it lacks.
 async fn redirected(
+    files: &Files,
     asked: &GatewayRequest<'_>,
     blocks: &Arc<BlockReader>,
     local: Arc<BlockReader>,
@@ -127,6 +130,7 @@ async fn redirected(
     let headers = if status == StatusCode::OK { asked.headers } else { &no_conditions };
     let asked = GatewayRequest { path, address, headers, ..asked.clone() };
     let mut response = ResolvedContent {
+        files,
         asked: &asked,
         requested: FormatRequest::default(),
         blocks: blocks.clone(),
@@ -198,7 +202,10 @@ impl ResolvedContent<'_> {
         let (cid, is_file) = (self.found.cid, [DAG_PB, RAW].contains(&self.found.cid.codec()));
         match self.requested.form {
             _ if is_file && self.asked.query.get("format") == Some("preview") => {
-                let mut response = preview::send(self.blocks.clone(), cid).await?;
+                let size = Node::load(&*self.blocks, &cid).await?.size();
+                let owner = PictureOwner::Pin(self.asked.path.root);
+                let picture = Picture { files: self.files, blocks: self.blocks.clone(), cid, size, owner };
+                let mut response = Box::pin(picture.preview()).await?;
                 response.headers_mut().insert(names::CACHE_CONTROL, header(FOR_A_WEEK));
                 Ok(response)
             }

@@ -171,7 +171,7 @@ impl RequestMemory {
         self.0.share.lock().priority
     }
 
-    pub(super) fn is_visitor(&self) -> bool {
+    pub(crate) fn is_visitor(&self) -> bool {
         self.priority() == Priority::Visitor
     }
 

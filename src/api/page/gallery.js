@@ -5,6 +5,7 @@ import { at, route } from "./common.js";
 import { showError } from "./controls.js";
 import { share } from "./links.js";
 import { can, isFolder, listing, load } from "./listing.js";
+import { supplyPreview } from "./previews.js";
 import { showFile } from "./viewer.js";
 
 /** @typedef {import("./listing.js").Entry} Entry */
@@ -35,7 +36,9 @@ export function view(entry) {
     if (next) view(next);
     else at("close").click();
   };
-  showFile({ name, modified, source: `${route("files", path)}?of=${cid}` }, place, total, {
+  /** @param {HTMLElement} shown */
+  const onShown = (shown) => can(entry, "write") && supplyPreview(entry, shown);
+  showFile({ name, modified, onShown, source: `${route("files", path)}?of=${cid}` }, place, total, {
     previous: place > 0 && (() => step(-1)),
     next: place + 1 < total && (() => step(1)),
     share: can(entry, "write") && (() => share({ file: path, cid: undefined, isFolder: false }, path.at(-1))),

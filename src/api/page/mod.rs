@@ -62,8 +62,8 @@ static ASSETS: &[(&str, &str, &[u8])] = assets! {
     "pin-details.js" "pin-form.js" "pin-labels.js" "pin-list.js" "pinning-clients.js" "places.js" "polling.js"
     "previews.js" "problems.js" "progress.js" "public.js" "recovery.js" "removed.js" "replacement.js"
     "restore.js" "rewind.js" "roles.js" "schedule.js" "selection.js" "session.js" "settings.js"
-    "setup-restore.js" "snapshot.js" "tiles.js" "toolbar.js" "transfer.js" "uploads.js" "versions.js"
-    "viewer.js" "welcome.js" "zones.js"
+    "setup-restore.js" "snapshot.js" "thumbnails.js" "tiles.js" "toolbar.js" "transfer.js" "uploads.js"
+    "versions.js" "viewer.js" "welcome.js" "zones.js"
 };
 
 static VERSION: LazyLock<String> = LazyLock::new(|| {

@@ -2,10 +2,11 @@
 
 import { ask, button, bytes, make, moment, number, route } from "./common.js";
 import { menu } from "./controls.js";
-import { isFolder } from "./listing.js";
+import { can, isFolder } from "./listing.js";
 import { named, plain } from "./names.js";
 import { folderLink } from "./places.js";
 import { isVisual } from "./previews.js";
+import { explainMissing, thumbnail } from "./thumbnails.js";
 
 /** @typedef {import("./listing.js").Entry} Entry */
 
@@ -31,10 +32,11 @@ export const entryAt = (target) => (target instanceof Element ? entries.get(targ
 /**
  * @param {string[]} path
  * @param {Entry} entry
+ * @param {(image: HTMLImageElement) => void} onMissing
  */
-function picture(path, { cid, preview }) {
-  const src = `${route("files", path)}?format=preview&of=${cid}${preview ? "-own" : ""}`;
-  const image = make("img", { alt: "", loading: "lazy", draggable: false, src, onerror: () => image.remove() });
+function picture(path, { cid, preview }, onMissing) {
+  const image = thumbnail(`${route("files", path)}?format=preview&of=${cid}${preview ? "-own" : ""}`);
+  image.addEventListener("error", () => onMissing(image));
   return image;
 }
 
@@ -50,7 +52,7 @@ function cover(face, path) {
     /** @type {{ entries: Entry[] }} */
     const inside = await ask(`${route("files", path)}?limit=${COVER_AMONG}`).catch(() => ({ entries: /** @type {Entry[]} */ ([]) }));
     const first = inside.entries.find((entry) => !isFolder(entry) && isVisual(entry.name));
-    if (first) face.append(picture([...path, first.name], first));
+    if (first) face.append(picture([...path, first.name], first, (image) => image.remove()));
   });
 }
 
@@ -72,7 +74,7 @@ export function tile(entry, view, choices) {
   const { name, path, size, quota } = entry;
   const face = make("span", { className: "face" });
   if (entry.files) cover(face, path);
-  if (!isFolder(entry) && isVisual(name)) face.append(picture(path, entry));
+  if (!isFolder(entry) && isVisual(name)) face.append(picture(path, entry, (image) => explainMissing(image, name, can(entry, "write"))));
   const open = isFolder(entry) ? make("a", { href: folderLink(path), draggable: false }) : button("", view);
   Object.assign(open, { className: "name", title: plain(name) }).append(face, named(name));
   const box = make("input", { type: "checkbox", value: name, ariaLabel: `Select ${plain(name)}` });

@@ -4,6 +4,7 @@ import { ask, at, button, changed, escaped, make, number, route } from "./common
 import { toast } from "./controls.js";
 import { named } from "./names.js";
 import { addPreview } from "./previews.js";
+import { isDecodedByBoards } from "./thumbnails.js";
 import { UploadProgress } from "./progress.js";
 import { Changed, EmptyFolder, transfer } from "./transfer.js";
 
@@ -137,6 +138,9 @@ async function work(own) {
   else if (own.stored) toast(`${number(own.stored)} of ${subject(null, own.progress.files)} uploaded.`);
 }
 
+/** Asking a board for a thumbnail waits until it is made, which must not hold up the next upload. */
+let previewChecks = Promise.resolve();
+
 async function send(thing, own) {
   const { name, parts, folder, answer, size, files } = thing;
   const options = { "stream-channels": false, "keep": true, "name-if-none": name, "tree": true, "taken": answer === "replace" ? answer : "keep", "merge": answer === "merge" };
@@ -155,7 +159,9 @@ async function send(thing, own) {
     const added = await transfer(parts, query, own.stop.signal, { sent, waits: (reason) => { own.said.textContent = `Waiting to continue: ${reason}`; } });
     own.stored += files;
     for (const [path, file] of added?.path ? parts : []) {
-      if (!own.stop.signal.aborted) await addPreview([...added.path.split("/"), ...path.split("/").slice(1)], file);
+      const preview = () => addPreview([...added.path.split("/"), ...path.split("/").slice(1)], file);
+      if (isDecodedByBoards(file.name)) previewChecks = previewChecks.then(preview);
+      else if (!own.stop.signal.aborted) await preview();
     }
   } catch (error) {
     sent(1, 0);

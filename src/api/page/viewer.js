@@ -1,13 +1,13 @@
 // The full-screen viewer. It has an entry in the history, so that Back closes it.
 
-import { at, button, make, moment, number } from "./common.js";
+import { ask, at, button, make, moment, number } from "./common.js";
 import { named, plain } from "./names.js";
 
 /** A swipe moves at least this far sideways, in pixels. */
 const SWIPE = 60;
 const TEXT_SHOWN = 200_000;
 const MEDIA = [
-  [/\.(avif|bmp|gif|ico|jpe?g|png|webp)$/i, "img"],
+  [/\.(avif|bmp|gif|hei[cf]|ico|jpe?g|png|webp)$/i, "img"],
   [/\.(m4v|mov|mp4|ogv|webm)$/i, "video"],
   [/\.(aac|flac|m4a|mp3|oga|ogg|opus|wav)$/i, "audio"],
   [/\.pdf$/i, "iframe"],
@@ -68,15 +68,25 @@ export async function present(title, load, actions = {}, about = "") {
 }
 
 /**
- * @param {{ name: string, source: string, modified?: string }} file Its `source` has a query.
+ * @param {{ name: string, source: string, modified?: string, onShown?: (shown: HTMLElement) => void }} file Its `source` has a query.
  * @param {number} place Its index among `total` files.
  * @param {number} total
  * @param {Record<string, (() => unknown) | false>} actions
  */
-export function showFile({ name, source, modified }, place, total, actions) {
-  const about = [total > 1 && `${number(place + 1)} of ${number(total)}`, modified && moment(modified)];
+export function showFile({ name, source, modified, onShown }, place, total, actions) {
+  /** @param {string | undefined} date */
+  const about = (date) => [total > 1 && `${number(place + 1)} of ${number(total)}`, date].filter(Boolean).join(" · ");
   at("download").href = `${source}&download=true`;
-  present(name, (signal) => content(source, name, signal), actions, about.filter(Boolean).join(" · "));
+  present(name, async (signal) => {
+    const shown = await content(source, name, signal);
+    if (shown.matches("img")) {
+      ask(`${source}&format=taken`, "GET", undefined, signal).then(({ taken }) => {
+        if (taken && !signal.aborted) at("viewer-about").textContent = about(`Taken ${moment(taken)}`);
+      }).catch(() => { /* The file's own date stays. */ });
+    }
+    if (shown.matches("img, video")) shown.addEventListener(shown.matches("img") ? "load" : "loadeddata", () => onShown?.(shown), { once: true });
+    return shown;
+  }, actions, about(modified && moment(modified)));
 }
 
 /** Shows one of several files, each as `showFile` takes it. */
@@ -93,6 +103,7 @@ export async function content(source, name, signal) {
     return make("pre", { textContent: await answer.text() });
   }
   const shown = make(tag, { src: source });
+  if (tag === "img" || tag === "video") shown.onerror = () => shown.replaceWith(make("p", { className: "quiet", textContent: "This browser could not show the file: download it." }));
   if (tag === "img") shown.alt = plain(name);
   if (tag === "iframe") shown.title = plain(name);
   if (tag === "video" || tag === "audio") shown.controls = true;

@@ -5,10 +5,11 @@ use super::{answer, form, no_content, switch, Rest, RestCall};
 use crate::http::access_control::RouteAccess;
 use crate::http::memory;
 use crate::http::Response;
-use crate::serving::preview::{picture_type, SMALL};
+use crate::serving::preview::picture_type;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::{FileStat, FolderAccess};
+use pinfold_cluster::files::SMALL_PICTURE;
 use pinfold_cluster::files::{Files, OnConflict, PlacedEntry, WriteTarget};
 use pinfold_cluster::AddOptions;
 use pinfold_state::tree::{EntrySetting, Folder, FolderForm, ReplicationFactors};
@@ -143,11 +144,16 @@ impl Rest {
     }
 
     pub(super) async fn put_preview(&self, mut call: RestCall) -> Result<Response> {
-        let picture = std::mem::take(&mut call.body).collect(SMALL).await?;
+        let picture = std::mem::take(&mut call.body).collect(SMALL_PICTURE).await?;
         picture_type(&picture)
             .ok_or_else(|| Error::invalid("a preview must be a picture, such as a JPEG"))?;
         let files = self.editing(&call).await?;
-        Box::pin(files.set_preview(&files.get(&call.tree_path()?)?, &picture)).await.map(|()| no_content())
+        let file = files.get(&call.tree_path()?)?;
+        let shown = call.query.get("of").map(crate::query::decode_cid).transpose()?;
+        if shown.is_some() && shown != file.node.cid() {
+            return Err(Error::invalid("the file has changed since this preview was made: make a new one"));
+        }
+        Box::pin(files.set_preview(&file, &picture)).await.map(|()| no_content())
     }
 
     /// Decides where an upload goes. `into=FOLDER` demands the tree. `tree=true` and `replace=NAME` use it where they can, and

@@ -8,6 +8,7 @@
 //! | `json` with `sort` | one page of those entries, see [`super::sorting`]; with `count` and `next` |
 //! | `tar`, `zip` | an archive with modes and times; `only=NAME`, repeated, selects from the folder |
 //! | `preview` | a small picture |
+//! | `taken` | when a photo was taken |
 
 use super::content::{kind_name, labelled, with_entries, KIND};
 use super::sorting::{PageRequest, SortedPage};
@@ -18,8 +19,9 @@ use crate::query::decode_cid;
 use crate::serving::blocks::BlockReader;
 use crate::serving::category::category;
 use crate::serving::name::disposition;
+use crate::serving::preview::{self, Picture};
 use crate::serving::tar::TarExtensions;
-use crate::serving::{entries, preview, zip};
+use crate::serving::{entries, zip};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
 use pinfold_base::clock::Timestamp;
@@ -29,7 +31,7 @@ use pinfold_base::input::raw;
 use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
 use pinfold_base::types::{FileAction, FileInfo, FileStat};
-use pinfold_cluster::files::{Files, PinView};
+use pinfold_cluster::files::{Files, PictureOwner, PinView};
 use pinfold_state::tree::{Entry, Node, NodePath};
 use serde::Serialize;
 use std::collections::HashSet;
@@ -215,12 +217,22 @@ impl Rest {
                 let archive = zip::send(blocks()?, plan, call.head).await?;
                 (labelled(archive, zip::MEDIA), format!("{name}.zip"), true)
             }
-            Some("preview") => {
+            Some(format @ ("preview" | "taken")) => {
                 call.memory.reserve(memory::DOWNLOAD).await?;
-                let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
-                let mut response =
-                    preview::send(blocks()?, cid.ok_or_else(|| Error::not_found("a folder has no preview"))?)
-                        .await?;
+                let cid = node.cid().filter(|_| !node.is_folder());
+                let cid = cid.ok_or_else(|| Error::not_found("a folder has no preview"))?;
+                let picture = Picture {
+                    files,
+                    blocks: blocks()?,
+                    cid,
+                    size: node.size,
+                    owner: PictureOwner::Entry(node.id),
+                };
+                let mut response = match node.preview {
+                    _ if format == "taken" => Box::pin(picture.taken()).await?,
+                    Some(supplied) => preview::send_unchanged(picture.blocks, supplied.0).await?,
+                    None => Box::pin(picture.preview()).await?,
+                };
                 // The page puts the content's CID into the address.
                 let kept = if call.query.get("of").is_some() {
                     "private, max-age=86400"
@@ -231,7 +243,9 @@ impl Rest {
                 return Ok(response);
             }
             Some(other) => {
-                return Err(Error::invalid(format!("format={other} must be stat, json, tar, zip or preview")))
+                return Err(Error::invalid(format!(
+                    "format={other} must be stat, json, tar, zip, preview or taken"
+                )))
             }
         };
         response.headers_mut().insert(

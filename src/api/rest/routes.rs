@@ -133,7 +133,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.bring_back(&call).await;
         DELETE "/versions/NAME/.." Member Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
-        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`), `search`, `cid`; `version=CID` for an older version; `pax=true` adds exact times and CIDs to a tar archive, and `omit-above=BYTES` leaves out the content of larger files, while `skip-lost=true` goes on after an entry that cannot be read, and marks it with `PINFOLD.lost`; `names=portable` makes the names in a ZIP archive valid on Windows; `copies=true` adds `stored`, how many boards have it and should. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
+        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`, `taken`), `search`, `cid`; `version=CID` for an older version; `pax=true` adds exact times and CIDs to a tar archive, and `omit-above=BYTES` leaves out the content of larger files, while `skip-lost=true` goes on after an entry that cannot be read, and marks it with `PINFOLD.lost`; `names=portable` makes the names in a ZIP archive valid on Windows; `copies=true` adds `stored`, how many boards have it and should. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
             |api, call| api.read_file(&call).await;
         POST "/files/PATH/.." Member Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`. A move that leaves a copy in Removed returns its id as `left_in_removed`.",
             |api, call| api.create_file(call).await;
@@ -145,7 +145,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.manifest(&call).await;
         PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB. With `cid`, `files` and the options of `POST /add`, it renews the folder's claim.",
             |api, call| api.touch_files(call).await;
-        PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
+        PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file; with `of=CID`, only if the file still has that content.",
             |api, call| api.put_preview(call).await;
         GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, which also looks inside folders; `in`, the id of a folder to list; `limit`; `can=true` adds what the caller may do with each.",
             |api, call| api.removed(&call).await;

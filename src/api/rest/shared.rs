@@ -5,6 +5,7 @@
 //! whether there is anything else, or run what strangers wrote.
 
 use super::files::shown;
+use super::sorting::push_name;
 use super::visitors::upload_page;
 use super::{Rest, RestCall};
 use crate::http::memory;
@@ -15,16 +16,17 @@ use crate::query::Query;
 use crate::serving::blocks::{BlockReader, FIRST_BLOCKS};
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, is_wanted, message, tile, END};
-use crate::serving::{entries::listed, preview, together};
+use crate::serving::{entries::listed, preview::Picture, together};
 use bstr::BString;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{percent, raw};
-use pinfold_cluster::files::LinkAccess;
+use pinfold_base::spill::Sorter;
+use pinfold_cluster::files::{LinkAccess, PictureOwner};
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 
 /// A page of names needs its style and the viewer, a picture or a film only itself: the page in which a browser shows it is
@@ -75,9 +77,10 @@ impl Rest {
                 }
                 call.memory.reserve(memory::DOWNLOAD).await?;
                 let inside: Vec<BString> = inside.iter().map(|name| raw::bytes(name)).collect();
-                let entries = shown(&top.files, &node, None)
-                    .map(|found| found.map(|(name, node)| listed(&name, &node)));
-                return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, entries.boxed()));
+                let files = top.files.clone();
+                let list =
+                    move || shown(&files, &node, None).map_ok(|(name, node)| listed(&name, &node)).boxed();
+                return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, Box::new(list)));
             }
             Some(LinkAccess::Pinned(link, blocks)) => {
                 (link, BlockReader::of(blocks, FIRST_BLOCKS, &call.memory))
@@ -98,10 +101,28 @@ impl Rest {
         let is_folder = entry.kind == NodeKind::Directory;
         let archive = call.query.get("format").filter(|format| is_folder && ["tar", "zip"].contains(format));
         if is_folder && archive.is_none() {
-            return Ok(folder(prefix, word, &title, &inside, blocks.begin(entries).await?));
+            drop(blocks.begin(entries).await?);
+            let list = move || {
+                stream::once(unixfs::ls(blocks.clone(), cid))
+                    .map_ok(|(_, entries)| entries)
+                    .try_flatten()
+                    .boxed()
+            };
+            return Ok(folder(prefix, word, &title, &inside, Box::new(list)));
         }
-        if call.query.get("format") == Some("preview") {
-            return preview::send(blocks, cid).await;
+        if let Some(format @ ("preview" | "taken")) = call.query.get("format") {
+            let picture = Picture {
+                files: &self.files(&call),
+                blocks,
+                cid,
+                size: entry.size,
+                owner: PictureOwner::Pin(link.cid),
+            };
+            return if format == "taken" {
+                Box::pin(picture.taken()).await
+            } else {
+                Box::pin(picture.preview()).await
+            };
         }
         let download = is_folder || call.query.get("download") == Some("true");
         let (name, format) = match archive {
@@ -140,14 +161,11 @@ pub(super) fn dressed(mut response: Response) -> Response {
     response
 }
 
-/// The page of a folder, sent as it is read: the way to it from what the link shows, and its entries.
-fn folder(
-    prefix: &str,
-    word: &str,
-    title: &str,
-    inside: &[BString],
-    entries: BoxStream<'static, Result<DirEntry>>,
-) -> Response {
+/// Lists a folder from its start each time it is called.
+type Lister = Box<dyn Fn() -> BoxStream<'static, Result<DirEntry>> + Send>;
+
+/// The page of a folder: the way to it from what the link shows, and its entries.
+fn folder(prefix: &str, word: &str, title: &str, inside: &[BString], list: Lister) -> Response {
     let (mut here, mut name, mut way) = (format!("{prefix}/shared/{word}"), title.to_owned(), String::new());
     for next in inside {
         way.push_str(&format!("<a href=\"{here}\">{}</a> / ", escape(&name)));
@@ -159,12 +177,33 @@ fn folder(
         begin(&name),
         escape(&name)
     );
-    let rows = entries.map(move |entry| entry.map(|entry| row(&here, &entry)));
+    let rows = stream::once(async move {
+        let entries = list();
+        // With a full disk or a lost entry, the visitor still gets whatever can be listed.
+        sorted_rows(&here, entries)
+            .await
+            .unwrap_or_else(|_| list().map_ok(move |entry| row(&here, &entry)).boxed())
+    })
+    .flatten();
     let tail = format!("</ul></main><script src=\"{prefix}/guest.js\" type=\"module\"></script>{END}");
     let page = together(stream::iter([Ok::<_, Error>(head)]).chain(rows).chain(stream::iter([Ok(tail)])));
     let mut response = Response::new(streamed(page, None));
     response.headers_mut().insert(CONTENT_TYPE, HTML);
     response
+}
+
+/// In the order of the owner's page: folders first, and 2 before 10.
+async fn sorted_rows(
+    here: &str,
+    mut entries: BoxStream<'static, Result<DirEntry>>,
+) -> Result<BoxStream<'static, Result<String>>> {
+    let mut rows = Sorter::default();
+    while let Some(entry) = entries.try_next().await? {
+        let mut key = vec![u8::from(entry.kind != NodeKind::Directory)];
+        push_name(&mut key, &raw::text(&entry.name));
+        rows.push(&key, row(here, &entry).as_bytes()).await?;
+    }
+    Ok(rows.sorted().await?.map_ok(|(_, row)| String::from_utf8_lossy(&row).into_owned()).boxed())
 }
 
 fn row(here: &str, entry: &DirEntry) -> String {

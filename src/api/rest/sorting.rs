@@ -112,7 +112,7 @@ impl PageRequest {
 }
 
 /// Appends a name as people sort it: without regard to case and accents, 2 before 10, and `a.txt` before `a (2).txt`.
-fn push_name(key: &mut Vec<u8>, name: &str) {
+pub(super) fn push_name(key: &mut Vec<u8>, name: &str) {
     let name = simplified(name);
     for run in name.as_bytes().chunk_by(|one, next| one.is_ascii_digit() && next.is_ascii_digit()) {
         match run[0] {

@@ -60,6 +60,10 @@ impl BlockReader {
         Ok(())
     }
 
+    pub(crate) fn memory(&self) -> &RequestMemory {
+        &self.memory
+    }
+
     async fn until_lost(&self, cid: &Cid) {
         let began = Instant::now();
         while self.skips_lost.load(Ordering::Relaxed) {

@@ -1,19 +1,16 @@
-//! A small picture of a photo, without decoding it: the thumbnail that cameras store in its first kilobytes.
+//! `format=preview` and `format=taken`: a small picture of a file, and when a photo was taken.
 
 use super::blocks::BlockReader;
 use super::gathered;
 use crate::http::{full, Response};
 use bytes::Bytes;
 use cid::Cid;
-use exif::{In, Tag};
 use hyper::header::{HeaderValue, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use pinfold_base::error::{Error, Result};
+use pinfold_cluster::files::{Files, PictureOwner, PictureSource, SMALL_PICTURE};
 use pinfold_ipfs::unixfs;
+use pinfold_thumbnail::{Failure, PictureInfo};
 use std::sync::Arc;
-
-/// A picture up to this size is its own preview; of a larger one, this much is searched.
-pub(crate) const SMALL: usize = 128 << 10;
-const JPEG_START: &[u8] = b"\xff\xd8";
 
 /// The media type of a picture that every browser shows, and that runs nothing.
 pub(crate) fn picture_type(data: &[u8]) -> Option<&'static str> {
@@ -21,29 +18,59 @@ pub(crate) fn picture_type(data: &[u8]) -> Option<&'static str> {
     infer::get(data).map(|kind| kind.mime_type()).filter(|media| known.contains(media))
 }
 
-pub(crate) async fn send(blocks: Arc<BlockReader>, file: Cid) -> Result<Response> {
-    let size = unixfs::Node::load(&*blocks, &file).await?.size();
-    let start = gathered(unixfs::cat_ahead(blocks, file, Some(0..size.min(SMALL as u64)), 1).await?).await?;
-    let picture = if size <= SMALL as u64 { Some(start) } else { thumbnail(&start) };
-    let typed = picture.and_then(|picture| Some((picture_type(&picture)?, picture)));
-    let (media, picture) = typed.ok_or_else(|| Error::not_found("this file has no preview"))?;
-    let mut response = Response::new(full(picture));
-    let headers = [(CONTENT_TYPE, media), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
-    Ok(response)
+pub(crate) struct Picture<'a> {
+    pub files: &'a Files,
+    pub blocks: Arc<BlockReader>,
+    pub cid: Cid,
+    pub size: u64,
+    pub owner: PictureOwner,
 }
 
-/// The Exif thumbnail of a JPEG, turned like the photo.
-fn thumbnail(start: &[u8]) -> Option<Bytes> {
-    let tiff = exif::get_exif_attr_from_jpeg(&mut &start[..]).ok()?;
-    let read = exif::Reader::new().continue_on_error(true).read_raw(tiff);
-    let exif = read.or_else(|error| error.distill_partial_result(drop)).ok()?;
-    let number = |tag, of| exif.get_field(tag, of)?.value.get_uint(0).map(|number| number as usize);
-    let picture = exif.buf().get(number(Tag::JPEGInterchangeFormat, In::THUMBNAIL)?..)?;
-    let picture =
-        picture.get(..number(Tag::JPEGInterchangeFormatLength, In::THUMBNAIL)?)?.strip_prefix(JPEG_START)?;
-    // An Exif segment with one field, the orientation.
-    let segment = b"\xff\xe1\0\x22Exif\0\0MM\0\x2a\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0";
-    let orientation = number(Tag::Orientation, In::PRIMARY).unwrap_or(1) as u8;
-    Some([JPEG_START, segment, &[orientation, 0, 0, 0, 0, 0, 0], picture].concat().into())
+impl Picture<'_> {
+    pub(crate) async fn preview(&self) -> Result<Response> {
+        if self.size <= SMALL_PICTURE as u64 {
+            return send_unchanged(self.blocks.clone(), self.cid).await;
+        }
+        let thumbnail = self.info().await?.thumbnail.map_err(no_preview)?;
+        let mut response = typed(thumbnail.jpeg.into(), "image/jpeg");
+        if thumbnail.is_embedded {
+            // Tells the page that a browser could supply a sharper one.
+            response.headers_mut().insert("x-pinfold-preview", HeaderValue::from_static("embedded"));
+        }
+        Ok(response)
+    }
+
+    pub(crate) async fn taken(&self) -> Result<Response> {
+        let taken = self.info().await?.taken;
+        Ok(typed(format!("{}\n", serde_json::json!({ "taken": taken })).into(), "application/json"))
+    }
+
+    async fn info(&self) -> Result<PictureInfo> {
+        let source =
+            PictureSource { blocks: self.blocks.clone(), cid: self.cid, size: self.size, owner: self.owner };
+        let memory = self.blocks.memory();
+        self.files.picture_info(&source, memory.is_visitor()).await?.ok_or_else(|| memory.refuse())
+    }
+}
+
+/// Sends a small picture, or a preview that a browser has supplied.
+pub(crate) async fn send_unchanged(blocks: Arc<BlockReader>, cid: Cid) -> Result<Response> {
+    let picture = gathered(unixfs::cat_ahead(blocks, cid, Some(0..SMALL_PICTURE as u64), 1).await?).await?;
+    let media = picture_type(&picture).ok_or_else(|| no_preview(Failure::Unsupported))?;
+    Ok(typed(picture, media))
+}
+
+fn no_preview(failure: Failure) -> Error {
+    Error::not_found(match failure {
+        Failure::Unsupported => "this file has no preview",
+        Failure::TooLarge => "this picture is too large for a preview",
+        Failure::Damaged => "this picture could not be decoded",
+    })
+}
+
+fn typed(body: Bytes, media: &'static str) -> Response {
+    let mut response = Response::new(full(body));
+    let headers = [(CONTENT_TYPE, media), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
 }

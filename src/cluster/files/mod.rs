@@ -20,6 +20,7 @@
 //! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
 //! | `link_access` | what the visitor of a link may see or upload |
 //! | `token_links` | links that outlast a logout |
+//! | `thumbnails` | making and caching them |
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `actions` | what a caller may do with an entry |
@@ -77,6 +78,7 @@ mod scope;
 mod settings;
 mod split;
 mod subtree;
+mod thumbnails;
 mod token_links;
 mod unpinning;
 mod upgrade;
@@ -97,6 +99,7 @@ pub(super) use quota::QuotaBudget;
 pub use read_grant::ReadGrant;
 pub use removed::RemovedItem;
 pub(super) use subtree::Subtree;
+pub use thumbnails::{PictureOwner, PictureSource, SMALL_PICTURE};
 pub use write::Checksums;
 
 use crate::local::LocalPeer;
@@ -141,6 +144,7 @@ pub struct FileService {
     placement: Arc<PlacementService>,
     pins: Arc<PinService>,
     locks: locks::LockTable,
+    thumbnails: Arc<thumbnails::Thumbnails>,
     bundled: Mutex<reading::BundledFiles>,
     /// Cloned by every upload that this peer is storing.
     receiving: Arc<()>,
@@ -161,6 +165,7 @@ impl FileService {
             placement: placement.clone(),
             pins: pins.clone(),
             locks: Default::default(),
+            thumbnails: thumbnails::Thumbnails::new(local),
             bundled: Default::default(),
             receiving: Default::default(),
         })
@@ -174,6 +179,7 @@ impl FileService {
         let workers = &self.local.workers;
         let mut tasks = leader_jobs::start(self);
         tasks.push(workers.start(expiry::ExpiryJob::new(self)));
+        tasks.extend(thumbnails::workers::start(&self.thumbnails));
         tasks
     }
 

@@ -2,6 +2,7 @@
 
 use super::add::BlockUpload;
 use super::dag::entry_of;
+use super::thumbnails::may_need_thumbnail;
 use super::{Files, OnConflict, PlacedEntry, Subtree, WriteTarget};
 use crate::PinOptions;
 use bytes::Bytes;
@@ -99,6 +100,7 @@ impl Files {
         let placed = Box::pin(self.insert_subtree(first, subtree, target, true)).await?;
         let shortfall = stored.shortfall;
         stored.done();
+        self.service.thumbnails.queue_uploads(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
         Ok(PlacedEntry { shortfall, ..placed })
     }
 

@@ -145,6 +145,7 @@ fn settings(folder: &PeerFolder) -> ClusterSettings {
         follower: false,
         content_keys: ContentKeys::of(folder),
         folder: folder.clone(),
+        own_program: || std::process::Command::new("false"),
         public: None,
     }
 }

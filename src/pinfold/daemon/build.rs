@@ -84,6 +84,7 @@ pub(super) fn settings(config: &Config, folder: &PeerFolder) -> ClusterSettings 
         follower: config.cluster.follower_mode,
         content_keys: ContentKeys::of(folder),
         folder: folder.clone(),
+        own_program: super::restart::own_program,
         public: config::public::section(&mut config.clone()).ok().map(|section| Box::new(section.clone())),
     }
 }

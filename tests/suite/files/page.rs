@@ -93,7 +93,7 @@ fn photos_have_thumbnails_and_a_viewer() {
         browser
             .run(&format!("return [...document.querySelectorAll('{of} img')].map((one) => one.naturalWidth)"))
     };
-    becomes(json!([30, 320]), || widths("#names"));
+    becomes(json!([400, 533]), || widths("#names"));
     browser.click("camera.jpg");
     becomes(json!([600]), || widths("#shown"));
     browser.choose("#shown", "\u{e014}");
@@ -112,12 +112,13 @@ fn photos_have_thumbnails_and_a_viewer() {
     peer.put("album/LICENCE", "text");
     let album = peer.json("GET", "/files/album?cid=true");
     let gateway = format!("http://{}/ipfs/{}/", peer.gateway(), album["cid"].as_str().expect("a CID"));
-    for page in [gateway, peer.does(&["share", "album"])] {
+    let link = peer.does(&["share", "album"]);
+    for (page, kinds) in [(gateway, ["file", "file", "folder"]), (link, ["folder", "file", "file"])] {
         browser.visit(&page);
-        becomes(json!([30]), || widths(".tiles"));
+        becomes(json!([400]), || widths(".tiles"));
         assert_eq!(
             browser.run("return [...document.querySelectorAll('li')].map((one) => one.className)"),
-            json!(["file", "file", "folder"])
+            json!(kinds)
         );
     }
     browser.run("document.querySelector('[href$=jpg]').click()");

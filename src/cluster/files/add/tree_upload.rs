@@ -3,6 +3,7 @@
 use super::listing::UploadItem;
 use super::AddOptions;
 use crate::files::renewal::make_added;
+use crate::files::thumbnails::{may_need_thumbnail, MAX_QUEUED_UPLOADS};
 use crate::files::{
     entry_of, new_id, unmarked, FileService, Files, PlacedEntry, QuotaBudget, Subtree, WriteTarget,
 };
@@ -29,6 +30,8 @@ pub(super) struct TreeUpload {
     folders: HashMap<BString, EntryId>,
     /// Of the root that is committed next.
     subtree: Subtree,
+    /// The files below that root that may need thumbnails.
+    pictures: Vec<EntryId>,
 }
 
 /// A path of the upload, from its root on. With `wrap`, the empty path is the root.
@@ -58,9 +61,18 @@ impl TreeUpload {
         }
         pin.min_boards = inherited.min_boards;
         let room = files.quota_budget(&target)?;
-        let (folders, subtree) = Default::default();
+        let (folders, subtree, pictures) = Default::default();
         let is_added = options.is_added && service.local.has_claims() && files.principal().is_admin();
-        Ok(Some(Box::new(TreeUpload { files, target, budget: room, has_copies, is_added, folders, subtree })))
+        Ok(Some(Box::new(TreeUpload {
+            files,
+            target,
+            budget: room,
+            has_copies,
+            is_added,
+            folders,
+            subtree,
+            pictures,
+        })))
     }
 
     /// Refuses a path that the tree cannot have, before the rest is uploaded. A root may get another name.
@@ -91,6 +103,9 @@ impl TreeUpload {
         if item.is_root {
             (*self.subtree.top, self.subtree.keeper) = (entry, Some(StoredCid(item.dag.cid)));
             return Ok(());
+        }
+        if may_need_thumbnail(&entry) && self.pictures.len() < MAX_QUEUED_UPLOADS {
+            self.pictures.push(entry.id);
         }
         let stored = self.subtree.add(folder, entry).await?;
         if stored != name && self.subtree.renamed.len() < RenamedPath::MAX {
@@ -131,6 +146,8 @@ impl TreeUpload {
         }
         ops.extend(self.files.claim_ops(&pin)?);
         let mut placed = Box::pin(self.files.insert_subtree(ops, subtree, &self.target, true)).await?;
+        self.pictures.extend(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
+        service.thumbnails.queue_uploads(self.pictures.drain(..));
         // The pin's mark covers only this version of a folder. Nobody has asked to publish other files in it.
         if options.is_public() && placed.entry.is_folder() && !placed.has_other_files {
             service.network.change_publicity(PublicChange::MarkEntry(placed.entry.id, true)).await?;

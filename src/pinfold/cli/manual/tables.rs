@@ -27,6 +27,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
         "The log and the state: the replicated pin list. `raft.old.N` and similar folders are earlier data.",
     ),
     ("ipfs/", "Blocks, index and pins of the embedded IPFS node."),
+    ("thumbnails/", "A cache of thumbnails, which can be deleted at any time."),
     ("public/", "The board's identity on the public network, and what it has announced there."),
     (
         "backups/",
