@@ -92,6 +92,9 @@ func (n node) serve(nodes []node, store serverStore, random *rand.Rand) {
 		libp2p.DisableMetrics(),
 	))
 	delayAnswer := func(_ context.Context, _ network.Stream, request *pb.Message) {
+		if request.GetType() == pb.Message_GET_PROVIDERS {
+			store.noteRequest(request.GetKey())
+		}
 		if request.GetType() != pb.Message_ADD_PROVIDER {
 			time.Sleep(n.roundTrip)
 		}
@@ -119,7 +122,7 @@ func main() {
 	for number := range nodes {
 		nodes[number] = newNode(number, random)
 	}
-	records := &recordStore{providers: map[peer.ID]*provider{}, foundAt: map[string]float64{}}
+	records := &recordStore{providers: map[peer.ID]*provider{}, askedAt: map[string]float64{}, foundAt: map[string]float64{}}
 	for _, n := range nodes {
 		if n.alive {
 			n.serve(nodes, records.addServer(n.id), random)

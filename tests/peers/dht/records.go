@@ -23,7 +23,8 @@ type recordStore struct {
 	sync.Mutex
 	servers   []peer.ID
 	providers map[peer.ID]*provider
-	foundAt   map[string]float64
+	// When a key was first asked for, and when a server first named a provider, in seconds since 1970.
+	askedAt, foundAt map[string]float64
 }
 
 type provider struct {
@@ -68,15 +69,27 @@ func (store serverStore) GetProviders(_ context.Context, key []byte) ([]peer.Add
 			found = append(found, from.info)
 		}
 	}
-	if found != nil && store.foundAt[string(key)] == 0 {
-		store.foundAt[string(key)] = float64(time.Now().UnixMicro()) / 1e6
+	if found != nil {
+		noteFirst(store.foundAt, key)
 	}
 	return found, nil
 }
 
+func (store *recordStore) noteRequest(key []byte) {
+	store.Lock()
+	defer store.Unlock()
+	noteFirst(store.askedAt, key)
+}
+
+func noteFirst(times map[string]float64, key []byte) {
+	if times[string(key)] == 0 {
+		times[string(key)] = float64(time.Now().UnixMicro()) / 1e6
+	}
+}
+
 func (serverStore) Close() error { return nil }
 
-// reportFound says when a server first named a provider of a CID, in seconds since 1970, or 0.
+// reportFound says when a CID was first asked for and first found; 0 means never.
 func (store *recordStore) reportFound(response http.ResponseWriter, request *http.Request) {
 	content, err := cid.Decode(request.PathValue("cid"))
 	if err != nil {
@@ -85,7 +98,8 @@ func (store *recordStore) reportFound(response http.ResponseWriter, request *htt
 	}
 	store.Lock()
 	defer store.Unlock()
-	_ = json.NewEncoder(response).Encode(store.foundAt[string(content.Hash())])
+	key := string(content.Hash())
+	_ = json.NewEncoder(response).Encode([]float64{store.askedAt[key], store.foundAt[key]})
 }
 
 // report says how many keys and records a provider has sent, and, on average over a sample of its keys, how many of the
