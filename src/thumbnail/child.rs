@@ -48,9 +48,8 @@ fn run() -> io::Result<()> {
 }
 
 fn confine() -> io::Result<()> {
-    // These only help when the board is short of memory or CPU time, and a sandbox may forbid them.
+    // A board that runs out of memory should kill this process, not the peer. A sandbox may forbid the request.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let _ = process::setpriority_process(None, 10);
     // rustix calls prlimit64, which the systemd units allow although they forbid setrlimit.
     for (resource, limit) in [(Resource::Data, MAX_HEAP_BYTES), (Resource::Cpu, MAX_CPU_SECONDS)] {
         let inherited = process::getrlimit(resource);
