@@ -79,6 +79,12 @@ expect "the pin in the backup" "$(on attic cat /var/lib/pinfold/backups/daily/pi
 expect "the unit's status" "$(on attic systemctl show --property StatusText pinfold)" "ready: leader, 1 of 1 peers here, "
 all_is_the_services attic
 step "installed: everybody can use it, nobody else can reach it"
+# Doubled, because a small picture is its own preview.
+cat "$root/docs/screenshot.png" "$root/docs/screenshot.png" | on attic sh -c 'cat >/root/photo.png && pinfold add -Q /root/photo.png' >/dev/null
+request='exec 3<>/dev/tcp/127.0.0.1/9094; printf "HEAD /files/photo.png?format=preview HTTP/1.0\r\nHost: localhost\r\n\r\n" >&3; cat <&3'
+expect "a thumbnail" "$(on attic bash -c "$request")" image/jpeg
+on attic sh -c 'pinfold rm photo.png && pinfold removed --empty' >/dev/null
+step "the unit lets the peer make thumbnails"
 said=$(as_user attic pinfold selftest --quick /home/alice 2>&1) || fail "selftest: $said"
 step "the self-test passes beside the service"
 
