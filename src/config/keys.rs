@@ -532,7 +532,7 @@ section! {
         public_max_connections: u32 = 64, Optional;
         /// How many new connections the board makes to the public network in a minute, and how many it accepts.
         new_connections_per_minute: u32 = 240, Optional;
-        /// How much to send to the public network in a day (UTC); after that, strangers are served nothing.
+        /// How much to send to the public network in a day (UTC); after that, nothing is served or announced.
         daily_upload: ByteSize = ByteSize(5_000_000_000), Optional, Zero;
     }
 }

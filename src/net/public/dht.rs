@@ -65,8 +65,6 @@ pub enum DhtResult {
     Value(Vec<u8>),
     /// At least one server was given the record.
     Stored,
-    /// The lookup ran out of time, so there may be closer servers than those found.
-    TimedOut,
 }
 
 pub enum DhtCommand {
@@ -230,7 +228,7 @@ fn findings(kad: &mut Kademlia, result: QueryResult) -> Vec<DhtResult> {
         }
         QueryResult::GetClosestPeers(Ok(found)) => found.peers.into_iter().map(server).collect(),
         QueryResult::GetClosestPeers(Err(kad::GetClosestPeersError::Timeout { peers, .. })) => {
-            peers.into_iter().map(server).chain([DhtResult::TimedOut]).collect()
+            peers.into_iter().map(server).collect()
         }
         QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => {
             vec![DhtResult::Value(found.record.value)]

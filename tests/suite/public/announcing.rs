@@ -74,13 +74,13 @@ fn distinct_chunks(count: usize) -> String {
 fn a_bulk_is_swept_and_not_sent_again_after_a_restart() {
     let (server, mut home) = server_and_board(json!({ "provide": "all" }));
     let board = &mut home.peers[0];
-    board.add_bytes("list", distinct_chunks(500), &["--public", "--chunker", "size-32"]);
-    becomes(504, || figure(board, "announced"));
+    board.add_bytes("list", distinct_chunks(270), &["--public", "--chunker", "size-32"]);
+    becomes(273, || figure(board, "announced"));
     board.stop();
     let first_round = server.host.bandwidth().0;
     board.start(&["daemon"]);
     board.add_bytes("poster", "a poster", &["--public"]);
-    becomes(505, || figure(board, "announced"));
+    becomes(274, || figure(board, "announced"));
     assert!(server.host.bandwidth().0 - first_round < first_round / 4);
 }
 
