@@ -2,12 +2,14 @@
 // usage: load pin URL CLIENTS SECONDS [SEED]       distinct CIDs, POST /pins/CID, one line of figures
 //
 //	load pinn URL CLIENTS COUNT [SEED]        the same, COUNT pins in all
+//	load put URL CLIENTS SECONDS [SEED]       the same figures for distinct files of 4 KiB, PUT /dav/NAME
 //	load wait URL                             until GET URL/pins/<new> can be committed; prints the milliseconds
 //	load ls URL                               times GET /allocations, counts rows
 package main
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/binary"
@@ -34,8 +36,22 @@ func cid(seed, i uint64) string {
 
 var cl = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1024, MaxConnsPerHost: 0}, Timeout: 60 * time.Second}
 
-func post(u string) error {
-	r, err := cl.Post(u, "", nil)
+func pin(url, cid string) error {
+	return send("POST", url+"/pins/"+cid, nil)
+}
+
+func put(url, name string) error {
+	content := make([]byte, 4096)
+	copy(content, name)
+	return send("PUT", url+"/dav/"+name[:24], content)
+}
+
+func send(method, url string, body []byte) error {
+	request, err := http.NewRequest(method, url, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	r, err := cl.Do(request)
 	if err != nil {
 		return err
 	}
@@ -54,7 +70,11 @@ func main() {
 	}
 	url := os.Args[2]
 	switch os.Args[1] {
-	case "pin", "pinn":
+	case "pin", "pinn", "put":
+		write := pin
+		if os.Args[1] == "put" {
+			write = put
+		}
 		n, _ := strconv.Atoi(os.Args[3])
 		lim, _ := strconv.Atoi(os.Args[4])
 		seed := uint64(time.Now().UnixNano())
@@ -75,11 +95,11 @@ func main() {
 				var mine []time.Duration
 				for {
 					i := next.Add(1)
-					if os.Args[1] == "pinn" && i > uint64(lim) || os.Args[1] == "pin" && time.Now().After(stop) {
+					if os.Args[1] == "pinn" && i > uint64(lim) || os.Args[1] != "pinn" && time.Now().After(stop) {
 						break
 					}
 					t := time.Now()
-					if err := post(url + "/pins/" + cid(seed, i)); err != nil {
+					if err := write(url, cid(seed, i)); err != nil {
 						mu.Lock()
 						s := err.Error()
 						if len(s) > 160 {
