@@ -24,8 +24,8 @@ const MAX_FRAME: usize = 65_535;
 const HEAD: usize = 2;
 /// Bytes by which a sealed text is longer.
 const SEAL: usize = 16;
-/// Text in one frame, at most.
-const TEXT: usize = (16 << 10) - SEAL - HEAD;
+/// The most text in one frame. It is what yamux writes at once, so content is encrypted without being buffered.
+const TEXT: usize = 16 << 10;
 /// So much is sealed before it is sent.
 const GATHERED: usize = 64 << 10;
 /// What the signature of an identity is over, before the key.
@@ -163,33 +163,31 @@ pub(super) struct NoiseStream<S> {
     incoming: Vec<u8>,
     opened: usize,
     came: usize,
-    /// The text of the last one, from `read` on.
+    /// The text of the last one, from `read` to `decrypted`.
     text: Vec<u8>,
     read: usize,
+    decrypted: usize,
     /// Text that fills no frame yet.
     written: Vec<u8>,
-    /// Frames that are on their way, from `sent` on.
-    outgoing: Vec<u8>,
-    sent: usize,
-    /// Whether a flush has waited for more.
-    waited: bool,
+    outgoing: OutgoingFrames,
+    /// Whether anything was written since the last attempt to flush.
+    has_new_text: bool,
 }
 
 impl<S> NoiseStream<S> {
     fn new(socket: S, noise: TransportState) -> NoiseStream<S> {
-        let (incoming, text, written, outgoing) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         NoiseStream {
             socket,
             noise,
-            incoming,
+            incoming: Vec::new(),
             opened: 0,
             came: 0,
-            text,
+            text: Vec::new(),
             read: 0,
-            written,
-            outgoing,
-            sent: 0,
-            waited: false,
+            decrypted: 0,
+            written: Vec::new(),
+            outgoing: OutgoingFrames::default(),
+            has_new_text: false,
         }
     }
 
@@ -199,24 +197,34 @@ impl<S> NoiseStream<S> {
         let Some((length, rest)) = here.split_first_chunk() else { return Ok(false) };
         let length = usize::from(u16::from_be_bytes(*length));
         let Some(frame) = rest.get(..length) else { return Ok(false) };
-        self.text.resize(length, 0);
-        let text = self
+        self.text.resize(length.max(self.text.len()), 0);
+        self.decrypted = self
             .noise
             .read_message(frame, &mut self.text)
             .map_err(|_| broken("the data was modified in transit"))?;
-        self.text.truncate(text);
         (self.read, self.opened) = (0, self.opened + HEAD + length);
         Ok(true)
     }
 }
 
-/// Seals a text into a frame behind those that wait.
-fn put(noise: &mut TransportState, text: &[u8], outgoing: &mut Vec<u8>) -> io::Result<()> {
-    let at = outgoing.len();
-    outgoing.resize(at + HEAD + text.len() + SEAL, 0);
-    let length = noise.write_message(text, &mut outgoing[at + HEAD..]).map_err(broken)?;
-    outgoing[at..at + HEAD].copy_from_slice(&(length as u16).to_be_bytes());
-    Ok(())
+/// Frames that are ready to be sent. The buffer never shrinks, so it is zeroed only once.
+#[derive(Default)]
+struct OutgoingFrames {
+    buffer: Vec<u8>,
+    sent: usize,
+    filled: usize,
+}
+
+impl OutgoingFrames {
+    fn push(&mut self, noise: &mut TransportState, text: &[u8]) -> io::Result<()> {
+        let end = self.filled + HEAD + text.len() + SEAL;
+        self.buffer.resize(end.max(self.buffer.len()), 0);
+        let (head, body) = self.buffer[self.filled..end].split_at_mut(HEAD);
+        let length = noise.write_message(text, body).map_err(broken)?;
+        head.copy_from_slice(&(length as u16).to_be_bytes());
+        self.filled = end;
+        Ok(())
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for NoiseStream<S> {
@@ -227,8 +235,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for NoiseStream<S> {
     ) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         loop {
-            if this.read < this.text.len() {
-                let read = buffer.len().min(this.text.len() - this.read);
+            if this.read < this.decrypted {
+                let read = buffer.len().min(this.decrypted - this.read);
                 buffer[..read].copy_from_slice(&this.text[this.read..this.read + read]);
                 this.read += read;
                 return Poll::Ready(Ok(read));
@@ -251,15 +259,23 @@ impl<S: AsyncRead + Unpin> AsyncRead for NoiseStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> NoiseStream<S> {
+    fn seal_written(&mut self) -> io::Result<()> {
+        if !self.written.is_empty() {
+            self.outgoing.push(&mut self.noise, &self.written)?;
+            self.written.clear();
+        }
+        Ok(())
+    }
+
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.sent < self.outgoing.len() {
-            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.outgoing[self.sent..]))? {
+        let OutgoingFrames { buffer, sent, filled } = &mut self.outgoing;
+        while sent < filled {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &buffer[*sent..*filled]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                n => self.sent += n,
+                n => *sent += n,
             }
         }
-        self.outgoing.clear();
-        self.sent = 0;
+        (*sent, *filled) = (0, 0);
         Poll::Ready(Ok(()))
     }
 }
@@ -267,35 +283,30 @@ impl<S: AsyncWrite + Unpin> NoiseStream<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for NoiseStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
-        if this.outgoing.len() >= GATHERED {
+        if this.outgoing.filled >= GATHERED {
             ready!(this.poll_send(cx))?;
         }
-        if this.written.is_empty() && bytes.len() >= TEXT {
-            put(&mut this.noise, &bytes[..TEXT], &mut this.outgoing)?;
-            return Poll::Ready(Ok(TEXT));
+        let text = &bytes[..bytes.len().min(TEXT)];
+        if this.written.len() + text.len() > TEXT {
+            this.seal_written()?;
         }
-        let taken = bytes.len().min(TEXT - this.written.len());
-        this.written.extend_from_slice(&bytes[..taken]);
-        if this.written.len() == TEXT {
-            put(&mut this.noise, &this.written, &mut this.outgoing)?;
-            this.written.clear();
+        if text.len() == TEXT {
+            this.outgoing.push(&mut this.noise, text)?;
+        } else {
+            this.written.extend_from_slice(text);
         }
-        Poll::Ready(Ok(taken))
+        this.has_new_text = true;
+        Poll::Ready(Ok(text.len()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        // In the middle of content there is more in a moment, and each send is dear: once, flushing waits a turn.
-        if this.outgoing.len() >= TEXT && this.outgoing.len() < GATHERED && this.sent == 0 && !this.waited {
-            this.waited = true;
+        // yamux flushes after every frame, even if more are queued. Yielding lets them share one system call.
+        if std::mem::take(&mut this.has_new_text) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        this.waited = false;
-        if !this.written.is_empty() {
-            put(&mut this.noise, &this.written, &mut this.outgoing)?;
-            this.written.clear();
-        }
+        this.seal_written()?;
         ready!(this.poll_send(cx))?;
         Pin::new(&mut this.socket).poll_flush(cx)
     }
@@ -361,6 +372,20 @@ mod tests {
     }
 
     #[test]
+    fn writes_in_quick_succession_share_a_frame_despite_flushes() {
+        use futures::FutureExt as _;
+        pinfold_base::runtime::block_on(async {
+            let (_, [(_, mut from), (_, mut to)]) = meet([[1; 32]; 2], true).await.expect("met");
+            for text in [b"one", b"two"] {
+                from.write_all(text).await.expect("written");
+                let _ = from.flush().now_or_never();
+            }
+            from.flush().await.expect("sent");
+            assert_eq!(to.read(&mut [0; 99]).await.expect("a frame"), 6);
+        });
+    }
+
+    #[test]
     fn another_key_opens_nothing() {
         pinfold_base::runtime::block_on(async {
             meet([[1; 32], [2; 32]], false).await.map(|_| ()).expect_err("they have no key in common");
@@ -371,8 +396,8 @@ mod tests {
     fn what_was_changed_on_its_way_is_not_read() {
         pinfold_base::runtime::block_on(async {
             let (_, [(_, mut from), (_, mut to)]) = meet([[1; 32]; 2], true).await.expect("met");
-            put(&mut from.noise, b"ten copies", &mut from.outgoing).expect("sealed");
-            from.outgoing[HEAD + 3] ^= 1;
+            from.outgoing.push(&mut from.noise, b"ten copies").expect("sealed");
+            from.outgoing.buffer[HEAD + 3] ^= 1;
             from.flush().await.expect("sent");
             let error = to.read(&mut [0; 99]).await.expect_err("changed");
             assert_eq!(error.kind(), io::ErrorKind::InvalidData);

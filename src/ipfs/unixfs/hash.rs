@@ -30,6 +30,8 @@ pub const SHA2_256: u64 = 0x12;
 pub const SHA2_512: u64 = 0x13;
 /// Most content that is put into a CID, bytes. What others put there may be longer: [`cid::MAX_DIGEST`].
 pub const MAX_INLINE: usize = 64;
+/// How many threads hash for one transfer: a Pi has four cores.
+pub(crate) const HASHING_THREADS: usize = 4;
 /// Shortest digest that is trusted, bytes; longer ones may be cut to it.
 const MIN_DIGEST: usize = 20;
 /// Multihash codes of BLAKE2b by length: this one and as many bytes of digest.

@@ -10,20 +10,22 @@
 
 use super::client::{Client, SessionId, WaiterId};
 use super::ledger::{Ledger, LedgerTask as Job};
-use super::wire::{self, Encoder, Message, WantKind};
+use super::wire::{self, Encoder, Message, Payload, WantKind};
 use super::zones::{Pacer, ZoneMap};
 use super::{verify, BlockSource, PeerStats, Stats, MAX_ACTIVE, PROTOCOL};
+use crate::unixfs::hash::HASHING_THREADS;
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 use cid::Cid;
 use futures::channel::oneshot;
+use futures::stream::{self, StreamExt as _};
 use libp2p::PeerId;
 use parking_lot::Mutex;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_net::{Host, Stream};
 use smol::io::{AsyncWriteExt, BufReader};
-use smol::lock::{Semaphore, SemaphoreGuard};
+use smol::lock::{Semaphore, SemaphoreGuard, SemaphoreGuardArc};
 use smol::Task;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,8 +52,9 @@ pub const SEND_INSTEAD_OF_HAVE: u64 = 1_024;
 pub const MESSAGES_IN_FLIGHT: usize = 16;
 /// Large messages being read and verified, of all peers together: bounds what arrives in memory.
 pub const MESSAGES_ARRIVING: usize = 16;
-/// How many of these one peer may have: a slow one must not keep the others out.
-pub const MESSAGES_ARRIVING_PER_PEER: usize = 4;
+/// How many of these one peer may have: one for each hashing thread, and one that is being read. A slow
+/// peer must not keep the others out.
+pub const MESSAGES_ARRIVING_PER_PEER: usize = HASHING_THREADS + 1;
 /// Messages above this size, bytes, count as large; Kubo's are usually just below.
 pub const LARGE_MESSAGE: usize = 32 << 10;
 /// News of a connection may come later than the first question over it, by no more than this.
@@ -107,14 +110,24 @@ pub(super) struct Shared {
     /// Fetches under way.
     pub(super) active: Semaphore,
     in_flight: Semaphore,
-    arriving: Semaphore,
+    arriving: Arc<Semaphore>,
     /// Held while blocks are read for a stranger: together they get one thread of the blocking pool.
     reading: Semaphore,
 }
 
+/// Held while a large message is in memory: one of its peer's permits, and one of those that all peers share.
+type ArrivalPermits = Option<[SemaphoreGuardArc; 2]>;
+
+struct HashedMessage {
+    message: Message,
+    /// The CID of each of its blocks; `None` for one that cannot be checked.
+    cids: Vec<Option<Cid>>,
+    _permits: ArrivalPermits,
+}
+
 /// A message ready to be written.
 struct EncodedMessage<'a> {
-    bytes: Bytes,
+    parts: Vec<Bytes>,
     /// Held until the message is written: bounds the memory of all of them.
     _permit: Option<SemaphoreGuard<'a>>,
 }
@@ -128,7 +141,7 @@ enum WantResponse {
 impl WantResponse {
     fn write(&self, out: &mut Encoder) {
         match self {
-            WantResponse::Block(job, data) => out.block(&job.cid, data),
+            WantResponse::Block(job, data) => out.shared_block(&job.cid, data),
             WantResponse::Have(job) => out.presence(&job.cid, true),
             WantResponse::Missing(job) if job.send_dont_have => out.presence(&job.cid, false),
             WantResponse::Missing(_) => {}
@@ -148,7 +161,7 @@ impl Shared {
             kick,
             active: Semaphore::new(MAX_ACTIVE),
             in_flight: Semaphore::new(MESSAGES_IN_FLIGHT),
-            arriving: Semaphore::new(MESSAGES_ARRIVING),
+            arriving: Arc::new(Semaphore::new(MESSAGES_ARRIVING)),
             reading: Semaphore::new(1),
         });
         let acceptor = shared.clone();
@@ -433,70 +446,53 @@ impl Shared {
 
     // ---- what peers say ----------------------------------------------------------------------------------
 
-    async fn read_from(self: Arc<Self>, peer: PeerId, stream: Stream, gate: &Semaphore) {
+    async fn read_from(self: Arc<Self>, peer: PeerId, stream: Stream, gate: &Arc<Semaphore>) {
         let _buffers = self.host.backlog().map(|backlog| backlog.charge(peer, READ_BUFFER + LARGE_MESSAGE));
-        let mut stream = BufReader::with_capacity(READ_BUFFER, stream);
-        let mut arrived = None;
-        loop {
-            // While one message is checked, the next one comes.
-            let last = arrived.take();
-            let check = async {
-                match last {
-                    Some((frame, _permits)) => self.receive(peer, frame).await,
-                    None => Ok(()),
-                }
-            };
-            // What is wrong with the last one is said at once, whatever the next one does.
-            let read = async { Ok(self.read_message(&mut stream, gate).await) };
-            let garbage = match futures::try_join!(check, read) {
-                Ok(((), Ok(Some(message)))) => {
-                    arrived = Some(message);
-                    continue;
-                }
-                Ok(((), Ok(None))) => return,
-                Ok(((), Err(error))) if error.kind() != pinfold_base::Kind::Corrupt => {
-                    log::debug!(target: "bitswap", "a stream from {peer} ended: {error}");
-                    return;
-                }
-                Ok(((), Err(error))) | Err(error) => error,
-            };
-            self.ban(peer, &garbage);
-            return;
+        let shared = &*self;
+        let frames =
+            stream::try_unfold(BufReader::with_capacity(READ_BUFFER, stream), |mut stream| async move {
+                Ok(shared.read_frame(peer, &mut stream, gate).await?.map(|frame| (frame, stream)))
+            });
+        // Several messages are hashed while the next one arrives, but they take effect in order.
+        let mut messages = frames.map(hash_frame).buffered(MESSAGES_ARRIVING_PER_PEER).boxed();
+        while let Some(message) = messages.next().await {
+            match message.and_then(|message| self.receive(peer, message)) {
+                Ok(()) => {}
+                Err(error) if error.kind() == Kind::Corrupt => return self.ban(peer, &error),
+                Err(error) => return log::debug!(target: "bitswap", "a stream from {peer} ended: {error}"),
+            }
         }
     }
 
-    /// The next message, and for a large one the right to hold it in memory.
-    async fn read_message<'a>(
-        &'a self,
+    async fn read_frame(
+        &self,
+        peer: PeerId,
         stream: &mut BufReader<Stream>,
-        gate: &'a Semaphore,
-    ) -> Result<Option<(Bytes, Option<[SemaphoreGuard<'a>; 2]>)>> {
+        gate: &Arc<Semaphore>,
+    ) -> Result<Option<(Bytes, ArrivalPermits)>> {
         let Some(length) = wire::read_length(stream).await? else { return Ok(None) };
         let permits = match length > LARGE_MESSAGE {
             // The peer's own first: whoever waits for that one holds none of the common ones.
-            true => Some([gate.acquire().await, self.arriving.acquire().await]),
+            true => Some([gate.acquire_arc().await, self.arriving.acquire_arc().await]),
             false => None,
         };
-        Ok(Some((wire::read_body(stream, length).await?, permits)))
+        let frame = wire::read_body(stream, length).await?;
+        if let Some(backlog) = self.host.backlog() {
+            backlog.credit(&peer, length);
+        }
+        self.pace(&peer, length, |state| &mut state.from_far).await;
+        Ok(Some((frame, permits)))
     }
 
-    async fn receive(&self, peer: PeerId, frame: Bytes) -> Result<()> {
-        if let Some(backlog) = self.host.backlog() {
-            backlog.credit(&peer, frame.len());
-        }
-        self.pace(&peer, frame.len(), |state| &mut state.from_far).await;
-        // Hashing a large one takes as long as sending it: not where others wait for their turn.
-        let (message, blocks) = match frame.len() > LARGE_MESSAGE {
-            true => runtime::unblock(move || open(frame)).await?,
-            false => open(frame)?,
-        };
+    fn receive(&self, peer: PeerId, hashed: HashedMessage) -> Result<()> {
+        let HashedMessage { message, cids, _permits } = hashed;
         let now = Instant::now();
         let mut state = self.state.lock();
         let state = &mut *state;
         let Some(entry) = state.peers.get_mut(&peer) else { return Ok(()) };
         state.stats.messages_received += 1;
         let before = state.stats.blocks_received;
-        for (cid, data) in &blocks {
+        for (cid, Payload { data, .. }) in cids.iter().zip(&message.blocks) {
             let size = data.len() as u64;
             entry.bytes_received += size;
             match cid {
@@ -523,7 +519,7 @@ impl Shared {
                 let _ = entry.wake.try_send(());
             }
         }
-        let fair = state.client.count(&peer, blocks.len() as u64, state.stats.blocks_received > before, now);
+        let fair = state.client.count(&peer, cids.len() as u64, state.stats.blocks_received > before, now);
         state.wake();
         match fair {
             true => Ok(()),
@@ -570,10 +566,10 @@ impl Shared {
         stream: &mut Option<Stream>,
         ready: EncodedMessage<'_>,
     ) -> Result<()> {
-        self.pace(&peer, ready.bytes.len(), |state| &mut state.to_far).await;
+        self.pace(&peer, ready.parts.iter().map(Bytes::len).sum(), |state| &mut state.to_far).await;
         let send = async {
             if let Some(old) = stream.as_mut() {
-                match push(old, &ready.bytes).await {
+                match push(old, &ready.parts).await {
                     Ok(()) => return Ok(()),
                     // The peer may end an idle stream at any time: once more on a new one.
                     Err(error) => log::trace!(target: "bitswap", "stream to {peer}: {error}"),
@@ -584,7 +580,7 @@ impl Shared {
                 return Err(Error::unavailable(format!("{peer} is not connected")));
             }
             let mut fresh = self.host.open(peer, PROTOCOL, OPEN_TIMEOUT).await?;
-            push(&mut fresh, &ready.bytes).await?;
+            push(&mut fresh, &ready.parts).await?;
             *stream = Some(fresh);
             if let Some(entry) = self.state.lock().peers.get_mut(&peer) {
                 entry.failures = 0;
@@ -679,8 +675,7 @@ impl Shared {
                 let _turn = self.strangers_turn().await;
                 let store = self.store.clone();
                 let (written, found, rest) = runtime::unblock(move || {
-                    let (found, rest, bytes) = look_up(&*store, jobs, target);
-                    out.reserve(bytes + found.len() * 64);
+                    let (found, rest) = look_up(&*store, jobs, target);
                     found.iter().for_each(|one| one.write(&mut out));
                     (out, found, rest)
                 })
@@ -690,7 +685,7 @@ impl Shared {
             }
             // Nothing to say about blocks that we miss and nobody asked to hear of.
             if !out.is_empty() {
-                return Some(EncodedMessage { bytes: out.finish(), _permit: permit });
+                return Some(EncodedMessage { parts: out.into_parts(), _permit: permit });
             }
         }
     }
@@ -737,23 +732,29 @@ impl State {
     }
 }
 
-/// Reads a message and computes the CIDs of its blocks; `None` for one that cannot be checked.
-fn open(frame: Bytes) -> Result<(Message, Vec<(Option<Cid>, Bytes)>)> {
-    let message = Message::decode(frame)?;
-    let blocks = message.blocks.iter();
-    let blocks =
-        blocks.map(|block| (verify::cid_of(&block.prefix, &block.data), block.data.clone())).collect();
-    Ok((message, blocks))
+/// Decodes a message and computes the CIDs of its blocks.
+async fn hash_frame(frame: Result<(Bytes, ArrivalPermits)>) -> Result<HashedMessage> {
+    let (frame, permits) = frame?;
+    let decode = move || -> Result<_> {
+        let message = Message::decode(frame)?;
+        let cids = message.blocks.iter().map(|block| verify::cid_of(&block.prefix, &block.data)).collect();
+        Ok((message, cids))
+    };
+    // A large message would hold up the event loop.
+    let (message, cids) = if permits.is_some() { runtime::unblock(decode).await? } else { decode()? };
+    Ok(HashedMessage { message, cids, _permits: permits })
 }
 
-async fn push(stream: &mut Stream, bytes: &[u8]) -> Result<()> {
-    stream.write_all(bytes).await?;
+async fn push(stream: &mut Stream, parts: &[Bytes]) -> Result<()> {
+    for part in parts {
+        stream.write_all(part).await?;
+    }
     stream.flush().await?;
     Ok(())
 }
 
-/// Looks tasks up until a message is full: what was found, what was not looked at, and bytes of blocks.
-fn look_up(store: &dyn BlockSource, jobs: Vec<Job>, target: usize) -> (Vec<WantResponse>, Vec<Job>, usize) {
+/// Looks tasks up until a message is full: what was found, and what was not looked at.
+fn look_up(store: &dyn BlockSource, jobs: Vec<Job>, target: usize) -> (Vec<WantResponse>, Vec<Job>) {
     let mut found = Vec::with_capacity(jobs.len());
     let mut bytes = 0;
     let mut jobs = jobs.into_iter();
@@ -768,7 +769,7 @@ fn look_up(store: &dyn BlockSource, jobs: Vec<Job>, target: usize) -> (Vec<WantR
         }
         found.push(answer);
     }
-    (found, jobs.collect(), bytes)
+    (found, jobs.collect())
 }
 
 fn answer(store: &dyn BlockSource, job: Job) -> Result<WantResponse> {

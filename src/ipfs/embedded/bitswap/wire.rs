@@ -22,8 +22,10 @@ pub const MAX_ENTRIES: usize = 16_384;
 pub const MAX_CID: usize = 128;
 /// A message whose first byte is here must be complete after this time.
 pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Memory for a message before the first bytes of it are here: a length alone costs its receiver no more.
-const FIRST_PIECE: usize = 256 << 10;
+/// A message is read in pieces of this size. A length alone costs its receiver only the memory for one.
+const PIECE: usize = 32 << 10;
+/// Blocks up to this size are copied into their message, which is cheaper than writing each separately.
+const MAX_COPIED: usize = 16 << 10;
 /// Bytes of room in front of an encoded message for its length.
 const LENGTH_ROOM: usize = 5;
 
@@ -201,6 +203,8 @@ fn put_unless_zero(out: &mut Vec<u8>, field: u64, value: u64) {
 /// Builds one message, part by part, with its length in front.
 pub struct Encoder {
     out: Vec<u8>,
+    /// Block data that is not copied, each with the offset in `out` at which it belongs.
+    shared: Vec<(usize, Bytes)>,
 }
 
 impl Default for Encoder {
@@ -211,7 +215,7 @@ impl Default for Encoder {
 
 impl Encoder {
     pub fn new() -> Self {
-        Encoder { out: vec![0; LENGTH_ROOM] }
+        Encoder { out: vec![0; LENGTH_ROOM], shared: Vec::new() }
     }
 
     /// Whether nothing was added.
@@ -221,12 +225,7 @@ impl Encoder {
 
     /// Bytes so far.
     pub fn len(&self) -> usize {
-        self.out.len() - LENGTH_ROOM
-    }
-
-    /// Makes room for that many more bytes.
-    pub fn reserve(&mut self, bytes: usize) {
-        self.out.reserve(bytes);
+        self.out.len() - LENGTH_ROOM + self.shared.iter().map(|(_, data)| data.len()).sum::<usize>()
     }
 
     /// Adds want-list changes; an empty list that is not full adds nothing.
@@ -250,6 +249,20 @@ impl Encoder {
     }
 
     pub fn block(&mut self, cid: &Cid, data: &[u8]) {
+        self.block_header(cid, data.len());
+        self.out.extend_from_slice(data);
+    }
+
+    /// The same, without copying a large block.
+    pub fn shared_block(&mut self, cid: &Cid, data: &Bytes) {
+        if data.len() <= MAX_COPIED {
+            return self.block(cid, data);
+        }
+        self.block_header(cid, data.len());
+        self.shared.push((self.out.len(), data.clone()));
+    }
+
+    fn block_header(&mut self, cid: &Cid, length: usize) {
         let mut head = Vec::with_capacity(16);
         put_varint(&mut head, u64::from(cid.version()));
         put_varint(&mut head, cid.codec());
@@ -258,11 +271,10 @@ impl Encoder {
         let mut start = Vec::with_capacity(32);
         put_bytes(&mut start, 1, &head);
         start.push(2 << 3 | 2);
-        put_varint(&mut start, data.len() as u64);
+        put_varint(&mut start, length as u64);
         self.out.push(3 << 3 | 2);
-        put_varint(&mut self.out, (start.len() + data.len()) as u64);
+        put_varint(&mut self.out, (start.len() + length) as u64);
         self.out.extend_from_slice(&start);
-        self.out.extend_from_slice(data);
     }
 
     pub fn presence(&mut self, cid: &Cid, have: bool) {
@@ -273,13 +285,24 @@ impl Encoder {
     }
 
     /// The finished message, length first.
-    pub fn finish(mut self) -> Bytes {
+    pub fn finish(self) -> Bytes {
+        self.into_parts().concat().into()
+    }
+
+    /// The same, in parts to be written one after the other.
+    pub fn into_parts(mut self) -> Vec<Bytes> {
         let mut length = Vec::with_capacity(LENGTH_ROOM);
         put_varint(&mut length, self.len() as u64);
         debug_assert!(length.len() <= LENGTH_ROOM, "no message is that long");
-        let start = LENGTH_ROOM - length.len();
+        let mut start = LENGTH_ROOM - length.len();
         self.out[start..LENGTH_ROOM].copy_from_slice(&length);
-        Bytes::from(self.out).slice(start..)
+        let (out, mut parts) = (Bytes::from(self.out), Vec::new());
+        for (offset, data) in self.shared {
+            parts.extend([out.slice(start..offset), data]);
+            start = offset;
+        }
+        parts.push(out.slice(start..));
+        parts
     }
 }
 
@@ -309,11 +332,13 @@ pub async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option
 /// Reads the message itself, within [`MESSAGE_TIMEOUT`].
 pub async fn read_body(stream: &mut (impl AsyncRead + Unpin), length: usize) -> Result<Bytes> {
     let read = async {
-        let mut frame = vec![0; length.min(FIRST_PIECE)];
-        stream.read_exact(&mut frame).await?;
-        if length > FIRST_PIECE {
-            frame.resize(length, 0);
-            stream.read_exact(&mut frame[FIRST_PIECE..]).await?;
+        let mut frame = Vec::new();
+        while frame.len() < length {
+            // Zeroed piece by piece, so that the memory is still in the CPU's cache when it is filled.
+            let filled = frame.len();
+            frame.resize(length.min(filled + PIECE), 0);
+            stream.read_exact(&mut frame[filled..]).await?;
+            frame.reserve_exact(length - frame.len());
         }
         Ok(Bytes::from(frame))
     };

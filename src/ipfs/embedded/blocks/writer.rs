@@ -43,6 +43,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(64);
 const GROUP_BYTES: usize = 32 << 20;
 /// The disk is set to work after each stretch of this many bytes, so that it writes while more is received and hashed.
 const WRITE_AHEAD: u64 = 4 << 20;
+/// Appended bytes leave the page cache once this many more have followed. A long transfer then reuses the same
+/// pages, instead of pushing the index and the databases out of memory.
+const CACHED_TAIL: u64 = 32 << 20;
 /// Room that is allocated ahead of small appends.
 const PREALLOCATE: u64 = 128 << 10;
 /// When the index cannot be written (a full disk), this many unwritten entries are the end of patience.
@@ -372,6 +375,9 @@ impl BlockWriter {
             let stretch = |at: u64| at - at % WRITE_AHEAD;
             if stretch(self.end) < stretch(self.end + length) {
                 self.segment.write_ahead(stretch(self.end)..stretch(self.end + length));
+                if stretch(self.end) > CACHED_TAIL {
+                    self.segment.evict_before(stretch(self.end) - CACHED_TAIL);
+                }
             }
             self.end += length;
             if length < PREALLOCATE / 2
