@@ -24,10 +24,13 @@ pub mod removable;
 pub mod scripted;
 pub mod slow_disk;
 pub mod unixfs;
+mod upload;
 mod wanted;
 
 pub use damage::{Damage, DamageSender};
+pub use embedded::blocks::Durability;
 pub use embedded::{Lease, PendingWrite};
+pub use upload::UploadWriter;
 pub use wanted::{FilePage, NotYetKnown, ReleaseGuard, WantedContent, WantedRoot, WantedWhere};
 
 use async_trait::async_trait;
@@ -224,8 +227,8 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn lease(&self) -> Result<Option<Lease>> {
         Ok(None)
     }
-    /// As [`Ipfs::put_blocks`], under a lease of this node.
-    async fn put_blocks_under(&self, _lease: &Lease, blocks: Vec<Block>) -> Result<()> {
+    /// As [`Ipfs::put_blocks`], under a lease of this node. A flush covers the earlier puts too.
+    async fn put_blocks_under(&self, _lease: &Lease, blocks: Vec<Block>, _: Durability) -> Result<()> {
         self.put_blocks(blocks).await
     }
     /// From now on collections ask what the cluster keeps.

@@ -48,7 +48,7 @@ pub use repair::Pace;
 pub use sources::{RootSource, RootSources};
 pub(super) use walk::DagWalk;
 
-use blocks::{BlockStore, StoreConfig};
+use blocks::{BlockStore, Durability, StoreConfig};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::BoxStream;
@@ -312,15 +312,20 @@ impl Ipfs for EmbeddedNode {
     }
 
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()> {
-        self.node.put_blocks(0, blocks).await
+        self.node.put_blocks(0, blocks, Durability::Flushed).await
     }
 
     async fn lease(&self) -> Result<Option<Lease>> {
         Ok(Some(self.node.lease().await))
     }
 
-    async fn put_blocks_under(&self, lease: &Lease, blocks: Vec<Block>) -> Result<()> {
-        self.node.put_blocks(self.node.store.number_of(lease)?, blocks).await
+    async fn put_blocks_under(
+        &self,
+        lease: &Lease,
+        blocks: Vec<Block>,
+        durability: Durability,
+    ) -> Result<()> {
+        self.node.put_blocks(self.node.store.number_of(lease)?, blocks, durability).await
     }
 
     fn heed(&self, wanted: Arc<dyn WantedContent>) {

@@ -11,6 +11,7 @@ use super::walk::{DagWalk, ReadPolicy};
 use super::{bitswap, gc, RootSources};
 use crate::damage::DamageReporter;
 use crate::unixfs::BlockGetter;
+use crate::upload::verify_all;
 use crate::PinTask;
 use crate::{Block, IpfsPin, PinProgress, WantedContent};
 use async_trait::async_trait;
@@ -34,10 +35,6 @@ use std::time::{Duration, Instant};
 const WINDOW: usize = 64;
 /// Bytes of blocks that may wait for the disk before no more are asked for.
 const UNWRITTEN: usize = 16 << 20;
-/// Bytes of blocks from which hashes are checked on several cores.
-const CHECK_ON_MANY: usize = 1 << 20;
-/// Cores that check hashes of one put at once.
-const CHECKERS: usize = 4;
 /// Pins read at once for a listing.
 const PIN_PAGE: usize = 1_000;
 /// Removed CIDs that may wait for whoever listens to a collection.
@@ -525,36 +522,23 @@ impl Node {
         runtime::timeout(ROOM_PATIENCE, "", ended).await.is_ok()
     }
 
-    /// Stores blocks durably after checking each hash, on behalf of a lease or (0) of nobody.
-    pub(super) async fn put_blocks(&self, lease: LeaseId, blocks: Vec<Block>) -> Result<()> {
-        let blocks = Arc::new(blocks);
-        let bytes: usize = blocks.iter().map(|b| b.data.len()).sum();
-        let cores = if bytes < CHECK_ON_MANY { 1 } else { CHECKERS };
-        let share = blocks.len().div_ceil(cores).max(1);
-        let checks: Vec<_> = (0..blocks.len().div_ceil(share))
-            .map(|n| {
-                let blocks = blocks.clone();
-                let (store, uploaded) = (self.store.clone(), self.uploaded.clone());
-                let check = move || {
-                    let part = &blocks[n * share..((n + 1) * share).min(blocks.len())];
-                    let outlines = part.iter().map(|block| {
-                        block.verify()?;
-                        store.discard_if_damaged(&block.cid)?;
-                        Ok(uploaded.outline(block))
-                    });
-                    outlines.collect::<Result<Vec<_>>>()
-                };
-                runtime::spawn(runtime::unblock(check))
-            })
-            .collect();
-        let mut outlines = Vec::with_capacity(blocks.len());
-        for check in checks {
-            outlines.extend(check.await?);
-        }
+    /// Stores blocks after checking each hash, on behalf of a lease or (0) of nobody.
+    pub(super) async fn put_blocks(
+        &self,
+        lease: LeaseId,
+        blocks: Vec<Block>,
+        durability: Durability,
+    ) -> Result<()> {
+        let blocks = verify_all(blocks).await?;
+        let prepare = move |node: &Node| -> Result<_> {
+            blocks.iter().try_for_each(|block| node.store.discard_if_damaged(&block.cid))?;
+            Ok((blocks.iter().map(|block| node.uploaded.outline(block)).collect(), blocks))
+        };
+        let (outlines, blocks) = self.blocking(prepare).await?;
         let cids: Vec<Cid> = blocks.iter().map(|b| b.cid).collect();
         let records = blocks.iter().map(|b| (b.cid, b.data.clone())).collect();
         let (unfinished, epoch) = (Unfinished(self), self.epoch());
-        self.store(lease, records, Durability::Flushed).await?;
+        self.store(lease, records, durability).await?;
         self.uploaded.record(epoch, outlines);
         unfinished.finish();
         self.exchange.notify(&cids);

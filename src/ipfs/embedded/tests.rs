@@ -586,7 +586,10 @@ fn a_put_with_a_wrong_hash_stores_nothing() {
     let cid = cid_of(1, RAW, &good);
     let blocks =
         vec![Block::new(cid, good), Block::new(cid_of(1, RAW, b"other"), Bytes::from_static(b"bad"))];
-    assert_eq!(block_on(bench.node.put_blocks(0, blocks)).unwrap_err().kind(), Kind::Corrupt);
+    assert_eq!(
+        block_on(bench.node.put_blocks(0, blocks, Durability::Flushed)).unwrap_err().kind(),
+        Kind::Corrupt
+    );
     assert!(!bench.has(&cid));
 }
 

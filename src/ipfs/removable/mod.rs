@@ -31,8 +31,8 @@ use super::embedded::{EmbeddedConfig, EmbeddedNode, OpeningProgress};
 use super::slow_disk::{wait_for_store, SPIN_UP};
 use super::unixfs::{BlockGetter, ImportSettings};
 use super::{
-    Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite, PinProgress, PinTask, RepoStat,
-    StoreUnavailable, WantedContent,
+    Block, DamageSender, Durability, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite, PinProgress,
+    PinTask, RepoStat, StoreUnavailable, WantedContent,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -560,8 +560,13 @@ impl Ipfs for RemovableNode {
         self.writable()?.lease().await
     }
 
-    async fn put_blocks_under(&self, lease: &Lease, blocks: Vec<Block>) -> Result<()> {
-        self.writable()?.put_blocks_under(lease, blocks).await
+    async fn put_blocks_under(
+        &self,
+        lease: &Lease,
+        blocks: Vec<Block>,
+        durability: Durability,
+    ) -> Result<()> {
+        self.writable()?.put_blocks_under(lease, blocks, durability).await
     }
 
     fn heed(&self, wanted: Arc<dyn WantedContent>) {

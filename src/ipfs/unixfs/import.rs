@@ -1,11 +1,11 @@
 //! Bytes to leaves to a tree, at constant memory.
 //!
-//! Full chunks are hashed on the blocking pool, at most [`HASHING`] at a time, while more content arrives; they leave
+//! Full chunks are hashed on the blocking pool, at most [`HASHING_THREADS`] at a time, while more content arrives; they leave
 //! in order all the same, so that a file always becomes the same blocks in the same order. A chunk is copied once,
 //! from the caller's slice into the buffer that becomes the block.
 
 use super::chunk::{ChunkSplitter, Chunker};
-use super::hash::{DAG_PB, RAW};
+use super::hash::{DAG_PB, HASHING_THREADS, RAW};
 use super::layout::{give, make_node, BlockOutput, TreeBuilder};
 use super::node::{Attributes, DataType, PbNode, UnixFs, MAX_TARGET};
 use super::options::{ImportOptions, Layout};
@@ -19,8 +19,6 @@ use pinfold_base::runtime;
 use smol::Task;
 use std::collections::VecDeque;
 
-/// Chunks that are being hashed at once: enough for the four cores of a small board.
-const HASHING: usize = 4;
 /// A chunk below this is hashed at once; sending it to another thread would cost more.
 const HASH_INLINE: usize = 32 * 1024;
 
@@ -74,7 +72,9 @@ impl FileImporter {
         while !data.is_empty() {
             if self.chunk.is_empty() {
                 // Room for a whole chunk only when it is going to be used: most files are small.
-                self.chunk.reserve_exact(self.head + longest.min(data.len()) + LEAF_TAIL);
+                let is_large = self.leaves > 0 && matches!(self.options.chunker, Chunker::Size(_));
+                let expected = if is_large { longest } else { longest.min(data.len()) };
+                self.chunk.reserve_exact(self.head + expected + LEAF_TAIL);
                 self.chunk.resize(self.head, 0);
             }
             let taken = data.len().min(self.head + longest - self.chunk.len());
@@ -109,6 +109,7 @@ impl FileImporter {
         let empty = self.leaves == 0 && self.options.layout == Layout::Balanced;
         if !self.chunk.is_empty() || empty {
             self.chunk.resize(self.chunk.len().max(self.head), 0);
+            self.chunk.shrink_to(self.chunk.len() + LEAF_TAIL);
             self.leaf(sink).await?;
         }
         while let Some((task, _memory)) = self.hashing.pop_front() {
@@ -134,7 +135,7 @@ impl FileImporter {
             return self.emit(leaf, sink).await;
         }
         let memory = BUDGET.try_reserve(Priority::Batching, chunk.len());
-        let at_once = if memory.is_some() { HASHING } else { 1 };
+        let at_once = if memory.is_some() { HASHING_THREADS } else { 1 };
         while self.hashing.len() >= at_once {
             if let Some((task, _memory)) = self.hashing.pop_front() {
                 self.emit(task.await?, sink).await?;

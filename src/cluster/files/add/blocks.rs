@@ -1,11 +1,19 @@
 //! Blocks on their way to a holder, as they are written in a call.
 
+use crate::rpc::cid_of;
 use pinfold_base::error::Result;
+use pinfold_ipfs::Block;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Blocks on their way to a peer: (CID bytes, data).
 #[derive(Serialize, Deserialize)]
 pub(super) struct BlockBatch(pub Vec<(Vec<u8>, BlockData)>);
+
+impl BlockBatch {
+    pub(super) fn into_blocks(self) -> Result<Vec<Block>> {
+        self.0.into_iter().map(|(cid, data)| Ok(Block::new(cid_of(&cid)?, data.0))).collect()
+    }
+}
 
 /// A run of bytes, without a copy for each.
 pub(super) struct BlockData(pub bytes::Bytes);

@@ -19,16 +19,16 @@ use super::STORE_TIMEOUT;
 use crate::files::FileService;
 use crate::rpc::{self, cid_of, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::meter;
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::types::Shortfall;
-use pinfold_ipfs::{Block, Ipfs, Lease};
+use pinfold_ipfs::{Block, Ipfs, Lease, UploadWriter};
 use pinfold_net::rpc::{Bidirectional, Call, Method};
 use serde::{Deserialize, Serialize};
 use smol::lock::RwLockReadGuardArc;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,21 +128,8 @@ impl GcGuard {
         matches!(self, GcGuard::Lease(lease) if lease.is_over())
     }
 
-    async fn store(&self, ipfs: &dyn Ipfs, blocks: Vec<Block>) -> Result<()> {
-        let (count, bytes) = (blocks.len() as u64, blocks.iter().map(|block| block.data.len() as u64).sum());
-        let stored = match self {
-            GcGuard::Lease(lease) => ipfs.put_blocks_under(lease, blocks).await,
-            GcGuard::Turn(_) => ipfs.put_blocks(blocks).await,
-        };
-        meter::BLOCK_PUTS.add(1);
-        match &stored {
-            Ok(()) => {
-                meter::BLOCKS.add(count);
-                meter::BLOCK_BYTES.add(bytes);
-            }
-            Err(_) => meter::BLOCK_ERRORS.add(1),
-        }
-        stored
+    fn writer<'a>(&'a self, ipfs: &'a dyn Ipfs) -> UploadWriter<'a> {
+        UploadWriter::new(ipfs, if let GcGuard::Lease(lease) = self { Some(lease) } else { None })
     }
 }
 
@@ -178,10 +165,11 @@ pub(super) async fn store_locally(
 }
 
 pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &GcGuard, batches: Batches) -> Result<()> {
+    let mut writer = hold.writer(ipfs);
     while let Ok(batch) = batches.recv().await {
-        hold.store(ipfs, batch.to_vec()).await?;
+        writer.write(batch.to_vec()).await?;
     }
-    Ok(())
+    writer.finish().await.map(drop)
 }
 
 /// Has another peer store an upload's blocks. One that `fetches` is sent only their CIDs.
@@ -305,43 +293,56 @@ async fn serve(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
     call.send(&()).await?;
     call.flush().await?;
     let mut stored = 0;
-    while let Some(step) = call.recv::<UploadMessage>().await? {
-        match step {
-            UploadMessage::Store(batch) => match &receiving.hold {
-                Some(hold) => stored += take(service, hold, batch).await?,
-                None => return Err(Error::invalid("an upload continues after its end")),
-            },
-            UploadMessage::Fetch(cids) => match &receiving.hold {
-                Some(hold) if cids.len() <= MAX_FETCHED => {
-                    stored += take(service, hold, fetch(service, cids).await?).await?
-                }
-                _ => {
-                    return Err(Error::invalid(
-                        "an upload asks for too many blocks, or continues after its end",
-                    ))
-                }
-            },
-            UploadMessage::Count => {
-                call.send(&stored).await?;
-                call.flush().await?;
-            }
-            UploadMessage::Pinned(index) if service.local.state.applied().index >= index => {
+    while let Some(hold) = &receiving.hold {
+        let (mut writer, mut last) = (hold.writer(&*service.local.ipfs), None);
+        writer.write_all(incoming_batches(service, call, &mut last)).await?;
+        stored += writer.finish().await?;
+        match last {
+            Some(UploadMessage::Count) => call.send(&stored).await?,
+            Some(UploadMessage::Pinned(index)) if service.local.state.applied().index >= index => {
                 receiving.hold = None;
             }
             // This peer is a little behind: it asks.
-            UploadMessage::Pinned(_) => {}
+            Some(_) => {}
+            None => return Ok(()),
         }
     }
-    Ok(())
+    match call.recv_bytes().await? {
+        Some(_) => Err(Error::invalid("an upload continues after its end")),
+        None => Ok(()),
+    }
+}
+
+/// The blocks of the next messages. The first message of another kind ends the stream, and is left in `last`.
+fn incoming_batches<'a>(
+    service: &'a FileService,
+    call: &'a mut Call,
+    last: &'a mut Option<UploadMessage>,
+) -> BoxStream<'a, Result<Vec<Block>>> {
+    let batches = stream::try_unfold((call, last), move |(call, last)| async move {
+        let batch = match call.recv().await? {
+            Some(UploadMessage::Store(batch)) => batch,
+            Some(UploadMessage::Fetch(cids)) => fetch(service, cids).await?,
+            other => {
+                *last = other;
+                return Ok(None);
+            }
+        };
+        Ok(Some((batch.into_blocks()?, (call, last))))
+    });
+    batches.try_filter(|blocks| ready(!blocks.is_empty())).boxed()
 }
 
 /// As [`serve`], for importers of pinfold 0.4 or older.
 async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
     let hold = GcGuard::begin(service).await?;
-    let mut stored = 0;
+    let mut writer = hold.writer(&*service.local.ipfs);
     while let Some(batch) = call.recv::<BlockBatch>().await? {
-        stored += take(service, &hold, batch).await?;
+        if !batch.0.is_empty() {
+            writer.write(batch.into_blocks()?).await?;
+        }
     }
+    let stored = writer.finish().await?;
     runtime::spawn(async move {
         runtime::sleep(UNTOLD).await;
         drop(hold);
@@ -351,6 +352,9 @@ async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> 
 }
 
 async fn fetch(service: &FileService, cids: Vec<Vec<u8>>) -> Result<BlockBatch> {
+    if cids.len() > MAX_FETCHED {
+        return Err(Error::invalid("an upload asks for too many blocks at once"));
+    }
     let blocks = stream::iter(cids).map(|cid| async move {
         let data = service.local.ipfs.get_block(&cid_of(&cid)?, true).await?;
         Ok((cid, BlockData(data)))
@@ -358,17 +362,4 @@ async fn fetch(service: &FileService, cids: Vec<Vec<u8>>) -> Result<BlockBatch> 
     runtime::timeout(STORE_TIMEOUT, "the blocks of an upload", blocks.buffered(MAX_FETCHED).try_collect())
         .await
         .map(BlockBatch)
-}
-
-/// Stores a batch; how many blocks it had.
-async fn take(service: &FileService, hold: &GcGuard, BlockBatch(batch): BlockBatch) -> Result<u64> {
-    let blocks = batch
-        .into_iter()
-        .map(|(cid, data)| Ok(Block::new(cid_of(&cid)?, data.0)))
-        .collect::<Result<Vec<_>>>()?;
-    let count = blocks.len() as u64;
-    if count > 0 {
-        hold.store(&*service.local.ipfs, blocks).await?;
-    }
-    Ok(count)
 }

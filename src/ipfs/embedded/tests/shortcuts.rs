@@ -16,7 +16,7 @@ impl Bench {
             blocks.extend((Some(cid) != except).then(|| Block::new(cid, data)));
         }
         blocks.reverse();
-        block_on(self.node.put_blocks(0, blocks)).unwrap();
+        block_on(self.node.put_blocks(0, blocks, Durability::Flushed)).unwrap();
     }
 
     fn links(&self, cid: &Cid) -> Vec<Cid> {
@@ -93,7 +93,12 @@ fn a_folder_block_that_was_put_as_raw_does_not_make_its_folder_complete() {
     let bench = Bench::new();
     let (root, _) = bench.tree(1, 3);
     let data = bench.neighbour.0.blocks.lock()[&root].clone();
-    block_on(bench.node.put_blocks(0, vec![Block::new(Cid::new_v1(RAW, *root.hash()), data)])).unwrap();
+    block_on(bench.node.put_blocks(
+        0,
+        vec![Block::new(Cid::new_v1(RAW, *root.hash()), data)],
+        Durability::Flushed,
+    ))
+    .unwrap();
     bench.pin(root).unwrap();
     assert!(bench.is_complete(root));
 }
@@ -129,7 +134,7 @@ fn only_a_part_of_a_pinned_folder_is_pinned_without_a_walk() {
     bench.pin(folder).unwrap();
     assert_eq!(bench.pin_from(bench.pruned(folder), Some(folder)), 1);
     let root_block = Block::new(unpinned, bench.neighbour.0.blocks.lock()[&unpinned].clone());
-    block_on(bench.node.put_blocks(0, vec![root_block])).unwrap();
+    block_on(bench.node.put_blocks(0, vec![root_block], Durability::Flushed)).unwrap();
     for (root, base) in [(bench.pruned(unpinned), unpinned), (other, folder)] {
         bench.pin_from(root, Some(base));
         assert!(bench.is_complete(root));
