@@ -10,7 +10,7 @@
 //!
 //! It must never: look at a byte of content, trust a length, or keep an upload in memory.
 
-use bstr::{BString, ByteSlice};
+use bstr::{BString, ByteSlice, Finder};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
@@ -86,7 +86,7 @@ enum ParserState {
 
 struct Parser<S> {
     body: S,
-    buffer: BytesMut,
+    buffer: Bytes,
     needle: BoundaryFinder,
     at: ParserState,
     parts: usize,
@@ -97,8 +97,8 @@ struct Parser<S> {
 impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
     fn new(body: S, boundary: &str) -> Self {
         // The first boundary may have no line break before it; with one in front all look the same.
-        let buffer = BytesMut::from(&b"\r\n"[..]);
-        let needle = BoundaryFinder::new(format!("\r\n--{boundary}").into_bytes());
+        let buffer = Bytes::from_static(b"\r\n");
+        let needle = BoundaryFinder::new(format!("\r\n--{boundary}").as_bytes());
         Parser { body, buffer, needle, at: ParserState::Preamble, parts: 0, last: BString::default() }
     }
 
@@ -169,7 +169,13 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
     async fn fill(&mut self) -> Result<()> {
         match self.body.next().await {
             Some(data) => {
-                self.buffer.extend_from_slice(&data?);
+                self.buffer = if self.buffer.is_empty() {
+                    data?
+                } else {
+                    let mut joined = BytesMut::from(std::mem::take(&mut self.buffer));
+                    joined.extend_from_slice(&data?);
+                    joined.freeze()
+                };
                 Ok(())
             }
             None if self.parts == 0 => Err(Error::invalid(
@@ -186,7 +192,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
     async fn content(&mut self) -> Result<Option<Bytes>> {
         loop {
             if let Some(at) = self.needle.find(&self.buffer) {
-                let data = self.buffer.split_to(at).freeze();
+                let data = self.buffer.split_to(at);
                 if data.is_empty() {
                     self.buffer.advance(self.needle.len());
                     self.at = ParserState::Boundary;
@@ -194,10 +200,10 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
                 }
                 return Ok(Some(data));
             }
-            // The last bytes may be the beginning of a boundary.
-            let safe = self.buffer.len().saturating_sub(self.needle.len() - 1);
+            // Usually nothing is held back, so that the next piece need not be copied.
+            let safe = self.needle.find_beginning(&self.buffer).unwrap_or(self.buffer.len());
             if safe > 0 {
-                return Ok(Some(self.buffer.split_to(safe).freeze()));
+                return Ok(Some(self.buffer.split_to(safe)));
             }
             self.fill().await?;
         }
@@ -243,15 +249,14 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
 
     /// The header lines of a part, up to and without the blank line.
     async fn header_block(&mut self) -> Result<Bytes> {
-        let blank = BoundaryFinder::new(b"\r\n\r\n".to_vec());
         loop {
             if self.buffer.starts_with(b"\r\n") {
                 self.buffer.advance(2);
                 return Ok(Bytes::new());
             }
-            if let Some(at) = blank.find(&self.buffer) {
+            if let Some(at) = self.buffer.find(b"\r\n\r\n") {
                 if at <= MAX_PART_HEADERS {
-                    let block = self.buffer.split_to(at).freeze();
+                    let block = self.buffer.split_to(at);
                     self.buffer.advance(4);
                     return Ok(block);
                 }
@@ -389,35 +394,25 @@ fn parameter(text: &[u8], wanted: &str) -> Option<BString> {
     }
 }
 
-/// Searches bytes by Horspool's method: it looks at about one byte in a boundary's length.
-struct BoundaryFinder {
-    bytes: Vec<u8>,
-    skip: [u8; 256],
-}
+struct BoundaryFinder(Finder<'static>);
 
 impl BoundaryFinder {
-    fn new(bytes: Vec<u8>) -> Self {
-        let clamp = |n: usize| u8::try_from(n).unwrap_or(u8::MAX);
-        let mut skip = [clamp(bytes.len()); 256];
-        for (at, byte) in bytes.iter().enumerate().take(bytes.len() - 1) {
-            skip[usize::from(*byte)] = clamp(bytes.len() - 1 - at);
-        }
-        BoundaryFinder { bytes, skip }
+    fn new(boundary: &[u8]) -> Self {
+        BoundaryFinder(Finder::new(boundary).into_owned())
     }
 
     fn len(&self) -> usize {
-        self.bytes.len()
+        self.0.needle().len()
     }
 
-    fn find(&self, hay: &[u8]) -> Option<usize> {
-        let mut at = 0;
-        while let Some(window) = hay.get(at..at + self.bytes.len()) {
-            if window == self.bytes {
-                return Some(at);
-            }
-            at += usize::from(self.skip[usize::from(window[window.len() - 1])]);
-        }
-        None
+    fn find(&self, bytes: &[u8]) -> Option<usize> {
+        self.0.find(bytes)
+    }
+
+    /// Where a boundary may begin that continues beyond these bytes.
+    fn find_beginning(&self, bytes: &[u8]) -> Option<usize> {
+        (bytes.len().saturating_sub(self.len())..bytes.len())
+            .find(|at| self.0.needle().starts_with(&bytes[*at..]))
     }
 }
 

@@ -16,6 +16,7 @@ use pinfold_base::tls::{self, ServerTrust};
 use smol::net::{unix::UnixStream, TcpStream};
 use std::fmt::Display;
 use std::io;
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -71,15 +72,17 @@ impl Endpoint {
 
     /// A connection to it, still without TLS.
     pub async fn connect(&self) -> io::Result<Box<dyn Connection>> {
-        Ok(match &self.place {
-            Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
+        let descriptor = match &self.place {
+            Address::Unix(path) => UnixStream::connect(path).await?.as_fd().try_clone_to_owned()?,
             Address::Tcp(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
                 // A flag that cannot be set costs a little latency, nothing else.
                 let _ = stream.set_nodelay(true);
-                Box::new(stream)
+                stream.as_fd().try_clone_to_owned()?
             }
-        })
+        };
+        // smol's own streams would wake async-io's thread for every piece of an upload.
+        Ok(Box::new(runtime::Socket::new(descriptor)?))
     }
 
     /// The connection with TLS where the address speaks it.

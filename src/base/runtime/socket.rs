@@ -8,7 +8,7 @@ use futures::{AsyncRead, AsyncWrite};
 use parking_lot::Mutex;
 use rustix::event::epoll::{Event, EventFlags};
 use rustix::io::Errno;
-use rustix::net::{self, RecvFlags, SendFlags};
+use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
@@ -171,6 +171,19 @@ impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let send = || net::send(&self.descriptor, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
         // A short write proves nothing: the kernel promises an event only after it has refused one.
+        self.ways.writing.poll(cx, 0, send)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if let [bytes] = parts {
+            return self.poll_write(cx, bytes);
+        }
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        let send = || net::sendmsg(&self.descriptor, parts, &mut SendAncillaryBuffer::default(), flags);
         self.ways.writing.poll(cx, 0, send)
     }
 
