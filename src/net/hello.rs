@@ -12,6 +12,7 @@
 use super::keys::{Key, KeyScope, Keyring};
 use super::transport::CountingSocket;
 use futures::{AsyncReadExt, AsyncWriteExt};
+use pinfold_base::tls::has_aes;
 use ring::hmac;
 use std::io;
 
@@ -121,17 +122,6 @@ fn tag(key: &Key, hello: &Hello, answers: Option<&Hello>) -> [u8; LENGTH - TAG] 
     context.update(answers.map_or(&[][..], |hello| &hello[..]));
     let signed = context.sign();
     std::array::from_fn(|n| signed.as_ref()[n])
-}
-
-/// Whether AES costs next to nothing here. Without instructions for it ChaCha20 is several times faster.
-fn has_aes() -> bool {
-    #[cfg(target_arch = "x86_64")]
-    return std::arch::is_x86_feature_detected!("aes") && std::arch::is_x86_feature_detected!("pclmulqdq");
-    #[cfg(target_arch = "aarch64")]
-    return std::arch::is_aarch64_feature_detected!("aes")
-        && std::arch::is_aarch64_feature_detected!("pmull");
-    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-    false
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use super::message::Encrypted;
 use super::{Body, LoggedUser, RemoteAddress, Response, ResponseBody, Service};
 use bytes::Bytes;
 use futures::future::{select, Either, FutureExt};
-use futures::io::AsyncWriteExt;
+use futures::io::{AsyncWriteExt, BufReader};
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::header::{HeaderValue, CONNECTION, EXPECT, HOST};
 use hyper::server::conn::http1;
@@ -53,6 +53,8 @@ const HEADER_SLOP: usize = 4096;
 pub const MAX_HEADER_BYTES: usize = 1 << 20;
 /// Buffer of a connection in each direction while it moves bodies.
 const BUFFER: usize = 64 << 10;
+/// One TLS record. rustls by itself reads only 4 KiB with each system call.
+const TLS_READ_BUFFER: usize = 17 << 10;
 /// Longest request line, bytes: what an address may have, and the words around it. A name, metadata or hundreds of CIDs
 /// stand in it, so that it does not count as one of the headers.
 const REQUEST_LINE: usize = 64 << 10;
@@ -440,7 +442,8 @@ async fn serve(
             let handshake = async {
                 Ok(match tls.acceptor(&socket).await? {
                     Some(acceptor) => {
-                        (Box::new(acceptor.accept(duplex(socket)).await?) as Box<dyn Duplex>, true)
+                        let buffered = BufReader::with_capacity(TLS_READ_BUFFER, duplex(socket));
+                        (Box::new(acceptor.accept(buffered).await?) as Box<dyn Duplex>, true)
                     }
                     None => (duplex(socket), false),
                 })

@@ -23,7 +23,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::text;
 use pinfold_base::runtime;
-use pinfold_base::tls::Validity;
+use pinfold_base::tls::{has_aes, provider, Validity};
 use pinfold_config::PeerFolder;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -280,9 +280,18 @@ pub(crate) fn certified(
 
 /// The same as [`serving`], with a certificate that depends on the client.
 pub(crate) fn choosing(certificates: Arc<dyn ResolvesServerCert>) -> Result<ServerConfig, rustls::Error> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    server_config(certificates, has_aes())
+}
+
+fn server_config(
+    certificates: Arc<dyn ResolvesServerCert>,
+    has_aes: bool,
+) -> Result<ServerConfig, rustls::Error> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider(has_aes)));
     let mut config =
         builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_cert_resolver(certificates);
+    // Laptops and phones ask for AES first, which would make the board the bottleneck.
+    config.ignore_client_order = !has_aes;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }
@@ -304,6 +313,38 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_board_without_aes_instructions_chooses_chacha20_if_the_client_offers_it() {
+        use rustls::CipherSuite::{
+            TLS13_AES_256_GCM_SHA384 as AES, TLS13_CHACHA20_POLY1305_SHA256 as CHACHA20,
+        };
+        let made = rcgen::generate_simple_self_signed(["board".to_owned()]).unwrap();
+        let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+        let certificate =
+            Arc::new(SingleCertAndKey::from(certified(vec![made.cert.der().clone()], key).unwrap()));
+        let chosen = |has_aes, offered: &[rustls::CipherSuite]| {
+            let mut laptop = ring::default_provider();
+            laptop.cipher_suites.retain(|suite| offered.contains(&suite.suite()));
+            let laptop = rustls::ClientConfig::builder_with_provider(laptop.into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(rustls::RootCertStore::empty())
+                .with_no_client_auth();
+            let mut client =
+                rustls::ClientConnection::new(laptop.into(), "board".try_into().unwrap()).unwrap();
+            let mut hello = Vec::new();
+            client.write_tls(&mut hello).unwrap();
+            let config = server_config(certificate.clone(), has_aes).unwrap();
+            let mut server = rustls::ServerConnection::new(config.into()).unwrap();
+            server.read_tls(&mut &hello[..]).unwrap();
+            server.process_new_packets().unwrap();
+            server.negotiated_cipher_suite().unwrap().suite()
+        };
+        assert_eq!(chosen(true, &[AES, CHACHA20]), AES);
+        assert_eq!(chosen(false, &[AES, CHACHA20]), CHACHA20);
+        assert_eq!(chosen(false, &[AES]), AES);
+    }
 
     #[test]
     fn bad_files_are_named() {

@@ -7,25 +7,27 @@
 //! that very certificate is among the trusted ones it is the server's, as curl and browsers see it: see [`TrustVerifier`].
 
 mod certificate;
+mod ciphers;
 mod connector;
 
 pub use certificate::{CertificateState, Validity};
+pub use ciphers::{has_aes, provider};
 pub use connector::TlsConnector;
 
 use crate::clock::Timestamp;
 use crate::input::text;
-use ::ring::digest::{digest, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use certificate::is_for_servers;
 use futures_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use futures_rustls::rustls::client::{verify_server_name, WebPkiServerVerifier};
-use futures_rustls::rustls::crypto::{ring, CryptoProvider};
+use futures_rustls::rustls::crypto::CryptoProvider;
 use futures_rustls::rustls::pki_types::{pem::PemObject, CertificateDer, ServerName, UnixTime};
 use futures_rustls::rustls::server::ParsedCertificate;
 use futures_rustls::rustls::{
     self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
+use ring::digest::{digest, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use std::error::Error;
 use std::sync::Arc;
 
@@ -80,7 +82,7 @@ fn hexadecimal(digest: Digest) -> String {
 }
 
 pub fn config(trust: &ServerTrust) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(provider(has_aes()));
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|e| e.to_string())?;
@@ -334,7 +336,7 @@ jFM4eTH70lsNpuXx0A==\n\
     fn shown(trusted: &str, shown: &str, name: &str, now: UnixTime) -> Result<(), rustls::Error> {
         let (trusted, mut roots) = (certificate(trusted), RootCertStore::empty());
         roots.add(trusted.clone()).expect("a root");
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(provider(has_aes()));
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
         let verifier = TrustVerifier { usual: usual.expect("a verifier"), certificates: vec![trusted] };
         let name = ServerName::try_from(name).expect("a name");
