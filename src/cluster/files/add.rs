@@ -27,6 +27,7 @@ use tree_upload::TreeUpload;
 mod archive;
 mod block_upload;
 mod blocks;
+mod call_pool;
 mod fanout;
 mod folders;
 mod gaps;
@@ -40,7 +41,7 @@ mod tree_upload;
 
 pub(crate) use block_upload::BlockUpload;
 pub use gaps::DagGap;
-pub(crate) use holder::answers;
+pub(crate) use holder::{answers, IdleUploadCalls};
 
 /// Between two progress lines of a file.
 const PROGRESS_BYTES: u64 = 262_144;

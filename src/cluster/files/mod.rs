@@ -148,6 +148,7 @@ pub struct FileService {
     bundled: Mutex<reading::BundledFiles>,
     /// Cloned by every upload that this peer is storing.
     receiving: Arc<()>,
+    idle_upload_calls: Arc<add::IdleUploadCalls>,
 }
 
 impl FileService {
@@ -168,6 +169,7 @@ impl FileService {
             thumbnails: thumbnails::Thumbnails::new(local),
             bundled: Default::default(),
             receiving: Default::default(),
+            idle_upload_calls: Default::default(),
         })
     }
 

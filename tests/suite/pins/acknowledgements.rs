@@ -3,7 +3,7 @@
 use crate::support;
 
 use serde_json::json;
-use support::cluster::Cluster;
+use support::cluster::{Cluster, Peer, SECRET};
 use support::files::becomes;
 
 /// Boards on machines of their own; `full` of them, the last ones, have no room.
@@ -60,4 +60,43 @@ fn an_upload_waits_for_two_boards_and_the_third_catches_up() {
     cluster.peers[third].signal("CONT");
     becomes(true, || cluster.peers[second].dav("GET film", &[], "").body == bytes);
     cluster.peers[second].wait_status(&cid, "pinned", 2);
+}
+
+/// Uploads that follow each other closely share their calls to the holders, if those support it.
+fn upload_in_quick_succession(peer: &Peer, folder: &str) {
+    peer.does(&["mkdir", folder]);
+    for n in 0..8 {
+        let path = format!("{folder}/{n}");
+        let answer = peer.dav(&format!("PUT {path}"), &[], &path);
+        assert_eq!((answer.status, answer.header("X-Pinfold-Copies")), (201, None), "{path}");
+    }
+}
+
+#[test]
+fn consecutive_uploads_are_each_stored_before_they_are_acknowledged() {
+    let mut cluster = boards(2, 0);
+    cluster.peers[0].does(&["copies", "/", "all", "--min", "2"]);
+    upload_in_quick_succession(&cluster.peers[0], "notes");
+    becomes(8, || cluster.peers[1].names("notes").len());
+    cluster.peers[0].kill();
+    for path in (0..8).map(|n| format!("notes/{n}")) {
+        assert_eq!(cluster.peers[1].read(&path), path);
+    }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn consecutive_and_large_uploads_reach_and_come_from_the_last_release() {
+    let Some(release) = support::older_build(support::LAST_RELEASE) else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut old = Peer::init_by(&release, folder.path().join("old"), "old", SECRET);
+    let mut new = Peer::init(folder.path().join("new"), "new", SECRET);
+    old.start(&["daemon"]);
+    new.start(&["daemon", "--bootstrap", &old.address()]);
+    for (seed, peer) in [(1, &old), (2, &new)] {
+        becomes(Some(2), || peer.json("GET", "/monitor/metrics/ping").as_array().map(Vec::len));
+        upload_in_quick_succession(peer, &format!("notes{seed}"));
+        let answer = peer.dav(&format!("PUT film{seed}"), &[], content(seed, 12_000_000));
+        assert_eq!((answer.status, answer.header("X-Pinfold-Copies")), (201, None));
+    }
 }

@@ -7,6 +7,7 @@
 //!     │ <───────────────────────── so many blocks ── │
 //!     │    (the root is pinned)                      │ the lease goes on
 //!     │ ── pinned, as of this index of the log ────> │ seen it: the lease ends
+//!     │ ── the next upload, or the end of the call > │
 //! ```
 //!
 //! An importer that breaks off, for whatever reason, ends the call. The holder cannot know then whether the root was
@@ -14,11 +15,13 @@
 //! pin's sake, everything else is garbage at once.
 
 use super::blocks::{BlockBatch, BlockData};
+use super::call_pool::CallPool;
 use super::fanout::{AcceptSignal, Batches, StoredUpload};
 use super::STORE_TIMEOUT;
 use crate::files::FileService;
 use crate::rpc::{self, cid_of, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
+use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
@@ -30,7 +33,7 @@ use serde::{Deserialize, Serialize};
 use smol::lock::RwLockReadGuardArc;
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Store blocks, and keep them until their pins are known.
 const UPLOAD: Method<Bidirectional, Bidirectional> =
@@ -43,6 +46,12 @@ const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER
 const UNTOLD: Duration = Duration::from_secs(600);
 /// Between two attempts to hear from a majority, at first and at most.
 const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
+/// How a holder that understands [`UploadMessage::Next`] accepts an upload. Older holders send an empty
+/// frame, and older importers ignore its content.
+const ACCEPTS_NEXT: &[u8] = &[1];
+/// How long after its opening a call may begin another upload. Short, because the caller's rights are checked and
+/// the connection is chosen only then.
+const REUSE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Most blocks of one [`UploadMessage::Fetch`], which are all held in memory.
 const MAX_FETCHED: usize = 32;
@@ -58,7 +67,16 @@ enum UploadMessage {
     Pinned(u64),
     /// Get these from IPFS and store them. It is for other zones, so that blocks cross once and within the limit.
     Fetch(Vec<Vec<u8>>),
+    /// Begins another upload on the same call, after [`UploadMessage::Pinned`].
+    Next,
 }
+
+pub(crate) struct UploadCall {
+    call: Call,
+    reusable_until: Instant,
+}
+
+pub(crate) type IdleUploadCalls = CallPool<UploadCall>;
 
 /// What keeps an upload's blocks from garbage collections at a holder.
 pub(super) enum GcGuard {
@@ -104,7 +122,7 @@ impl Drop for PendingCommit {
     fn drop(&mut self) {
         for kept in self.kept.drain(..) {
             if let HolderGuard::Here(Some(hold)) = kept {
-                release_when_decided(&self.service, hold);
+                release_when_decided(&self.service, hold, None);
             }
         }
     }
@@ -134,13 +152,20 @@ impl GcGuard {
 }
 
 /// Lets go of blocks as soon as this peer's state tells whether a majority has pinned them.
-fn release_when_decided(service: &FileService, hold: GcGuard) {
+fn release_when_decided(service: &FileService, hold: GcGuard, mut pinned_at: Option<u64>) {
+    if pinned_at.is_some_and(|index| service.local.state.applied().index >= index) {
+        return;
+    }
     let local = Arc::downgrade(&service.local);
     runtime::spawn(async move {
         let mut backoff = Backoff::new(ASK_AGAIN[0], ASK_AGAIN[1]);
         while !hold.is_over() {
             let Some(local) = local.upgrade() else { return };
-            if local.consensus.read_index().await.is_ok() {
+            let caught_up = match pinned_at.take() {
+                Some(index) => local.consensus.wait_applied(index).await,
+                None => local.consensus.read_index().await,
+            };
+            if caught_up.is_ok() {
                 return;
             }
             drop(local);
@@ -172,6 +197,27 @@ pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &GcGuard, batches: Batches)
     writer.finish().await.map(drop)
 }
 
+/// Returns a call on which the peer has accepted a new upload.
+async fn begin_upload(service: &FileService, peer: PeerId) -> Result<UploadCall> {
+    if let Some(mut idle) = service.idle_upload_calls.take(peer).await {
+        idle.call.set_idle(PEER_TIMEOUT);
+        let accepted = async {
+            idle.call.send(&UploadMessage::Next).await?;
+            idle.call.need::<()>().await
+        };
+        match accepted.await {
+            Ok(()) => return Ok(idle),
+            Err(error) if error.kind() == Kind::Timeout => return Err(error),
+            // The peer may have restarted since the last upload.
+            Err(error) => log::debug!(target: "adder", "opening a new call to {peer}: {error}"),
+        }
+    }
+    let mut call = service.local.rpc.open(peer, &UPLOAD).await?;
+    let accepted = call.recv_bytes().await?.ok_or_else(|| Error::unavailable("it refused the upload"))?;
+    let period = if accepted.starts_with(ACCEPTS_NEXT) { REUSE_PERIOD } else { Duration::ZERO };
+    Ok(UploadCall { call, reusable_until: Instant::now() + period })
+}
+
 /// Has another peer store an upload's blocks. One that `fetches` is sent only their CIDs.
 pub(super) async fn store_remotely(
     service: Arc<FileService>,
@@ -180,17 +226,15 @@ pub(super) async fn store_remotely(
     batches: Batches,
     accept: AcceptSignal,
 ) -> Result<HolderGuard> {
-    let rpc = &service.local.rpc;
-    let mut call = rpc.open(peer, &UPLOAD).await?;
     // The client is heard meanwhile; blocks are sent when it is known in which words.
-    let older = match call.need::<()>().await {
-        Ok(()) => false,
-        Err(error) if UPLOAD.is_unknown(&error) => true,
+    let (UploadCall { mut call, reusable_until }, older) = match begin_upload(&service, peer).await {
+        Ok(call) => (call, false),
+        Err(error) if UPLOAD.is_unknown(&error) => {
+            let call = service.local.rpc.open(peer, &BLOCKS).await?;
+            (UploadCall { call, reusable_until: Instant::now() }, true)
+        }
         Err(error) => return Err(error),
     };
-    if older {
-        call = rpc.open(peer, &BLOCKS).await?;
-    }
     let _ = accept.try_send(());
     call.set_idle(STORE_TIMEOUT);
     loop {
@@ -231,8 +275,9 @@ pub(super) async fn store_remotely(
     call.send(&UploadMessage::Count).await?;
     let _stored: u64 = call.need().await?;
     let (holder, pinned) = async_channel::bounded(1);
+    let pool = service.idle_upload_calls.clone();
     runtime::spawn(async move {
-        if let Err(error) = until_pinned(call, pinned).await {
+        if let Err(error) = until_pinned(UploadCall { call, reusable_until }, pinned, &pool).await {
             log::debug!(target: "adder", "{peer} is asking a majority what was pinned of an upload: {error}");
         }
     })
@@ -241,11 +286,21 @@ pub(super) async fn store_remotely(
 }
 
 /// Keeps a call alive until there is an index to tell, or the upload has broken off.
-async fn until_pinned(mut call: Call, pinned: async_channel::Receiver<u64>) -> Result<()> {
+async fn until_pinned(
+    mut upload: UploadCall,
+    pinned: async_channel::Receiver<u64>,
+    pool: &IdleUploadCalls,
+) -> Result<()> {
+    let (call, deadline) = (&mut upload.call, upload.reusable_until);
     loop {
         match rpc::next_or_beat(&pinned).await {
             NextItem::Item(index) => {
                 call.send(&UploadMessage::Pinned(index)).await?;
+                call.flush().await?;
+                let Some(UploadCall { mut call, .. }) = pool.offer(call.peer(), upload, deadline).await
+                else {
+                    return Ok(());
+                };
                 call.finish().await?;
                 // Until the other end has read it: dropping the call would take it back.
                 while call.recv_bytes().await?.is_some() {}
@@ -264,12 +319,14 @@ async fn until_pinned(mut call: Call, pinned: async_channel::Receiver<u64>) -> R
 struct IncomingUpload<'a> {
     service: &'a Arc<FileService>,
     hold: Option<GcGuard>,
+    /// The log index by which its pins are committed, once the importer has told it.
+    pinned_at: Option<u64>,
 }
 
 impl Drop for IncomingUpload<'_> {
     fn drop(&mut self) {
         if let Some(hold) = self.hold.take() {
-            release_when_decided(self.service, hold);
+            release_when_decided(self.service, hold, self.pinned_at);
         }
     }
 }
@@ -288,29 +345,34 @@ impl FileService {
 }
 
 async fn serve(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
+    loop {
+        serve_upload(service, call).await?;
+        match call.recv().await? {
+            Some(UploadMessage::Next) => {}
+            Some(_) => return Err(Error::invalid("an upload continues after its end")),
+            None => return Ok(()),
+        }
+    }
+}
+
+async fn serve_upload(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
     let _receiving = service.receiving.clone();
-    let mut receiving = IncomingUpload { service, hold: Some(GcGuard::begin(service).await?) };
-    call.send(&()).await?;
-    call.flush().await?;
+    let mut upload = IncomingUpload { service, hold: None, pinned_at: None };
+    let hold = upload.hold.insert(GcGuard::begin(service).await?);
+    call.send_bytes(Bytes::from_static(ACCEPTS_NEXT)).await?;
     let mut stored = 0;
-    while let Some(hold) = &receiving.hold {
+    while upload.pinned_at.is_none() {
         let (mut writer, mut last) = (hold.writer(&*service.local.ipfs), None);
         writer.write_all(incoming_batches(service, call, &mut last)).await?;
         stored += writer.finish().await?;
         match last {
             Some(UploadMessage::Count) => call.send(&stored).await?,
-            Some(UploadMessage::Pinned(index)) if service.local.state.applied().index >= index => {
-                receiving.hold = None;
-            }
-            // This peer is a little behind: it asks.
-            Some(_) => {}
-            None => return Ok(()),
+            Some(UploadMessage::Pinned(index)) => upload.pinned_at = Some(index),
+            Some(_) => return Err(Error::invalid("an upload begins before the previous one has ended")),
+            None => break,
         }
     }
-    match call.recv_bytes().await? {
-        Some(_) => Err(Error::invalid("an upload continues after its end")),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// The blocks of the next messages. The first message of another kind ends the stream, and is left in `last`.
