@@ -304,8 +304,8 @@ impl Consensus {
     /// [`Kind::Unavailable`] after `limit`, with how many voters are connected.
     pub async fn wait_leader(&self, limit: Duration) -> Result<Member> {
         let deadline = Instant::now() + limit;
+        let mut watch = None;
         loop {
-            let watch = self.inner.shared.watch();
             if let Some(error) = self.inner.shared.ended() {
                 return Err(error);
             }
@@ -319,7 +319,11 @@ impl Consensus {
             if rest.is_zero() {
                 return Err(self.no_leader());
             }
-            either(watch, rest).await;
+            // Every proposal passes here, so the watch is made only once the first check has found no leader.
+            if let Some(watch) = watch.take() {
+                either(watch, rest).await;
+            }
+            watch = Some(self.inner.shared.watch());
         }
     }
 

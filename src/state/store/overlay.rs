@@ -9,6 +9,7 @@ use super::{RowState, Table, WriteBatch};
 use crate::store::Applied;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 
 /// What an entry of a B-tree costs besides its bytes, roughly.
-const ENTRY_OVERHEAD: usize = 64;
+const ENTRY_OVERHEAD: usize = 80;
 
 /// Position of a table in arrays.
 pub(super) fn slot(table: Table) -> usize {
@@ -48,24 +49,44 @@ pub(super) fn check_row(table: Table, key: &[u8], value: Option<&[u8]>) -> Resul
     }
 }
 
+/// A key that sorts like its bytes. Most comparisons are decided by the prefix, which is stored in the tree's
+/// node and so costs no cache miss.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PrefixedKey<'a> {
+    /// The first 16 bytes, padded with zeros.
+    prefix: (u64, u64),
+    bytes: Cow<'a, [u8]>,
+}
+
+impl<'a> PrefixedKey<'a> {
+    fn new(bytes: impl Into<Cow<'a, [u8]>>) -> Self {
+        let (bytes, mut padded) = (bytes.into(), [[0; 8]; 2]);
+        let length = bytes.len().min(size_of_val(&padded));
+        padded.as_flattened_mut()[..length].copy_from_slice(&bytes[..length]);
+        PrefixedKey { prefix: padded.map(u64::from_be_bytes).into(), bytes }
+    }
+}
+
+type Writes<'a> = BTreeMap<PrefixedKey<'a>, Option<Vec<u8>>>;
+
 /// One set of writes; `None` deletes.
 #[derive(Default)]
 pub(super) struct Layer {
-    tables: [BTreeMap<Vec<u8>, Option<Vec<u8>>>; Table::ALL.len()],
+    tables: [Writes<'static>; Table::ALL.len()],
     rows: usize,
     bytes: usize,
 }
 
 impl Layer {
-    fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
-        self.tables[slot(table)].get(key).map(Option::as_deref)
+    fn get<'a>(&'a self, table: Table, key: &'a [u8]) -> Option<Option<&'a [u8]>> {
+        self.tables[slot(table)].get(&PrefixedKey::new(key)).map(Option::as_deref)
     }
 
     /// Whether the row existed, if this layer knew.
     fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<bool> {
         let size = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len);
         let (key_len, new) = (key.len(), size(&value));
-        let old = self.tables[slot(table)].insert(key, value);
+        let old = self.tables[slot(table)].insert(PrefixedKey::new(key), value);
         match &old {
             Some(old) => self.bytes = self.bytes + new - size(old),
             None => {
@@ -76,18 +97,18 @@ impl Layer {
         old.map(|old| old.is_some())
     }
 
-    fn after<'a>(&'a self, table: Table, after: Option<&[u8]>) -> LayerIter<'a> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.tables[slot(table)].range::<[u8], _>((start, Bound::Unbounded)).peekable()
+    fn after<'a>(&'a self, table: Table, after: Option<&'a [u8]>) -> LayerIter<'a> {
+        let start = after.map(PrefixedKey::new).map_or(Bound::Unbounded, Bound::Excluded);
+        self.tables[slot(table)].range((start, Bound::Unbounded)).peekable()
     }
 
     /// All writes of one table, in key order.
     pub(super) fn table(&self, table: Table) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.tables[slot(table)].iter().map(|(k, v)| (k.as_slice(), v.as_deref()))
+        self.tables[slot(table)].iter().map(|(k, v)| (&*k.bytes, v.as_deref()))
     }
 }
 
-type LayerIter<'a> = Peekable<std::collections::btree_map::Range<'a, Vec<u8>, Option<Vec<u8>>>>;
+type LayerIter<'a> = Peekable<std::collections::btree_map::Range<'a, PrefixedKey<'a>, Option<Vec<u8>>>>;
 
 /// The layers, and what a reader sees of counters and marks.
 #[derive(Default)]
@@ -106,7 +127,7 @@ impl Overlay {
     }
 
     /// What reads see of a key; `None` when the base must be asked.
-    pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub(super) fn get<'a>(&'a self, table: Table, key: &'a [u8]) -> Option<Option<&'a [u8]>> {
         let below = || self.flushing.as_ref().and_then(|layer| layer.get(table, key));
         let seen = self.active.get(table, key).or_else(below);
         seen.filter(|value| value.is_some() || !planted::is(Bug::DeletionNotSeen))
@@ -225,7 +246,7 @@ impl Overlay {
                 Some(Err(_)) => Some(&[][..]),
                 None => None,
             };
-            let keys = [active.peek().map(|(k, _)| k.as_slice()), flushing.peek().map(|(k, _)| k.as_slice())];
+            let keys = [active.peek().map(|(k, _)| &*k.bytes), flushing.peek().map(|(k, _)| &*k.bytes)];
             let Some(key) = keys.into_iter().flatten().chain(below).min() else { break };
             let at = |k: Option<&[u8]>| k == Some(key);
             let (in_active, in_flushing, in_base) = (at(keys[0]), at(keys[1]), at(below));
@@ -243,13 +264,13 @@ impl Overlay {
             if in_flushing {
                 if let Some((k, v)) = flushing.next() {
                     if !in_active {
-                        (owned, value) = (k.clone(), v.clone());
+                        (owned, value) = (k.bytes.to_vec(), v.clone());
                     }
                 }
             }
             if in_active {
                 if let Some((k, v)) = active.next() {
-                    (owned, value) = (k.clone(), v.clone());
+                    (owned, value) = (k.bytes.to_vec(), v.clone());
                 }
             }
             if let Some(value) = value {
@@ -290,6 +311,19 @@ mod tests {
             .map(|(k, v)| format!("{}={}", String::from_utf8_lossy(k), String::from_utf8_lossy(v)))
             .collect::<Vec<_>>()
             .join(" ")
+    }
+
+    #[test]
+    fn keys_sort_like_their_bytes() {
+        let mut keys = Vec::new();
+        for length in [0, 1, 7, 8, 15, 16, 17] {
+            for (fill, last) in [(0, 0), (0, 1), (1, 0), (1, 255), (255, 0)] {
+                keys.push([vec![fill; length], vec![last]].concat());
+            }
+        }
+        for (a, b) in keys.iter().flat_map(|a| keys.iter().map(move |b| (a, b))) {
+            assert_eq!(PrefixedKey::new(a).cmp(&PrefixedKey::new(b)), a.cmp(b), "{a:?}, {b:?}");
+        }
     }
 
     #[test]
