@@ -23,6 +23,8 @@ pub mod removable;
 #[cfg(any(test, feature = "testing"))]
 pub mod scripted;
 pub mod slow_disk;
+#[cfg(test)]
+mod stage_delays;
 pub mod unixfs;
 mod upload;
 mod wanted;

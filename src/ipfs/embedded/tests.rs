@@ -2,6 +2,7 @@
 
 mod marking;
 mod shortcuts;
+mod transfers;
 
 use super::blocks::{Durability, StoreConfig};
 use super::node::{Exchange, FetchSession};

@@ -75,6 +75,8 @@ pub fn function(name: &str) -> Option<u64> {
 
 /// The multihash of some bytes by a function; `None` for one that is not known.
 pub fn sum(code: u64, data: &[u8]) -> Option<Hash> {
+    #[cfg(test)]
+    crate::stage_delays::pass(crate::stage_delays::Stage::Hash, data);
     let wrap = |bytes: &[u8]| Hash::wrap(code, bytes).ok();
     let blake2 = |family: u64, most: u64| {
         code.checked_sub(family)

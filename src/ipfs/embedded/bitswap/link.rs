@@ -477,6 +477,8 @@ impl Shared {
             false => None,
         };
         let frame = wire::read_body(stream, length).await?;
+        #[cfg(test)]
+        crate::stage_delays::receive(&frame).await;
         if let Some(backlog) = self.host.backlog() {
             backlog.credit(&peer, length);
         }

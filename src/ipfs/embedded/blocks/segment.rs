@@ -243,6 +243,8 @@ impl Segment {
         let mut gathered: Vec<u8> = Vec::with_capacity(GATHER.min(64 * blocks.len() + 4_096));
         let mut start = offset;
         for (hash, data) in blocks {
+            #[cfg(test)]
+            crate::stage_delays::pass(crate::stage_delays::Stage::Write, data);
             // Both fit: a segment is below 4 GiB and a block below MAX_BLOCK, which the store checks.
             locations.push(BlockLocation {
                 segment: self.number,
