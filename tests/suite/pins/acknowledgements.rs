@@ -80,7 +80,7 @@ fn consecutive_uploads_are_each_stored_before_they_are_acknowledged() {
     becomes(8, || cluster.peers[1].names("notes").len());
     cluster.peers[0].kill();
     for path in (0..8).map(|n| format!("notes/{n}")) {
-        assert_eq!(cluster.peers[1].read(&path), path);
+        assert_eq!(cluster.peers[1].dav(&format!("GET {path}"), &[], "").text(), path);
     }
 }
 
