@@ -11,13 +11,13 @@ use pinfold_state::codec::cut;
 use pinfold_state::{version, Command};
 use std::time::Duration;
 
-/// How long an answer waits for its record to commit.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a response waits for its audit record to commit.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct AuditLog<'p>(pub(crate) &'p LocalPeer);
 
 impl AuditLog<'_> {
-    /// Records an action. It has happened whether or not that works, so a failure goes to this board's log instead.
+    /// Records an action. The action has already happened, so a failure to record it is only logged.
     pub async fn record(&self, by: &Principal, action: &str) {
         if !self.0.has_roles() {
             return;
@@ -29,7 +29,7 @@ impl AuditLog<'_> {
             action: cut(action, MAX_TEXT).to_owned(),
         };
         let proposal = Box::pin(self.0.consensus.propose(Command::Audit(AuditAppend(record.clone()))));
-        if let Err(error) = runtime::timeout(PATIENCE, "a majority", proposal).await {
+        if let Err(error) = runtime::timeout(COMMIT_TIMEOUT, "a majority", proposal).await {
             log::warn!(target: "accounts", "the audit log may lack {record:?}: {error}");
         }
     }

@@ -1,7 +1,7 @@
-//! Following what happens, for programs that come and go: changes of pins, and the notices of this peer.
+//! Event subscriptions for clients: pin changes, and this peer's notices.
 //!
-//! A [`Subscription`] reads at its own pace; nobody waits for it. Notices are looked for only while somebody is subscribed, or left a
-//! moment ago, so that who comes back after a short break finds them.
+//! A [`Subscription`] reads at its own pace and never blocks the peer. Notices are collected only while there
+//! is a subscriber, and for a short time afterwards, so that a client that reconnects finds them.
 
 use crate::local::LocalPeer;
 use event_listener::Event as Wakeup;
@@ -17,52 +17,52 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub const MAX_SUBSCRIPTIONS: usize = 32;
-/// Changes that a subscriber takes at a time.
+/// How many changes a subscriber reads at a time.
 const PAGE: usize = 100;
-/// Notices that a subscriber may be behind.
+/// How many notices are buffered for slow subscribers.
 const KEPT_NOTICES: usize = 64;
-/// How long notices are looked for when the last subscriber has left.
+/// How long notices are still collected after the last subscriber has left.
 const LINGER: Duration = Duration::from_secs(600);
-/// How long this peer may take to learn of an entry of the log that a subscriber has seen at another one.
-const CATCH_UP: Duration = Duration::from_secs(5);
+/// How long this peer may take to catch up with a log entry that a subscriber saw at another peer.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where a subscriber begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscriptionStart {
     Now,
     Behind(LogPosition),
-    /// It heard something that this cluster knows nothing of.
+    /// The subscriber gave a position that this cluster does not know.
     Unknown,
 }
 
-/// What a subscriber hears.
+/// An event delivered to a subscriber.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClusterEvent {
     /// A pin was put, moved or removed.
     Change(LogPosition, StateEvent),
-    /// People are told this.
+    /// A notice meant for people.
     Notice(Value),
-    /// There was more than is known by now; it goes on behind this place.
+    /// Some changes are no longer available; the stream resumes after this position.
     Missed(LogPosition),
 }
 
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     shared: Mutex<Shared>,
-    /// Notified when there is a notice, when somebody comes, and at the end.
+    /// Notified on a new notice, on a new subscriber, and at shutdown.
     news: Wakeup,
 }
 
 #[derive(Default)]
 struct Shared {
     count: usize,
-    /// When the last one left.
+    /// When the last subscriber left.
     left: Option<Instant>,
-    /// What is wrong at present, by the name of the trouble.
+    /// The notices of ongoing problems, by problem name.
     lasting: BTreeMap<String, Value>,
     notices: VecDeque<Value>,
     /// The number of all notices so far.
-    told: u64,
+    notice_count: u64,
     ended: bool,
 }
 
@@ -72,7 +72,7 @@ impl Shared {
     }
 }
 
-/// A subscriber; it has its seat until it is dropped.
+/// Occupies one subscriber slot until it is dropped.
 pub struct Subscription {
     service: Arc<EventService>,
     place: LogPosition,
@@ -99,10 +99,11 @@ impl EventService {
         Arc::new(EventService { local: local.clone(), subscriptions: Default::default() })
     }
 
-    /// Takes a seat, and begins there.
+    /// Opens a subscription that begins at `start`.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Unavailable`] when [`MAX_SUBSCRIPTIONS`] do already, or this peer stops.
+    /// [`pinfold_base::Kind::Unavailable`] if there are already [`MAX_SUBSCRIPTIONS`], or this peer is
+    /// stopping.
     pub async fn subscribe(self: &Arc<Self>, start: SubscriptionStart) -> Result<Subscription> {
         let journal = self.local.consensus.journal();
         journal.widen();
@@ -118,11 +119,16 @@ impl EventService {
                 )));
             }
             if !shared.has_subscribers() {
-                // Nobody has looked since: what was wrong then may be well by now.
+                // Problems were not tracked without subscribers, so these may be stale.
                 shared.lasting.clear();
             }
             shared.count += 1;
-            Subscription { service: self.clone(), place: journal.end(), notices: shared.told, missed: false }
+            Subscription {
+                service: self.clone(),
+                place: journal.end(),
+                notices: shared.notice_count,
+                missed: false,
+            }
         };
         self.subscriptions.news.notify(usize::MAX);
         match start {
@@ -133,11 +139,11 @@ impl EventService {
         Ok(subscription)
     }
 
-    /// Whether the log has come to a place, here or as far as the others know.
+    /// Whether this peer has applied the log up to this position, after catching up if necessary.
     async fn has_reached(&self, place: LogPosition) -> bool {
         let consensus = &self.local.consensus;
         if consensus.status().applied < place.index {
-            let asked = runtime::timeout(CATCH_UP, "catching up", consensus.read_index()).await;
+            let asked = runtime::timeout(CATCH_UP_TIMEOUT, "catching up", consensus.read_index()).await;
             if let Err(error) = asked {
                 log::debug!(target: "cluster", "a follower is ahead of this peer: {error}");
             }
@@ -145,7 +151,7 @@ impl EventService {
         consensus.status().applied >= place.index
     }
 
-    /// Ends all subscriptions: the peer stops.
+    /// Ends all subscriptions, for shutdown.
     pub fn end_subscriptions(&self) {
         self.subscriptions.shared.lock().ended = true;
         self.subscriptions.news.notify(usize::MAX);
@@ -166,15 +172,16 @@ impl EventService {
         }
     }
 
-    /// Tells the subscribers of a trouble by its name, and whether it lasts from now on. Without a notice it is only over.
-    pub fn tell_subscribers(&self, trouble: &str, lasts: bool, notice: Option<Value>) {
+    /// Sends subscribers a notice about the named problem; `lasts` says whether it is ongoing. Without a
+    /// notice, the problem is cleared silently.
+    pub fn tell_subscribers(&self, problem: &str, lasts: bool, notice: Option<Value>) {
         let mut shared = self.subscriptions.shared.lock();
-        shared.lasting.remove(trouble);
+        shared.lasting.remove(problem);
         let Some(notice) = notice else { return };
         if lasts {
-            shared.lasting.insert(trouble.to_owned(), notice.clone());
+            shared.lasting.insert(problem.to_owned(), notice.clone());
         }
-        shared.told += 1;
+        shared.notice_count += 1;
         shared.notices.push_back(notice);
         if shared.notices.len() > KEPT_NOTICES {
             shared.notices.pop_front();
@@ -194,16 +201,16 @@ impl Subscription {
         self.place
     }
 
-    /// The notices of what is wrong at present.
+    /// The notices of ongoing problems.
     pub fn lasting(&self) -> Vec<Value> {
         self.service.subscriptions.shared.lock().lasting.values().cloned().collect()
     }
 
-    /// What has happened since the last time, as soon as there is something; `None` when the peer stops.
+    /// Waits for new events; `None` when the peer stops.
     pub async fn next(&mut self) -> Option<Vec<ClusterEvent>> {
         loop {
             let news = self.service.subscriptions.news.listen();
-            let mut heard = Vec::new();
+            let mut events = Vec::new();
             let service = self.service.clone();
             let journal = service.local.consensus.journal();
             let changes = if std::mem::take(&mut self.missed) {
@@ -213,27 +220,27 @@ impl Subscription {
             };
             match changes {
                 MissedChanges::Changes(changes) => {
-                    heard
+                    events
                         .extend(changes.into_iter().map(|(place, event)| ClusterEvent::Change(place, event)));
                 }
-                MissedChanges::Unknown(end) => heard.push(ClusterEvent::Missed(end)),
+                MissedChanges::Unknown(end) => events.push(ClusterEvent::Missed(end)),
             }
-            if let Some(ClusterEvent::Change(place, _) | ClusterEvent::Missed(place)) = heard.last() {
+            if let Some(ClusterEvent::Change(place, _) | ClusterEvent::Missed(place)) = events.last() {
                 self.place = *place;
             }
-            heard.extend(self.notices()?.into_iter().map(ClusterEvent::Notice));
-            if !heard.is_empty() {
-                return Some(heard);
+            events.extend(self.notices()?.into_iter().map(ClusterEvent::Notice));
+            if !events.is_empty() {
+                return Some(events);
             }
             smol::future::or(journal.wait(self.place), news).await;
         }
     }
 
-    /// The notices that it has not heard; `None` when the peer stops.
+    /// The notices not yet delivered; `None` when the peer stops.
     fn notices(&mut self) -> Option<Vec<Value>> {
         let shared = self.service.subscriptions.shared.lock();
-        let behind = usize::try_from(shared.told - self.notices).unwrap_or(usize::MAX);
-        self.notices = shared.told;
+        let behind = usize::try_from(shared.notice_count - self.notices).unwrap_or(usize::MAX);
+        self.notices = shared.notice_count;
         let known = shared.notices.len().saturating_sub(behind);
         (!shared.ended).then(|| shared.notices.iter().skip(known).cloned().collect())
     }

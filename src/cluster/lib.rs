@@ -23,8 +23,9 @@
 //!
 //! # Invariants
 //! - A service uses only services above it in this table, and gets them in its constructor.
-//! - What depends on who asks takes a [`Principal`], and judges by it.
-//! - Other crates reach pins, entries and blocks only through [`FileService::view`], so an API cannot leave out the caller.
+//! - An operation that depends on the caller takes a [`Principal`], and checks its rights.
+//! - Other crates reach pins, entries and blocks only through [`FileService::view`], so an API cannot leave
+//!   out the caller.
 //! - No service holds state that is not replicated, measured, cached or in flight.
 //! - Reads are local and may be a moment old. Writes are answered when a majority has them durably.
 //!
@@ -116,9 +117,9 @@ use pins::PinService;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one peer may take to answer one question; then it counts as unreachable.
+/// How long a peer may take to answer a call before it counts as unreachable.
 const PEER_TIMEOUT: Duration = Duration::from_secs(15);
-/// What the peers speak with each other, as `GET /id` says it.
+/// The RPC protocol between peers, as `GET /id` reports it.
 pub const RPC_PROTOCOL: &str = pinfold_net::rpc::PROTOCOL;
 
 /// Everything a [`Cluster`] works with.
@@ -232,7 +233,7 @@ impl Cluster {
         }))
     }
 
-    /// Stops the workers; calls that are under way end by their own limits.
+    /// Stops the workers; calls in flight run until they finish or time out.
     pub async fn stop(&self) {
         let tasks = std::mem::take(&mut *self.0.tasks.lock());
         for task in tasks {

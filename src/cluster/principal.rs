@@ -1,4 +1,5 @@
-//! On whose behalf a service acts. Access control makes one for each request, and the services judge by it.
+//! The caller on whose behalf a service acts. Access control creates one for each request, and the services
+//! check its rights.
 
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
@@ -25,7 +26,7 @@ impl Principal {
         Principal::admin(Viewer::Board)
     }
 
-    /// Someone who has not been let in, or has only a link.
+    /// An unauthenticated caller, or one with only a link.
     pub fn stranger() -> Principal {
         Principal { role: Role::Guest, ..Principal::admin(Viewer::Other) }
     }
@@ -114,7 +115,8 @@ impl Principal {
         Err(Error::forbidden(format!("a token for one folder may not {action}: use a password")))
     }
 
-    /// Whether they decide about a folder with these permissions. Those of a removed user are left to the admins in person.
+    /// Whether they control a folder with these permissions. A removed user's folders belong to admins who
+    /// are logged in as themselves, not with a token.
     pub fn owns(&self, access: Option<&FolderAccess>) -> bool {
         let is_person = self.author.user.is_some() && self.author.token.is_none();
         self.viewer.owns(access)

@@ -1,7 +1,8 @@
-//! What the calls between peers share. Each file declares its own calls beside what they do, and each service registers its own
-//! when it starts.
+//! Helpers for the RPCs between peers. Each file declares its calls beside their handlers, and each service
+//! registers its own when it starts.
 //!
-//! Only joining and founding are open to whoever got through the secret; everything else is for members.
+//! Only the joining, founding and lineage calls are open to anyone with the cluster secret; all others are
+//! for members.
 
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -10,11 +11,10 @@ use pinfold_net::rpc::HandlerRegistry;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A peer that works on an answer, or has nothing to send yet, gives a sign of life this often: well
-/// below the idle limit of the other end.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+/// A peer with nothing to send yet sends a keep-alive this often, well within the other end's idle timeout.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Where a service registers its answers.
+/// Where a service registers its RPC handlers.
 pub(super) type Handlers<'r, Service> = HandlerRegistry<'r, Arc<Service>>;
 
 pub(super) fn cid_of(bytes: &[u8]) -> Result<Cid> {
@@ -23,16 +23,16 @@ pub(super) fn cid_of(bytes: &[u8]) -> Result<Cid> {
 
 pub(super) enum NextItem<T> {
     Item(T),
-    /// Nothing for [`SIGN_OF_LIFE`].
+    /// Nothing for [`KEEP_ALIVE_INTERVAL`].
     Beat,
     End,
 }
 
-/// The next item, but nothing for too long.
+/// The next item, or a keep-alive if none arrives in time.
 pub(super) async fn next_or_beat<T: Send>(items: &async_channel::Receiver<T>) -> NextItem<T> {
     let item = async { items.recv().await.map_or(NextItem::End, NextItem::Item) };
     smol::future::or(item, async {
-        runtime::sleep(SIGN_OF_LIFE).await;
+        runtime::sleep(KEEP_ALIVE_INTERVAL).await;
         NextItem::Beat
     })
     .await

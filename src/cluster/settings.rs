@@ -8,37 +8,37 @@ use std::time::Duration;
 /// Settings, from `cluster`, `allocator`, `monitor` and `informer` of service.json.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
-    /// Default fewest copies.
+    /// The default minimum number of copies.
     pub replication_min: i32,
-    /// Default most copies.
+    /// The default maximum number of copies.
     pub replication_max: i32,
-    /// Between two pings; a ping lives twice as long.
+    /// A ping is valid for twice this interval.
     pub ping_interval: Duration,
-    /// Between two looks for expired metrics.
+    /// How often to check for expired metrics.
     pub check_interval: Duration,
     /// Metric names that allocation goes by, in order.
     pub allocate_by: Vec<String>,
-    /// What this peer measures and tells about itself.
+    /// What this peer measures and reports about itself.
     pub informers: Vec<Informer>,
-    /// After so many pins the disk is measured out of turn; 0: never.
+    /// The disk is also measured after this many pins; 0 disables that.
     pub informer_trigger: u32,
-    /// Whether copies of the dead are made anew.
+    /// Whether the copies of dead peers are replaced.
     pub repin: bool,
     /// How long a peer may be silent beyond its last ping before it counts as dead.
     pub repin_grace: Duration,
-    /// There while this peer is drained.
+    /// Exists while this peer is drained.
     pub drained_file: PathBuf,
-    /// When the IPFS daemons are first connected with each other; `None`: never.
+    /// The delay before the IPFS daemons are first connected to each other; `None` disables that.
     pub connect_swarms: Option<Duration>,
-    /// Between two looks for expired pins (the leader's task).
+    /// How often the leader checks for expired pins.
     pub state_sync_interval: Duration,
-    /// How many older versions of a name are kept …
+    /// How many older versions of a name are kept.
     pub versions_kept: u32,
-    /// … and for how long.
+    /// How long older versions are kept.
     pub versions_kept_for: Duration,
     /// Whether this peer is a witness: it votes and holds no content.
     pub witness: bool,
-    /// Whether clients may change no pins here.
+    /// Whether this peer refuses clients' changes to pins.
     pub follower: bool,
     /// The keys to the content that this peer knows.
     pub content_keys: ContentKeys,

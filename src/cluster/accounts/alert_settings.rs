@@ -7,7 +7,7 @@ use pinfold_state::{AlertSecret, Command};
 use serde::{Deserialize, Serialize};
 use ureq::http::Uri;
 
-/// Ends a secret that is not shown. Sent back unchanged, it keeps that secret.
+/// The suffix of a masked secret. A masked value that is sent back unchanged keeps the stored secret.
 const HIDDEN: &str = "…";
 const SUBMISSION_PORT: u16 = 587;
 
@@ -38,7 +38,7 @@ fn origin_of(url: &str) -> Option<String> {
 }
 
 impl AlertSettings {
-    /// Without what would let somebody else send or read alerts.
+    /// A copy without the secrets that would let somebody else send or read alerts.
     #[must_use]
     pub fn masked(&self) -> AlertSettings {
         let mask = |url| origin_of(url).map(|origin| format!("{origin}/{HIDDEN}")).unwrap_or_default();

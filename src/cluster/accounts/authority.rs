@@ -33,9 +33,9 @@ const PRIVATE: [(IpAddr, u8); 8] = [
 ];
 const DAY: i64 = 24 * 3_600;
 /// How long a board's certificate is valid. Apple's systems accept at most 825 days.
-const LIFE: i64 = 820 * DAY;
+const LIFETIME: i64 = 820 * DAY;
 /// A certificate is renewed this long before it expires.
-const RENEW: i64 = 90 * DAY;
+const RENEWAL_MARGIN: i64 = 90 * DAY;
 /// A certificate is backdated by this much, for clients whose clocks lag.
 const BACKDATE: i64 = 2 * DAY;
 
@@ -78,7 +78,7 @@ pub struct CertificateAuthority {
 pub struct IssuedCertificate {
     pub certificate: String,
     pub key: String,
-    /// The root that it leads to.
+    /// The root certificate of its chain.
     pub authority: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intermediate: Option<String>,
@@ -117,7 +117,7 @@ impl CertificateAuthority {
         })
     }
 
-    /// For a cluster with boards that would not send an intermediate to their clients.
+    /// For a cluster with older boards, which would not send an intermediate to their clients.
     pub fn without_intermediate() -> Result<CertificateAuthority> {
         let key = KeyPair::generate().map_err(failed)?;
         // A device may trust several clusters, and tells their authorities apart by name.
@@ -147,7 +147,7 @@ impl CertificateAuthority {
             .map_err(|_| Error::corrupt("the key of the certificate authority is damaged"))
     }
 
-    /// What the vault keeps.
+    /// Serialises the authority for the vault.
     pub fn to_secret(&self) -> Result<String> {
         serde_json::to_string(self).map_err(failed)
     }
@@ -159,7 +159,8 @@ impl CertificateAuthority {
         names: &[String],
         now: Timestamp,
     ) -> Result<Option<IssuedCertificate>> {
-        // A board without a clock starts in 1970. It knows that it is at least as late as its release and its certificate.
+        // A board without a real-time clock starts in 1970. The true time cannot be earlier than the release
+        // date or the issue date of the current certificate.
         let released = Timestamp::released().secs;
         let now = if now < Timestamp::EARLIEST {
             current.map_or(released, |current| released.max(current.valid_from + BACKDATE))
@@ -169,7 +170,7 @@ impl CertificateAuthority {
         let will_do = |current: &IssuedCertificate| {
             current.authority == self.certificate
                 && current.covers(names)
-                && (current.valid_from..current.valid_from + LIFE - RENEW).contains(&now)
+                && (current.valid_from..current.valid_from + LIFETIME - RENEWAL_MARGIN).contains(&now)
         };
         (!current.is_some_and(will_do)).then(|| self.issue(names, now - BACKDATE)).transpose()
     }
@@ -178,7 +179,7 @@ impl CertificateAuthority {
         let at = |secs| OffsetDateTime::from_unix_timestamp(secs).map_err(failed);
         let mut params = CertificateParams::new(names).map_err(failed)?;
         params.distinguished_name = common_name(names.first().map_or("localhost", String::as_str));
-        (params.not_before, params.not_after) = (at(valid_from)?, at(valid_from + LIFE)?);
+        (params.not_before, params.not_after) = (at(valid_from)?, at(valid_from + LIFETIME)?);
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -234,7 +235,7 @@ mod tests {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
         let mut roots = RootCertStore::empty();
         roots.add(der(&issued.authority)).expect("a root");
-        // As Java and Android do.
+        // Ignore the root's name constraints, as Java and Android do.
         roots.roots[0].name_constraints.take_if(|_| issued.intermediate.is_some());
         let client =
             WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());

@@ -44,7 +44,7 @@ pub struct Accounts {
     pub failures: LoginFailures,
     pub usage: tokens::TokenUsage,
     state: Arc<dyn StateStore>,
-    /// The row as it was last read, and what it decodes to.
+    /// The roster's row as last read, and its decoded form.
     decoded: Mutex<(Option<Vec<u8>>, Arc<Roster>)>,
 }
 

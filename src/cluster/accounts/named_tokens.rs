@@ -17,20 +17,20 @@ use std::time::Duration;
 
 /// The longest life of a token that expires.
 const MAX_LIFE: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
-/// Most tokens of one member, who must not be able to use up those of the cluster.
-const MAX_OWN: usize = 32;
+/// The token limit per member, so that one member cannot exhaust the cluster's limit.
+const MAX_PER_MEMBER: usize = 32;
 
 #[derive(Clone, Debug, Default)]
 pub struct NewToken {
     pub name: String,
     pub life: Option<Duration>,
     pub read_only: bool,
-    /// The user that it acts for and ends with; by default the one who creates it.
+    /// The user that the token acts for and is revoked with; by default its creator.
     pub user: Option<String>,
     /// The only folder that it sees, which is created if necessary.
     pub folder: Option<TreePath>,
     pub append_only: bool,
-    /// Whether that folder is to be for the token and its maker alone.
+    /// Whether that folder is private to the token and its creator.
     pub is_private: bool,
 }
 
@@ -73,16 +73,16 @@ impl AccountService {
         Ok(folder.is_some_and(|folder| token.right(folder.access()) < token.right(None)))
     }
 
-    /// A token's folder; of one in somebody else's private folder, only the top level.
+    /// The path of a token's folder. Inside somebody else's private folder, only the top level is shown.
     fn shown_folder(&self, by: &Principal, id: EntryId) -> Result<String> {
-        Ok(match self.local.tree().trail(id)?.filter(|trail| trail.area() == ROOT) {
-            Some(trail) if by.sees(trail.access()) || trail.above.len() < 2 => trail.path(),
-            Some(trail) => format!("{}/…", trail.above[1].name),
+        Ok(match self.local.tree().trail(id)?.filter(|node_path| node_path.area() == ROOT) {
+            Some(node_path) if by.sees(node_path.access()) || node_path.above.len() < 2 => node_path.path(),
+            Some(node_path) => format!("{}/…", node_path.above[1].name),
             None => String::new(),
         })
     }
 
-    /// A token of a user ends with any change to that user, and may do no more than they may.
+    /// A user's token is revoked by any change to that user, and never has more rights than the user.
     pub async fn add_token(&self, by: &Principal, new: NewToken) -> Result<TokenInfo> {
         self.local.check_writable()?;
         if new.life.is_some_and(|life| life.as_secs() == 0 || life > MAX_LIFE) {
@@ -96,14 +96,16 @@ impl AccountService {
         if owner.is_none() || owner != by.author.user {
             by.check_admin("create tokens for others")?;
         }
-        if !by.is_admin() && roster.tokens.values().filter(|token| manages(by, token)).count() >= MAX_OWN {
+        if !by.is_admin()
+            && roster.tokens.values().filter(|token| manages(by, token)).count() >= MAX_PER_MEMBER
+        {
             return Err(Error::too_large(format!(
-                "a member can have at most {MAX_OWN} tokens: revoke one first"
+                "a member can have at most {MAX_PER_MEMBER} tokens: revoke one first"
             )));
         }
         let user = owner.as_ref().map(|key| roster.user(key)).transpose()?;
         let key = fold(&name);
-        // Before its folder is changed.
+        // Checked early, because `scope` creates or changes the token's folder.
         if roster.tokens.contains_key(&key) {
             return Err(Error::conflict(format!(
                 "the token {key:?} already exists: choose another name, or remove it first"
@@ -111,9 +113,9 @@ impl AccountService {
         }
         let scope = Box::pin(self.scope(by, &new, &key, owner.as_ref())).await?;
 
-        let word = tokens::generate()?;
+        let plaintext = tokens::generate()?;
         let now = Timestamp::now();
-        let hash = tokens::hash(&word);
+        let hash = tokens::hash(&plaintext);
         let token = Token {
             name: name.clone(),
             read_only: new.read_only || user.is_some_and(|user| user.read_only),
@@ -137,7 +139,7 @@ impl AccountService {
         let shown = self.shown_token(by, &key, &token, &*self.local.accounts().roster()?)?;
         let user = shown.user.as_ref().map(|user| format!(" for {user:?}")).unwrap_or_default();
         self.audit(by, &format!("created the token {name:?}{user}")).await;
-        Ok(TokenInfo { token: Some(word), ..shown })
+        Ok(TokenInfo { token: Some(plaintext), ..shown })
     }
 
     /// The scope of a new token that will act for `user`.
@@ -164,7 +166,7 @@ impl AccountService {
         Ok(Some(TokenScope { folder, is_append_only: new.append_only }))
     }
 
-    /// Revokes the caller's token and keeps its links, if `pinfold login` has made it. Returns whether it has.
+    /// If `pinfold login` created the caller's token, revokes it but keeps its links. Returns whether it did.
     pub async fn log_out(&self, by: &Principal) -> Result<bool> {
         let roster = self.local.accounts().roster()?;
         let own = roster.tokens.iter().find(|(_, token)| Some(token.secret) == by.author.token);

@@ -22,14 +22,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-const ANSWER: Duration = Duration::from_secs(5);
-/// Between two attempts to complete the vault, at first and at most.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The initial and maximum delay between attempts to sync the vault.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(15));
 
-/// Those of these secrets that the callee has.
-const FETCH: Method<BTreeSet<Fingerprint>, Vec<String>> = Method::of_holders("cluster.secrets", ANSWER);
-/// Returns once the callee goes by the current roster.
-const REFRESH: Method<(), ()> = Method::of_holders("cluster.refresh_secrets", ANSWER);
+/// Returns those of the requested secrets that the callee has.
+const FETCH: Method<BTreeSet<Fingerprint>, Vec<String>> =
+    Method::of_holders("cluster.secrets", REPLY_TIMEOUT);
+/// Returns once the callee has applied the current roster and synced its vault.
+const REFRESH: Method<(), ()> = Method::of_holders("cluster.refresh_secrets", REPLY_TIMEOUT);
 
 /// Secrets of proposals that may still commit. Its lock is held while the vault is pruned.
 pub(crate) type ProposedSecrets = parking_lot::Mutex<Vec<Fingerprint>>;
@@ -78,23 +79,23 @@ impl SecretService {
         vec![workers.start(sync)]
     }
 
-    /// Commits a change, and waits for the boards within reach to go by it.
+    /// Commits a change, and waits for the reachable boards to apply it.
     pub(crate) async fn change_roster(&self, change: RosterChange) -> Result<()> {
         self.commit_and_spread(Command::Roster(change)).await
     }
 
     pub(super) async fn commit_and_spread(&self, command: Command) -> Result<()> {
         self.local.consensus().propose(command).await?;
-        let told = self.other_holders().map(|peer| async move {
+        let refreshes = self.other_holders().map(|peer| async move {
             if let Err(error) = self.local.rpc.ask(peer, &REFRESH, &()).await {
                 log::warn!(target: "accounts", "{} will get this change later: {error}", self.local.peer_name(&peer));
             }
         });
-        futures::future::join_all(told).await;
+        futures::future::join_all(refreshes).await;
         Ok(())
     }
 
-    /// The same for a change that refers to a new secret.
+    /// Like `change_roster`, for a change that refers to a new secret.
     pub(super) async fn add_secret(
         &self,
         secret: String,
@@ -183,7 +184,7 @@ impl SecretService {
                     missing.len()
                 )));
             };
-            // A pruning that has read an older roster must not drop what arrives now.
+            // A concurrent `prune_vault` that has read an older roster must not drop these secrets.
             let _no_pruning = self.proposed.lock();
             for secret in answer.into_iter().flatten().filter(|secret| missing.remove(&fingerprint(secret))) {
                 self.local.accounts().vault.insert(secret);

@@ -16,8 +16,8 @@ use pinfold_state::{version, AddressChange, CertificateSecret, Command, SharedAd
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two checks of its expiry.
-const CHECK: Duration = Duration::from_secs(3_600);
+/// How often the certificate's expiry is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
 
 impl AccountService {
     /// The certificate, if this board has it and it is good for the cluster's present addresses.
@@ -30,8 +30,8 @@ impl AccountService {
         Ok(issued.filter(|issued| issued.covers(&hosts)))
     }
 
-    /// Issues a certificate if the cluster has none for its present authority and addresses. Only the leader replaces one for
-    /// its age: two boards with different clocks would otherwise take turns.
+    /// Issues a certificate if the cluster has none for its present authority and addresses. Only the leader
+    /// renews one because of its dates: two boards with different clocks would keep replacing each other's.
     pub async fn renew_shared_certificate(&self) -> Result<()> {
         let local = &self.local;
         if local.cluster_version() < version::SHARED_ADDRESS || local.consensus.leader().is_none() {
@@ -43,7 +43,7 @@ impl AccountService {
             return Ok(());
         };
         let current = match shared.certificate_by(Some(by)).map(|secret| vault.get(&secret)) {
-            // It is on its way here.
+            // The certificate exists but has not reached this board yet.
             Some(None) => return Ok(()),
             secret => secret.flatten().as_deref().map(IssuedCertificate::parse).transpose()?,
         };
@@ -59,7 +59,7 @@ impl AccountService {
         let next = CertificateSecret { secret: fingerprint(&secret), authority: by };
         let change = AddressChange::ReplaceCertificate { previous: shared.certificate, next };
         match self.secrets.commit_secret(secret, Command::Address(change)).await {
-            // Another board was first.
+            // Another board won the race.
             Err(error) if error.kind() == Kind::Conflict => self.secrets.sync_vault().await,
             done => {
                 done.inspect(|()| log::info!(target: "accounts", "the cluster's name has a new certificate"))
@@ -68,7 +68,7 @@ impl AccountService {
     }
 }
 
-/// Browsers may never visit the leader, so it looks at the expiry by itself.
+/// Checks the expiry on a timer, because browsers may never visit the leader.
 pub(super) struct CertificateRenewal(pub(super) Arc<AccountService>);
 
 #[async_trait]
@@ -78,7 +78,7 @@ impl Worker for CertificateRenewal {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::doze(CHECK).await;
+        runtime::doze(CHECK_INTERVAL).await;
     }
 
     async fn work(&mut self) -> Result<()> {

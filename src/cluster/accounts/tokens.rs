@@ -1,4 +1,4 @@
-//! Named tokens: random words that are shown once. Boards keep only a hash, so a stolen card reveals none.
+//! Named tokens: random strings that are shown once. Boards keep only a hash, so a stolen card reveals none.
 
 use super::{fingerprint, missing, Accounts};
 use data_encoding::HEXLOWER;
@@ -12,12 +12,14 @@ use std::collections::BTreeMap;
 
 const PREFIX: &str = "pinfold_";
 const RANDOM_BYTES: usize = 24;
-/// A token's last use is replicated at most this often, seconds: a busy script must not wear out the cards.
+/// A token's last use is replicated at most this often (in seconds): a busy script must not wear out the
+/// cards.
 const REPLICATE_USE: i64 = 3_600;
-/// How far a clock may lag behind that of the board that created a token, seconds.
-const SKEW: i64 = 24 * 3_600;
+/// How far a clock may lag behind that of the board that created a token, in seconds.
+const MAX_CLOCK_SKEW: i64 = 24 * 3_600;
 
-/// One digit gives way to a dot: rclone takes a password of nothing but base64url for one that it has obscured itself.
+/// Generates a token. One digit is replaced by a dot, because rclone mistakes a pure base64url password for
+/// one that it has obscured itself.
 pub fn generate() -> Result<String> {
     let mut digits = HEXLOWER.encode(&random::bytes::<RANDOM_BYTES>()?);
     digits.replace_range(RANDOM_BYTES..=RANDOM_BYTES, ".");
@@ -44,11 +46,12 @@ impl Accounts {
             Some(expires) if now.secs >= expires => {
                 Err(Error::unauthorized(format!("unauthorized: the token {:?} has expired; create a new one", token.name)))
             }
-            Some(_) if now.secs + SKEW < token.created => Err(Error::unavailable(format!(
+            Some(_) if now.secs + MAX_CLOCK_SKEW < token.created => Err(Error::unavailable(format!(
                 "this board's clock is wrong ({}), so it cannot tell whether the token has expired: set its clock",
                 now.plain()
             ))),
-            // The log alone admits nobody, since a witness writes to it while it leads.
+            // Require the secret too: a witness can write to the log while it leads, so the log alone must
+            // not grant access.
             _ if self.vault.get(secret).is_none() => Err(missing("this token", "`pinfold token add`")),
             _ => Ok(token.clone()),
         }
@@ -67,7 +70,7 @@ impl TokenUsage {
     pub fn note(&self, token: &Token) {
         let now = Timestamp::now().secs;
         self.last.lock().insert(token.secret, now);
-        if is_news(token, now) {
+        if needs_replication(token, now) {
             self.news.notify();
         }
     }
@@ -77,15 +80,17 @@ impl TokenUsage {
         token.last_used.max(self.last.lock().get(&token.secret).copied())
     }
 
-    /// The uses that other boards should hear of. Forgets tokens that are gone.
+    /// The uses that are due for replication. Forgets tokens that no longer exist.
     pub fn unreplicated(&self, roster: &Roster) -> Vec<(Fingerprint, i64)> {
         let mut last = self.last.lock();
         last.retain(|secret, _| roster.tokens.values().any(|token| token.secret == *secret));
         let uses = roster.tokens.values().filter_map(|token| Some((token, *last.get(&token.secret)?)));
-        uses.filter(|(token, at)| is_news(token, *at)).map(|(token, at)| (token.secret, at)).collect()
+        uses.filter(|(token, at)| needs_replication(token, *at))
+            .map(|(token, at)| (token.secret, at))
+            .collect()
     }
 }
 
-fn is_news(token: &Token, at: i64) -> bool {
+fn needs_replication(token: &Token, at: i64) -> bool {
     token.last_used.is_none_or(|known| at.saturating_sub(known) >= REPLICATE_USE)
 }

@@ -28,12 +28,12 @@ use std::time::Duration;
 /// The pause after a token's use could not be replicated.
 const RETRY: Duration = Duration::from_secs(30);
 
-/// One at a time: each keeps a core busy, and any user can ask for it.
+/// Hashes one password at a time: each hash occupies a core, and any user can trigger one.
 async fn hash(password: String) -> Result<String> {
-    static TURN: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
-    let turn = TURN.lock().await;
+    static HASH_LOCK: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
+    let guard = HASH_LOCK.lock().await;
     runtime::unblock(move || {
-        let _turn = turn;
+        let _guard = guard;
         Ok(PasswordHash::new(&password)?.to_text())
     })
     .await
@@ -51,9 +51,9 @@ pub enum FolderDisposal {
 /// The private folders of a user who has just been added.
 #[derive(Serialize)]
 pub struct NewUserFolders {
-    /// Their own. It has a number if its name was taken.
+    /// The user's own folder. A number is added to its name if the name was taken.
     pub folder: Option<String>,
-    /// That of an earlier user of the name.
+    /// The folder of an earlier user with the same name.
     pub old_folder: Option<String>,
 }
 
@@ -73,7 +73,6 @@ impl AccountService {
         Arc::new(AccountService { local: local.clone(), secrets: secrets.clone(), files: files.clone() })
     }
 
-    /// Starts its workers.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
         let workers = &self.local.workers;
         vec![
@@ -154,8 +153,8 @@ impl AccountService {
         Ok(NewUserFolders { folder: files.home(&fold(&name))?.map(|home| home.name.clone()), old_folder })
     }
 
-    /// Takes over a user of service.json, whose tokens stay valid. `written` is the password as it stands there. Several boards
-    /// may bring the same user.
+    /// Imports a user from service.json, keeping their tokens valid. `written` is the password as it appears
+    /// there. Several boards may import the same user.
     pub async fn import_user(&self, name: &str, written: &str, read_only: bool) -> Result<()> {
         let name = login::name(name)?;
         let given = Password::parse(written)?;
@@ -228,7 +227,8 @@ impl AccountService {
         Ok(ended.map(|(_, token)| token.name.clone()).collect())
     }
 
-    /// Whether the state has to refuse the change for the last admin. Older boards cannot, so it is checked here too.
+    /// Returns whether the state machine must refuse the change if it leaves no admin. Older boards cannot
+    /// enforce that, so it is checked here too.
     async fn check_last_admin(&self, by: &Principal, key: &str, stays_admin: bool) -> Result<bool> {
         if stays_admin || by.viewer == Viewer::Board {
             return Ok(false);
@@ -237,21 +237,21 @@ impl AccountService {
         self.local.accounts().roster()?.check_other_admin(key).map(|()| true)
     }
 
-    pub async fn remove_user(&self, by: &Principal, name: &str, legacy: FolderDisposal) -> Result<()> {
+    pub async fn remove_user(&self, by: &Principal, name: &str, disposal: FolderDisposal) -> Result<()> {
         by.check_admin("remove users")?;
         self.local.check_writable()?;
         let key = fold(name);
         let keeps_admin = self.check_last_admin(by, &key, false).await?;
-        let fate = match &legacy {
+        let fate = match &disposal {
             FolderDisposal::Keep => String::new(),
             FolderDisposal::Remove => " and their folder".to_owned(),
             FolderDisposal::GiveTo(heir) => format!(", and gave their folder to {heir:?}"),
         };
-        if legacy == FolderDisposal::Keep && !self.local.has_roles() {
+        if disposal == FolderDisposal::Keep && !self.local.has_roles() {
             self.secrets.change_roster(RosterChange::RemoveUser { key }).await?;
         } else {
             self.local.consensus().majority().await?;
-            if let FolderDisposal::GiveTo(heir) = &legacy {
+            if let FolderDisposal::GiveTo(heir) = &disposal {
                 self.local.accounts().roster()?.user(&fold(heir))?;
                 if fold(heir) == key {
                     return Err(Error::invalid(
@@ -262,7 +262,7 @@ impl AccountService {
             let home = self.files.view(Principal::board()).home(&key)?;
             self.secrets.change_roster(RosterChange::RemoveAccount { key, keeps_admin }).await?;
             if let Some(home) = home {
-                let settled = Box::pin(self.settle_home(home.id, legacy)).await;
+                let settled = Box::pin(self.settle_home(home.id, disposal)).await;
                 settled.context("the user was removed, but their folder is still there for the admins")?;
             }
         }
@@ -272,10 +272,10 @@ impl AccountService {
     }
 
     /// Frees the name of a removed user's folder.
-    async fn settle_home(&self, home: EntryId, legacy: FolderDisposal) -> Result<()> {
+    async fn settle_home(&self, home: EntryId, disposal: FolderDisposal) -> Result<()> {
         let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
         let Some(home) = tree.trail(home)?.filter(|home| home.area() == ROOT) else { return Ok(()) };
-        match legacy {
+        match disposal {
             FolderDisposal::Keep if !tree.is_empty(home.node.id)? => {}
             FolderDisposal::Keep | FolderDisposal::Remove => return files.trash(&home).await,
             FolderDisposal::GiveTo(heir) => {
@@ -306,7 +306,7 @@ impl AccountService {
         self.secrets.change_roster(RosterChange::SignOutEverywhere { key: fold(name) }).await
     }
 
-    /// Gives a new link the password that it was created to have.
+    /// Sets the password of a link that was just created as password-protected.
     pub async fn set_link_password(&self, link: EntryId, password: &str) -> Result<()> {
         let hash = hash(login::password(password)?).await?;
         self.secrets.add_secret(hash, |password| RosterChange::SetLinkPassword { link, password }).await

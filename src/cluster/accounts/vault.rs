@@ -58,7 +58,7 @@ impl Vault {
         self.entries.write().retain(|known, _| wanted.contains(known));
     }
 
-    /// What signed the tokens of this password before it was hashed.
+    /// The plain password that signed the user's tokens before it was hashed.
     pub fn token_key(&self, password: &Fingerprint) -> Option<String> {
         self.entries.read().get(password)?.token_key.clone()
     }
@@ -82,7 +82,7 @@ impl Vault {
     }
 }
 
-/// A damaged file is set aside: it must not keep a board from its content.
+/// A damaged file is set aside, so that the board can still start and serve its content.
 fn read(path: &Path) -> Result<Vec<Entry>> {
     let text = match std::fs::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),

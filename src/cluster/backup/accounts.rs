@@ -1,5 +1,5 @@
-//! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links, public marks, and the
-//! cluster's address and alert settings.
+//! Restores access and sharing settings: users, tokens, the certificate authority, IPNS keys, links, public
+//! marks, and the cluster's address and alert settings.
 
 use super::format::{PublicEntry, SavedSecrets, SavedSharing};
 use super::BackupService;
@@ -22,16 +22,16 @@ pub struct SavedAccounts {
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct AccountsReport {
-    /// Whether what the cluster lacked was restored, or only looked for.
+    /// Whether missing items were restored, or only reported.
     pub applied: bool,
     /// What the backup has and the cluster still lacks.
     pub missing: Vec<String>,
-    /// What is there, but not as it is in the backup.
+    /// Items that exist in the cluster but differ from the backup.
     pub notes: Vec<String>,
 }
 
 impl AccountsReport {
-    /// Takes something that the cluster lacks; whether it is to be restored.
+    /// Returns whether a missing item should be restored. If not, reports it as missing.
     pub(super) fn lacks(&mut self, what: &str) -> bool {
         if !self.applied {
             self.missing.push(what.to_owned());
@@ -53,7 +53,7 @@ impl AccountsReport {
 }
 
 impl BackupService {
-    /// Adds what the cluster lacks; without `apply`, only names it.
+    /// Adds what the cluster lacks; without `apply`, only reports it.
     pub async fn restore_accounts(&self, saved: &SavedAccounts, apply: bool) -> Result<AccountsReport> {
         self.local.check_writable()?;
         self.local.catch_up().await?;
@@ -98,13 +98,14 @@ impl BackupService {
         Ok(())
     }
 
-    /// The entry itself, or one of its name and content. Anything else of that name must not become public.
+    /// Finds the entry by id, or else by path and CID. Other content at that path must not become public.
     fn restored_entry(&self, entry: &PublicEntry) -> Result<Option<EntryId>> {
         let tree = self.local.tree();
         if tree.node(entry.id)?.is_some() {
             return Ok(Some(entry.id));
         }
-        let found = tree.descend(tree.root()?, &TreePath::parse(&entry.path)?)?.map(|trail| trail.node);
+        let found =
+            tree.descend(tree.root()?, &TreePath::parse(&entry.path)?)?.map(|node_path| node_path.node);
         Ok(found
             .filter(|node| entry.cid.is_some() && node.cid().map(StoredCid) == entry.cid)
             .map(|node| node.id))
@@ -122,13 +123,13 @@ impl BackupService {
         Ok(())
     }
 
-    /// What a person has chosen for this cluster stays.
+    /// Restores the cluster's name and floating address, unless somebody has already chosen them here.
     async fn restore_address(&self, sharing: &SavedSharing, report: &mut AccountsReport) -> Result<()> {
         let state = &*self.local.state;
         let chosen = ClusterName::read(state)?.filter(|name| name.is_chosen).map(|name| name.label);
         let floating = SharedAddress::read(state)?.floating;
         let name = sharing.name.clone().filter(|name| chosen.as_ref() != Some(name)).map(|label| {
-            // With the present time, it yields to the saved cluster if that still runs.
+            // Dated now, so that the original cluster keeps the name if it is still running.
             let name = ClusterName { label, since: Timestamp::now().unix_nanos(), is_chosen: true };
             (format!("the name {}.local", name.label), chosen.is_some(), Command::Name(name))
         });

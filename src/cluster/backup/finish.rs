@@ -20,7 +20,7 @@ pub struct FinishReport {
 #[derive(Serialize, Deserialize)]
 pub struct InterimPin {
     pub cid: StoredCid,
-    /// In seconds. A plain pin of another time is somebody else's.
+    /// When the pin was made, in Unix seconds. A plain pin with another timestamp is somebody else's.
     pub made: i64,
     /// Whether entries that need it have taken it over. A plain pin beside them is then somebody else's too.
     pub is_handed_over: bool,

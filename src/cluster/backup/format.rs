@@ -11,7 +11,8 @@ use pinfold_state::tree::{Entry, EntryId, LinkTerms, StoredCid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The format of a manifest whose content is in archives that a folder's backups share. Older releases would not find it.
+/// The format of a manifest whose content is in archives shared by all backups in the folder. Older releases
+/// would not find that content.
 pub const FORMAT_WITH_SHARED_ARCHIVES: u32 = 3;
 pub const FORMAT: u32 = 2;
 /// The format of a backup without members, guests, scoped tokens and restricted links. Older releases would lift their limits.
@@ -38,13 +39,13 @@ pub struct BackupHeader {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SnapshotInfo {
     pub format: u32,
-    /// Of the board that took it.
+    /// The release of the board that took the snapshot.
     pub release: String,
     pub cluster: String,
     /// The ids that the cluster had before its recoveries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<String>,
-    /// The position in the log that everything in the backup is from.
+    /// The log index at which the whole backup was read.
     pub applied: u64,
     pub taken: Timestamp,
     pub left_out: Vec<LeftOut>,
@@ -53,7 +54,7 @@ pub struct SnapshotInfo {
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct LeftOut {
-    /// One word, for programs.
+    /// A machine-readable keyword.
     pub what: String,
     pub text: String,
 }
@@ -64,7 +65,7 @@ impl LeftOut {
     }
 }
 
-/// What is shown to strangers, or taken from them. Marks on pins are in the pin list.
+/// What the cluster publishes, and the names that it follows. Public marks on pins are in the pin list.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct SavedSharing {
     pub links: Vec<SavedLink>,
@@ -100,13 +101,13 @@ pub struct PublicEntry {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct SavedSecrets {
     pub roster: Roster,
-    /// Of IPNS names.
+    /// The keys of IPNS names.
     pub keys: BTreeMap<String, NameKey>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alerts: Option<pinfold_state::roster::Fingerprint>,
     /// What the fingerprints above refer to.
     pub vault: Vec<String>,
-    /// By the id of the link. The cluster's own secret is never in a backup.
+    /// The proofs in share link addresses, by link id. The cluster secret itself is never in a backup.
     pub addresses: BTreeMap<u64, LinkProof>,
 }
 
@@ -122,7 +123,7 @@ impl SavedSecrets {
     }
 }
 
-/// A line with a part of the file tree for which the pin list has no place.
+/// A line for a part of the file tree that the pin list cannot represent.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExtraLine {
@@ -134,7 +135,7 @@ pub enum ExtraLine {
         entry: Box<Entry>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         terms: Option<Box<LinkTerms>>,
-        /// Its pins for which the tree is the only reason.
+        /// The entry's pins that only the tree claims.
         owns: Vec<StoredCid>,
     },
     /// A pin that nothing but share links keeps.
@@ -142,7 +143,7 @@ pub enum ExtraLine {
 }
 
 impl ExtraLine {
-    /// Tells such a line from one of the pin list.
+    /// Whether this is an extra line rather than a line of the pin list.
     pub fn is_line(line: &[u8]) -> bool {
         [&b"{\"tree\":"[..], b"{\"linked\":", b"{\"only_linked\":"]
             .iter()

@@ -1,4 +1,4 @@
-//! Share links in a backup, and back under the same addresses.
+//! Backs up share links, and restores them under the same addresses.
 
 use super::accounts::AccountsReport;
 use super::format::{ExtraLine, SavedLink};
@@ -17,11 +17,11 @@ use pinfold_state::tree::{
 use pinfold_state::{links, Command, LinkChange, PinReader, ShareLink};
 use std::collections::{BTreeMap, HashSet};
 
-pub(super) fn is_in_export(trail: &NodePath) -> bool {
-    [ROOT, REMOVED].contains(&trail.area())
+pub(super) fn is_in_export(node_path: &NodePath) -> bool {
+    [ROOT, REMOVED].contains(&node_path.area())
 }
 
-/// The links of both kinds.
+/// All links, both to pins and to files.
 pub(super) fn saved(tree: &Tree) -> Result<Vec<SavedLink>> {
     let mut all = Vec::new();
     for ShareLink { id, cid, path, name, made, until } in links(&*tree.0)? {
@@ -44,7 +44,7 @@ pub(super) fn saved(tree: &Tree) -> Result<Vec<SavedLink>> {
 pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<ExtraLine>> + Send {
     let walk = tree.walk(LINKED);
     let tree = tree.clone();
-    // The files of a folder share its pin, which is judged once for all of them.
+    // The files of a folder share its pin, which is checked once for all of them.
     let mut judged = None;
     walk.flat_map(move |found| match found.and_then(|(_, node)| extras(&tree, node, &mut judged)) {
         Ok(extras) => extras.into_iter().map(Ok).collect(),
@@ -106,7 +106,7 @@ impl BackupService {
                 ops.extend(terms.map(|terms| Op::Set(id, EntrySetting::Link(terms))));
             }
             for cid in owns.into_iter().take(2) {
-                // Importing makes no plain pin beside entries.
+                // The import creates no plain pin for a CID that entries already claim.
                 ops.extend((!tree.needs(&cid.0)?).then_some(Op::TakeOver(cid, 0)));
             }
             batch.push(ops);
@@ -169,7 +169,8 @@ impl BackupService {
     }
 }
 
-/// A restored folder that was merged into one of the same name has that one's id.
+/// Finds the link's origin folder by path if its id is gone: a restored folder that was merged into one of
+/// the same name has that folder's id.
 fn find_origin(tree: &Tree, link: &mut Entry) -> Result<()> {
     let Some(origin) = &mut link.origin else { return Ok(()) };
     if tree.node(origin.folder)?.is_none() {

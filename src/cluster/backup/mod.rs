@@ -1,4 +1,5 @@
-//! A backup of the replicated state, and its way back. The command line stores it (`pinfold/cli/backup`). See decision 37.
+//! Backs up and restores the replicated state. The CLI stores the backup (`pinfold/cli/backup`). See decision
+//! 37.
 //!
 //! | file | contents |
 //! |---|---|

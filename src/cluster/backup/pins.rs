@@ -37,15 +37,15 @@ pub const PIN_PART: &str = "pin.json";
 pub const CONTENT_PART: &str = "content.car";
 /// Most pins in one request.
 pub const MAX_PINS: usize = Command::MAX_BATCH;
-/// Most bytes of lines that wait for their commit.
+/// Pending lines are committed once they reach this many bytes.
 const MAX_WAITING: usize = 1 << 20;
-/// Most sets of holders that blocks are sent to at one time; each buffers some megabytes.
+/// The maximum number of holder sets that receive blocks concurrently; each buffers a few megabytes.
 const MAX_GROUPS: usize = 4;
-/// Pins whose requests and marks are restored at one time.
-const AT_ONCE: usize = 32;
-/// Marks, in its metadata, a pin that keeps content until its line of the list arrives.
+/// How many pins have their requests and marks restored concurrently.
+const CONCURRENCY: usize = 32;
+/// The metadata key of a provisional pin, which keeps content until its line of the pin list arrives.
 const PROVISIONAL_KEY: &str = "pinfold.restoring";
-/// How long such a pin waits for that.
+/// The lifetime of a provisional pin.
 const PROVISIONAL_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 pub struct PinRules {
@@ -79,13 +79,13 @@ pub struct FailedPin {
     pub error: Error,
 }
 
-/// A line on its way into the state.
+/// A line of the pin list that is not committed yet.
 struct PendingLine {
     index: usize,
     json: Value,
     pin: Pin,
     is_public: bool,
-    /// What the cluster had of this CID.
+    /// The cluster's existing pin for this CID.
     existing: Option<Pin>,
     has_content: bool,
 }
@@ -99,7 +99,7 @@ impl PendingLine {
         self.existing.as_ref().is_none_or(|old| old.metadata.contains_key(PROVISIONAL_KEY))
     }
 
-    /// Whether the existing pin does not keep this content for good, and must give way.
+    /// Whether the existing pin must be replaced, because it is provisional or too shallow.
     fn replaces(&self) -> bool {
         let is_too_shallow = |old: &Pin| old.mode == PinMode::Direct && self.pin.mode == PinMode::Recursive;
         self.existing.as_ref().is_some_and(|old| self.is_new() || is_too_shallow(old))
@@ -124,7 +124,7 @@ struct PinRestore {
 }
 
 impl BackupService {
-    /// Takes the parts of `POST /restore/pins`.
+    /// Handles the parts of `POST /restore/pins`.
     pub async fn restore_pins(
         self: &Arc<Self>,
         by: Principal,
@@ -185,7 +185,7 @@ impl PinRestore {
             Some(group) => group,
             None => PinGroup { upload: self.begin(&holders).await?, lines: Vec::new() },
         };
-        // The check takes memory for each block, and has no say if an incomplete archive is taken too.
+        // The check uses memory for each block, so skip it when incomplete archives are accepted anyway.
         let mut dag = (!self.rules.partial).then(|| car::CompletenessCheck::of(&[root]));
         // A holder that gets each block after its children can pin them without reading them back.
         let mut root_block = block.take_if(|first| first.cid == root);
@@ -208,7 +208,8 @@ impl PinRestore {
             }
         };
         if self.rules.provisional && has_only_root {
-            // That is what the archive of a direct pin looks like. It can still become recursive, but not the other way round.
+            // An archive with only its root looks like a direct pin. A direct pin can later become recursive,
+            // but not the other way round.
             line.pin.mode = PinMode::Direct;
             line.json["mode"] = "direct".into();
         }
@@ -261,7 +262,7 @@ impl PinRestore {
         Ok(PendingLine { index, json, pin, is_public, existing, has_content: false })
     }
 
-    /// Who gets the blocks of a line, which names them from now on. Empty means everybody.
+    /// Chooses the holders for a line's blocks and records them in the line. Empty means all boards.
     async fn place(&mut self, line: &mut PendingLine, size: u64) -> Result<Vec<PeerId>> {
         let holders = match &line.existing {
             Some(existing) => self.placement.current(existing)?,
@@ -307,7 +308,7 @@ impl PinRestore {
                 Err(error) => self.fail(&lines, &error),
             }
         }
-        // Any pin that exists does what a provisional one would.
+        // An existing pin already keeps the content, so it needs no provisional one.
         ready.retain(|line| !self.rules.provisional || line.existing.is_none());
         if self.rules.provisional {
             let expiries = ready.iter().map(|line| (line.pin.cid.into(), line.pin.expire_at.secs)).collect();
@@ -329,7 +330,7 @@ impl PinRestore {
         }
         let completing: Vec<_> =
             pinned.iter().map(|line| complete(&self.service, &self.files, &self.rules, line)).collect();
-        let completed: Vec<Result<bool>> = stream::iter(completing).buffered(AT_ONCE).collect().await;
+        let completed: Vec<Result<bool>> = stream::iter(completing).buffered(CONCURRENCY).collect().await;
         for (line, done) in pinned.iter().zip(completed) {
             match done {
                 Ok(is_unmarked) => self.report.unmarked += u64::from(is_unmarked),
@@ -339,7 +340,7 @@ impl PinRestore {
         Ok(())
     }
 
-    /// Commits lines as `POST /pins` does; those that it took.
+    /// Commits lines as `POST /pins` does. Returns the accepted ones.
     async fn import(&mut self, mut lines: Vec<PendingLine>, options: PinOptions) -> Result<Vec<PendingLine>> {
         if lines.is_empty() {
             return Ok(lines);
@@ -347,7 +348,7 @@ impl PinRestore {
         let mut entries = Vec::with_capacity(lines.len());
         for line in &mut lines {
             if line.replaces() {
-                // It stays with the boards that have the content.
+                // Leave the pin on the boards that already have the content.
                 line.json["allocations"] = Value::Null;
             }
             entries.push(Ok(ListEntry::Object {
@@ -436,7 +437,7 @@ pub(super) fn plain_pin(cid: Cid) -> RequestId {
     RequestId { cid, id: 0 }
 }
 
-/// Wherever the line has metadata.
+/// Removes public marks at any depth of the line.
 fn remove_public_marks(json: &mut Value) {
     match json {
         Value::Object(fields) => {
@@ -460,7 +461,7 @@ struct FormParts {
 }
 
 impl FormParts {
-    /// More of the current part.
+    /// The next chunk of the current part.
     async fn piece(&mut self) -> Result<Option<Bytes>> {
         if self.next.is_none() {
             match self.stream.next().await.transpose()? {

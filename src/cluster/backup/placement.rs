@@ -1,7 +1,8 @@
 //! Which boards take restored content.
 //!
-//! A restore fills boards faster than they report their free space, so the usual allocation would send everything to the one
-//! that was emptiest at the start. This asks for their room first, and counts what it has sent since.
+//! A restore fills boards faster than they report their free space, so the usual allocation would send
+//! everything to the one that was emptiest at the start. This module asks for their free space first, and
+//! subtracts what it has sent since.
 
 use super::BackupService;
 use libp2p::PeerId;
@@ -12,28 +13,34 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 const FREE_SPACE: &str = "freespace";
-/// With less room than this, a board may refuse a batch of blocks.
+/// With less free space than this, a board may refuse a batch of blocks.
 const NEARLY_FULL: u64 = 4 << 20;
 
 pub(super) struct RestorePlacement {
     service: Arc<BackupService>,
-    /// Free bytes of the boards that told them.
-    room: HashMap<PeerId, u64>,
-    /// The last choice for each pair of factors. Small pins follow it, so that they share their writes.
+    /// The free bytes of each board that reported them.
+    free_bytes: HashMap<PeerId, u64>,
+    /// The last choice for each pair of replication factors. Pins reuse it while they fit, so that small ones
+    /// share their writes.
     chosen: HashMap<(i32, i32), Vec<PeerId>>,
 }
 
 impl RestorePlacement {
     pub(super) async fn measure(service: &Arc<BackupService>) -> RestorePlacement {
         let stores = service.placement.stores().await.into_iter().filter(|store| store.limit > 0);
-        let room = stores
+        let free_bytes = stores
             .filter_map(|store| Some((store.peer.parse().ok()?, store.limit.saturating_sub(store.used))));
-        RestorePlacement { service: service.clone(), room: room.collect(), chosen: HashMap::new() }
+        RestorePlacement {
+            service: service.clone(),
+            free_bytes: free_bytes.collect(),
+            chosen: HashMap::new(),
+        }
     }
 
-    /// Whether any holder of a pin takes blocks.
+    /// Whether any holder of the pin has space for more blocks.
     pub(super) fn has_room_for(&self, pin: &Pin) -> bool {
-        let has_room = |peer: &PeerId| self.room.get(peer).is_none_or(|room| *room >= NEARLY_FULL);
+        let has_room =
+            |peer: &PeerId| self.free_bytes.get(peer).is_none_or(|free_bytes| *free_bytes >= NEARLY_FULL);
         self.service
             .metrics
             .candidates()
@@ -41,7 +48,7 @@ impl RestorePlacement {
             .any(|board| pin.is_allocated_to(&board.peer) && has_room(&board.peer))
     }
 
-    /// The holders of a pin that exists, as far as they can take blocks now. Empty means everywhere.
+    /// The holders of an existing pin that can accept blocks now. Empty means everywhere.
     pub(super) fn current(&self, pin: &Pin) -> Result<Vec<PeerId>> {
         let candidates = self.service.metrics.candidates();
         let mut holders = pin.allocations.clone();
@@ -56,7 +63,7 @@ impl RestorePlacement {
 
     /// The holders for a new pin of about `size` bytes. Empty means everywhere.
     pub(super) fn choose(&mut self, min: i32, max: i32, size: u64) -> Result<Vec<PeerId>> {
-        let fits = |peer: &PeerId| self.room.get(peer).is_none_or(|room| *room >= size);
+        let fits = |peer: &PeerId| self.free_bytes.get(peer).is_none_or(|free_bytes| *free_bytes >= size);
         let holders = match self.chosen.get(&(min, max)).filter(|last| last.iter().all(fits)) {
             Some(last) => last.clone(),
             None => {
@@ -64,10 +71,10 @@ impl RestorePlacement {
                     allocate(&AllocationRequest { min, max, current: &[], preferred: &[], candidates })
                 };
                 let all = self.candidates();
-                let mut roomy = all.clone();
-                roomy.live.retain(|board| fits(&board.peer));
+                let mut fitting = all.clone();
+                fitting.live.retain(|board| fits(&board.peer));
                 // The size is an estimate, and a board may have most of the blocks already.
-                among(&roomy).or_else(|_| among(&all)).map_err(|_| {
+                among(&fitting).or_else(|_| among(&all)).map_err(|_| {
                     Error::unavailable(format!(
                         "it needs {min} boards with room, but there are {}: add boards, then restore again",
                         all.live.len()
@@ -75,9 +82,10 @@ impl RestorePlacement {
                 })?
             }
         };
-        for (_, room) in self.room.iter_mut().filter(|(peer, _)| holders.is_empty() || holders.contains(peer))
+        for (_, free_bytes) in
+            self.free_bytes.iter_mut().filter(|(peer, _)| holders.is_empty() || holders.contains(peer))
         {
-            *room = room.saturating_sub(size);
+            *free_bytes = free_bytes.saturating_sub(size);
         }
         self.chosen.insert((min, max), holders.clone());
         Ok(holders)
@@ -88,8 +96,8 @@ impl RestorePlacement {
         let mut candidates = CandidateSet { away: Vec::new(), ..self.service.metrics.candidate_set() };
         let metric = self.service.local.settings.allocate_by.iter().position(|name| name == FREE_SPACE);
         for candidate in &mut candidates.live {
-            if let Some((metric, room)) = metric.zip(self.room.get(&candidate.peer)) {
-                candidate.metrics[metric].weight = i64::try_from(*room).unwrap_or(i64::MAX);
+            if let Some((metric, free_bytes)) = metric.zip(self.free_bytes.get(&candidate.peer)) {
+                candidate.metrics[metric].weight = i64::try_from(*free_bytes).unwrap_or(i64::MAX);
             }
         }
         candidates

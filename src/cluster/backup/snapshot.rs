@@ -22,14 +22,14 @@ use smol::lock::Semaphore;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Snapshots that are read at one time. Each holds one of the database's few readers.
+/// Limits concurrent snapshots. Each holds one of the database's few reader slots.
 static READERS: Semaphore = Semaphore::new(4);
-/// How long a backup waits for one of them.
-const TURN: Duration = Duration::from_secs(60);
-/// How long it waits for a majority. A board without one is backed up all the same.
-const CATCH_UP: Duration = Duration::from_secs(5);
+/// How long a backup waits for a reader slot.
+const READER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a backup waits for a majority. Without one, it proceeds with the local state.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of lines that are read ahead.
-const PAGE: usize = 256 << 10;
+const PAGE_BYTES: usize = 256 << 10;
 
 const BOARDS: &str =
     "the boards themselves: members, invitations, the audit log, service.json and identity.json";
@@ -46,8 +46,10 @@ impl BackupService {
     ) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
         by.check_unlimited()?;
         let viewer = by.viewer.clone();
-        let reader = runtime::timeout(TURN, "other backups", async { Ok(READERS.acquire().await) }).await?;
-        let is_current = runtime::timeout(CATCH_UP, "a majority", self.local.catch_up()).await.is_ok();
+        let reader =
+            runtime::timeout(READER_TIMEOUT, "other backups", async { Ok(READERS.acquire().await) }).await?;
+        let is_current =
+            runtime::timeout(CATCH_UP_TIMEOUT, "a majority", self.local.catch_up()).await.is_ok();
         let service = self.clone();
         let lines = runtime::unblock(move || {
             let tree = Tree(Arc::new(FrozenState::of(&*service.local.state)?));
@@ -100,16 +102,17 @@ impl BackupService {
     }
 }
 
-/// As [`runtime::unblocked`], but by size: a line with a part of the tree is a hundred times as long as one without.
+/// Like [`runtime::unblocked`], but batches by size: a line that carries part of the tree is a hundred times
+/// as long as one that does not.
 fn in_pages(
     lines: impl Iterator<Item = Result<Vec<u8>>> + Send + 'static,
 ) -> BoxStream<'static, Result<Vec<u8>>> {
     let pages = stream::unfold(lines.fuse(), |mut lines| {
         runtime::unblock(move || {
             let (mut page, mut bytes) = (Vec::new(), 0);
-            while bytes < PAGE {
+            while bytes < PAGE_BYTES {
                 let Some(line) = lines.next() else { break };
-                bytes += line.as_ref().map_or(PAGE, Vec::len);
+                bytes += line.as_ref().map_or(PAGE_BYTES, Vec::len);
                 page.push(line);
             }
             (!page.is_empty()).then(|| (stream::iter(page), lines))
@@ -124,7 +127,7 @@ fn lines(
     viewer: Viewer,
 ) -> Result<impl Iterator<Item = Result<Vec<u8>>> + Send> {
     let mut list = tree.export(viewer.clone()).peekable();
-    // The list carries the tree in the lines of its pins.
+    // The tree is normally embedded in the pin lines, so it needs its own lines only if there are no pins.
     let records = list.peek().is_none().then(|| tree.records(viewer.clone()));
     let records =
         records.into_iter().flatten().map(|record| record.map(|record| ExtraLine::Tree(vec![record])));
@@ -147,8 +150,8 @@ fn sharing(tree: &Tree) -> Result<SavedSharing> {
     let publicity = PublicSettings::read(&*tree.0)?;
     let mut public = Vec::new();
     for id in publicity.entries {
-        let Some(trail) = tree.trail(id)?.filter(links::is_in_export) else { continue };
-        public.push(PublicEntry { id, path: trail.path(), cid: trail.node.cid().map(StoredCid) });
+        let Some(node_path) = tree.trail(id)?.filter(links::is_in_export) else { continue };
+        public.push(PublicEntry { id, path: node_path.path(), cid: node_path.node.cid().map(StoredCid) });
     }
     let followed = FollowedNames::read(&*tree.0)?.into_names();
     let name = ClusterName::read(&*tree.0)?.filter(|name| name.is_chosen).map(|name| name.label);

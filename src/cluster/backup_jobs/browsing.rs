@@ -14,7 +14,7 @@ use pinfold_state::tree::{EntryId, Viewer, DERIVED_IDS, ROOT};
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 
-/// Most entries of one folder that are listed; more are counted.
+/// The maximum number of entries listed per folder; the rest are only counted.
 const MAX_LISTED: usize = 1_000;
 
 const PLACES: Method<Option<String>, Vec<BackupPlace>> = Method::of_holders("backups.places", DISK_TIMEOUT);
@@ -100,7 +100,7 @@ impl BackupJobService {
         self.on_disk(move |runner| {
             let backup = runner.describe(&at.folder, at.number)?;
             if let (Viewer::User(user), Some(taken)) = (&reader, backup.taken.filter(|_| backup.is_of(&own_ids))) {
-                // An account that is newer than the backup only has the name of the one in it.
+                // An account created after the backup is a different user, even if the name is the same.
                 if files.home(user)?.is_none_or(|home| home.created / 1_000_000_000 > taken.secs) {
                     reader = Viewer::Other;
                 }
@@ -140,7 +140,7 @@ impl FolderSearch {
             return Ok(if has_left_it { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
         }
         let is_readable = self.files.shows_saved(&self.reader, &entry)?;
-        // A private folder has the name of its user, whom admins know.
+        // A user's private folder is named after them, so its name tells an admin nothing new.
         let owner =
             entry.access().and_then(|access| access.owner.as_deref()).filter(|_| entry.id >= DERIVED_IDS);
         let is_named = is_readable || owner == Some(&fold(&entry.name));

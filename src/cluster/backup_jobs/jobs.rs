@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const START: Method<JobOrder, BackupJob> = Method::of_holders("backups.start", PEER_TIMEOUT);
-/// Witnesses send alerts too. The overview waits for it.
+/// Open to witnesses, because they send alerts too. The timeout is short because the overview waits for it.
 const CURRENT: Method<(), Option<BackupJob>> = Method::of_members("backups.job", Duration::from_secs(3));
 const RESULT: Method<(String, Viewer), BackupJob> = Method::of_holders("backups.result", PEER_TIMEOUT);
 const STOP: Method<String, ()> = Method::of_holders("backups.stop", PEER_TIMEOUT);
@@ -90,7 +90,7 @@ pub(super) fn answers(calls: &Handlers<'_, BackupJobService>) {
 }
 
 impl BackupJobService {
-    /// Returns the backup that is running, if there is one.
+    /// Starts a backup, or returns the one that is already running.
     pub async fn back_up_now(&self, by: &Principal) -> Result<BackupJob> {
         by.check_admin("start a backup")?;
         self.local.catch_up().await?;

@@ -7,7 +7,7 @@
 //! | `status` | how the backups are doing |
 //! | `jobs`, `worker` | starting, watching and stopping a board's one job; running it |
 //! | `browsing` | the backups on a board's disks, and the files in one |
-//! | `runner` | what the daemon does for all this |
+//! | `runner` | the interface that the daemon implements |
 //!
 //! It must never touch a backup disk for a status, or name anything that the admin may not read.
 
@@ -41,7 +41,7 @@ use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// For a disk to spin up, and for the list of a large backup to be read from it.
+/// Long enough for a disk to spin up and for the list of a large backup to be read from it.
 const DISK_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub struct BackupJobService {
@@ -50,10 +50,10 @@ pub struct BackupJobService {
     runner: OnceLock<Arc<dyn BackupRunner>>,
     /// The running job, or else the last one.
     job: Mutex<Option<jobs::JobSlot>>,
-    /// A backup that has waited for it must not take its result away.
+    /// Kept separately, so that a backup that starts right after a restore does not overwrite its result.
     last_restore: Mutex<Option<jobs::JobSlot>>,
     job_waiting: Notify,
-    /// A disk that hangs must not take more than one thread.
+    /// Serialises disk access, so that a hung disk ties up only one thread.
     disk_turn: Arc<smol::lock::Mutex<()>>,
 }
 

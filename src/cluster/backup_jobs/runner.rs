@@ -1,4 +1,5 @@
-//! What the daemon does for backup jobs, since it knows this board's disks, the files of a backup and the commands.
+//! The part of backup jobs that the daemon implements, because it knows this board's disks, the layout of a
+//! backup and the commands.
 //!
 //! These types also travel between peers, so a new field needs a new call.
 
@@ -18,14 +19,15 @@ use std::sync::Arc;
 pub type SharedProgress = Arc<Mutex<JobProgress>>;
 pub type TreeVisitor<'v> = dyn FnMut(EntryRecord) -> Result<ControlFlow<()>> + 'v;
 
-/// Every method refuses a folder outside `cluster.backup_places`. Those that are not async block; dropping one that is ends
-/// its job.
+/// Every method refuses a folder outside `cluster.backup_places`. The synchronous methods block. Dropping the
+/// future of an async one cancels its job.
 #[async_trait]
 pub trait BackupRunner: Send + Sync {
     /// The folder for a schedule that names none.
     fn default_folder(&self) -> Result<String>;
 
-    /// The allowed places, with the folders in them that have backups. `also` is looked at however deep it is.
+    /// The allowed places, with the folders in them that have backups. `also` is an extra folder to inspect,
+    /// at any depth.
     fn places(&self, also: Option<&str>) -> Vec<BackupPlace>;
 
     /// Creates a folder and puts the marker into it, if `approve` agrees.
@@ -68,7 +70,7 @@ pub struct BackupPlace {
     /// Why no backup can be written there.
     pub error: Option<String>,
     pub free_bytes: u64,
-    /// It is on the disk of the system, or of the peer's folder.
+    /// Whether it is on the same disk as the system or the peer's folder.
     pub same_disk: bool,
     pub folders: Vec<BackupFolder>,
 }
@@ -90,7 +92,7 @@ pub struct ListedBackup {
     pub accounts: bool,
     /// The ids that its cluster has had.
     pub clusters: Vec<String>,
-    /// It is of this cluster. The service fills that in.
+    /// Whether it is a backup of this cluster. Set by the service, not the runner.
     pub own: bool,
 }
 
@@ -102,7 +104,7 @@ pub struct FolderFacts {
 
 #[derive(Serialize, Deserialize)]
 pub struct MarkedFolder {
-    /// It can differ from the one that was asked for: a board's own disk never shares one with another disk.
+    /// May differ from the requested marker: a board's own disk never shares a marker with another disk.
     pub marker: u64,
     /// Whether the folder had it already.
     pub was_marked: bool,
@@ -120,13 +122,13 @@ pub struct BackupTotals {
 /// What a restore has done, or would do.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RestoreSummary {
-    /// Files and folders that come back, whether or not they are listed.
+    /// The number of restored files and folders, including those not listed in `changes`.
     pub entries: u64,
     pub pins: u64,
     pub changes: Vec<ListedChange>,
-    /// In a preview, the users, keys and links that would come back.
+    /// In a preview, the users, keys and links that would be restored.
     pub accounts: Vec<String>,
-    /// What does not come back.
+    /// What cannot be restored.
     pub missing: Vec<String>,
     pub notes: Vec<String>,
 }

@@ -11,15 +11,15 @@ use pinfold_state::backup_schedule::{BackupSchedule, ScheduleChange, MAX_KEPT};
 use pinfold_state::{version, Command};
 use serde::{Deserialize, Serialize};
 
-/// In the first place that a board allows.
+/// The name of the default backup folder, in the first place that a board allows.
 pub const DEFAULT_FOLDER: &str = "pinfold-backup";
 const DEFAULT_MINUTE: u16 = 3 * 60;
 const DEFAULT_KEPT: u16 = 14;
 
-/// The answer begins with the path of the folder.
+/// Returns the folder's path and the result of marking it.
 const MARK: Method<MarkRequest, (String, MarkedFolder)> = Method::of_holders("backups.mark", DISK_TIMEOUT);
 
-/// What is absent stays as it is, or gets its default.
+/// An absent field keeps its current value, or gets its default.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ScheduleRequest {
@@ -91,7 +91,7 @@ impl BackupJobService {
             since: self.local.agreed_time().await.trunc(),
         };
         schedule.check()?;
-        // With the same marker, several disks can take turns in one place.
+        // Reusing the marker lets several disks be rotated at one mount point.
         let same = on_board.filter(|record| record.schedule.folder == schedule.folder);
         let marker = same.map_or_else(random::id, |same| Ok(same.marker))?;
         let mark = MarkRequest { folder, marker, take_over: request.take_over, same_disk: request.same_disk };

@@ -1,4 +1,4 @@
-//! How the scheduled backups are doing. All but the progress is replicated, so every board can tell.
+//! The status of scheduled backups. Everything but the progress is replicated, so any board can report it.
 
 use super::{timing, BackupJobService, JobKind, JobProgress};
 use crate::{counted, Problem, ProblemKind};
@@ -13,7 +13,7 @@ pub struct BackupStatus {
     #[serde(flatten)]
     pub schedule: BackupSchedule,
     pub last_good: Option<GoodBackup>,
-    /// Of the last run.
+    /// Set if the last run failed.
     pub failure: Option<FailedBackup>,
     pub running: Option<JobProgress>,
     pub next: Timestamp,

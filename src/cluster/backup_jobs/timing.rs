@@ -4,9 +4,9 @@ use pinfold_state::backup_schedule::ScheduleRecord;
 
 const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
-/// How late a backup may start, for a reboot or a restore that is in its way.
+/// How late a backup may start, to allow for a reboot or a running restore.
 const GRACE: i64 = 2 * HOUR;
-/// How long it may run. A weak power supply can restart it for ever.
+/// How long a backup may run before it is overdue. With a weak power supply it could restart forever.
 const LONGEST_RUN: i64 = 7 * DAY;
 
 /// The first scheduled time after another time.
@@ -18,13 +18,14 @@ fn time_after(record: &ScheduleRecord, time: i64) -> i64 {
 /// When the next backup starts; `now` if it is due. Missed days are made up for by one run.
 pub(super) fn next_run(record: &ScheduleRecord, now: i64) -> i64 {
     let last = match (&record.failure, &record.last_good) {
-        // Any other attempt may leave an incomplete backup behind, so it is not repeated all day.
+        // Retry at once only for a missing disk: any other failed attempt may leave an incomplete backup
+        // behind.
         (Some(failure), _) if failure.disk_missing => return now,
         (Some(failure), _) => failure.finished.secs,
         (None, Some(good)) => good.started.secs,
         (None, None) => return now,
     };
-    // A clock that was ahead must not hold up the backups until its date has come.
+    // A future date, recorded by a clock that was ahead, must not delay backups until then.
     if last > now + DAY {
         return now;
     }

@@ -15,15 +15,16 @@ use smol::future::or;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Longest time between two looks at the clock, which may be set at any moment.
+/// The longest interval between checks of the clock, which may be set at any moment.
 const CLOCK_CHECK: Duration = Duration::from_secs(60);
-/// Between two looks for a missing disk.
+/// How often to check whether a missing disk is back.
 const DISK_CHECK: Duration = Duration::from_secs(15 * 60);
 /// How long after a start a backup waits for its disk and for the other boards, which a power cut restarts too.
-const SETTLING: Duration = Duration::from_secs(5 * 60);
+const STARTUP_GRACE: Duration = Duration::from_secs(5 * 60);
 const RETRY: Duration = Duration::from_secs(5);
-/// A job that shows no progress for so long is given up. Otherwise a hanging disk would never raise an alert.
-const STALLED: Duration = Duration::from_secs(6 * 3_600);
+/// A job that shows no progress for this long is aborted. Otherwise a hanging disk would never raise an
+/// alert.
+const STALL_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 
 pub(super) struct JobWorker {
     service: Arc<BackupJobService>,
@@ -59,7 +60,7 @@ impl JobWorker {
         if local.catch_up().await.is_err() || self.own_schedule().as_ref() != Some(record) {
             return Some(RETRY);
         }
-        if self.started.elapsed() < SETTLING {
+        if self.started.elapsed() < STARTUP_GRACE {
             let is_ready = local.store_outage().is_none()
                 && local
                     .consensus
@@ -81,7 +82,7 @@ impl JobWorker {
         std::future::pending().await
     }
 
-    /// A run that the peer's end interrupts leaves no record, and so is still due at the next start.
+    /// A run interrupted by a shutdown leaves no record, and so is still due at the next start.
     async fn back_up(&self, slot: &JobSlot) -> Result<()> {
         let local = &self.service.local;
         local.catch_up().await?;
@@ -99,7 +100,7 @@ impl JobWorker {
             self.service.runner()?.back_up(&record, slot.progress.clone()).await
         };
         let ran = or(run, or(until_changed, interruption(slot))).await;
-        // A disk that has gone meanwhile is the cause of whatever else went wrong.
+        // If the disk has disappeared, report that as the cause of any other error.
         let disk = self.check_disk(&record).await;
         let (disk_missing, ran) = (disk.is_err(), disk.and(ran));
         let finished = local.agreed_time().await.trunc();
@@ -117,7 +118,7 @@ impl JobWorker {
                 })
             }
         };
-        // Nothing else can run without a majority either.
+        // Retrying forever blocks nothing: no other job can run without a majority either.
         let change = ScheduleChange::Ran { marker: record.marker, outcome };
         while let Err(error) = self.service.change(change.clone()).await {
             log::debug!(target: "cluster", "cannot record the backup yet: {error}");
@@ -140,7 +141,7 @@ async fn interruption<T>(slot: &JobSlot) -> Result<T> {
     let stalled = async {
         loop {
             let before = slot.progress.lock().clone();
-            runtime::sleep(STALLED).await;
+            runtime::sleep(STALL_TIMEOUT).await;
             if *slot.progress.lock() == before {
                 return Err(Error::timeout(
                     "it made no progress for hours: check the disk, and start it again",
@@ -182,7 +183,7 @@ impl Worker for JobWorker {
         if matches!(ended.order, JobOrder::Backup) {
             return outcome.map(drop);
         }
-        // Its error is for the one who started it.
+        // A restore's error goes only to the admin who started it.
         *self.service.last_restore.lock() = Some(ended);
         Ok(())
     }

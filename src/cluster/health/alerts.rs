@@ -12,8 +12,8 @@ use pinfold_base::worker::{Round, Worker};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A task that wakes so much later than it should was held up: the board was asleep, or has too much to do.
-const HELD_UP: Duration = Duration::from_secs(1);
+/// A task that wakes this much too late was stalled: the board was suspended or overloaded.
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 pub(super) struct AlertCheck(pub(super) Arc<HealthService>);
 
@@ -28,8 +28,9 @@ impl Worker for AlertCheck {
         loop {
             let began = Instant::now();
             runtime::doze(interval).await;
-            // Otherwise it was us who heard nobody: what they told meanwhile is taken in before the next look.
-            if began.elapsed() <= interval + HELD_UP {
+            // After a stall, the others only seem silent. Wait another interval for their metrics to be
+            // processed.
+            if began.elapsed() <= interval + STALL_THRESHOLD {
                 return;
             }
         }

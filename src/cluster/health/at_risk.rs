@@ -20,10 +20,10 @@ use pinfold_state::{Pin, PinMode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Entries that are read, and asked about, at once.
-const ENTRIES: usize = 64;
+/// How many entries are read and checked per batch.
+const BATCH_SIZE: usize = 64;
 
-/// For a pin and some of its files: which of these files do you have complete?
+/// Given a pin and some of its files, returns which of the files the callee has in full.
 const HAS_FILES: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<bool>> =
     Method::of_members("cluster.has_files", PEER_TIMEOUT);
 
@@ -84,7 +84,8 @@ impl HealthService {
         let viewer = caller.viewer.clone();
         let below =
             if below.0.is_empty() { None } else { Some(self.files.view(caller).get(&below)?.node.id) };
-        // Their page cannot tell from the overview whether anything is lost, so it always asks. The totals are cached.
+        // A limited user's page cannot tell from the overview whether anything is lost, so it always asks.
+        // The cached totals make that cheap.
         if is_limited && self.content_health().await?.lost.count == 0 {
             return Ok(stream::empty().boxed());
         }
@@ -129,7 +130,7 @@ impl HealthService {
             return Ok(vec![true; files.len()]);
         }
         let mut answers = Vec::new();
-        for file in files.iter().take(ENTRIES) {
+        for file in files.iter().take(BATCH_SIZE) {
             let cid = cid_of(file)?;
             answers.push(match self.local.ipfs.embedded() {
                 Some(node) => node.is_complete(&cid).await?,
@@ -164,7 +165,7 @@ impl RiskSearch {
         let Some(pin) = self.service.local.find(&cid)? else { return Ok((Vec::new(), None)) };
         let search = self.clone();
         let (ids, found) = runtime::unblock(move || {
-            let ids = search.service.local.tree().users(&cid, after, ENTRIES)?;
+            let ids = search.service.local.tree().users(&cid, after, BATCH_SIZE)?;
             let found = ids.iter().filter_map(|id| search.file(*id, &cid).transpose());
             let found = found.collect::<Result<Vec<_>>>()?;
             Ok::<_, Error>((ids, found))
@@ -178,7 +179,7 @@ impl RiskSearch {
         let wanted = copies.wanted();
         let files =
             found.into_iter().zip(counts).map(|((_, file), copies)| FileAtRisk { copies, wanted, ..file });
-        Ok((files.collect(), ids.get(ENTRIES - 1).copied()))
+        Ok((files.collect(), ids.get(BATCH_SIZE - 1).copied()))
     }
 
     fn bare_pin(&self, pin: &Pin, copies: CopyCounts) -> Option<FileAtRisk> {
@@ -198,18 +199,18 @@ impl RiskSearch {
     /// An entry, if it is a file that this pin keeps and that is to be listed.
     fn file(&self, id: EntryId, pin: &Cid) -> Result<Option<(Cid, FileAtRisk)>> {
         let tree = self.service.local.tree();
-        let Some(trail) = tree.trail(id)? else { return Ok(None) };
-        let bundle = trail.node.keeper.map(|keeper| tree.bundle(&keeper.0)).transpose()?;
-        let is_listed = !trail.node.is_folder()
+        let Some(node_path) = tree.trail(id)? else { return Ok(None) };
+        let bundle = node_path.node.keeper.map(|keeper| tree.bundle(&keeper.0)).transpose()?;
+        let is_listed = !node_path.node.is_folder()
             && bundle.is_some_and(|bundle| bundle.pin.0 == *pin)
-            && self
-                .below
-                .is_none_or(|below| trail.area() == below || trail.nodes().any(|node| node.id == below))
-            && self.viewer.sees(tree.access(&trail)?.as_ref());
-        let (Some(cid), Some(path), true) = (trail.node.cid(), path_of(&trail), is_listed) else {
+            && self.below.is_none_or(|below| {
+                node_path.area() == below || node_path.nodes().any(|node| node.id == below)
+            })
+            && self.viewer.sees(tree.access(&node_path)?.as_ref());
+        let (Some(cid), Some(path), true) = (node_path.node.cid(), path_of(&node_path), is_listed) else {
             return Ok(None);
         };
-        let removed = trail.area() == REMOVED;
+        let removed = node_path.area() == REMOVED;
         let removed_id = removed.then(|| format!("{id:016x}"));
         Ok(Some((
             cid,
@@ -237,12 +238,12 @@ impl RiskSearch {
 }
 
 /// Where a file is, or was before it was removed. `None` for entries that users do not see.
-fn path_of(trail: &NodePath) -> Option<String> {
-    match trail.area() {
-        ROOT => Some(trail.path()),
+fn path_of(node_path: &NodePath) -> Option<String> {
+    match node_path.area() {
+        ROOT => Some(node_path.path()),
         REMOVED => {
-            let top = trail.top()?.origin.as_ref()?.path.as_str();
-            let below = trail.nodes().skip(2).map(|node| node.name.as_str());
+            let top = node_path.top()?.origin.as_ref()?.path.as_str();
+            let below = node_path.nodes().skip(2).map(|node| node.name.as_str());
             Some(std::iter::once(top).chain(below).collect::<Vec<_>>().join("/"))
         }
         _ => None,

@@ -1,5 +1,5 @@
-//! `GET /health/content` puts the copies of all pins together, and tells how full the stores are that hold them. The look
-//! over the pins ends after a while, and the answer says so: it is for a person who waits.
+//! `GET /health/content` summarises the copies of all pins and reports how full the stores are. Because a
+//! person is waiting, the scan has a time limit; the response says whether it finished.
 
 use super::zones::{SpreadCheck, ZoneBacklog};
 use super::HealthService;
@@ -17,14 +17,15 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What was pinned so long ago, and tried often by each of its holders, is given up by people, not by the boards.
+/// A pin this old that every holder has repeatedly failed to fetch is reported as failed. The boards keep
+/// trying; giving up is the user's decision.
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// Names that a group has at most.
-const NAMED: usize = 3;
+/// The maximum number of names listed per group.
+const MAX_NAMES: usize = 3;
 /// Most lost pins that full boards are asked about.
 const MAX_LOST: usize = 1_000;
 
-/// Pins that have something in common: how many, and one of them.
+/// The number of pins in a category, with one example.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinTally {
     pub count: u64,
@@ -32,16 +33,16 @@ pub struct PinTally {
     pub example: String,
 }
 
-/// The same for pins of which people are told by name.
+/// A [`PinTally`] that also lists names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedPinTally {
     #[serde(flatten)]
     pub group: PinTally,
-    /// What some of them are called.
+    /// The names of a few of the pins.
     pub names: Vec<String>,
 }
 
-/// Pins that no board has ever had, for one reason.
+/// Pins that no board has ever had, all for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnfetchedPins {
     pub reason: UnfetchedReason,
@@ -61,7 +62,7 @@ impl PinTally {
 impl NamedPinTally {
     fn add(&mut self, pin: &Pin) {
         self.group.add(&pin.cid);
-        if self.names.len() < NAMED {
+        if self.names.len() < MAX_NAMES {
             self.names.push(pin.label());
         }
     }
@@ -74,19 +75,19 @@ pub struct ContentHealth {
     /// The files in the tree, without Removed. Boards before 0.18 do not say.
     #[serde(default)]
     pub files: Option<u64>,
-    /// Those that no peer in reach has, nor is fetching.
+    /// Pins that no reachable peer has or is fetching.
     pub lost: PinTally,
-    /// Those that no peer in reach has yet.
+    /// Pins that no reachable peer has yet.
     pub awaited: PinTally,
-    /// Those of the awaited that their holders have failed to fetch.
+    /// The awaited pins that their holders have failed to fetch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_fetched: Vec<UnfetchedPins>,
-    /// Those that have a copy, and fewer than they should, even with the ones that are being made.
+    /// Pins with at least one copy but too few, even counting those in progress.
     pub short: PinTally,
-    /// Those that have a copy, and whose missing ones are being made.
+    /// Pins with at least one copy, whose missing copies are in progress.
     #[serde(default)]
     pub copying: PinTally,
-    /// Those with several copies on one machine.
+    /// Pins with several copies on one machine.
     #[serde(default)]
     pub colocated: PinTally,
     /// What has a copy, but not yet in all the zones that it can be in.
@@ -95,10 +96,10 @@ pub struct ContentHealth {
     /// In a cluster whose tags differ and that has no zones: how many pins are in fewer groups than they can be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ungrouped: Option<u64>,
-    /// Those that nobody has, although all holders have tried for a day; they are among the lost or the awaited, too.
+    /// Pins that nobody has although all holders have tried for a day. They also count as lost or awaited.
     #[serde(default)]
     pub failed: NamedPinTally,
-    /// Whether all pins were looked at in the time there is for it, and on all connected boards.
+    /// Whether the scan covered all pins and all connected boards within its time limit.
     pub complete: bool,
     /// The names of the connected boards that did not answer. Pins that depend on their copies are in none of the groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -108,7 +109,7 @@ pub struct ContentHealth {
     pub stranded: Vec<StrandedPart>,
     /// The stores of all members that hold content.
     pub stores: Vec<StoreOf>,
-    /// How the scrub stands on those that can tell.
+    /// The scrub status of each board that reports one.
     #[serde(default)]
     pub scrubs: Vec<BoardScrub>,
     /// Whether removed files were deleted early within the last day, for lack of space.
@@ -142,7 +143,7 @@ impl ContentHealth {
     }
 }
 
-/// Whether a pin that no holder has will hardly ever be had, as far as its holders have tried.
+/// Whether a pin is unlikely ever to be fetched, judging by its age and its holders' failed attempts.
 fn is_hopeless(copies: CopyCounts, age: Duration) -> bool {
     let nobody = copies.named > 0 && copies.there == 0 && copies.silent == 0;
     nobody && age >= DAY && copies.given_up == copies.named
@@ -170,8 +171,8 @@ impl HealthService {
         Ok(health)
     }
 
-    /// Looks at all pins and stores: seconds of work for a million; see `recent`.
-    pub(super) async fn look_at_content(&self, late: &[PeerId], limit: Duration) -> Result<ContentHealth> {
+    /// Scans all pins and stores. A million pins take seconds, so `recent` caches the result.
+    pub(super) async fn survey_content(&self, late: &[PeerId], limit: Duration) -> Result<ContentHealth> {
         let mut health = ContentHealth {
             pins: self.local.count(),
             files: Some(self.local.tree_totals()?.files),
@@ -183,7 +184,7 @@ impl HealthService {
         let (stores, scrubs, complete) = futures::join!(
             self.placement.stores(),
             self.placement.scrubs(),
-            self.look_at_copies(&mut health, late, limit, &mut lost)
+            self.scan_copies(&mut health, late, limit, &mut lost)
         );
         for board in stores.iter().filter(|store| store.is_nearly_full()).flat_map(|store| store.peer.parse())
         {
@@ -199,7 +200,7 @@ impl HealthService {
             .filter(|board| board.status.error.is_empty() || board.status.total > 0)
             .collect();
         if self.local.is_witness() {
-            // It gives no names away.
+            // A witness reveals no names.
             health.failed.names = vec![health.failed.group.example.clone()];
             health.failed.names.retain(|cid| !cid.is_empty());
         }
@@ -207,8 +208,9 @@ impl HealthService {
         Ok(health)
     }
 
-    /// Counts the pins that lack copies, and collects some of the lost ones; whether that came to its end.
-    async fn look_at_copies(
+    /// Counts the pins that lack copies, and collects some of the lost ones. Returns whether the scan
+    /// finished.
+    async fn scan_copies(
         &self,
         health: &mut ContentHealth,
         late: &[PeerId],
@@ -279,7 +281,7 @@ impl HealthService {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::copies::{HolderStatus, MANY};
+    use crate::placement::copies::{HolderStatus, MANY_ATTEMPTS};
     use pinfold_tracker::TrackerStatus;
 
     fn copies(fewest: i32, reported: &[TrackerStatus], attempts: u32) -> CopyCounts {
@@ -292,10 +294,10 @@ mod tests {
         let of = |reported: &[TrackerStatus], attempts, hours| {
             is_hopeless(copies(1, reported, attempts), DAY / 24 * hours)
         };
-        assert!(of(&[PinError, PinError], MANY, 25));
-        assert!(!of(&[PinError, PinError], MANY, 23), "it is new");
-        assert!(!of(&[PinError, PinError], MANY - 1, 25), "they have hardly begun");
-        assert!(!of(&[PinError, Pinned], MANY, 25), "the other one has it");
-        assert!(!of(&[PinError, ClusterError], MANY, 25), "the silent one may have it");
+        assert!(of(&[PinError, PinError], MANY_ATTEMPTS, 25));
+        assert!(!of(&[PinError, PinError], MANY_ATTEMPTS, 23), "it is new");
+        assert!(!of(&[PinError, PinError], MANY_ATTEMPTS - 1, 25), "they have hardly begun");
+        assert!(!of(&[PinError, Pinned], MANY_ATTEMPTS, 25), "the other one has it");
+        assert!(!of(&[PinError, ClusterError], MANY_ATTEMPTS, 25), "the silent one may have it");
     }
 }

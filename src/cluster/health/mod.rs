@@ -2,8 +2,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `ping`, `alerts` | this peer's sign of life; members that have fallen silent |
-//! | `passed_test` | ending the report that alerts cannot be delivered |
+//! | `ping`, `alerts` | this peer's heartbeat; members that have fallen silent |
+//! | `passed_test` | clearing the report that alerts cannot be delivered |
 //! | `peers` | who the members are, and who is connected to whom |
 //! | `content`, `recent`, `at_risk` | whether content has its copies; which files lack some |
 //! | `zones` | whether the copies are spread, and how long that will take |
@@ -45,7 +45,7 @@ pub struct HealthService {
     naming: Arc<NameService>,
     recovery: Arc<RecoveryService>,
     backup_jobs: Arc<BackupJobService>,
-    last_look: smol::lock::Mutex<Option<recent::CachedSurvey>>,
+    last_survey: smol::lock::Mutex<Option<recent::CachedSurvey>>,
     store_sample: parking_lot::Mutex<Option<zones::StoreSample>>,
     splits: parking_lot::Mutex<Vec<ClusterSplit>>,
     vitals: vitals::VitalsRecorder,
@@ -74,7 +74,7 @@ impl HealthService {
             naming: naming.clone(),
             recovery: recovery.clone(),
             backup_jobs: backup_jobs.clone(),
-            last_look: Default::default(),
+            last_survey: Default::default(),
             store_sample: Default::default(),
             splits: Default::default(),
             vitals: vitals::VitalsRecorder::new(local.settings.folder.path()),

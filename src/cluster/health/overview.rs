@@ -34,11 +34,11 @@ pub enum ProblemKind {
     Disk,
     /// A board's voltage has been too low.
     Power,
-    /// A certificate ends, or has ended.
+    /// A certificate expires soon, or has expired.
     Certificate,
     /// Many logins failed in a row.
     Logins,
-    /// Content was removed because its time was over.
+    /// Content was removed because it expired.
     Expired,
     /// A board cannot deliver its notices.
     Undelivered,
@@ -75,14 +75,14 @@ pub enum ProblemKind {
     Other,
 }
 
-/// Something that a person should do, and how.
+/// Something that needs attention, and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
     pub concern: ProblemKind,
-    /// The board that it is about, by its peer id; empty when it is about all.
+    /// The peer id of the affected board; empty if the problem concerns the whole cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub peer: String,
-    /// What there is, and why it matters.
+    /// What is wrong, and why it matters.
     pub what: String,
     /// The command that helps, or shows more.
     pub command: String,
@@ -104,13 +104,13 @@ pub struct Overview {
     pub backup: Option<BackupStatus>,
     /// Most urgent first.
     pub attention: Vec<Problem>,
-    /// Whether who asks may change nothing; left out where he may.
+    /// Whether the caller has read-only access; omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
 }
 
 impl Overview {
-    /// What these say together.
+    /// Builds the overview, deriving its problems from the two reports.
     #[must_use]
     pub fn of(health: ConsensusHealth, content: ContentHealth) -> Overview {
         let attention = attention(&health, &content);
@@ -150,12 +150,12 @@ impl Overview {
 }
 
 impl HealthService {
-    /// See the module.
+    /// `GET /overview`, without history.
     pub async fn overview(&self, by: &Principal) -> Result<Overview> {
         self.overview_with(by, false).await
     }
 
-    /// The same, and the history for the boards' graphs if that is wanted.
+    /// The overview, optionally with the history for the boards' graphs.
     pub async fn overview_with(&self, by: &Principal, history: bool) -> Result<Overview> {
         let (content, wrong_clocks, health, separated, leftovers, backup, vitals) = futures::join!(
             self.content_health_for(by),
@@ -256,7 +256,7 @@ pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// A time in the largest unit of which it has two, and at least a minute: "3 hours".
+/// A duration in the largest unit that fits at least twice, and no less than a minute: "3 hours".
 #[must_use]
 pub fn roughly(seconds: u64) -> String {
     const DAY: u64 = 86_400;
@@ -268,7 +268,7 @@ pub fn roughly(seconds: u64) -> String {
 /// Some names, and how many more there are.
 #[must_use]
 pub fn names<'a>(some: impl IntoIterator<Item = &'a String>, count: u64) -> String {
-    /// Longest name in a sentence, characters.
+    /// Names are truncated to this many characters.
     const LONGEST: usize = 60;
     let some: Vec<String> = some
         .into_iter()
@@ -283,9 +283,9 @@ pub fn names<'a>(some: impl IntoIterator<Item = &'a String>, count: u64) -> Stri
     }
 }
 
-/// What to do about a part that fills a store, and the command for it.
+/// The remedy and command for a partial copy that fills a store.
 fn stranded_remedy(part: &StrandedPart, health: &ConsensusHealth) -> (String, String) {
-    // Any of them may have it, since failover takes a silent board out of the allocations.
+    // Any silent board may have the rest, since failover takes a silent board out of the allocations.
     let silent = health.members.iter().filter(|member| !member.connected && member.role != "witness");
     let silent = Vec::from_iter(silent.map(|member| member.label()));
     if !silent.is_empty() {
@@ -318,7 +318,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
     }
     for silent in health.members.iter().filter(|member| !member.connected) {
         let name = silent.label();
-        // A name that another board has, too, is refused by every command.
+        // Commands reject an ambiguous name, so use the peer id for a duplicate.
         let (called, named) = match health.members.iter().filter(|other| other.label() == name).count() {
             1 => (name.to_owned(), quoted(Path::new(name))),
             _ => (format!("{name} ({})", silent.peer), silent.peer.clone()),
@@ -364,7 +364,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
             add(concern, "", what, command);
         }
     }
-    // One problem for all reasons, because an alert is known by its kind.
+    // One problem for all reasons, because an alert is identified by its kind.
     if let Some(most) = content.never_fetched.iter().max_by_key(|pins| pins.group.count) {
         let sentences = content.never_fetched.iter().map(|UnfetchedPins { reason, group }| {
             let verb = if group.count == 1 { "was" } else { "were" };

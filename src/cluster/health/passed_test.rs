@@ -1,4 +1,4 @@
-//! A test alert that arrives ends the reports that alerts cannot be delivered, whichever board has made them.
+//! A delivered test alert clears the "cannot deliver alerts" reports, on whichever board made them.
 
 use super::HealthService;
 use crate::monitor::AlertGroup;

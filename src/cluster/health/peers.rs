@@ -1,4 +1,4 @@
-//! Peers: who they are, who is connected to whom, what Raft thinks of them.
+//! The members' identities, connections and Raft status.
 
 use super::HealthService;
 use crate::rpc::Handlers;
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long our own IPFS node may take to say who it is.
-const IPFS_ID: Duration = Duration::from_secs(5);
+/// How long our own IPFS node may take to report its identity.
+const IPFS_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who are you: JSON of [`IdResponse`].
+/// Returns the callee's [`IdResponse`] as JSON.
 const ID: Method<(), String> = Method::of_members("cluster.id", crate::PEER_TIMEOUT);
 const LINKS: Method<(), PeerConnections> = Method::of_members("cluster.links", crate::PEER_TIMEOUT);
 
@@ -47,8 +47,8 @@ impl HealthService {
         let me = self.local.me;
         let members = self.local.consensus.members();
         let others = members.iter().filter(|m| m.peer_id != me);
-        let ipfs = match runtime::timeout(IPFS_ID, "the IPFS daemon", self.local.ipfs.id()).await {
-            // It has none, which is no error.
+        let ipfs = match runtime::timeout(IPFS_ID_TIMEOUT, "the IPFS daemon", self.local.ipfs.id()).await {
+            // A witness has no IPFS node, which is not an error.
             _ if self.local.is_witness() => IpfsIdJson::default(),
             Ok(id) => IpfsIdJson {
                 id: id.id.to_string(),
@@ -97,7 +97,7 @@ impl HealthService {
             addresses: None,
             cluster_peers: None,
             cluster_peers_addresses: None,
-            // As it last told the cluster: the others know what a dead peer ran.
+            // The version is replicated, so it is known even for a dead peer.
             version: member.version.clone(),
             commit: String::new(),
             rpc_protocol_version: String::new(),
@@ -108,7 +108,7 @@ impl HealthService {
         })
     }
 
-    /// `POST /peers`: a peer becomes a member by joining (`pinfold join`); this only tells who it is.
+    /// `POST /peers`: only returns the peer's identity. A peer becomes a member through `pinfold join`.
     pub async fn peer_add(&self, peer: PeerId) -> Result<IdResponse> {
         let member = self.local.consensus.members().into_iter().find(|m| m.peer_id == peer);
         let member = member.ok_or_else(|| {
@@ -120,7 +120,7 @@ impl HealthService {
         Ok(self.id_of(&member).await)
     }
 
-    /// What Raft thinks here.
+    /// The Raft status as this peer sees it.
     pub fn consensus_health(&self) -> ConsensusHealth {
         let status = self.local.consensus.status();
         let consensus = &self.local.consensus;
@@ -157,7 +157,8 @@ impl HealthService {
         }
     }
 
-    /// Until the content has a key of its own, it follows from the cluster's secret, which a witness knows.
+    /// Until the content has a key of its own, its key is derived from the cluster's secret, which a witness
+    /// knows.
     fn witness_has_key(&self) -> bool {
         self.local.consensus.members().iter().any(|member| member.witness)
             && content_key(&*self.local.state).is_ok_and(|key| key.is_none())
@@ -173,9 +174,10 @@ impl HealthService {
             .map(ToString::to_string)
             .collect();
         let mut links = PeerConnections { cluster, ..PeerConnections::default() };
-        if let Ok(id) = runtime::timeout(IPFS_ID, "the IPFS daemon", self.local.ipfs.id()).await {
+        if let Ok(id) = runtime::timeout(IPFS_ID_TIMEOUT, "the IPFS daemon", self.local.ipfs.id()).await {
             links.ipfs_id = Some(id.id.to_string());
-            let peers = runtime::timeout(IPFS_ID, "the IPFS daemon", self.local.ipfs.swarm_peers()).await;
+            let peers =
+                runtime::timeout(IPFS_ID_TIMEOUT, "the IPFS daemon", self.local.ipfs.swarm_peers()).await;
             links.ipfs = peers.unwrap_or_default().iter().map(ToString::to_string).collect();
             links.ipfs.sort_unstable();
         }
@@ -216,7 +218,7 @@ fn role_name(member: &Member) -> &'static str {
     }
 }
 
-/// The same where it is not what peers are as a rule.
+/// The role's name, or empty for an ordinary voter.
 fn notable_role(member: &Member) -> &'static str {
     match role_name(member) {
         "voter" => "",

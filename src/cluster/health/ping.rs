@@ -1,4 +1,4 @@
-//! The ping: this peer's sign of life, with what the others should know about it.
+//! The ping: this peer's heartbeat, with what the others should know about it.
 
 use super::HealthService;
 use crate::metrics::SHORTEST_PAUSE;
@@ -12,20 +12,20 @@ use pinfold_state::version;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the IPFS node may take to say who it is.
-const ASK_IPFS: Duration = Duration::from_secs(10);
+/// How long the IPFS node may take to report its identity.
+const IPFS_ID_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl HealthService {
-    /// Says that we live, and what goes with it.
+    /// Sends the ping to all members, along with the drained and content-away readings.
     pub(crate) async fn ping_all(&self) {
         let mut reading = vec![self.ping().await];
         reading.extend(self.placement.drained());
         reading.extend(self.placement.content_away());
         self.metrics.keep(reading.clone());
-        self.metrics.tell_all(&reading).await;
+        self.metrics.send_to_all(&reading).await;
     }
 
-    /// Who we are and who our IPFS node is, as far as it says so soon enough; else as it said the last time.
+    /// Builds the ping. If the IPFS node does not report its identity in time, the previous one is reused.
     async fn ping(&self) -> MetricReading {
         let settings = &self.local.settings;
         let mut ping = Ping {
@@ -42,7 +42,7 @@ impl HealthService {
             taken_name: self.naming.own_conflict(),
             ..Ping::default()
         };
-        let limit = ASK_IPFS.min(settings.ping_interval / 2);
+        let limit = IPFS_ID_TIMEOUT.min(settings.ping_interval / 2);
         match runtime::timeout(limit, "the IPFS daemon", self.local.ipfs.id()).await {
             Ok(id) => {
                 ping.ipfs_id = id.id.to_string();
@@ -54,7 +54,7 @@ impl HealthService {
                 }
             }
         }
-        // After the wait, or this ping could replace one that was sent meanwhile with older news.
+        // Read after the await; otherwise stale data could overwrite a ping that was sent in the meantime.
         [ping.told, ping.told_for_cluster] = self.metrics.told.lock().clone();
         let mut value = serde_json::to_string(&ping).unwrap_or_default();
         if value.len() > MAX_VALUE {

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The pace of the line is measured over at least and at most this long.
-const SAMPLE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+/// The minimum and maximum window for measuring the transfer rate between zones.
+const SAMPLE_WINDOW: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ZoneBacklog {
     /// A pin without files counts as one. A folder that was added as a whole counts until all of it is there.
     pub files: u64,
-    /// Of the files.
+    /// The total size of those files.
     pub bytes: u64,
     /// Only in the overview, and while content is arriving.
     pub seconds_left: Option<u64>,
@@ -55,7 +55,7 @@ impl ZoneBacklog {
 pub(super) struct SpreadCheck {
     holders: Vec<(PeerId, FailureDomain)>,
     zones: usize,
-    /// Where tags differ and there are no zones.
+    /// Set only if the boards' tags differ and there are no zones.
     by_tags: Option<CandidatePool>,
 }
 
@@ -132,7 +132,7 @@ impl HealthService {
                 let mut is_filed = false;
                 tree.any_user(&pin, |entry| {
                     is_filed = true;
-                    // A thumbnail has a pin of its own, and is no file.
+                    // A thumbnail has a pin of its own, and does not count as a file.
                     if !entry.node.is_folder() && entry.node.preview.is_none_or(|preview| preview.0 != pin) {
                         sum.files += 1;
                         sum.bytes += entry.node.size;
@@ -146,17 +146,18 @@ impl HealthService {
         runtime::unblock(count).await.map(|sum| *backlog = (sum.files > 0 || sum.unconfirmed).then_some(sum))
     }
 
-    /// By the growth of the zone that stores least of those that grow: uploads arrive in the other.
+    /// Estimates the transfer time from the growth rate of the least-filled zone that is growing. The fuller
+    /// zone grows through uploads instead.
     pub(super) async fn seconds_for(&self, bytes: u64) -> Option<u64> {
         if bytes == 0 || !self.metrics.cut_off().is_empty() {
             return None;
         }
-        let recent = self.store_sample.lock().clone().filter(|sample| sample.at.elapsed() < SAMPLE.1);
+        let recent = self.store_sample.lock().clone().filter(|sample| sample.at.elapsed() < SAMPLE_WINDOW.1);
         let before = match recent {
             Some(sample) => sample,
             None => StoreSample::of(&self.placement.stores().await),
         };
-        runtime::sleep(SAMPLE.0.saturating_sub(before.at.elapsed())).await;
+        runtime::sleep(SAMPLE_WINDOW.0.saturating_sub(before.at.elapsed())).await;
         let now = StoreSample::of(&self.placement.stores().await);
         // Of each zone's fullest board: what it stores, and what it has gained.
         let (domain, mut zones) = (self.metrics.domains(), BTreeMap::<u64, (u64, u64)>::new());

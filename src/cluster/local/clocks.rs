@@ -1,8 +1,8 @@
 //! How far the members' wall clocks are apart.
 //!
-//! No replicated decision looks at a clock, but people do, and certificates, tokens and expiring pins (see `time`): a
-//! board without a battery that starts in 1970 is worth finding. Each member is asked for its time; half of the way there and back
-//! is taken off, so that an answer is good to about the round trip.
+//! No replicated decision depends on a clock, but people, certificates, tokens and expiring pins do (see
+//! `time`), so a board without a battery that starts in 1970 is worth finding. Each member is asked for its
+//! time, and the answer is corrected by half the round trip, which makes it accurate to about one round trip.
 
 use super::LocalPeer;
 use crate::rpc::Handlers;
@@ -15,10 +15,10 @@ use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// What is your time: nanoseconds since 1970.
-const CLOCK: Method<(), i64> = Method::of_members("cluster.clock", LIMIT);
-/// A clock is told at once or not at all.
-const LIMIT: Duration = Duration::from_secs(2);
+/// Returns the callee's time, in nanoseconds since 1970.
+const CLOCK: Method<(), i64> = Method::of_members("cluster.clock", REPLY_TIMEOUT);
+/// Short, because a late clock reading is useless.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `GET /health/clocks` (pinfold's own): one member's clock as seen from here.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

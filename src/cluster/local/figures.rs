@@ -1,4 +1,4 @@
-//! Numbers about this peer alone, for whoever watches it.
+//! This peer's own counters, for monitoring.
 
 use super::LocalPeer;
 use pinfold_tracker::{RowReader, StatusFilter};
@@ -9,7 +9,7 @@ impl LocalPeer {
         (self.tracker().waiting_pins(), self.tracker().running_pins())
     }
 
-    /// How pins stand at this peer, one row for each that matches.
+    /// The status of pins at this peer: one row for each pin that matches.
     pub fn rows_here(&self, filter: StatusFilter) -> RowReader {
         self.tracker().rows(filter)
     }

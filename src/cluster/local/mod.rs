@@ -67,10 +67,11 @@ impl LocalPeer {
         VersionInfo { version: pinfold_base::VERSION.into() }
     }
 
-    /// Whether clients may change pins at this peer; its duties in the cluster are another thing.
+    /// Checks that clients may change pins at this peer. Follower mode does not affect its duties in the
+    /// cluster.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Conflict`] in the words of ipfs-cluster, which programs look for.
+    /// [`pinfold_base::Kind::Conflict`] with ipfs-cluster's exact message, which clients match on.
     pub(crate) fn check_writable(&self) -> Result<()> {
         if !self.settings.follower {
             return Ok(());
@@ -86,7 +87,7 @@ impl LocalPeer {
         &self.consensus
     }
 
-    /// A state that cannot be read stops the peer, so that counts as having no zones here.
+    /// An unreadable state stops the peer anyway, so it is treated as having no zones.
     pub fn topology(&self) -> Topology {
         Topology::read(&*self.state).unwrap_or_default()
     }
@@ -96,7 +97,7 @@ impl LocalPeer {
         Ok(recoveries(&*self.state)?.iter().map(|recovery| format!("{:016x}", recovery.from)).collect())
     }
 
-    /// The same with its present id.
+    /// The ancestors' ids, followed by the current one.
     pub(crate) fn cluster_ids(&self) -> Result<Vec<String>> {
         let mut ids = self.ancestors()?;
         ids.push(format!("{:016x}", self.consensus.status().cluster_id));
@@ -107,7 +108,7 @@ impl LocalPeer {
         self.consensus.members().into_iter().map(|m| m.peer_id).collect()
     }
 
-    /// The name of a member: replicated, else as its last ping said.
+    /// The replicated name of a member; empty for any other peer.
     pub(crate) fn peer_name(&self, peer: &PeerId) -> String {
         let members = self.consensus.members();
         members.into_iter().find(|m| m.peer_id == *peer).map(|m| m.name).unwrap_or_default()
@@ -123,7 +124,7 @@ impl LocalPeer {
         }
     }
 
-    /// The IPFS node of this peer, for whoever reads block by block.
+    /// This peer's IPFS node, for block-level reads.
     pub(crate) fn ipfs(&self) -> &Arc<dyn Ipfs> {
         &self.ipfs
     }
@@ -153,7 +154,7 @@ impl LocalPeer {
         self.cluster_version() >= version::ROLES
     }
 
-    /// Whether every member can apply what mends claims and drops a full board's copies.
+    /// Whether every member can apply the commands that repair claims and drop a full board's copies.
     pub fn checks_claims(&self) -> bool {
         self.cluster_version() >= version::CLAIM_CHECKS
     }
@@ -190,15 +191,15 @@ impl LocalPeer {
         })
     }
 
-    /// What the log may say: raised once every member runs a pinfold that understands more.
+    /// Determines which commands the log may contain. Raised once every member supports a newer version.
     pub fn cluster_version(&self) -> u16 {
         self.consensus.cluster_version()
     }
 
-    /// Whether every member would understand a `PinChange::Move`; why not, if not.
+    /// Checks that every member understands `PinChange::Move`.
     ///
     /// # Errors
-    /// A member that runs an older pinfold would have to stop.
+    /// If a member may run an older pinfold, which would have to stop on that command.
     pub fn can_reallocate(&self) -> Result<()> {
         self.consensus.check_version(version::REALLOCATE)
     }

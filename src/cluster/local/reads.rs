@@ -13,14 +13,14 @@ use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
 use pinfold_state::{ClaimShare, ClaimShares, Pin, PinReader};
 use std::time::{Duration, Instant};
 
-/// How long first blocks are waited for, all together, when only sizes are wanted.
-const FIRST_BLOCKS: Duration = Duration::from_secs(2);
-/// First blocks that are read at one time.
+/// The total time that `sizes_of` waits for root blocks.
+const ROOT_BLOCKS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many root blocks are read concurrently.
 const SIZES_AT_ONCE: usize = 16;
 /// Entries of a pin that are read at one time.
 const ENTRY_PAGE: usize = 256;
 
-/// Of all users together, in one copy.
+/// Totals over all users, counting one copy.
 pub struct TreeTotals {
     pub files: u64,
     pub bytes: u64,
@@ -28,17 +28,18 @@ pub struct TreeTotals {
 }
 
 impl LocalPeer {
-    /// Bytes of what CIDs name, as their first blocks say: of a file its content, of a folder the blocks below it. Boards
-    /// in reach are asked for what is not here, unless none of them has it (`false`); `None` where nothing comes in time.
+    /// The size of each CID according to its root block: the content of a file, or all blocks below a folder.
+    /// A block that is missing here is fetched from other boards if its flag is set. `None` if it does not
+    /// arrive in time.
     pub(crate) async fn sizes_of(&self, wanted: &[(Cid, bool)]) -> Vec<Option<u64>> {
-        let until = Instant::now() + FIRST_BLOCKS;
+        let until = Instant::now() + ROOT_BLOCKS_TIMEOUT;
         let size = |cid: Cid, fetch: bool| async move {
             let left = until.saturating_duration_since(Instant::now());
             let block = self.ipfs.get_block(&cid, fetch);
             let block = runtime::timeout(left, "the first block", block).await.ok()?;
             unixfs::size(&cid, &block).ok()
         };
-        // What is here does not wait behind what has to come.
+        // Read local blocks first, so that they do not queue behind fetches.
         let here: Vec<_> = wanted.iter().map(|(cid, _)| size(*cid, false)).collect();
         let mut sizes: Vec<Option<u64>> = stream::iter(here).buffered(SIZES_AT_ONCE).collect().await;
         let missing: Vec<usize> = (0..sizes.len()).filter(|n| sizes[*n].is_none() && wanted[*n].1).collect();
@@ -89,12 +90,13 @@ impl LocalPeer {
         PinReader::new(self.state.clone())
     }
 
-    /// One pin. Read on the executor: it is in the overlay or a few hot pages away.
+    /// Reads one pin, on the executor: it is in the overlay, or costs only a few cached pages.
     pub(crate) fn find(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.pins().get(cid)
     }
 
-    /// What a plain pin of a CID starts from: the one that exists, or else the record without what would outlast other claims.
+    /// The starting point for a plain pin of a CID: the existing plain pin, or else the CID's record without
+    /// the expiry and public mark of other claims.
     pub(crate) fn find_plain(&self, cid: &Cid) -> Result<Option<Pin>> {
         let Some(mut pin) = self.find(cid)? else { return Ok(None) };
         let own = ClaimShares::of(&self.tree(), &pin)?.pin;
@@ -105,8 +107,9 @@ impl LocalPeer {
         Ok(Some(pin))
     }
 
-    /// Waits until local reads are as fresh as this moment. Before a write is refused, or left out, for what they say:
-    /// what another peer acknowledged a moment ago may still be on its way here.
+    /// Waits until local reads reflect everything committed so far. Call it before refusing or skipping a
+    /// write because of local state: a change that another peer has just acknowledged may not have arrived
+    /// yet.
     pub async fn catch_up(&self) -> Result<()> {
         self.consensus.read_index().await
     }
@@ -124,7 +127,7 @@ impl LocalPeer {
         self.pins().stream()
     }
 
-    /// What `make` makes of the same, `rows` pins at a time, off the executor.
+    /// Maps pages of `rows` pins through `make`, off the executor.
     pub(crate) fn pages_of_pins<T: Send + 'static>(
         &self,
         rows: usize,

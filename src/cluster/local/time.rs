@@ -1,9 +1,9 @@
 //! What time it is, by the clocks of the members: small boards have no battery, and one of them may be a year off.
 //!
-//! Nothing replicated depends on a clock; but the leader decides *when* to propose that a pin has expired, and a
-//! contacted peer turns "in 24 hours" into a date. Both go by the median of all clocks in reach, so that one
-//! wrong clock decides nothing alone. Of an even number the earlier of the two in the middle counts: a pin that
-//! stays too long is a smaller harm than one that goes too soon.
+//! Nothing replicated depends on a clock; but the leader decides *when* to propose that a pin has expired,
+//! and a contacted peer turns "in 24 hours" into a date. Both use the median of all clocks in reach, so that
+//! one wrong clock decides nothing alone. With an even number of clocks, the earlier of the middle two is
+//! used: keeping a pin too long does less harm than dropping it too soon.
 
 use super::clocks::ClockOf;
 use super::LocalPeer;
@@ -11,10 +11,11 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_state::RaftRole;
 
-/// A clock that is off by more than this does not set expiries: beyond what drifts between two synchronisations.
+/// A clock that is off by more than this many seconds may not set expiries. Normal drift between
+/// synchronisations is smaller.
 const TOLERANCE: i64 = 600;
 
-/// The median; the earlier one of two. Zero without any.
+/// The lower median, or zero for an empty list.
 fn median(mut clocks: Vec<i64>) -> i64 {
     clocks.sort_unstable();
     let middle = clocks.len().saturating_sub(1) / 2;
@@ -29,7 +30,7 @@ fn check_confirmed(clocks: &[ClockOf], is_alone: bool) -> Result<()> {
 }
 
 impl LocalPeer {
-    /// How many seconds the clocks of this peer and of those that have answered are ahead of ours, and their median.
+    /// The offset in seconds of each clock that answered, including our own, and the median offset.
     fn offsets(&self, clocks: Vec<ClockOf>) -> (Vec<(String, i64)>, i64) {
         let others = clocks.into_iter().filter_map(|clock| Some((clock.peer, clock.ahead_ms? / 1_000)));
         let offsets: Vec<(String, i64)> = others.chain([(self.me.to_string(), 0)]).collect();
@@ -37,7 +38,8 @@ impl LocalPeer {
         (offsets, agreed)
     }
 
-    /// The time by which content may be removed. A peer that has other voters never goes by its own clock alone.
+    /// The time to use for removing content. If there are other voters, a peer never trusts its own clock
+    /// alone.
     pub(crate) async fn confirmed_time(&self) -> Result<Timestamp> {
         let clocks = self.clocks().await;
         let is_alone = !self
@@ -49,7 +51,7 @@ impl LocalPeer {
         Ok(self.time_by(clocks))
     }
 
-    /// The time as the members have it. Those out of reach do not count.
+    /// The median of the members' times, ignoring unreachable members.
     fn time_by(&self, clocks: Vec<ClockOf>) -> Timestamp {
         let (_, agreed) = self.offsets(clocks);
         let now = Timestamp::now();
@@ -61,12 +63,12 @@ impl LocalPeer {
         self.clocks_of(reachable.collect()).await
     }
 
-    /// The time for what removes nothing. It waits for no silent member.
+    /// The time to use for decisions that remove nothing. Does not wait for silent members.
     pub(crate) async fn agreed_time(&self) -> Timestamp {
         self.time_by(self.clocks_in_reach().await)
     }
 
-    /// The members in reach whose clocks are off: each one's peer id, and its time and that of the others.
+    /// The reachable members with wrong clocks, as (peer id, its time, the agreed time).
     pub(crate) async fn wrong_clocks(&self) -> Vec<(String, Timestamp, Timestamp)> {
         let (offsets, agreed) = self.offsets(self.clocks_in_reach().await);
         let now = Timestamp::now().secs;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const UPTIME: Method<(), Uptime> = Method::of_members("cluster.uptime", Duration::from_secs(2));
 
-/// Where the kernel does not tell, every start counts as a reboot.
+/// If the kernel provides no boot id, every start counts as a reboot.
 static BOOT_ID: LazyLock<Result<String>> =
     LazyLock::new(|| boot::id().map_or_else(|| Ok(random::id()?.to_string()), |id| Ok(id.to_owned())));
 

@@ -1,4 +1,4 @@
-//! Where members are that have moved: a board that misses one asks the boards that it still reaches.
+//! Finds members whose address has changed, by asking the boards that are still reachable.
 //!
 //! Addresses are part of the replicated membership, so a new one becomes known through the leader. When two boards get new
 //! addresses at the same moment (a new router) and one of them leads, neither can find the other, and the one that follows
@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at whether a member is missing. It takes the network half a minute to give up a connection whose
-/// address is gone; with this, all are together again within a minute.
-const LOOK: Duration = Duration::from_secs(5);
+/// How often to check for missing members. The network takes half a minute to drop a connection to a vanished
+/// address, so with this interval everybody reconnects within a minute.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Boards that are asked in one round; the next round asks others.
-const ASKED: usize = 3;
+const PEERS_PER_ROUND: usize = 3;
 
-/// Where do you see these members? Those that you are connected to, with their addresses.
+/// Returns the addresses of those of the given members that the callee is connected to.
 const WHERE: Method<Vec<String>, Vec<KnownAddresses>> =
     Method::of_members("cluster.where", Duration::from_secs(5));
 
@@ -37,7 +37,7 @@ pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
 }
 
 impl MembershipService {
-    /// The connected ones of these members, and where they say they are.
+    /// The reported addresses of those `wanted` members that are connected.
     fn seen(&self, wanted: &[String]) -> Vec<KnownAddresses> {
         let host = self.local.rpc.host();
         let members = self.local.member_ids().into_iter().filter(|peer| host.answers(peer));
@@ -50,11 +50,11 @@ impl MembershipService {
             .collect()
     }
 
-    /// Asks some members where others are, and lets these be dialled there.
-    async fn ask_where(&self, there: &[PeerId], missing: &[PeerId]) {
+    /// Asks reachable members for the addresses of missing ones, and passes them to the host for dialling.
+    async fn ask_where(&self, reachable: &[PeerId], missing: &[PeerId]) {
         let names: Vec<String> = missing.iter().map(ToString::to_string).collect();
-        let answers = there.iter().map(|peer| self.local.rpc.ask(*peer, &WHERE, &names));
-        // A release without this call does not know.
+        let answers = reachable.iter().map(|peer| self.local.rpc.ask(*peer, &WHERE, &names));
+        // Errors are ignored: older releases lack this call.
         for seen in futures::future::join_all(answers).await.into_iter().flatten().flatten() {
             let Some(peer) = missing.iter().find(|peer| peer.to_string() == seen.peer) else { continue };
             let addresses = seen.addresses.iter().filter_map(|address| address.parse::<Multiaddr>().ok());
@@ -83,21 +83,22 @@ impl Worker for AddressLookup {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::doze(LOOK).await;
+        runtime::doze(POLL_INTERVAL).await;
     }
 
     async fn work(&mut self) -> Result<()> {
         let local = &self.service.local;
         let others = local.member_ids().into_iter().filter(|peer| *peer != local.me);
-        let (mut there, missing): (Vec<_>, Vec<_>) = others.partition(|peer| local.rpc.host().answers(peer));
-        if there.is_empty() || missing.is_empty() {
+        let (mut reachable, missing): (Vec<_>, Vec<_>) =
+            others.partition(|peer| local.rpc.host().answers(peer));
+        if reachable.is_empty() || missing.is_empty() {
             return Ok(());
         }
-        let first = self.asked % there.len();
-        there.rotate_left(first);
-        there.truncate(ASKED);
-        self.asked += ASKED;
-        self.service.ask_where(&there, &missing).await;
+        let first = self.asked % reachable.len();
+        reachable.rotate_left(first);
+        reachable.truncate(PEERS_PER_ROUND);
+        self.asked += PEERS_PER_ROUND;
+        self.service.ask_where(&reachable, &missing).await;
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the network host and the replicated membership in step about who is where.
+//! Keeps addresses in sync between the network host and the replicated membership.
 
 use super::MembershipService;
 use crate::local::LocalPeer;
@@ -13,9 +13,9 @@ use pinfold_state::Event;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Before this board tries again to tell the others of itself, at first.
-const SOON: Duration = Duration::from_millis(200);
-/// After a change of our addresses, before they are replicated: interfaces come up in bursts.
+/// The initial delay before retrying to update this board's member record.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How long to wait before replicating changed addresses, because interfaces come up in bursts.
 const ADDRESS_SETTLE: Duration = Duration::from_secs(1);
 
 /// Tells the host whom to stay connected to, and at which addresses.
@@ -54,19 +54,20 @@ impl Worker for MemberConnector {
         }
         let others: Vec<PeerId> = members.iter().map(|member| member.peer_id).collect();
         host.keep_connected(others.clone());
-        // Our own stay too: a joiner measures before it is a member, and the next time only much later.
+        // Keep our own readings too: a joining peer measures before it is a member, and not again until much
+        // later.
         let kept: Vec<PeerId> = others.iter().copied().chain([local.me]).collect();
         metrics.readings.lock().retain(&kept);
         for peer in others.iter().filter(|peer| !self.greeted.contains(peer) && host.is_connected(peer)) {
-            // It was connected before it was a member (it joined): the greeting at connection was refused.
-            metrics.tell_until_heard(*peer, &[], Duration::ZERO);
+            // The peer connected before it was a member, so it did not get our metrics at that time.
+            metrics.resend_until_acked(*peer, &[], Duration::ZERO);
         }
         self.greeted = others;
         Ok(())
     }
 }
 
-/// Keeps our addresses in the replicated membership true.
+/// Keeps our addresses in the replicated membership up to date.
 pub(super) struct AddressReporter {
     local: Arc<LocalPeer>,
     events: Receiver<HostEvent>,
@@ -75,8 +76,9 @@ pub(super) struct AddressReporter {
 
 impl AddressReporter {
     pub(super) fn new(local: &Arc<LocalPeer>) -> Self {
-        // A board that has just come is a member in a moment, and may have got another name on its way.
-        let backoff = Backoff::new(SOON, local.settings.ping_interval.max(SOON));
+        // Retry quickly: a joining board becomes a member within moments, and may have been renamed while
+        // joining.
+        let backoff = Backoff::new(RETRY_DELAY, local.settings.ping_interval.max(RETRY_DELAY));
         AddressReporter { local: local.clone(), events: local.rpc.host().events(), backoff }
     }
 }

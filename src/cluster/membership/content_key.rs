@@ -1,8 +1,8 @@
 //! A key to the content that witnesses do not have.
 //!
-//! The private network of the IPFS nodes has a key that follows from the cluster's secret, which a witness knows, too. So a
-//! cluster that a witness joins, or that changes its secret, makes a random one. The log has only its mark; the key itself
-//! goes from member to member by a call, to those that hold content.
+//! By default, the key of the IPFS nodes' private network is derived from the cluster secret, which a witness
+//! knows too. So a cluster generates a random key when a witness joins or the secret changes. The log holds
+//! only the key's mark; the key itself is passed by RPC, and only to members that hold content.
 
 use super::MembershipService;
 use crate::rpc::Handlers;
@@ -15,16 +15,16 @@ use pinfold_net::Key;
 use pinfold_state::{content_key, content_mark, version, Command, Member, TrustChange};
 use std::time::Duration;
 
-/// A member has the key at hand or not.
-const ANSWER: Duration = Duration::from_secs(5);
-/// What is the key with this mark? `None` where it is not known.
-const ASK: Method<Key, Option<Key>> = Method::of_members("cluster.content_key", ANSWER);
+/// Short, because the callee only has to look the key up.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Returns the key with this mark, or `None` if the callee does not have it.
+const ASK: Method<Key, Option<Key>> = Method::of_members("cluster.content_key", REPLY_TIMEOUT);
 
 pub(crate) fn answers(calls: &Handlers<'_, MembershipService>) {
-    calls.one(&ASK, |service, caller, mark| Box::pin(tell(service, caller, mark)));
+    calls.one(&ASK, |service, caller, mark| Box::pin(key_for(service, caller, mark)));
 }
 
-async fn tell(service: &MembershipService, caller: PeerId, mark: Key) -> Result<Option<Key>> {
+async fn key_for(service: &MembershipService, caller: PeerId, mark: Key) -> Result<Option<Key>> {
     if !service.local.holds_content(&caller)? {
         return Err(Error::forbidden(here(
             "this board was invited as a witness, which gets no key for the content: to let it hold content, remove \
@@ -50,7 +50,7 @@ pub async fn ask(rpc: &Rpc, members: &[Member], mark: Key) -> Result<Key> {
 }
 
 impl MembershipService {
-    /// Before a witness comes: content has a key that is not the witness's.
+    /// Ensures that the content has its own key. Called before a witness joins.
     pub(super) async fn need_content_key(&self) -> Result<()> {
         match content_key(&*self.local.state)? {
             Some(_) => Ok(()),
@@ -58,13 +58,14 @@ impl MembershipService {
         }
     }
 
-    /// Gives the content another key. While a member runs a pinfold that knows none, the key follows the secret.
+    /// Replaces the content key. While any member is too old to support that, the key is derived from the
+    /// secret.
     pub(super) async fn renew_content_key(&self) -> Result<()> {
         if self.local.cluster_version() < version::OWN_KEYS {
             return Ok(());
         }
         let key: Key = random::bytes()?;
-        // Kept before anybody counts on it.
+        // Store the key before the log refers to it.
         let keys = self.local.content_keys();
         runtime::unblock(move || keys.keep(key)).await?;
         self.local.consensus.propose(Command::Trust(TrustChange::ContentKey(content_mark(&key)))).await?;

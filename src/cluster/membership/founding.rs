@@ -1,12 +1,12 @@
-//! The founding of a cluster by several peers, as calls between them; and "to which cluster do you belong?".
+//! The RPCs with which several peers found a cluster, or ask each other which cluster they belong to.
 //!
-//! What is decided, and how, is [`founding`]'s business; here its messages travel and its record is
-//! kept. The [`BootstrapResponder`] answers [`FOUND`] from the first moment of a daemon to its last, whatever the peer is by
-//! then: starting, waiting to join, founding, or a member. The call is open to whoever knows the cluster's secret,
-//! for those who ask are members of nothing yet.
+//! [`founding`] makes the decisions; this module carries its messages and persists its record. The
+//! [`BootstrapResponder`] answers [`FOUND`] for the daemon's whole lifetime, whether the peer is starting,
+//! waiting to join, founding, or a member. The call is open to anyone who knows the cluster secret, because
+//! callers are not members yet.
 //!
-//! The one rule: what a founding wants remembered is on disk before its answer leaves. So the responder holds its lock
-//! across the write, and a disk that refuses ends the founding.
+//! Invariant: the founding record is on disk before any reply that depends on it is sent. So the responder
+//! holds its lock across the write, and a failed write aborts the founding.
 
 use libp2p::PeerId;
 use pinfold_base::advice::here;
@@ -26,36 +26,36 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub const FOUND: Method<FoundingRequest, FoundingReply> = Method::open("cluster.found", ASK_LIMIT);
-/// The file, in the data folder: it goes where the Raft id goes.
+/// The record's file. It is in the data folder, because it belongs with the Raft id.
 pub const FILE: &str = "founding.json";
 /// How long one answer may take.
 pub const ASK_LIMIT: Duration = Duration::from_secs(3);
-/// How often time passes for a founding.
+/// The tick interval of the founding state machine.
 const TICK: Duration = Duration::from_millis(100);
-/// How often a waiting peer says for whom it waits.
-const PROGRESS: Duration = Duration::from_secs(3);
-/// What a founding may go on beyond its limit once enough peers are here: they are about to agree.
-const ALMOST: Duration = Duration::from_secs(20);
+/// How often a waiting peer logs which peers are missing.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
+/// Extra time past the limit once enough peers are present, since they are about to agree.
+const AGREEMENT_GRACE: Duration = Duration::from_secs(20);
 /// How long a peer that could join a cluster waits for the answers of the other listed peers: several probes, because
 /// the first one fails for a peer whose address has yet to be discovered.
-const HEAR_ALL: Duration = Duration::from_millis(5 * founding::PROBE);
-/// Largest record that is read, bytes; one of the longest list has a tenth of it.
+const ALL_REPLIES_TIMEOUT: Duration = Duration::from_millis(5 * founding::PROBE);
+/// The maximum size of a record, in bytes. The longest peer list needs a tenth of it.
 const MAX_FILE: u64 = 1 << 20;
 
-/// What this peer is, for those who ask.
+/// This peer's stage, as reported to callers.
 enum FoundingStage {
     /// Not known yet.
     Starting,
     /// Fresh, without a founding set: it waits to be let into a cluster, or founds one of its own.
     Fresh,
-    /// The disk refused in the middle of a founding.
+    /// Writing the record failed during the founding.
     Failed(Error),
     Founding(Box<Founding>),
     /// A member, or about to be one.
     Member(WeakConsensus, Option<FoundingPlan>),
 }
 
-/// Answers, from start to stop. Clone is cheap.
+/// Answers founding calls for the daemon's lifetime. Cheap to clone.
 #[derive(Clone)]
 pub struct BootstrapResponder {
     inner: Arc<Inner>,
@@ -66,7 +66,7 @@ struct Inner {
     data: PathBuf,
     stage: Mutex<FoundingStage>,
     started: Instant,
-    /// Full when an answer came that the founding has not looked at yet.
+    /// Wakes `found` when a message has arrived.
     news: Notify,
 }
 
@@ -100,8 +100,8 @@ pub fn read_record(data: &Path) -> Result<Option<FoundingRecord>> {
     Ok(Some(record))
 }
 
-/// Makes the record in a data folder, if there is one, that of a new Raft id: what this peer was told stays, what it
-/// promised and founded under the old id goes.
+/// Resets the data folder's record, if any, for a new Raft id. The peer and bootstrap lists are kept; the
+/// promises and decisions made under the old id are dropped.
 pub fn renew_record(data: &Path, raft_id: RaftId) -> Result<()> {
     let Some(FoundingRecord { list, bootstrap, .. }) = read_record(data)? else { return Ok(()) };
     write_record(data, &FoundingRecord { bootstrap, ..FoundingRecord::new(raft_id, list) })
@@ -140,8 +140,8 @@ impl BootstrapResponder {
         *self.inner.stage.lock().await = FoundingStage::Fresh;
     }
 
-    /// Writes down what this peer was told and may be told again ([`founding::Restart`]), beside what it promised. A
-    /// founding is over with that: its record would be written over otherwise.
+    /// Saves the peer and bootstrap lists for comparison at the next start ([`founding::Restart`]), keeping
+    /// this peer's promises. Ends any running founding, which would otherwise overwrite the record.
     pub async fn remember(&self, raft_id: RaftId, list: Vec<String>, bootstrap: Vec<String>) -> Result<()> {
         let mut stage = self.inner.stage.lock().await;
         *stage = FoundingStage::Starting;
@@ -169,37 +169,39 @@ impl BootstrapResponder {
     /// Founds a cluster with the other listed peers, or finds out that there is one already.
     ///
     /// # Errors
-    /// [`Kind::Unavailable`] after `limit`, saying who is missing and why; [`Kind::Conflict`] when a person must
-    /// decide; what the disk says.
+    /// [`Kind::Unavailable`] after `limit`, saying who is missing and why; [`Kind::Conflict`] when a person
+    /// must decide; any disk error.
     pub async fn found(&self, founding: Founding, limit: Duration) -> Result<FoundingOutcome> {
         *self.inner.stage.lock().await = FoundingStage::Founding(Box::new(founding));
         let deadline = Instant::now() + limit;
-        let mut told = Instant::now();
+        let mut last_logged = Instant::now();
         let mut joining: Option<Instant> = None;
         loop {
-            let (outcome, mail, state, unheard) = {
+            let (outcome, requests, state, unheard) = {
                 let mut stage = self.inner.stage.lock().await;
                 let now = self.now();
-                let mail = self.with(&mut stage, |founding| founding.tick(now)).await?;
+                let requests = self.with(&mut stage, |founding| founding.tick(now)).await?;
                 let FoundingStage::Founding(founding) = &*stage else {
                     return Err(Error::internal("founding the cluster ended without a result"));
                 };
                 let state = (founding.present(now), founding.needed(), founding.missing(now));
-                (founding.outcome(now), mail, state, founding.is_unheard())
+                (founding.outcome(now), requests, state, founding.is_unheard())
             };
             match outcome {
-                FoundingOutcome::Open => self.post(mail),
+                FoundingOutcome::Open => self.post(requests),
                 FoundingOutcome::Refuse(error) => return Err(error),
-                // Whoever has not answered yet may be of another cluster, and then it is not ours to choose.
+                // A peer that has not answered yet may belong to a different cluster, in which case a person
+                // must choose.
                 FoundingOutcome::Join(_)
-                    if unheard && joining.get_or_insert_with(Instant::now).elapsed() < HEAR_ALL =>
+                    if unheard
+                        && joining.get_or_insert_with(Instant::now).elapsed() < ALL_REPLIES_TIMEOUT =>
                 {
-                    self.post(mail)
+                    self.post(requests)
                 }
                 done => return Ok(done),
             }
             let (present, needed, missing) = state;
-            let late = if present < needed { deadline } else { deadline + ALMOST };
+            let late = if present < needed { deadline } else { deadline + AGREEMENT_GRACE };
             let words = || {
                 let named = |(peer, why): &(String, String)| {
                     if why.contains(peer) {
@@ -221,8 +223,8 @@ impl BootstrapResponder {
                     words()
                 )));
             }
-            if told.elapsed() >= PROGRESS && !missing.is_empty() {
-                told = Instant::now();
+            if last_logged.elapsed() >= PROGRESS_INTERVAL && !missing.is_empty() {
+                last_logged = Instant::now();
                 log::info!(target: "cluster", "waiting for the founding set: {}", words());
             }
             smol::future::or(self.inner.news.wait(), runtime::sleep(TICK)).await;
@@ -233,7 +235,7 @@ impl BootstrapResponder {
         self.inner.started.elapsed().as_millis() as u64
     }
 
-    /// Lets the founding do something, and saves what it wants remembered before anybody hears of it.
+    /// Runs `work` on the founding, and persists its record before the result can be sent to anyone.
     async fn with<T>(&self, stage: &mut FoundingStage, work: impl FnOnce(&mut Founding) -> T) -> Result<T> {
         let founding = match stage {
             FoundingStage::Founding(founding) => founding,
@@ -244,7 +246,7 @@ impl BootstrapResponder {
         if let Some(record) = founding.unsaved() {
             let data = self.inner.data.clone();
             if let Err(error) = runtime::unblock(move || write_record(&data, &record)).await {
-                // What it has in mind is not on disk: it must not say another word.
+                // The in-memory state is ahead of the disk, so this peer must send no further messages.
                 let error = error.context("cannot record the founding of the cluster");
                 *stage = FoundingStage::Failed(error.clone());
                 return Err(error);
@@ -253,9 +255,9 @@ impl BootstrapResponder {
         Ok(result)
     }
 
-    /// Sends questions; each answer, or the reason why there is none, comes back to the founding.
-    fn post(&self, mail: OutgoingRequests) {
-        for (to, ask) in mail {
+    /// Sends requests in the background, and feeds each reply or error back to the founding.
+    fn post(&self, requests: OutgoingRequests) {
+        for (to, ask) in requests {
             let responder = self.clone();
             runtime::spawn(async move {
                 let answer = match to.parse::<PeerId>() {
@@ -263,12 +265,12 @@ impl BootstrapResponder {
                     Err(error) => Err(Error::invalid(error.to_string())),
                 };
                 let answer = answer.map_err(|error| {
-                    // Which call it was says nothing to whoever waits for a peer.
+                    // Strip the RPC's name, which means nothing to the user.
                     let words = error.message();
                     let words =
                         words.split_once(&format!("\"{}\": ", FOUND.name())).map_or(words, |(_, rest)| rest);
                     match error.kind() {
-                        // An older pinfold knows no founding, but it is a peer of some cluster all the same.
+                        // An older pinfold lacks this call, but it is a peer of some cluster all the same.
                         Kind::Version => format!("{words} (or list it in cluster.bootstrap and join it)"),
                         _ => words.to_owned(),
                     }
@@ -281,12 +283,12 @@ impl BootstrapResponder {
 
     async fn heard(&self, from: &str, asked: &AskKind, answer: Result<FoundingReply, String>) {
         let now = self.now();
-        let mail = {
+        let requests = {
             let mut stage = self.inner.stage.lock().await;
             self.with(&mut stage, |founding| founding.heard(now, from, asked, answer)).await
         };
-        // Without a founding any more, or with a disk that refuses, `found` says so.
-        self.post(mail.unwrap_or_default());
+        // If the founding has ended or a write has failed, `found` reports it.
+        self.post(requests.unwrap_or_default());
         self.inner.news.notify();
     }
 

@@ -1,4 +1,4 @@
-//! Becoming a member: what a board says that comes, and what it is told.
+//! The request and reply with which a board joins the cluster.
 
 use super::{version, MembershipService};
 use crate::rpc::Handlers;

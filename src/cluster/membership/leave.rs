@@ -1,4 +1,4 @@
-//! Taking leave: removing a member, and leaving by oneself.
+//! Removing a member, and leaving voluntarily.
 //!
 //! A live member goes only once the guard has agreed that the others can do without its copies. A removal waits for that
 //! in the background ([`removal`]); a peer that leaves as it stops has only seconds, and stays a member if they are not
@@ -26,16 +26,16 @@ const MOVE_LIMIT: Duration = Duration::from_secs(60);
 /// How long a peer that stops may hand over its content.
 const LEAVE_MOVE_LIMIT: Duration = Duration::from_secs(20);
 /// How long leadership may take to change hands before a leader is removed.
-const HAND_OVER: Duration = Duration::from_secs(5);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A removal that ends sooner than this reports no progress.
-const QUIET: Duration = Duration::from_secs(2);
+const PROGRESS_DELAY: Duration = Duration::from_secs(2);
 
 impl MembershipService {
     /// `DELETE /peers/{id}`: removes a member, running, dead, ourselves or the leader.
     ///
     /// # Errors
-    /// Unavailable without a majority, NotFound for a stranger, Conflict for the last peer, when the guard refuses, or
-    /// when it has not agreed yet; in that case the removal goes on.
+    /// Unavailable without a majority, NotFound for a non-member, Conflict for the last peer, when the guard
+    /// refuses, or when it has not agreed yet; in that case the removal goes on.
     pub async fn peer_remove(self: &Arc<Self>, peer: PeerId) -> Result<()> {
         let late = async {
             runtime::sleep(MOVE_LIMIT).await;
@@ -45,25 +45,26 @@ impl MembershipService {
         smol::future::or(self.follow_removal(peer, &Viewer::Other, None), late).await.map(drop)
     }
 
-    /// The same without a time limit, and with progress. The last message names what a dead peer took with it.
+    /// Like `peer_remove`, but reports progress and has no time limit. For a dead peer, the last message
+    /// names the content that was lost.
     pub fn peer_removal(
         self: &Arc<Self>,
         peer: PeerId,
         viewer: Viewer,
     ) -> BoxStream<'static, Result<MoveProgress>> {
         let service = self.clone();
-        progress_of(move |tell| async move { service.follow_removal(peer, &viewer, Some(tell)).await })
+        progress_of(move |sender| async move { service.follow_removal(peer, &viewer, Some(sender)).await })
     }
 
     async fn follow_removal(
         self: &Arc<Self>,
         peer: PeerId,
         viewer: &Viewer,
-        tell: Option<Sender<MoveProgress>>,
+        sender: Option<Sender<MoveProgress>>,
     ) -> Result<MoveProgress> {
         let began = Instant::now();
         let done = |message| MoveProgress { done: true, message, ..MoveProgress::default() };
-        // Before anything is moved, which takes long and would be for nothing.
+        // Check first: moving content takes long, and would be wasted without a majority.
         self.local.consensus.majority().await.map_err(|error| removal::needs_majority(peer, &error))?;
         self.check_majority_without(peer).await?;
         if !self.has_copies_to_hand_over(peer)? {
@@ -73,14 +74,15 @@ impl MembershipService {
             self.remove(peer).await?;
             return Ok(done(self.placement.lost_with(peer, viewer).await));
         };
-        let news = self.start_removal(peer, drained).await;
+        let updates = self.start_removal(peer, drained).await;
         loop {
-            let progress = news.recv().await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+            let progress =
+                updates.recv().await.map_err(|_| Error::unavailable("this peer is stopping"))??;
             if progress.done {
                 return Ok(progress);
             }
-            if let Some(tell) = tell.as_ref().filter(|_| began.elapsed() >= QUIET) {
-                tell.send(progress).await.map_err(|_| Error::cancelled("the caller is gone"))?;
+            if let Some(sender) = sender.as_ref().filter(|_| began.elapsed() >= PROGRESS_DELAY) {
+                sender.send(progress).await.map_err(|_| Error::cancelled("the caller is gone"))?;
             }
         }
     }
@@ -89,7 +91,7 @@ impl MembershipService {
     async fn check_majority_without(&self, peer: PeerId) -> Result<()> {
         let members = self.local.consensus.members();
         let voters = || members.iter().filter(|member| member.role == RaftRole::Voter);
-        // The only voter has a learner promoted before it goes.
+        // A sole voter needs no check, because a learner is promoted before it leaves.
         let Some(leaving) = voters().find(|voter| voter.peer_id == peer && voters().count() > 1) else {
             return Ok(());
         };
@@ -125,10 +127,11 @@ impl MembershipService {
         }
     }
 
-    /// Leaves the cluster (`leave_on_shutdown`); whether it did. The last member never does.
+    /// Leaves the cluster (`leave_on_shutdown`), and returns whether it did. The last member never does.
     ///
     /// # Errors
-    /// As [`MembershipService::peer_remove`]; then this peer is still a member, and nothing goes on.
+    /// As [`MembershipService::peer_remove`]; then this peer is still a member, and nothing continues in the
+    /// background.
     pub async fn leave(&self) -> Result<bool> {
         let me = self.local.me;
         if self.local.member_ids().len() < 2 {
@@ -174,8 +177,8 @@ impl MembershipService {
     async fn remove_member(&self, peer: PeerId) -> Result<()> {
         let leads = self.local.consensus.leader().is_some_and(|m| m.peer_id == peer);
         if peer == self.local.me && leads && self.local.member_ids().len() > 1 {
-            // A leader that removes itself leaves an election behind; one that hands over first does not.
-            if let Err(error) = self.local.consensus.hand_over(HAND_OVER).await {
+            // Handing over leadership first avoids waiting for an election after the leader has gone.
+            if let Err(error) = self.local.consensus.hand_over(LEADER_TRANSFER_TIMEOUT).await {
                 log::warn!(target: "cluster", "leadership could not be handed over before leaving: {error}");
             }
         }
@@ -184,7 +187,7 @@ impl MembershipService {
 
     fn has_copies_to_hand_over(&self, peer: PeerId) -> Result<bool> {
         let members = self.local.member_ids();
-        // A stranger, or the last one: consensus has the sentence. A witness has nothing to give.
+        // Consensus reports the error for a non-member or the last member. A witness has no copies.
         if !members.contains(&peer) || members.len() < 2 || self.local.consensus().is_witness(&peer) {
             return Ok(false);
         }

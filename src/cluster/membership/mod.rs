@@ -2,9 +2,9 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `founding`, `joining`, `witness` | the ways in |
+//! | `founding`, `joining`, `witness` | becoming a member |
 //! | `trust`, `content_key` | invitations, the cluster's secret, and the key that witnesses do not get |
-//! | `leave`, `removal` | the ways out, once the peer's copies are handed over |
+//! | `leave`, `removal` | leaving, once the peer's copies are handed over |
 //! | `addresses`, `address_lookup` | where the members are |
 //! | `zones` | their zones and votes |
 //! | `version` | negotiating the cluster version |

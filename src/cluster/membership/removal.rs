@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const FORMAT: u8 = 1;
-/// Between two looks at whether a removal has been cancelled.
-const LOOK: Duration = Duration::from_millis(500);
-/// Before a removal that was interrupted is tried again.
-const AGAIN: Duration = Duration::from_secs(2);
+/// How often to check whether a removal has been cancelled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The delay before an interrupted removal is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// How the leaving peer came to be drained.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ impl Removals {
         Removals { running: Mutex::default(), tasks: Mutex::default(), file: smol::lock::Mutex::new(file) }
     }
 
-    /// Interrupts them; the next start resumes them.
+    /// Interrupts all removals; the next start resumes them.
     pub(super) async fn stop(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {
@@ -67,13 +67,14 @@ impl Removals {
         }
     }
 
-    fn tell(&self, peer: &PeerId, news: &Result<MoveProgress>) {
+    fn report(&self, peer: &PeerId, news: &Result<MoveProgress>) {
         if let Some(removal) = self.running.lock().get_mut(peer) {
             removal.followers.retain(|follower| follower.force_send(news.clone()).is_ok());
         }
     }
 
-    /// A full disk must not prevent a removal: it then only does not survive a restart.
+    /// A full disk must not prevent a removal, so a failure only means that the removal will not survive a
+    /// restart.
     async fn save(&self) {
         let file = self.file.lock().await;
         let peers =
@@ -142,10 +143,10 @@ impl MembershipService {
         let outcome = loop {
             let attempt = self.attempt_removal(peer, drained);
             match smol::future::or(attempt, self.until_moot(peer, drained)).await {
-                Err(error) if is_passing(&error) => {
+                Err(error) if is_transient(&error) => {
                     log::debug!(target: "cluster", "the removal of {name} is interrupted: {error}");
-                    removals.tell(&peer, &Err(still_running(peer, &error)));
-                    runtime::sleep(AGAIN).await;
+                    removals.report(&peer, &Err(still_running(peer, &error)));
+                    runtime::sleep(RETRY_DELAY).await;
                 }
                 outcome => break outcome,
             }
@@ -169,9 +170,9 @@ impl MembershipService {
     async fn attempt_removal(&self, peer: PeerId, drained: DrainOrigin) -> Result<()> {
         let consensus = &self.local.consensus;
         consensus.majority().await.map_err(|error| needs_majority(peer, &error))?;
-        let tell = |progress| self.removals.tell(&peer, &Ok(progress));
+        let report = |progress| self.removals.report(&peer, &Ok(progress));
         let handed =
-            async { self.placement.hand_over_copies(peer, &tell).await.map_err(|why| remains(peer, &why)) };
+            async { self.placement.hand_over_copies(peer, &report).await.map_err(|why| remains(peer, &why)) };
         let lost = async { Err(needs_majority(peer, &consensus.majority_lost().await)) };
         smol::future::or(lost, handed).await?;
         if self.is_cancelled(&peer, drained) {
@@ -183,7 +184,7 @@ impl MembershipService {
     /// Returns when the peer has been removed by someone else, or the removal is cancelled.
     async fn until_moot(&self, peer: PeerId, drained: DrainOrigin) -> Result<()> {
         loop {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
             if !self.local.member_ids().contains(&peer) {
                 return Ok(());
             }
@@ -193,18 +194,20 @@ impl MembershipService {
         }
     }
 
-    /// A peer that is drained says so with every ping.
+    /// A drained peer reports that with every ping, so a ping without it means that the drain was undone.
     fn is_cancelled(&self, peer: &PeerId, drained: DrainOrigin) -> bool {
         let readings = &self.metrics.readings;
         let monitor = readings.lock();
-        // One that is about to expire may outlast by a moment the reading that came with it.
-        let is_heard = monitor.reading(PING, peer, readings.now_ms() + LOOK.as_millis() as u64).is_some();
+        // Ignore a ping that is about to expire: it may briefly outlive the drained reading that came with
+        // it.
+        let is_heard =
+            monitor.reading(PING, peer, readings.now_ms() + POLL_INTERVAL.as_millis() as u64).is_some();
         drop(monitor);
         drained != DrainOrigin::No && is_heard && !self.placement.is_drained(peer)
     }
 }
 
-fn is_passing(error: &Error) -> bool {
+fn is_transient(error: &Error) -> bool {
     matches!(error.kind(), Kind::NotLeader | Kind::Unavailable | Kind::Timeout | Kind::Io | Kind::Cancelled)
 }
 
@@ -212,7 +215,7 @@ fn cancelled(peer: PeerId) -> Error {
     Error::conflict(format!("peer {peer} remains a member: its removal was cancelled"))
 }
 
-/// The guard has not agreed.
+/// The error for a removal that the guard has not approved.
 pub(crate) fn remains(peer: PeerId, why: &Error) -> Error {
     let message = format!(
         "peer {peer} remains a member: {why}. `pinfold drain {peer}` moves its content, however long that takes, \
@@ -229,7 +232,7 @@ pub(crate) fn needs_majority(peer: PeerId, error: &Error) -> Error {
     Error::new(error.kind(), here(message))
 }
 
-/// For a caller that stops waiting before the removal has ended.
+/// The error for a caller that stops waiting before the removal has ended.
 pub(crate) fn still_running(peer: PeerId, why: &Error) -> Error {
     let advice =
         here(format!("The removal goes on in the background; `pinfold drain --undo {peer}` cancels it"));

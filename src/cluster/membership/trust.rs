@@ -1,8 +1,8 @@
-//! Who may come in: invitations, the guests who come with them, and another secret for all.
+//! Invitations, admitting the guests that present them, and changing the cluster secret.
 //!
-//! Invitations are replicated, so that any board receives their guests, and so is who came with which. What makes one
-//! worth anything is the cluster's secret, which no API gives away: the token is put together by who may read service.json
-//! (`daemon::invite`), or for the page (`api/rest/token.rs`).
+//! Invitations and their guests are replicated, so any board can admit a guest. An invitation's token is
+//! derived from the cluster secret, which no API reveals: it is built by someone who can read service.json
+//! (`pinfold/daemon/invite.rs`), or for the page (`api/rest/token.rs`).
 //!
 //! A guest learns the secret, and joins with that like any other board ([`super::joining::join`]).
 
@@ -31,7 +31,7 @@ use std::time::Duration;
 /// The longest that an invitation may be open.
 pub const MAX_LIFE: Duration = Duration::from_secs(366 * 24 * 3_600);
 
-/// What a guest says of itself.
+/// A guest's description of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GuestRequest {
     pub release: String,
@@ -40,7 +40,8 @@ pub struct GuestRequest {
 }
 
 impl GuestRequest {
-    /// Follows the request of a guest that has the secret, and comes only for its zone and vote. Releases before 0.17.1 ignore it.
+    /// A byte appended to the request of a guest that has the secret, and comes only for its zone and vote.
+    /// Releases before 0.17.1 ignore it.
     pub const HAS_SECRET: u8 = 1;
 }
 
@@ -51,7 +52,7 @@ pub struct GuestReply {
     pub secret: Key,
 }
 
-/// Receives guests at the cluster's port, and knows the members who come with a former secret.
+/// Admits guests at the cluster's port, and recognises members that connect with a former secret.
 pub struct JoinHandler {
     me: PeerId,
     consensus: WeakConsensus,
@@ -63,18 +64,18 @@ impl JoinHandler {
         JoinHandler { me, consensus: consensus.downgrade(), state }
     }
 
-    async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, words: &[u8]) -> Result<GuestReply> {
+    async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, payload: &[u8]) -> Result<GuestReply> {
         let consensus = self.consensus.upgrade();
         let consensus = consensus.ok_or_else(|| Error::unavailable("that peer is stopping"))?;
         if consensus.is_witness(&self.me) {
             return Err(super::witness::admits_nobody());
         }
-        let (asks, rest) = postcard::take_from_bytes::<GuestRequest>(words).map_err(|error| {
+        let (request, rest) = postcard::take_from_bytes::<GuestRequest>(payload).map_err(|error| {
             Error::invalid(format!("the guest's description of itself is invalid: {error}"))
         })?;
-        versions::may_join(consensus.cluster_version(), &guest, &asks.release)?;
+        versions::may_join(consensus.cluster_version(), &guest, &request.release)?;
         let known = invitations(&*self.state)?;
-        if known.iter().any(|known| known.id == invitation && known.witness) && !asks.witness {
+        if known.iter().any(|known| known.id == invitation && known.witness) && !request.witness {
             return Err(Error::forbidden("the invitation is for a witness: join with --witness"));
         }
         let reply = GuestReply { cluster_id: consensus.status().cluster_id, secret };
@@ -85,16 +86,17 @@ impl JoinHandler {
             // A former member may still have a place, which a plain invitation resets.
             let has_old_place = has_place(PlaceOf::Board(guest.to_bytes())) && !self.is_member(&guest);
             if !has_place(PlaceOf::Invitation(invitation)) && !has_old_place {
-                // The claim is unproven, so a guest that is not admitted must not learn the secret.
+                // The guest has not proved that it has the secret, so do not reveal it without admitting the
+                // guest.
                 return Ok(GuestReply { secret: Key::default(), ..reply });
             }
         }
-        let name = cut(&asks.name, Member::MAX_NAME);
-        let came = AdmittedGuest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
-        consensus.propose(Command::Trust(TrustChange::Admit(invitation, came))).await?;
+        let name = cut(&request.name, Member::MAX_NAME);
+        let admitted = AdmittedGuest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
+        consensus.propose(Command::Trust(TrustChange::Admit(invitation, admitted))).await?;
         let topology = Topology::read(&*self.state)?;
         let place = topology.place(&PlaceOf::Invitation(invitation));
-        // A member that comes again for a new secret stays where it is.
+        // A member that returns only for a new secret keeps its zone and vote.
         if topology.of(&guest) != place && !self.is_member(&guest) {
             consensus
                 .propose(Command::Topology(TopologyChange::place(
@@ -111,7 +113,7 @@ impl JoinHandler {
 #[async_trait]
 impl AdmissionPolicy for JoinHandler {
     fn is_member(&self, peer: &PeerId) -> bool {
-        // Not `Consensus::is_member`: who knows nobody yet takes nobody for a member here.
+        // Unlike `Consensus::is_member`, this accepts nobody while the member list is still empty.
         self.consensus.upgrade().is_some_and(|c| c.members().iter().any(|m| m.peer_id == *peer))
     }
 
@@ -125,7 +127,7 @@ impl AdmissionPolicy for JoinHandler {
 }
 
 impl MembershipService {
-    /// Gives the members a key by which they know each other, if we lead and there is none.
+    /// On the leader, creates the key by which members recognise each other, if there is none yet.
     pub(super) async fn need_membership_key(&self) -> Result<()> {
         let can = self.local.cluster_version() >= version::OWN_KEYS && self.local.leads();
         if !can || membership_key(&*self.local.state)?.is_some() {
@@ -135,7 +137,7 @@ impl MembershipService {
         self.local.consensus.propose(Command::Trust(TrustChange::MembershipKey(key))).await.map(drop)
     }
 
-    /// Lets so many boards come, for so long.
+    /// Creates an invitation for up to `boards` boards, valid for `life`.
     ///
     /// # Errors
     /// [`Kind::Unavailable`] until every member runs a pinfold that knows invitations, or without a majority.
@@ -234,16 +236,16 @@ impl MembershipService {
         Ok(invitations(&*self.local.state)?.iter().map(|known| self.shown(known, &secret)).collect())
     }
 
-    /// Lets nobody else come with this invitation.
+    /// Withdraws an invitation, so that nobody else can use it.
     pub async fn end_invitation(&self, id: u64) -> Result<()> {
         self.local.consensus.propose(Command::Trust(TrustChange::Withdraw(id))).await.map(drop)
     }
 
-    /// Gives the cluster another secret, which its members learn from each other, and nobody else; its content another
-    /// key; and its boards another certificate authority.
+    /// Replaces the cluster secret, the content key and the certificate authority. Only members learn the new
+    /// secret, from each other.
     ///
     /// # Errors
-    /// [`Kind::Unavailable`] until every member runs a pinfold that can, or without a majority.
+    /// [`Kind::Unavailable`] until every member runs a pinfold that supports this, or without a majority.
     pub async fn change_secret(&self) -> Result<()> {
         let from = self.local.secret()?;
         let to: Key = random::bytes()?;
@@ -258,11 +260,12 @@ impl MembershipService {
         })
     }
 
-    /// Removes a member that is in wrong hands, and changes the secret that it knows. Its copies are made anew by the others
-    /// afterwards: nothing is waited for while somebody has the key.
+    /// Removes a stolen member and changes the secret that it knows. It does not wait for a handover while a
+    /// thief has the key: the other boards recreate the copies afterwards.
     ///
     /// # Errors
-    /// As [`MembershipService::change_secret`]; [`Kind::NotFound`] for who is no member; [`Kind::Conflict`] for this peer itself.
+    /// As [`MembershipService::change_secret`]; [`Kind::NotFound`] for a non-member; [`Kind::Conflict`] for
+    /// this peer itself.
     pub async fn peer_stolen(&self, peer: PeerId) -> Result<()> {
         if peer == self.local.me {
             return Err(Error::conflict("this is the peer to be removed: run the command on another board"));

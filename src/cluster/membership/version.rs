@@ -1,11 +1,11 @@
 //! Agreeing on the cluster version (see [`pinfold_state::version`]).
 //!
-//! Each peer says in its ping what it speaks. The leader proposes to raise the version when every member of the
-//! cluster, without exception, has been heard of within the life of a ping and speaks more than the cluster does: a
-//! member that is away may come back with its old build. A peer that is too old for a cluster is not let in.
+//! Each peer's ping carries the highest version that it supports. The leader proposes to raise the cluster
+//! version only when every member has a live ping with a higher one, because an absent member may come back
+//! with its old build. A peer that is too old for the cluster cannot join.
 //!
-//! A member that joins in the very moment of a raise, and cannot follow, stops with a sentence that says what to
-//! install: its data is in order, and it goes on from there once that is done.
+//! A member that joins during a raise and does not support the new version stops with a message that says
+//! what to install. Its data is intact, and it resumes after the upgrade.
 
 use super::MembershipService;
 use crate::monitor::PING;
@@ -18,8 +18,9 @@ use pinfold_state::{version, Command, Member, RaiseVersion};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at what everybody speaks, at most: an upgrade is finished soon after its last peer.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest interval between checks of the members' versions, so that an upgrade takes effect soon after
+/// the last peer's.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The version that a joining peer's record is to carry, if it may join.
 ///
@@ -34,7 +35,7 @@ pub(crate) fn of_joiner(service: &MembershipService, peer: &PeerId, release: &st
     Ok(release.chars().take(Member::MAX_VERSION / char::MAX.len_utf8()).collect())
 }
 
-/// Whether a peer of this release understands a cluster that speaks so.
+/// Checks that a peer of this release supports cluster version `ours`.
 pub(crate) fn may_join(ours: u16, peer: &PeerId, release: &str) -> Result<()> {
     let theirs = version::spoken_by(release);
     if theirs < ours {
@@ -65,7 +66,7 @@ impl MembershipService {
         Ok(())
     }
 
-    /// The highest version that every member speaks; `None` while one of them has not been heard of.
+    /// The highest version that every member speaks; `None` while one of them has no live ping.
     fn spoken_by_all(&self) -> Option<u16> {
         let readings = &self.metrics.readings;
         let monitor = readings.lock();
@@ -77,8 +78,8 @@ impl MembershipService {
         spoken.collect::<Option<Vec<_>>>()?.into_iter().min()
     }
 
-    /// Tells the cluster which pinfold we run, and whether we are a witness, once that can be told.
-    async fn tell_version(&self) -> Result<()> {
+    /// Records our release and witness flag in the membership, once the cluster version supports them.
+    async fn record_own_version(&self) -> Result<()> {
         let members = self.local.consensus.members();
         let witness = self.local.is_witness();
         let known = members.iter().find(|m| m.peer_id == self.local.me).is_none_or(|m| {
@@ -92,8 +93,9 @@ impl MembershipService {
     }
 }
 
-/// Raises the cluster version when that is due, sees to what it brings, and keeps our own version in our record. A peer
-/// that was upgraded has nothing else to tell: its name and addresses are what they were.
+/// Raises the cluster version when possible, creates the membership key once it is supported, and keeps our
+/// release in our member record. An upgrade changes neither name nor addresses, so nothing else would update
+/// that record.
 pub(super) struct VersionNegotiator(pub(super) Arc<MembershipService>);
 
 #[async_trait]
@@ -103,14 +105,14 @@ impl Worker for VersionNegotiator {
     }
 
     async fn wait(&mut self, _: Option<Round>) {
-        runtime::doze(LOOK_INTERVAL.min(self.0.local.settings.ping_interval)).await;
+        runtime::doze(POLL_INTERVAL.min(self.0.local.settings.ping_interval)).await;
     }
 
     async fn work(&mut self) -> Result<()> {
         let raised = self.0.raise_version().await.context("the cluster version has not been raised yet");
         let keyed =
             self.0.need_membership_key().await.context("the members have no key to recognise each other yet");
-        let told = self.0.tell_version().await.context("our version is not replicated yet");
+        let told = self.0.record_own_version().await.context("our version is not replicated yet");
         raised.and(keyed).and(told).inspect_err(|error| log::debug!(target: "cluster", "{error}"))
     }
 }

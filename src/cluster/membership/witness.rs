@@ -1,14 +1,15 @@
 //! Witnesses: members that vote and hold no content. The tie-breaker of a home with two boards.
 //!
-//! A witness is told from the others by a trait of its replicated record ([`Member::witness`]); what that means for
-//! content is said at each place that asks who holds what ([`Member::is_to_hold`], [`holder_ids`](crate::LocalPeer::holder_ids)). Here are
-//! the ways to become one: the call [`JOIN_AS`], beside the join of older releases, which has no room for a trait; and
-//! the sentence that says which peers must be upgraded before a cluster can have one.
+//! A flag in the replicated member record ([`Member::witness`]) marks a witness. Code that decides who holds
+//! content checks it ([`Member::is_to_hold`], [`holder_ids`](crate::LocalPeer::holder_ids)). This module has
+//! the [`JOIN_AS`] call, needed because the original join request has no field for the flag, and the error
+//! that names the peers to upgrade before a cluster can have a witness.
 //!
-//! What must hold: a record with the trait is in the log only from cluster version [`version::WITNESS`] on; whether a
-//! member is a witness is decided by that member's own configuration and by nobody else; a witness is never asked
-//! about content, for it has no IPFS node that could answer; the others accept no change from it
-//! ([`Method::of_holders`], `raft/handle/incoming.rs`).
+//! Invariants:
+//! - The flag appears in the log only from cluster version [`version::WITNESS`] on.
+//! - Only a member's own configuration decides whether it is a witness.
+//! - A witness is never asked about content, because it has no IPFS node.
+//! - The others accept no change from it ([`Method::of_holders`], `raft/handle/incoming.rs`).
 
 use super::joining::{self, JoinReply, JoinRequest};
 use super::{version as versions, MembershipService};
@@ -20,10 +21,10 @@ use pinfold_net::rpc::{Method, Rpc};
 use pinfold_state::{version, Member};
 use serde::{Deserialize, Serialize};
 
-/// Become a member with these traits. Unknown to releases before 0.3.
+/// Joins, optionally as a witness. Unknown to releases before 0.3.
 const JOIN_AS: Method<JoinAs, JoinReply> = Method::open("cluster.join_as", joining::LIMIT);
 
-/// A join with what [`JoinRequest`] has no field for.
+/// A [`JoinRequest`] with the witness flag.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct JoinAs {
     request: JoinRequest,
@@ -73,8 +74,9 @@ impl MembershipService {
     /// Whether every member of the cluster understands what a witness is.
     ///
     /// # Errors
-    /// [`Kind::Version`](pinfold_base::Kind::Version) naming the peers that must be upgraded; [`Kind::Unavailable`](pinfold_base::Kind::Unavailable) when all are and only the
-    /// cluster has not noticed yet.
+    /// [`Kind::Version`](pinfold_base::Kind::Version) naming the peers that must be upgraded;
+    /// [`Kind::Unavailable`](pinfold_base::Kind::Unavailable) when all are upgraded but the cluster version
+    /// has not been raised yet.
     fn can_have_witness(&self) -> Result<()> {
         let speaks = self.local.cluster_version();
         let needed = version::WITNESS;
@@ -102,7 +104,7 @@ impl MembershipService {
         let monitor = readings.lock();
         let now = readings.now_ms();
         let told = |m: &Member| {
-            // What a living peer says counts more than what it once told the cluster.
+            // Prefer a live ping to the replicated record, which may be outdated.
             let ping = monitor.reading(PING, &m.peer_id, now).and(monitor.last_ping(&m.peer_id));
             ping.map_or((version::spoken_by(&m.version), m.version.clone()), |p| (p.speaks, p.version))
         };

@@ -17,7 +17,7 @@ const NO_VOTE: &str =
     "without a vote it cannot stand in for a board that is off, and it gets changes a moment later: if the \
     voters are lost, so are the latest ones";
 
-/// A zone's name as it is stored. Case does not count.
+/// Normalises a zone's name for storage. Names are case-insensitive.
 pub fn parse_zone(name: &str) -> Result<String> {
     let zone = fold(name.trim());
     if zone.is_empty() || !zone.chars().all(|c| c.is_alphanumeric() || " -_.'’".contains(c)) {
@@ -39,7 +39,7 @@ impl MembershipService {
         member.ok_or_else(|| Error::not_found(format!("peer {peer} is not a member of this cluster")))
     }
 
-    /// Changes a board's zone, its vote or both. Returns what its owner should know about the majority.
+    /// Changes a board's zone, its vote or both. Returns a warning about the majority, if there is one.
     pub async fn place_board(
         &self,
         by: &Principal,
@@ -83,7 +83,7 @@ impl MembershipService {
         Ok(self.majority_warning(&place, 0))
     }
 
-    /// What it means for the majority that a board has this place, and so many more will.
+    /// A warning, if any, about the majority when a board has this place and `more` new boards join there.
     pub(super) fn majority_warning(&self, place: &BoardPlace, more: usize) -> Option<&'static str> {
         let (topology, members) = (self.local.topology(), self.local.member_ids());
         let places = members.iter().map(|peer| topology.of(peer)).chain(std::iter::repeat_n(place, more));
@@ -95,7 +95,7 @@ impl MembershipService {
         place.no_vote.then_some(NO_VOTE)
     }
 
-    /// Records where the boards of an invitation go, before anybody has its token.
+    /// Records the zone and vote for an invitation's guests, before anybody has its token.
     pub(super) async fn place_guests(&self, invitation: &Invitation, place: &BoardPlace) -> Result<()> {
         if *place == BoardPlace::default() {
             return Ok(());
@@ -116,7 +116,8 @@ impl MembershipService {
     }
 
     async fn forget_unused_places(&self) -> Result<()> {
-        // First, because an invitation or its guest is there before its place is.
+        // Read the places first: an invitation or guest is recorded before its place, so none is mistaken for
+        // unused.
         let mut unused = self.local.topology().places;
         let known = invitations(&*self.local.state)?;
         let boards = known

@@ -1,9 +1,10 @@
-//! Telling the other members our metrics, so that nobody misses a renewal.
+//! Sends our metrics to the other members, so that none misses a renewal.
 //!
-//! A metric lives for two rounds. A member that could not take one (it is starting, does not know yet that we are a
-//! member, is held up) would hear the next one when the last has just ended, and take a healthy peer for a silent one.
-//! So whoever missed a round, or has just connected, is told everything that counts at that moment, again and again until
-//! it has heard it. One task for each of them at most; it ends when the connection does, for a new one starts it anew.
+//! A metric lives for two rounds. A member that misses one (it is starting, is stalled, or does not know yet
+//! that we are a member) would get the next just as the last expires, and mistake a healthy peer for a silent
+//! one. So a member that missed a round, or has just connected, is sent all current readings until it
+//! acknowledges them. There is at most one such task per member. It ends with the connection, since a new
+//! connection starts another.
 
 use super::MetricsService;
 use crate::monitor::{AlertGroup, MetricReading, Monitor, SentAlerts, PING};
@@ -24,44 +25,44 @@ use std::time::{Duration, Instant};
 
 /// How long one peer may take to receive our metrics.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Before who missed something is told again; doubles up to …
-const AGAIN: Duration = Duration::from_millis(250);
-/// … this.
-const LONGEST_AGAIN: Duration = Duration::from_secs(2);
-/// How long after our start a member may take to tell its metrics, and how long is waited for one that is about to.
-const SETTLE: Duration = Duration::from_secs(10);
-/// Longest reason that goes along with a ping, bytes.
+/// The initial delay before resending; it doubles up to `MAX_RETRY_DELAY`.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// How long after our start members may take to send their metrics, and how long `until_settled` waits for
+/// them.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// The maximum length of a delivery error in a ping, in bytes.
 const MAX_REASON: usize = 500;
-/// Between two looks at whether it has.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often `until_settled` checks for new metrics.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub(crate) struct MissedReadings {
-    /// How often it missed something: one that was told meanwhile may have missed more since.
+    /// Counts the member's misses, to detect one that happens during a resend.
     times: u64,
-    /// Metrics that were taken back; the others are told as they are then.
+    /// Withdrawn metrics. All others are resent with their current values.
     withdrawn: Vec<MetricReading>,
 }
 
 const METRICS: Method<Vec<MetricReading>, ()> = Method::of_members("cluster.metrics", PUSH_TIMEOUT);
 
 pub(crate) fn answers(calls: &Handlers<'_, MetricsService>) {
-    calls.repeatedly(&METRICS, |service, teller, readings| {
-        Box::pin(async move { hear(service, teller, readings) })
+    calls.repeatedly(&METRICS, |service, sender, readings| {
+        Box::pin(async move { receive(service, sender, readings) })
     });
 }
 
-fn hear(service: &MetricsService, teller: PeerId, readings: Vec<MetricReading>) -> Result<()> {
-    if !service.local.member_ids().contains(&teller) {
-        // A peer that has just joined does not know its neighbours yet: they tell it again a moment later.
+fn receive(service: &MetricsService, sender: PeerId, readings: Vec<MetricReading>) -> Result<()> {
+    if !service.local.member_ids().contains(&sender) {
+        // A peer that has just joined does not know the other members yet; they retry shortly.
         return Err(Error::unavailable("this peer is still catching up with the membership"));
     }
     let shared = &service.readings;
-    let node = |of: &Monitor| of.last_ping(&teller).map(|ping| ping.ipfs_id);
+    let node = |of: &Monitor| of.last_ping(&sender).map(|ping| ping.ipfs_id);
     let new = {
         let mut monitor = shared.lock();
         let before = node(&monitor);
-        monitor.take(teller, readings, shared.now_ms(), Timestamp::now());
+        monitor.take(sender, readings, shared.now_ms(), Timestamp::now());
         node(&monitor) != before
     };
     if new {
@@ -71,22 +72,22 @@ fn hear(service: &MetricsService, teller: PeerId, readings: Vec<MetricReading>) 
 }
 
 impl MetricsService {
-    /// Tells every member that is connected; who does not take it is told again.
-    pub(crate) async fn tell_all(self: &Arc<Self>, readings: &[MetricReading]) {
+    /// Sends readings to every connected member, and retries in the background on failure.
+    pub(crate) async fn send_to_all(self: &Arc<Self>, readings: &[MetricReading]) {
         let host = self.local.rpc.host();
         let mut connected = self.local.member_ids();
         connected.retain(|peer| *peer != self.local.me && host.is_connected(peer));
         self.metrics_calls.lock().retain(|peer, _| connected.contains(peer));
         let told = connected.into_iter().map(|peer| async move {
-            if self.tell(peer, readings).await.is_err() {
-                self.tell_until_heard(peer, readings, AGAIN);
+            if self.send_to(peer, readings).await.is_err() {
+                self.resend_until_acked(peer, readings, RETRY_DELAY);
             }
         });
         futures::future::join_all(told).await;
     }
 
-    async fn tell(&self, peer: PeerId, readings: &[MetricReading]) -> Result<()> {
-        // A peer that hangs must not delay what the others hear beyond its TTL.
+    async fn send_to(&self, peer: PeerId, readings: &[MetricReading]) -> Result<()> {
+        // A hung peer must not delay the next round until the metrics have expired at the others.
         let limit = PUSH_TIMEOUT.min(self.local.settings.ping_interval / 2);
         let mut call = self.metrics_calls.lock().remove(&peer);
         let told =
@@ -98,8 +99,8 @@ impl MetricsService {
         told
     }
 
-    /// Tells a member all that counts, first after `pause`, until it has heard it.
-    pub(crate) fn tell_until_heard(
+    /// Sends a member all current readings, starting after `pause`, until it acknowledges them.
+    pub(crate) fn resend_until_acked(
         self: &Arc<Self>,
         peer: PeerId,
         readings: &[MetricReading],
@@ -107,27 +108,27 @@ impl MetricsService {
     ) {
         {
             let mut all = self.missed.lock();
-            let is_told = all.contains_key(&peer);
+            let is_resending = all.contains_key(&peer);
             let missed = all.entry(peer).or_default();
             missed.times += 1;
             for taken_back in readings.iter().filter(|r| r.ttl_ms == 0) {
                 missed.withdrawn.retain(|r| r.name != taken_back.name);
                 missed.withdrawn.push(taken_back.clone());
             }
-            if is_told {
+            if is_resending {
                 return;
             }
         }
         let service = self.clone();
         runtime::spawn(async move {
-            let mut backoff = Backoff::new(AGAIN, LONGEST_AGAIN);
+            let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
             loop {
                 runtime::sleep(pause).await;
                 let (times, all) = service.all_readings(&peer);
-                // Who is no member yet is greeted when it becomes one, who is not connected when it connects.
+                // Giving up is safe: a peer is sent everything again when it becomes a member or reconnects.
                 let gone = !service.local.member_ids().contains(&peer)
                     || !service.local.rpc.host().is_connected(&peer);
-                if gone || service.tell(peer, &all).await.is_ok() {
+                if gone || service.send_to(peer, &all).await.is_ok() {
                     let mut missed = service.missed.lock();
                     if missed.get(&peer).is_none_or(|missed| missed.times == times) {
                         missed.remove(&peer);
@@ -141,7 +142,7 @@ impl MetricsService {
         .detach();
     }
 
-    /// All that counts of ourselves, and what this peer does not know to be taken back; and how often it missed something.
+    /// The peer's miss count, and our current readings plus the withdrawals that it has missed.
     fn all_readings(&self, peer: &PeerId) -> (u64, Vec<MetricReading>) {
         let readings = &self.readings;
         let mut all = readings.lock().readings(&self.local.me, readings.now_ms());
@@ -154,22 +155,22 @@ impl MetricsService {
         (missed.times, all)
     }
 
-    /// What this peer's notices have told people goes along with its pings, for the members that would go on with it.
-    pub fn share_told(&self, group: AlertGroup, told: Option<SentAlerts>) {
+    /// Includes the alerts that this peer has sent in its pings, so that another member can take over.
+    pub fn share_sent_alerts(&self, group: AlertGroup, told: Option<SentAlerts>) {
         self.told.lock()[group as usize] = told;
     }
 
-    /// When a certificate of our HTTP APIs ends goes along with our pings; `None`: not soon.
+    /// Includes the expiry of our HTTP APIs' certificate in our pings; `None` unless it expires soon.
     pub fn share_certificate_end(&self, ends: Option<Timestamp>) {
         *self.certificate_ends.lock() = ends.map(|ends| ends.secs);
     }
 
-    /// When a certificate of a member's HTTP APIs ends, as it last said.
+    /// When a member's HTTP certificate expires, according to its last ping.
     pub(crate) fn certificate_ends(&self, member: &PeerId) -> Option<Timestamp> {
         self.readings.lock().last_ping(member)?.certificate_ends.map(Timestamp::from_secs)
     }
 
-    /// Why our last notice did not reach people goes along with our pings; empty: it did.
+    /// Includes in our pings why our last notice was not delivered; empty if it was.
     pub fn share_undelivered(&self, why: &str) {
         *self.undelivered.lock() = cut(why, MAX_REASON).to_owned();
     }
@@ -196,8 +197,8 @@ impl MetricsService {
         }
     }
 
-    /// The other members that run and send notices, with what those have told.
-    pub fn tellers(&self, group: AlertGroup) -> Vec<(PeerId, SentAlerts)> {
+    /// The other live members that send notices, with the alerts that each has sent.
+    pub fn alert_senders(&self, group: AlertGroup) -> Vec<(PeerId, SentAlerts)> {
         let readings = &self.readings;
         let monitor = readings.lock();
         let now = readings.now_ms();
@@ -213,38 +214,38 @@ impl MetricsService {
         self.local.member_ids().into_iter().filter(alive).filter_map(told).collect()
     }
 
-    /// Waits until `fewest` members can get a pin, while one that has just started may be about to tell its metrics: a
-    /// cluster that has power again must not refuse what it can do a moment later.
+    /// Waits briefly until `fewest` members can take a pin, if some are about to send their metrics. After a
+    /// power cut, the cluster must not refuse a pin that it could accept a moment later.
     pub(crate) async fn until_settled(&self, fewest: i32) {
-        // On every peer: nobody is chosen.
+        // A negative factor means every peer, so there is nothing to allocate.
         let Ok(fewest) = usize::try_from(fewest) else { return };
         let needs_own_store = self.local.ipfs.is_opening() && self.candidates().len() < fewest;
         if needs_own_store {
             pinfold_ipfs::slow_disk::wait_for_store(&*self.local.ipfs).await;
         }
-        let until = Instant::now() + SETTLE;
+        let until = Instant::now() + SETTLE_TIME;
         while self.candidates().len() < fewest
             && self.local.holder_ids().len() >= fewest
             && (needs_own_store || self.is_settling())
             && Instant::now() < until
         {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
     fn is_settling(&self) -> bool {
         let readings = &self.readings;
-        if readings.started.elapsed() < SETTLE {
+        if readings.started.elapsed() < SETTLE_TIME {
             return true;
         }
         let monitor = readings.lock();
         let now = readings.now_ms();
         let host = self.local.rpc.host();
-        // It answers, so that what has just run out will be renewed in a moment; what ran out long ago it does not tell any
-        // more, as one whose store is full.
+        // A reachable peer will soon renew a metric that has just expired. One that expired long ago is no
+        // longer being sent, for example because the store is full.
         let late = |name: &str, peer: &PeerId| {
             let until = monitor.valid_until(name, peer).filter(|until| *until <= now);
-            until.is_some_and(|until| now - until < SETTLE.as_millis() as u64)
+            until.is_some_and(|until| now - until < SETTLE_TIME.as_millis() as u64)
         };
         let names = &self.local.settings.allocate_by;
         self.local.holder_ids().iter().filter(|peer| host.answers(peer) && !monitor.is_full(peer)).any(
@@ -253,7 +254,7 @@ impl MetricsService {
     }
 }
 
-/// Tells a member that has just connected everything at once: allocation counts on it.
+/// Sends all metrics to a member as soon as it connects, because allocation depends on them.
 pub(super) struct InitialSender {
     service: Arc<MetricsService>,
     events: Receiver<HostEvent>,
@@ -282,7 +283,7 @@ impl Worker for InitialSender {
 
     async fn work(&mut self) -> Result<()> {
         if let Some(peer) = self.connected.take() {
-            self.service.tell_until_heard(peer, &[], Duration::ZERO);
+            self.service.resend_until_acked(peer, &[], Duration::ZERO);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use pinfold_state::topology::Topology;
 use pinfold_state::Pin;
 
 impl MetricsService {
-    /// Chooses the holders of a pin from the members that have every metric allocation goes by.
+    /// Chooses the holders of a pin from the members that have every metric that allocation needs.
     pub(crate) fn allocate(
         &self,
         pin: &Pin,
@@ -30,12 +30,13 @@ impl MetricsService {
         CandidateSet { live: self.candidates_in(&topology), own_zone: domain(&self.local.me).zone, away }
     }
 
-    /// Members that are no candidates, for where they are.
+    /// Candidates with only a failure domain, for members that cannot take pins now.
     pub(crate) fn without_metrics(&self, peers: Vec<PeerId>) -> Vec<Candidate> {
         located(peers, self.domains())
     }
 
-    /// The members that may get a pin: alive, neither drained nor full, no witnesses, their content at hand, with every metric.
+    /// The members that may get a pin: alive, not drained, full or a witness, with their store available and
+    /// every metric present.
     pub(crate) fn candidates(&self) -> Vec<Candidate> {
         self.candidates_in(&self.local.topology())
     }

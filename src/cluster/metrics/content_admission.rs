@@ -21,7 +21,7 @@ impl AdmissionPolicy for ContentAdmission {
         peer.is_some_and(|peer| metrics.local.holds_content(&peer).unwrap_or(false))
     }
 
-    /// Nobody is invited here.
+    /// The content network has no invitations.
     async fn receive(&self, _: PeerId, _: u64, _: Key, _: Vec<u8>) -> Vec<u8> {
         Vec::new()
     }

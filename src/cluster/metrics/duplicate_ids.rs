@@ -1,8 +1,8 @@
 //! Two members whose IPFS nodes have one identity: a copied repository, or one daemon behind two peers.
 //!
-//! It is never right: content counted as two copies may be one, other nodes reach now this one and now that, and the
-//! two cannot connect with each other. Nothing here can repair it, so it is said: in the log when it begins and when it
-//! ends, and in the `ipfs.error` of `id` while it lasts.
+//! This is always a mistake: what counts as two copies may be one, other nodes reach either of the two at
+//! random, and the two cannot connect to each other. pinfold cannot fix it, so it reports it: in the log when
+//! it begins and ends, and in `ipfs.error` of `id` while it lasts.
 
 use super::MetricsService;
 use crate::monitor::PING;
@@ -22,7 +22,7 @@ fn sentence(name: &str, peer: &str, ipfs: &str) -> String {
 }
 
 impl MetricsService {
-    /// A sentence for each other member that is alive and whose IPFS node says that it is `ipfs`.
+    /// A message for each other live member whose IPFS node has the id `ipfs`.
     pub(crate) fn duplicate_ids(&self, ipfs: &str) -> Vec<String> {
         if ipfs.is_empty() {
             return Vec::new();
@@ -39,7 +39,7 @@ impl MetricsService {
             .collect()
     }
 
-    /// Who our IPFS node is, as our last ping said.
+    /// The id of our IPFS node, from our last ping.
     fn own_node(&self) -> String {
         self.readings.lock().last_ping(&self.local.me).map(|ping| ping.ipfs_id).unwrap_or_default()
     }

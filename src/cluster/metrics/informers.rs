@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the IPFS node may take to answer an informer.
-const ASK_IPFS: Duration = Duration::from_secs(10);
+const IPFS_TIMEOUT: Duration = Duration::from_secs(10);
 /// No TTL, however short, makes an informer measure more often than this.
 pub(crate) const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 
@@ -22,15 +22,15 @@ pub(crate) const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 pub enum MetricSource {
     /// The repository of the IPFS node.
     Disk(DiskMetric),
-    /// Nothing: the `tag:<key>` metrics are as configured.
+    /// The configured `tag:<key>` metrics; nothing is measured.
     Tags(BTreeMap<String, String>),
-    /// Pins that wait, compared in steps of so many.
+    /// The number of queued pins, weighted in buckets of this size.
     PinQueue(u64),
     /// Pins that this peer keeps.
     NumPin,
 }
 
-/// One kind of metric that this peer tells.
+/// One kind of metric that this peer reports.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Informer {
     /// How long a value is good.
@@ -58,12 +58,12 @@ impl MetricsService {
                 vec![reading("pinqueue", waiting.to_string(), -as_weight(waiting / (*bucket).max(1)), false)]
             }
             MetricSource::NumPin => {
-                // What the cluster keeps here. Asking IPFS would mean to list its pins, each time all of them.
+                // Counted from the local state, because IPFS would have to list all its pins every time.
                 let pins = self.local.state.count(Table::Local);
                 vec![reading("numpin", pins.to_string(), -as_weight(pins), false)]
             }
             MetricSource::Disk(metric) => {
-                let limit = ASK_IPFS.min(informer.ttl);
+                let limit = IPFS_TIMEOUT.min(informer.ttl);
                 let stat = runtime::timeout(limit, "the IPFS daemon", self.local.ipfs.repo_stat()).await?;
                 let free = stat.storage_max.saturating_sub(stat.repo_size);
                 match metric {
@@ -75,7 +75,8 @@ impl MetricsService {
                             false,
                         )]
                     }
-                    // As in ipfs-cluster: who has no space at all does not say so, and is allocated nothing.
+                    // As in ipfs-cluster, a peer without free space stops sending the metric, and is
+                    // allocated nothing.
                     DiskMetric::FreeSpace if free == 0 => {
                         return Err(Error::full(format!(
                             "the IPFS repository has reached its limit of {} bytes: raise StorageMax (or \
@@ -91,13 +92,14 @@ impl MetricsService {
         })
     }
 
-    /// Our own readings count like anybody's.
+    /// Stores our own readings in the monitor, like any member's.
     pub(crate) fn keep(&self, readings: Vec<MetricReading>) {
         let shared = &self.readings;
         shared.lock().take(self.local.me, readings, shared.now_ms(), Timestamp::now());
     }
 
-    /// Lets a metric of ours expire now, here and at the others, with the alert that belongs to that.
+    /// Sets one of our metrics to 0 on all members without extending its life, so that it expires and raises
+    /// an alert.
     async fn withdraw(self: &Arc<Self>, name: &str) {
         let reading = MetricReading {
             name: name.into(),
@@ -107,12 +109,12 @@ impl MetricsService {
             ttl_ms: 1,
         };
         self.keep(vec![reading.clone()]);
-        self.tell_all(&[reading]).await;
+        self.send_to_all(&[reading]).await;
     }
 }
 
-/// Measures one kind of thing and tells everybody, at half of its TTL, after an error at a quarter; the disk also after
-/// so many pins, for those make it grow, and when one found no room.
+/// Measures and broadcasts one informer's metrics every half TTL, or a quarter after an error. The disk is
+/// also measured after every `informer_trigger` pins, and when a pin is refused for lack of space.
 pub(super) struct MetricReporter {
     service: Arc<MetricsService>,
     informer: Informer,
@@ -170,7 +172,7 @@ impl Worker for MetricReporter {
         match &measured {
             Ok(readings) => {
                 self.service.keep(readings.clone());
-                self.service.tell_all(readings).await;
+                self.service.send_to_all(readings).await;
             }
             // The metric that expires raises an alert of its own.
             Err(_) if was_failing => {}

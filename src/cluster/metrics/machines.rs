@@ -22,8 +22,9 @@ pub(super) fn domain_of(monitor: &Monitor, topology: &Topology, peer: &PeerId) -
 }
 
 impl MetricsService {
-    /// Tells where peers run. One that has not reported its machine, such as one before 0.12, counts as a machine of its
-    /// own. That may change when the machine restarts, so it is not to be stored.
+    /// Maps peers to their failure domains. A peer that has not reported its machine, such as one before
+    /// 0.12, counts as a machine of its own. A domain may change when the machine restarts, so do not persist
+    /// it.
     pub(crate) fn domains(&self) -> impl Fn(&PeerId) -> FailureDomain + '_ {
         let topology = self.local.topology();
         move |peer| domain_of(&self.readings.lock(), &topology, peer)
@@ -52,7 +53,7 @@ impl MetricsService {
             .is_some_and(|away| away.weight == STORE_OPENING)
     }
 
-    /// Whether a member answers, has its disk, and last reported room for so many bytes.
+    /// Whether a member answers, has its disk, and last reported more than `bytes` of free space.
     pub(crate) fn can_take(&self, peer: &PeerId, bytes: u64) -> bool {
         let answers = *peer == self.local.me || self.local.rpc.host().answers(peer);
         let monitor = self.readings.lock();

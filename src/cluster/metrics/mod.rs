@@ -60,15 +60,16 @@ impl Readings {
 pub struct MetricsService {
     local: Arc<LocalPeer>,
     pub(crate) readings: Arc<Readings>,
-    /// Members that have not heard all of our metrics, and are told.
+    /// Members that have missed some of our metrics, and have a resend pending.
     missed: Mutex<BTreeMap<PeerId, broadcast::MissedReadings>>,
-    /// The calls that metrics travel on, while they are not in use.
+    /// Idle RPC calls, kept open for the next round of metrics.
     metrics_calls: Mutex<BTreeMap<PeerId, pinfold_net::rpc::Call>>,
-    /// Signalled when a member told of an IPFS node that is new to us: it need not wait for the next round.
+    /// Signalled when a member reports a new IPFS node, so that we connect to it without waiting for the next
+    /// round.
     new_node: Notify,
-    /// What people know from our notices, by [`AlertGroup`](crate::monitor::AlertGroup).
+    /// The alerts that have been sent, by [`AlertGroup`](crate::monitor::AlertGroup).
     pub(crate) told: Mutex<[Option<SentAlerts>; 2]>,
-    /// When a certificate of our HTTP APIs ends, if that is soon; Unix time.
+    /// When a certificate of our HTTP APIs expires, if that is soon; Unix time.
     pub(crate) certificate_ends: Mutex<Option<i64>>,
     pub(crate) undelivered: Mutex<String>,
     /// For each [`AlertGroup`](crate::monitor::AlertGroup), whether a test alert has reached it since the notifier last asked.

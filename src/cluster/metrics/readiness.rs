@@ -1,4 +1,4 @@
-//! Whether this board can take an upload. The cluster's name and load balancers go by that.
+//! Whether this board can take an upload. The name election and load balancers depend on this.
 
 use super::MetricsService;
 use crate::monitor::CONTENT_AWAY;
@@ -9,9 +9,9 @@ use pinfold_base::worker::{Round, Worker};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at the leader's disk.
-const LOOK: Duration = Duration::from_secs(2);
-const HAND_OVER: Duration = Duration::from_secs(5);
+/// How often the leader checks whether its disk is full.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Writes wait during a hand-over, so one that has failed is not repeated sooner than this.
 const RETRY: Duration = Duration::from_secs(30);
 
@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_secs(30);
 pub enum NotReady {
     FollowerMode,
     NoMajority,
-    /// The disk with its databases. A board whose block store alone is full passes uploads on.
+    /// The disk with its databases is full. A board whose block store alone is full passes uploads on.
     DiskFull,
     /// It cannot read any file yet.
     StoreOpening,
@@ -29,7 +29,7 @@ pub enum NotReady {
 }
 
 impl NotReady {
-    /// One word for programs, and a sentence.
+    /// A machine-readable keyword, and a message.
     pub fn described(self) -> (&'static str, &'static str) {
         match self {
             NotReady::FollowerMode => {
@@ -83,7 +83,7 @@ impl Worker for FullLeaderCheck {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        runtime::doze(if last.is_some_and(|last| last.failed) { RETRY } else { LOOK }).await;
+        runtime::doze(if last.is_some_and(|last| last.failed) { RETRY } else { POLL_INTERVAL }).await;
     }
 
     async fn work(&mut self) -> Result<()> {
@@ -95,6 +95,6 @@ impl Worker for FullLeaderCheck {
             return Ok(());
         }
         log::warn!(target: "cluster", "this board's disk is full: handing leadership to another board");
-        local.consensus.hand_over(HAND_OVER).await
+        local.consensus.hand_over(LEADER_TRANSFER_TIMEOUT).await
     }
 }

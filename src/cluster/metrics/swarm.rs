@@ -11,20 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the IPFS node may take to list its connections.
-const ASK_IPFS: Duration = Duration::from_secs(10);
-/// Between two looks at which IPFS nodes are connected while some are not; doubles up to …
+const IPFS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The initial interval between connection checks while some nodes are missing; it doubles up to
+/// `MAX_SWARM_INTERVAL`.
 const SWARM_INTERVAL: Duration = Duration::from_secs(2);
-/// … this, which is also the pause while all are: a daemon in the public network answers with a long list.
-const SWARM_CALM: Duration = Duration::from_secs(10);
-/// How long one IPFS node may take to be connected to, all its addresses together.
-const SWARM_DIAL: Duration = Duration::from_secs(15);
+/// Also the interval while all nodes are connected: a daemon on the public network returns a long peer list.
+const MAX_SWARM_INTERVAL: Duration = Duration::from_secs(10);
+/// The time limit for dialling one IPFS node, over all its addresses.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Most IPFS nodes dialled in one round.
 const MAX_SWARM_DIALS: usize = 16;
 
 impl MetricsService {
-    /// Connects our IPFS node with those of the members that are alive; whether it was with all of them before.
+    /// Connects our IPFS node to those of the live members. Returns whether it was already connected to all
+    /// members.
     async fn connect_swarm(&self) -> Result<bool> {
-        let connected = runtime::timeout(ASK_IPFS, "the IPFS daemon", self.local.ipfs.swarm_peers()).await?;
+        let connected =
+            runtime::timeout(IPFS_TIMEOUT, "the IPFS daemon", self.local.ipfs.swarm_peers()).await?;
         let (present, missing, unknown) = {
             let readings = &self.readings;
             let monitor = readings.lock();
@@ -35,12 +38,12 @@ impl MetricsService {
             let own = monitor.last_ping(&self.local.me).and_then(|ping| ping.ipfs_id.parse::<PeerId>().ok());
             for peer in self.local.member_ids().into_iter().filter(|p| *p != self.local.me) {
                 if monitor.reading(PING, &peer, now).is_none() {
-                    // Dead, or only not heard of yet.
+                    // Dead, or just not heard from yet.
                     unknown = true;
                     continue;
                 }
                 let Some(ping) = monitor.last_ping(&peer) else { continue };
-                // One with our own identity cannot be connected with, see `duplicate_ids`.
+                // A node with our own identity cannot be dialled; see `duplicate_ids`.
                 let Some(node) = ping.ipfs_id.parse::<PeerId>().ok().filter(|id| Some(*id) != own) else {
                     continue;
                 };
@@ -56,7 +59,7 @@ impl MetricsService {
         let dropped = self.local.ipfs.swarm_drop_stalled(&present).await;
         let all = missing.is_empty() && !unknown && !dropped;
         let dials = missing.into_iter().take(MAX_SWARM_DIALS).map(|addresses| {
-            runtime::timeout(SWARM_DIAL, "the IPFS node of a member", async move {
+            runtime::timeout(DIAL_TIMEOUT, "the IPFS node of a member", async move {
                 let mut last = Ok(());
                 for address in addresses {
                     last = self.local.ipfs.swarm_connect(&address).await;
@@ -74,7 +77,7 @@ impl MetricsService {
 
 pub(super) struct SwarmConnector {
     service: Arc<MetricsService>,
-    /// Before the next round.
+    /// The delay before the next round.
     pause: Duration,
     backoff: Backoff,
 }
@@ -84,7 +87,7 @@ impl SwarmConnector {
         SwarmConnector {
             service: service.clone(),
             pause: delay,
-            backoff: Backoff::new(SWARM_INTERVAL, SWARM_CALM),
+            backoff: Backoff::new(SWARM_INTERVAL, MAX_SWARM_INTERVAL),
         }
     }
 }
@@ -104,11 +107,11 @@ impl Worker for SwarmConnector {
     }
 
     async fn work(&mut self) -> Result<()> {
-        // Before a new node is asked for anything.
+        // Bitswap must know a new node's zone before it asks that node for anything.
         self.service.update_zone_map();
         let connected = self.service.connect_swarm().await;
         let all = connected == Ok(true);
-        self.pause = if all { SWARM_CALM } else { self.backoff.pause() };
+        self.pause = if all { MAX_SWARM_INTERVAL } else { self.backoff.pause() };
         self.backoff.note(all);
         connected.map(drop).inspect_err(|error| {
             log::debug!(target: "ipfshttp", "not all IPFS nodes are connected: {error}");

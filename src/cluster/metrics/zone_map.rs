@@ -14,7 +14,8 @@ use pinfold_state::Event;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two updates while there are zones: the hours of the limit pass, and a node's disk may come back.
+/// The update interval while there are zones: the limit depends on the time of day, and a node's disk may
+/// come back.
 const UPDATE_EVERY: Duration = Duration::from_secs(5);
 
 impl MetricsService {
@@ -34,7 +35,7 @@ impl MetricsService {
                 .filter_map(|peer| monitor.last_ping(peer)?.ipfs_id.parse().ok())
                 .collect()
         };
-        // Senders and receivers both keep to it, so the side with fewer boards sets the total.
+        // Senders and receivers both enforce the limit, so the side with fewer boards sets the total.
         let share = |rate: u64| (rate / near.len().min(far.len()).max(1) as u64).max(ZoneLimit::MIN_RATE);
         let bytes_per_second = topology.limit.rate_at(Timestamp::now()).map(share);
         let map =

@@ -1,10 +1,10 @@
-//! Who is alive, silent, or gone, as the leader sees it. Pure: monotonic time comes in.
+//! Who is alive, silent, or gone, as the leader sees it. Pure: the caller passes in monotonic time.
 //!
-//! A peer is *silent* when its ping has expired and *gone* when it has been silent for the grace time more. Only
-//! the leader decides that, and only from what it has itself watched: a new leader starts every silence anew, and so
-//! does one that has not looked for a while (a board that was suspended must not wake up and find that everybody
-//! else has died). A member that was never heard must become gone too: it gets the time of one ping from when
-//! the watch began. No wall clock takes part, here or at the peers.
+//! A peer is *silent* when its ping has expired, and *gone* when it has stayed silent for the grace period.
+//! Only the leader decides that, and only from its own observations. A new leader restarts all timers, and so
+//! does one that has not checked for a while: a suspended board must not wake up and declare everybody else
+//! dead. A member that was never heard from is given one ping TTL from the start of the watch, so that it too
+//! can become gone. No wall clock is involved on any peer.
 
 use std::time::Duration;
 
@@ -12,28 +12,28 @@ use std::time::Duration;
 pub enum Presence {
     /// Its ping is valid.
     Live,
-    /// It has none, but may come back.
+    /// It has no valid ping, but may come back.
     Silent,
     /// Silent for longer than the grace time.
     Gone,
 }
 
-/// The watch of one leader.
+/// One leader's failure detector.
 #[derive(Clone, Debug)]
 pub struct Liveness {
     ping_ttl: u64,
     grace: u64,
     stall: u64,
-    /// Since when every silence counts; `None` while nobody watches.
+    /// When the watch began; earlier silence does not count. `None` while this peer does not lead.
     began: Option<u64>,
-    looked: u64,
+    last_check: u64,
 }
 
 impl Liveness {
-    /// `stall`: a pause between two looks that makes the watch start anew.
+    /// A gap longer than `stall` between two checks restarts the watch.
     pub fn new(ping_ttl: Duration, grace: Duration, stall: Duration) -> Self {
         let ms = |d: Duration| d.as_millis() as u64;
-        Liveness { ping_ttl: ms(ping_ttl), grace: ms(grace), stall: ms(stall), began: None, looked: 0 }
+        Liveness { ping_ttl: ms(ping_ttl), grace: ms(grace), stall: ms(stall), began: None, last_check: 0 }
     }
 
     /// The same watch with at least this much grace.
@@ -42,24 +42,25 @@ impl Liveness {
         Liveness { grace: self.grace.max(grace.as_millis() as u64), ..self.clone() }
     }
 
-    /// The watch ends: somebody else leads.
+    /// Ends the watch, because another peer leads.
     pub fn rest(&mut self) {
         self.began = None;
     }
 
-    /// A look at the time; to be followed by [`Liveness::presence`] of each member. Whether the watch began with it.
+    /// Advances the clock; call it before [`Liveness::presence`]. Returns whether the watch has just
+    /// (re)started.
     pub fn look(&mut self, now: u64) -> bool {
-        let anew = self.began.is_none() || now.saturating_sub(self.looked) > self.stall;
+        let anew = self.began.is_none() || now.saturating_sub(self.last_check) > self.stall;
         if anew {
             self.began = Some(now);
         }
-        self.looked = now;
+        self.last_check = now;
         anew
     }
 
-    /// What a member is, whose last ping is good until `valid_until` (`None`: never heard).
+    /// The presence of a member whose last ping is valid until `valid_until` (`None`: never heard from).
     pub fn presence(&self, valid_until: Option<u64>) -> Presence {
-        let now = self.looked;
+        let now = self.last_check;
         let Some(began) = self.began else { return Presence::Silent };
         let silent_since = match valid_until {
             Some(until) if until > now => return Presence::Live,

@@ -1,4 +1,5 @@
-//! What peers say about themselves (metrics), and who has gone silent (alerts). Pure: time comes in.
+//! What peers say about themselves (metrics), and who has gone silent (alerts). Pure: the caller passes in
+//! the time.
 //!
 //! A [`Metric`] lives for its TTL, measured by the receiver's monotonic clock, so that a peer whose
 //! clock is a year off is as good as any other. Only the last value of each (name, peer) is kept.
@@ -21,15 +22,17 @@ pub const MAX_NAMES: usize = 64;
 pub const MAX_NAME: usize = 128;
 /// Longest metric value, bytes (a ping with its addresses).
 pub const MAX_VALUE: usize = 8 << 10;
-/// Longest TTL that is believed.
+/// Longer TTLs are capped to this.
 pub const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Metric that says that a peer is alive.
 pub const PING: &str = "ping";
 /// Metric of the bytes that a peer can still store.
 pub const FREE_SPACE: &str = "freespace";
-/// Metric of a peer that is drained: it takes no new pins. It goes with the ping, and no alert is raised for it.
+/// Metric of a peer that is drained: it takes no new pins. It is sent with the ping, and no alert is raised
+/// for it.
 pub const DRAINED: &str = "drained";
-/// Metric of a peer whose content cannot be had: since how many milliseconds. It goes with the ping as well.
+/// Metric of a peer whose store is unavailable, with the outage's duration in milliseconds. Also sent with
+/// the ping.
 pub const CONTENT_AWAY: &str = "content-away";
 /// The weight of that reading while the store is being opened.
 pub const STORE_OPENING: i64 = 1;
@@ -44,11 +47,11 @@ pub struct MetricReading {
     pub weight: i64,
     /// Spread over values instead of ordering by weight.
     pub partitionable: bool,
-    /// How long it counts, milliseconds; 0 takes it back.
+    /// The time to live, in milliseconds; 0 withdraws the metric.
     pub ttl_ms: u64,
 }
 
-/// What people were told of troubles, by the name of each.
+/// The alerts that have been sent, by problem name.
 pub type SentAlerts = BTreeMap<String, SentAlert>;
 
 /// Whose settings name the recipients of alerts.
@@ -58,14 +61,14 @@ pub enum AlertGroup {
     Cluster,
 }
 
-/// What people were told of one trouble. Ages are seconds.
+/// What has been sent about one problem. Ages are in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentAlert {
-    /// How long ago they heard of it.
+    /// The age of the notice that the problem began.
     pub begun: u64,
-    /// How long ago they heard anything of it.
+    /// The age of the latest notice about it.
     pub heard: u64,
-    /// Whether it lasts, as far as they know.
+    /// Whether it is ongoing, as far as the recipients know.
     pub lasts: bool,
 }
 
@@ -77,19 +80,19 @@ pub struct Ping {
     pub ipfs_id: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ipfs_addresses: Vec<String>,
-    /// The version of its pinfold; the first one (0.1) does not tell.
+    /// The peer's pinfold release; 0.1 does not send it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// What people know from its notices; absent when it sends none.
+    /// The alerts sent to the recipients in its service.json; absent if it has no such recipients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<SentAlerts>,
     /// The same for the recipients of the cluster's own settings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told_for_cluster: Option<SentAlerts>,
-    /// When a certificate of its HTTP APIs ends, Unix time; only told when that is soon.
+    /// When a certificate of its HTTP APIs expires, in Unix time; absent unless that is soon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<i64>,
-    /// Why its last notice did not reach people in some way.
+    /// Why its last notice failed on at least one channel.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
     /// Absent for a private board.
@@ -98,7 +101,7 @@ pub struct Ping {
     /// Failed logins there, while they are enough for an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_logins: Option<FailedLogins>,
-    /// The highest cluster version that it speaks (see `pinfold_state::version`); 0 when it does not tell.
+    /// The highest cluster version that it speaks (see `pinfold_state::version`); 0 if absent.
     #[serde(default)]
     pub speaks: u16,
     /// Equal for peers on one machine; absent before 0.12.
@@ -132,7 +135,7 @@ struct StoredReading {
     received: Timestamp,
     expires_ms: u64,
     alerted: bool,
-    /// Of a ping, parsed once because every allocation asks for it.
+    /// The machine that a ping names, parsed once because every allocation asks for it.
     machine: Option<u64>,
 }
 
@@ -144,7 +147,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Takes readings of a peer in; what is out of bounds is ignored. `now_ms` is monotonic, `wall` is for show.
+    /// Stores a peer's readings, ignoring any that exceed the limits. `now_ms` is monotonic; `wall` is only
+    /// for display.
     pub fn take(&mut self, peer: PeerId, readings: Vec<MetricReading>, now_ms: u64, wall: Timestamp) {
         for reading in readings.into_iter().take(MAX_NAMES) {
             if reading.name.len() > MAX_NAME || reading.value.len() > MAX_VALUE {
@@ -156,11 +160,12 @@ impl Monitor {
                 continue;
             }
             if reading.ttl_ms == 0 {
-                // Taken back.
+                // The metric was withdrawn.
                 self.readings.remove(&key);
                 continue;
             }
-            // A copy that was sent before the last renewal, with the life that was left then, may arrive after it.
+            // Never shorten the life: a resent reading, with its remaining TTL, may arrive after a later
+            // renewal.
             let promised = self.readings.get(&key).map_or(0, |last| last.expires_ms);
             let expires_ms = promised.max(now_ms + reading.ttl_ms.min(MAX_TTL.as_millis() as u64));
             let machine = if reading.name == PING { machine_in(&reading.value) } else { None };
@@ -186,7 +191,7 @@ impl Monitor {
         (stored.expires_ms > now_ms).then_some(&stored.reading)
     }
 
-    /// Until when the last reading of a peer counts or counted; `None` when it never sent one.
+    /// When a peer's last reading expires or expired; `None` if it never sent one.
     pub fn valid_until(&self, name: &str, peer: &PeerId) -> Option<u64> {
         Some(self.readings.get(&(name.to_string(), *peer))?.expires_ms)
     }
@@ -198,7 +203,7 @@ impl Monitor {
             .collect()
     }
 
-    /// The last `ping` of a peer, valid or not: who its IPFS node was.
+    /// The last `ping` of a peer, even if it has expired.
     pub fn last_ping(&self, peer: &PeerId) -> Option<Ping> {
         let stored = self.readings.get(&(PING.to_string(), *peer))?;
         serde_json::from_str(&stored.reading.value).ok()
@@ -252,7 +257,7 @@ impl Monitor {
         new
     }
 
-    /// Adds an alert that belongs to one of [`Monitor::check`].
+    /// Adds a follow-up to an alert from [`Monitor::check`].
     pub fn raise(&mut self, alert: Alert) {
         self.alerts.push_front(alert);
         self.alerts.truncate(MAX_ALERTS);

@@ -21,14 +21,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long an unplugged board goes unnoticed.
-const ANSWER: Duration = Duration::from_secs(1);
-/// `None` unless the member takes part just now.
-const CANDIDACY: Method<(), Option<Candidacy>> = Method::of_members("cluster.name_candidacy", ANSWER);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+/// `None` unless the member is currently taking part in the election.
+const CANDIDACY: Method<(), Option<Candidacy>> = Method::of_members("cluster.name_candidacy", REPLY_TIMEOUT);
 /// The call of releases before 0.15: whether the caller should leave the name to this member.
-const OFFERS_NAME: Method<(), bool> = Method::of_members("cluster.offers_name", ANSWER);
+const OFFERS_NAME: Method<(), bool> = Method::of_members("cluster.offers_name", REPLY_TIMEOUT);
 /// How long storing a name may hold up a round.
 const STORE_LIMIT: Duration = Duration::from_secs(2);
-/// A board stays ready through this much trouble, such as an election of a leader.
+/// A board still counts as ready during a disruption this short, such as a leader election.
 const GRACE: Duration = Duration::from_secs(2);
 /// How often a ready board that has the name looks for another one that answers it too.
 const RECHECK: Duration = Duration::from_secs(5);
@@ -43,10 +43,12 @@ pub(super) struct Candidacy {
 }
 
 impl Candidacy {
-    /// What stands for an older board. It takes the name unless a board has it, and never gives it up.
+    /// The candidacy assumed for an older board, which takes the name unless a board has it, and never gives
+    /// it up.
     const OLDER: Candidacy = Candidacy { is_ready: true, has_name: false, waited_ms: u64::MAX };
 
-    /// The highest wins. Two boards that both have the name must agree exactly, which they cannot on times.
+    /// The highest wins. Two boards that both have the name must agree exactly, so their waiting times are
+    /// ignored.
     fn rank(self, peer: PeerId) -> impl Ord {
         (self.is_ready, self.has_name, if self.has_name { 0 } else { self.waited_ms }, peer)
     }
@@ -60,7 +62,8 @@ pub(super) struct DatedCandidacy {
 }
 
 impl DatedCandidacy {
-    /// The waiting time runs on between rounds. Otherwise a board that is up to a round younger would seem the older one.
+    /// Adds the time since the last round. Otherwise a board that started up to a round later could seem to
+    /// have waited longer.
     fn as_of(self, now: Instant) -> Candidacy {
         let age_ms = u64::try_from((now - self.at).as_millis()).unwrap_or(MAX_WAITED_MS);
         let waited_ms = self.candidacy.waited_ms.saturating_add(age_ms).min(MAX_WAITED_MS);
@@ -88,10 +91,10 @@ pub(super) async fn until_listened(service: &NameService) {
     }
 }
 
-/// What asking the other boards has shown.
+/// The result of polling the other boards.
 #[derive(Default)]
 struct PollResult {
-    /// One of them comes before this board.
+    /// Whether another board outranks this one.
     is_behind: bool,
     /// Those that did not answer.
     silent: Vec<Advert>,
@@ -106,9 +109,9 @@ pub(super) struct NameElection {
     waiting_since: Instant,
     last_ready: Option<Instant>,
     last_poll: Instant,
-    /// The members that were connected when the adverts were last called for.
+    /// The members that were connected when the adverts were last requested.
     connected: Vec<PeerId>,
-    /// The best board that comes before this one, and the call to ask it again on.
+    /// The best board that outranks this one, and the open call for polling it again.
     ahead: Option<(PeerId, Option<Call>)>,
 }
 
@@ -266,7 +269,7 @@ impl NameElection {
         let mut stored = Ok(());
         let can_store = service.local.has_roles() && service.local.consensus.leader().is_some();
         if can_store && !is_chosen && (must_yield || own.since == UNSETTLED) {
-            let label = free_label(&own, &heard, |label| service.is_a_boards(label));
+            let label = free_label(&own, &heard, |label| service.is_board_name(label));
             stored = runtime::timeout(
                 STORE_LIMIT,
                 "storing the cluster's name",

@@ -2,7 +2,7 @@
 
 use pinfold_net::shared_name::{Advert, DEFAULT_LABEL};
 
-/// The `since` of a cluster that has not stored a name yet, which yields to all that have.
+/// The `since` of a cluster that has not stored a name yet, so that it yields to all that have.
 pub(super) const UNSETTLED: i64 = i64::MAX;
 
 /// Whether another cluster has had the name for longer.
@@ -13,14 +13,14 @@ pub(super) fn is_outranked(own: &Advert, heard: &[Advert]) -> bool {
 }
 
 /// The first of `pinfold`, `pinfold-2`, … that neither another cluster nor a board has.
-pub(super) fn free_label(own: &Advert, heard: &[Advert], is_a_boards: impl Fn(&str) -> bool) -> String {
+pub(super) fn free_label(own: &Advert, heard: &[Advert], is_board_name: impl Fn(&str) -> bool) -> String {
     let is_taken = |label: &str| {
         heard
             .iter()
             .any(|other| other.cluster != own.cluster && other.label == label && other.since != UNSETTLED)
     };
     let (mut label, mut number) = (DEFAULT_LABEL.to_owned(), 1);
-    while is_taken(&label) || is_a_boards(&label) {
+    while is_taken(&label) || is_board_name(&label) {
         number += 1;
         label = format!("{DEFAULT_LABEL}-{number}");
     }

@@ -49,7 +49,7 @@ impl Drop for OpenPage {
     }
 }
 
-/// Whether what another board calls its page may become a link on ours.
+/// Whether the page URL that another board reports is safe to link to.
 pub(crate) fn is_page_url(url: &str) -> bool {
     url.split_once("://")
         .is_some_and(|(scheme, at)| matches!(scheme, "http" | "https") && at.parse::<SocketAddr>().is_ok())
@@ -267,7 +267,7 @@ impl NameService {
                 lan::MAX_LABEL
             )));
         }
-        if self.is_a_boards(label) && label != self.label() {
+        if self.is_board_name(label) && label != self.label() {
             return Err(Error::conflict(format!(
                 "{label}.local is the name of a board: choose another for the cluster"
             )));
@@ -280,7 +280,7 @@ impl NameService {
         Ok(())
     }
 
-    /// Names the address that a program such as keepalived moves between the boards, or says that there is none.
+    /// Sets or clears the address that a program such as keepalived moves between the boards.
     pub async fn set_floating(&self, by: &Principal, address: Option<&str>) -> Result<()> {
         by.check_admin("set the floating address")?;
         let parse = |text: &str| {
@@ -300,8 +300,9 @@ impl NameService {
         Ok(())
     }
 
-    /// The default name is always the cluster's: a board that has it takes an alias.
-    fn is_a_boards(&self, label: &str) -> bool {
+    /// Whether a board has this name. The default name is always the cluster's: a board that has it takes an
+    /// alias.
+    fn is_board_name(&self, label: &str) -> bool {
         label != DEFAULT_LABEL
             && self
                 .local

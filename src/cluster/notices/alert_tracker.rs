@@ -1,4 +1,4 @@
-//! Those who are told: what they know, and what to tell them next, in words.
+//! Tracks what one group of recipients has been sent, and composes its next notices.
 
 use super::ledger::{parts, trouble, AlertChange, AlertLedger};
 use super::sending::NoticeState;
@@ -10,37 +10,37 @@ use pinfold_base::types::MemberHealth;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The name of the trouble that pins have expired.
+/// The problem name for expired pins.
 const EXPIRED: &str = "expired:";
-/// What another member told is heard with its age, which is that of the last ping: the same seems to be so much later, at
-/// most, seconds. What is new is told an hour after the last.
+/// Another member's alert can appear up to this many seconds newer than it is, because its age dates from the
+/// last ping. A new alert comes at least an hour after the previous one.
 const DRIFT: i64 = 1_800;
 
-/// See the module. Times are since the start of this process.
+/// Times are monotonic, measured from a starting point that the caller chooses.
 #[derive(Default)]
 pub(super) struct AlertTracker {
     pub(super) ledger: AlertLedger,
-    /// How many of the pins that have expired here they know of.
+    /// How many of the pins that expired on this peer have been reported.
     expired: u64,
 }
 
 impl AlertTracker {
-    /// One that is told nothing again after a restart.
+    /// A tracker that is persisted in `file`, so that nothing is repeated after a restart.
     pub(super) fn remembered(file: PathBuf) -> AlertTracker {
         AlertTracker { ledger: AlertLedger::open(file), expired: 0 }
     }
 
-    /// One that hears of what expires from here on.
+    /// A tracker that reports only pins that expire from now on.
     pub(super) fn from_now(expired: &ExpiredPins) -> AlertTracker {
         AlertTracker { expired: expired.count, ..AlertTracker::default() }
     }
 
-    /// What they know, for the other members.
+    /// The alerts sent so far, for sharing with the other members.
     pub(super) fn told(&self, now: Duration) -> SentAlerts {
         self.ledger.told(now.as_secs())
     }
 
-    /// Takes over what another member has told them.
+    /// Merges the alerts that another member has sent.
     pub(super) fn hear(&mut self, told: &SentAlerts, expired: &ExpiredPins, now: Duration) {
         let before = self.ledger.last_begun(EXPIRED);
         self.ledger.hear(told, now.as_secs());
@@ -50,7 +50,7 @@ impl AlertTracker {
         }
     }
 
-    /// What to tell them now. Some changes are only to be noted: of those nobody wants to hear.
+    /// The changes that are due now. A change without a notice is only recorded.
     pub(super) fn news(
         &mut self,
         now: &Overview,
@@ -59,14 +59,14 @@ impl AlertTracker {
         delay: Duration,
     ) -> Vec<(AlertChange, Option<Notice>)> {
         let gone = (expired.count > self.expired).then(|| gone(expired, self.expired));
-        let troubles: Vec<&Problem> =
-            now.attention.iter().filter(|a| is_told(a.concern)).chain(&gone).collect();
-        let changes = self.ledger.look(&troubles, at, delay).into_iter();
+        let problems: Vec<&Problem> =
+            now.attention.iter().filter(|a| raises_alert(a.concern)).chain(&gone).collect();
+        let changes = self.ledger.look(&problems, at, delay).into_iter();
         changes
             .map(|change| {
                 let notice = match &change {
                     AlertChange::Begun(name) => {
-                        troubles.iter().find(|a| trouble(a) == *name).map(|a| begun(a, now))
+                        problems.iter().find(|a| trouble(a) == *name).map(|a| begun(a, now))
                     }
                     AlertChange::Over(name) => over(name, now),
                 };
@@ -75,16 +75,16 @@ impl AlertTracker {
             .collect()
     }
 
-    pub(super) fn told_of(&mut self, change: &AlertChange, expired: &ExpiredPins, now: Duration) {
+    pub(super) fn mark_sent(&mut self, change: &AlertChange, expired: &ExpiredPins, now: Duration) {
         if let Some((ProblemKind::Expired, _)) = parts(change.name()) {
             self.expired = expired.count;
         }
-        self.ledger.told_of(change, now.as_secs());
+        self.ledger.mark_sent(change, now.as_secs());
     }
 }
 
-/// What is no trouble but advice stays on the screen.
-fn is_told(concern: ProblemKind) -> bool {
+/// Whether this kind of problem raises an alert. Mere advice appears only in the overview.
+fn raises_alert(concern: ProblemKind) -> bool {
     match concern {
         ProblemKind::Leaderless
         | ProblemKind::Silent
@@ -99,7 +99,7 @@ fn is_told(concern: ProblemKind) -> bool {
         | ProblemKind::Logins
         | ProblemKind::Backup
         | ProblemKind::Expired => true,
-        // Whoever could hear of alerts that do not arrive does hear.
+        // An alert about undelivered alerts would reach only those who already get them.
         ProblemKind::Undelivered
         | ProblemKind::Clock
         | ProblemKind::Split
@@ -118,13 +118,13 @@ fn is_told(concern: ProblemKind) -> bool {
     }
 }
 
-/// What has expired since they knew of so many.
+/// A problem that names the pins that expired after the first `known`.
 fn gone(expired: &ExpiredPins, known: u64) -> Problem {
-    /// Names in one sentence.
-    const NAMED: usize = 3;
+    /// The maximum number of names in the message.
+    const MAX_NAMES: usize = 3;
     let count = expired.count - known;
     let new = usize::try_from(count).unwrap_or(usize::MAX).min(expired.names.len());
-    let latest = expired.names.iter().skip(expired.names.len() - new).take(NAMED);
+    let latest = expired.names.iter().skip(expired.names.len() - new).take(MAX_NAMES);
     Problem {
         concern: ProblemKind::Expired,
         peer: String::new(),
@@ -148,7 +148,7 @@ fn begun(trouble: &Problem, now: &Overview) -> Notice {
     Notice::new(trouble.concern, NoticeState::Begun, board, trouble.what.clone(), trouble.command.clone())
 }
 
-/// That something is well again; `None` when the board that it was about is gone.
+/// The notice that a problem is resolved; `None` if its board has left, or there is nothing to announce.
 fn over(name: &str, now: &Overview) -> Option<Notice> {
     let (concern, peer) = parts(name)?;
     if !peer.is_empty() && !now.boards.iter().any(|board| board.peer == peer) {
@@ -170,7 +170,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         ProblemKind::Full if peer.is_empty() => return None,
         ProblemKind::Full => format!("the store of {board} has free space again"),
         ProblemKind::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
-        // A board that is off does not say so.
+        // A board that is off reports nothing, which does not mean that the problem is resolved.
         ProblemKind::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
         ProblemKind::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
         ProblemKind::Power if now.vitals_of(peer)?.under_voltage.is_none() => return None,
@@ -229,12 +229,12 @@ mod tests {
         Overview::of(health, ContentHealth::default())
     }
 
-    /// What is told at this minute, when these have expired by then.
+    /// The messages sent at `minute`, given the pins that have expired by then.
     fn hear(people: &mut AlertTracker, expired: &[&str], minute: u64) -> Vec<String> {
         let names = expired.iter().map(|name| (*name).to_owned()).collect();
         let expired = ExpiredPins { count: expired.len() as u64, names };
         let news = people.news(&overview(), &expired, minutes(minute), DELAY);
-        news.iter().for_each(|(change, _)| people.told_of(change, &expired, minutes(minute)));
+        news.iter().for_each(|(change, _)| people.mark_sent(change, &expired, minutes(minute)));
         news.into_iter().filter_map(|(_, notice)| Some(notice?.message)).collect()
     }
 

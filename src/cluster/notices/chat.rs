@@ -21,7 +21,8 @@ pub(super) fn body(notice: &Notice) -> Value {
     body
 }
 
-/// The one form in which none of these services formats anything. Without backticks, a file's name cannot end it.
+/// A code block is the only form that none of these services formats. Backticks are replaced, so that a file
+/// name cannot close it.
 fn code_block(text: &str) -> String {
     let mut units = 0;
     let fits = |c: &char| {

@@ -1,4 +1,4 @@
-//! A survey of all pins in the background, for clusters that have too many for the one that a person waits for.
+//! A background survey of all pins, for clusters too large for the interactive survey's time limit.
 
 use crate::ContentHealth;
 use futures::FutureExt as _;
@@ -8,7 +8,7 @@ use std::future::Future;
 use std::time::Instant;
 
 /// The boards rest this many times as long as a survey took.
-const REST: u32 = 10;
+const REST_FACTOR: u32 = 10;
 
 /// Dropping it cancels the survey.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl FullSurvey {
         let began = Instant::now();
         if self.not_before.is_none_or(|due| due <= began) {
             self.running = Some(runtime::spawn(
-                survey.map(move |result| (result, Instant::now() + began.elapsed() * REST)),
+                survey.map(move |result| (result, Instant::now() + began.elapsed() * REST_FACTOR)),
             ));
         }
         None
@@ -60,6 +60,6 @@ mod tests {
         });
         assert_eq!(results.next().map(|health| health.pins), Some(0));
         results.next();
-        assert!(began.elapsed() >= Duration::from_millis(20) * REST);
+        assert!(began.elapsed() >= Duration::from_millis(20) * REST_FACTOR);
     }
 }

@@ -1,4 +1,4 @@
-//! What people know: which troubles they were told of, and what to tell them next. Time comes in.
+//! Records which problems have been reported, and decides what to report next. The caller passes in the time.
 
 use crate::monitor::{SentAlert, SentAlerts};
 use crate::{Problem, ProblemKind};
@@ -9,24 +9,24 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The same trouble is not told again before this, however often it comes and goes, seconds.
-const ONCE_IN: u64 = 3_600;
-/// A trouble that is over is remembered this long, seconds: a member that was away meanwhile, and took it with it, would tell
-/// its end a second time.
-const REMEMBERED: u64 = 7 * 24 * 3_600;
-/// Most troubles that are remembered: they travel with every ping.
+/// The minimum number of seconds between alerts for the same problem, however often it flaps.
+const MIN_REPEAT_SECS: u64 = 3_600;
+/// How many seconds a resolved problem is remembered. Otherwise a member that was away and still had it as
+/// ongoing would announce its end again.
+const RETENTION_SECS: u64 = 7 * 24 * 3_600;
+/// The maximum number of problems that are shared and saved; they travel with every ping.
 const MAX_MARKS: usize = 32;
 
-/// Something to tell, by the name of the trouble.
+/// A change to report, with the problem's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AlertChange {
-    /// It has lasted long enough to be told.
+    /// The problem has lasted long enough to be reported.
     Begun(String),
-    /// It has been over for as long.
+    /// The problem has been resolved for the same time.
     Over(String),
 }
 
-/// The name of a trouble: what, and whose.
+/// The name of a problem: `KIND:PEER`.
 pub(super) fn trouble(of: &Problem) -> String {
     let concern = serde_json::to_value(of.concern).unwrap_or_default();
     format!("{}:{}", concern.as_str().unwrap_or_default(), of.peer)
@@ -39,7 +39,7 @@ impl AlertChange {
         }
     }
 
-    /// Whether the trouble lasts from here on. What has expired is told, and that is all.
+    /// Whether the problem is ongoing after this change. An expiry is a one-off event.
     pub(super) fn lasts(&self) -> bool {
         matches!(self, AlertChange::Begun(name) if !matches!(parts(name), Some((ProblemKind::Expired, _))))
     }
@@ -51,14 +51,15 @@ pub(super) fn parts(name: &str) -> Option<(ProblemKind, &str)> {
     (concern != ProblemKind::Other).then_some((concern, peer))
 }
 
-/// The file: what was told, and when that was written by the wall clock.
+/// The sent alerts on disk, with the wall-clock time of writing.
 #[derive(Default, Serialize, Deserialize)]
 struct LedgerFile {
     written: i64,
     told: SentAlerts,
 }
 
-/// What was told of one trouble, in seconds of this process; what was told before it began is below zero.
+/// What was sent about one problem. Times are seconds on the caller's clock, and negative from before it
+/// started.
 #[derive(Clone, Copy, Debug)]
 struct LedgerEntry {
     begun: i64,
@@ -68,10 +69,10 @@ struct LedgerEntry {
 
 #[derive(Default)]
 pub(super) struct AlertLedger {
-    /// Where it outlasts a restart, if it has to.
+    /// Where the ledger is persisted, if at all.
     file: Option<PathBuf>,
     told: BTreeMap<String, LedgerEntry>,
-    /// Since when a trouble is there, or one that people know of is not.
+    /// When each unreported change was first seen: a problem appearing (`true`) or disappearing (`false`).
     since: BTreeMap<(String, bool), Duration>,
     /// When it was last our turn to tell people.
     last_turn: Duration,
@@ -80,13 +81,13 @@ pub(super) struct AlertLedger {
 }
 
 impl AlertLedger {
-    /// Reads what was told before; a file that cannot be read costs a notice too much, not one too few.
+    /// Loads the ledger. An unreadable file can cause a duplicate notice, but never a missing one.
     pub(super) fn open(file: PathBuf) -> AlertLedger {
-        let page: LedgerFile =
+        let saved: LedgerFile =
             std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
-        let away = u64::try_from(Timestamp::now().secs - page.written).unwrap_or(0);
+        let away = u64::try_from(Timestamp::now().secs - saved.written).unwrap_or(0);
         let mut ledger = AlertLedger { file: Some(file), ..AlertLedger::default() };
-        for (name, mark) in page.told {
+        for (name, mark) in saved.told {
             let age = |seconds: u64| seconds.saturating_add(away);
             ledger.take(name, &SentAlert { begun: age(mark.begun), heard: age(mark.heard), ..mark }, 0);
         }
@@ -101,31 +102,31 @@ impl AlertLedger {
         }
     }
 
-    /// Takes over what another member has told.
+    /// Merges the alerts that another member has sent.
     pub(super) fn hear(&mut self, told: &SentAlerts, now: u64) {
         told.iter().take(MAX_MARKS).for_each(|(name, mark)| self.take(name.clone(), mark, now));
     }
 
-    /// When people last heard of a trouble of this name, in seconds of this process.
+    /// When the start of this problem was last reported, in seconds on the caller's clock.
     pub(super) fn last_begun(&self, name: &str) -> Option<i64> {
         self.told.get(name).map(|entry| entry.begun)
     }
 
-    /// What people know, for the others and for the time after a restart.
+    /// The alerts sent so far, for the other members and for the ledger's file.
     pub(super) fn told(&self, now: u64) -> SentAlerts {
         let age = |at: i64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub(at).max(0).unsigned_abs();
         let mut marks: Vec<(&String, SentAlert)> = self
             .told
             .iter()
             .map(|(name, e)| (name, SentAlert { begun: age(e.begun), heard: age(e.heard), lasts: e.lasts }))
-            .filter(|(_, mark)| mark.lasts || mark.heard < REMEMBERED)
+            .filter(|(_, mark)| mark.lasts || mark.heard < RETENTION_SECS)
             .collect();
         marks.sort_by_key(|(_, mark)| mark.heard);
         marks.into_iter().take(MAX_MARKS).map(|(name, mark)| (name.clone(), mark)).collect()
     }
 
-    /// Leaves it to another member to tell people, except what was noticed more than `margin` before our last turn: that
-    /// member would begin to wait anew. Returns whether any of that is left.
+    /// Hands reporting over to another member, except for changes noticed more than `margin` before our last
+    /// turn, whose delay that member would restart. Returns whether any such changes remain.
     pub(super) fn hand_over(&mut self, margin: Duration) -> bool {
         if !std::mem::replace(&mut self.has_handed_over, true) {
             self.since.retain(|_, since| *since + margin < self.last_turn);
@@ -137,13 +138,13 @@ impl AlertLedger {
         (self.last_turn, self.has_handed_over) = (now, false);
     }
 
-    /// What to tell now, where these are all the troubles there are.
-    pub(super) fn look(&mut self, troubles: &[&Problem], now: Duration, delay: Duration) -> Vec<AlertChange> {
-        let there: Vec<String> = troubles.iter().map(|of| trouble(of)).collect();
+    /// The changes to report now, given all current problems.
+    pub(super) fn look(&mut self, problems: &[&Problem], now: Duration, delay: Duration) -> Vec<AlertChange> {
+        let current: Vec<String> = problems.iter().map(|of| trouble(of)).collect();
         let known =
             |ledger: &AlertLedger, name: &String| ledger.told.get(name).is_some_and(|entry| entry.lasts);
-        let over = self.told.iter().filter(|(name, entry)| entry.lasts && !there.contains(name));
-        let news: Vec<(String, bool)> = there
+        let over = self.told.iter().filter(|(name, entry)| entry.lasts && !current.contains(name));
+        let news: Vec<(String, bool)> = current
             .iter()
             .filter(|name| !known(self, name))
             .map(|name| (name.clone(), true))
@@ -161,8 +162,10 @@ impl AlertLedger {
                 self.since.remove(&what);
             }
             let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-            let again =
-                self.told.get(&what.0).is_some_and(|e| seconds.saturating_sub(e.begun) < ONCE_IN as i64);
+            let again = self
+                .told
+                .get(&what.0)
+                .is_some_and(|e| seconds.saturating_sub(e.begun) < MIN_REPEAT_SECS as i64);
             match what {
                 _ if now.saturating_sub(since) < delay => {}
                 (name, true) if !again => changes.push(AlertChange::Begun(name)),
@@ -173,7 +176,7 @@ impl AlertLedger {
         changes
     }
 
-    pub(super) fn told_of(&mut self, change: &AlertChange, now: u64) {
+    pub(super) fn mark_sent(&mut self, change: &AlertChange, now: u64) {
         let now_at = i64::try_from(now).unwrap_or(i64::MAX);
         let begun = match change {
             AlertChange::Begun(_) => now_at,
@@ -182,8 +185,8 @@ impl AlertLedger {
         let entry = LedgerEntry { begun, heard: now_at, lasts: change.lasts() };
         self.told.insert(change.name().to_owned(), entry);
         let Some(file) = &self.file else { return };
-        let page = LedgerFile { written: Timestamp::now().secs, told: self.told(now) };
-        let text = serde_json::to_vec(&page).unwrap_or_default();
+        let saved = LedgerFile { written: Timestamp::now().secs, told: self.told(now) };
+        let text = serde_json::to_vec(&saved).unwrap_or_default();
         if let Err(error) = write_private(file, &text) {
             log::warn!(target: "notices", "this alert may be repeated after a restart: {error}");
         }
@@ -209,10 +212,10 @@ mod tests {
 
     const DELAY: Duration = Duration::from_secs(180);
 
-    /// Looks, and tells what there is to tell.
-    fn look(ledger: &mut AlertLedger, troubles: &[&Problem], at: Duration) -> Vec<AlertChange> {
-        let changes = ledger.look(troubles, at, DELAY);
-        changes.iter().for_each(|change| ledger.told_of(change, at.as_secs()));
+    /// Returns the changes that are due, and records them as sent.
+    fn look(ledger: &mut AlertLedger, problems: &[&Problem], at: Duration) -> Vec<AlertChange> {
+        let changes = ledger.look(problems, at, DELAY);
+        changes.iter().for_each(|change| ledger.mark_sent(change, at.as_secs()));
         changes
     }
 
@@ -237,8 +240,8 @@ mod tests {
         let mut ledger = AlertLedger::open(dir.path().join("told"));
         let (cellar, mut begun) = (silent("a"), Vec::new());
         for minute in 0..240 {
-            let troubles: &[&Problem] = if minute % 20 < 10 { &[&cellar] } else { &[] };
-            let changes = look(&mut ledger, troubles, minutes(minute));
+            let problems: &[&Problem] = if minute % 20 < 10 { &[&cellar] } else { &[] };
+            let changes = look(&mut ledger, problems, minutes(minute));
             begun.extend(changes.iter().any(|c| matches!(c, AlertChange::Begun(_))).then_some(minute));
         }
         assert_eq!(begun, [3, 63, 123, 183]);

@@ -9,16 +9,16 @@ use lettre::message::{Body, Mailbox};
 use lettre::Message;
 
 /// Longest subject, in characters.
-const SUBJECT: usize = 70;
+const MAX_SUBJECT: usize = 70;
 
-/// For a mail server.
+/// Builds the message for an SMTP server.
 pub(super) fn message(
     from: Address,
     to: Address,
     notice: &Notice,
 ) -> Result<Message, Box<dyn std::error::Error>> {
     let id = format!("<{:016x}@{}>", pinfold_base::random::id()?, from.domain());
-    // Not every server takes eight bits.
+    // Not every server accepts 8-bit bodies.
     let body = Body::new_with_encoding(notice.text(), ContentTransferEncoding::Base64)
         .or(Err("its text cannot be encoded"))?;
     let message = Message::builder()
@@ -55,7 +55,7 @@ fn subject(notice: &Notice) -> Subject {
 
 /// As many whole words as a subject has room for.
 fn shortened(message: &str) -> String {
-    let Some((end, _)) = message.char_indices().nth(SUBJECT) else { return message.to_owned() };
+    let Some((end, _)) = message.char_indices().nth(MAX_SUBJECT) else { return message.to_owned() };
     let cut = message[..end].rfind(' ').filter(|at| *at > 0).unwrap_or(end);
     format!("{}…", message[..cut].trim_end_matches([' ', ',', ':', ';']))
 }
@@ -108,8 +108,8 @@ mod tests {
         let long =
             "cellar is silent: look whether it has power and network, and whether somebody has moved it";
         let cut = shortened(long);
-        assert!(cut.chars().count() <= SUBJECT + 1 && cut.ends_with("whether…"), "{cut}");
+        assert!(cut.chars().count() <= MAX_SUBJECT + 1 && cut.ends_with("whether…"), "{cut}");
         assert!(long.starts_with(cut.trim_end_matches('…')));
-        assert_eq!(shortened(&"ü".repeat(200)).chars().count(), SUBJECT + 1);
+        assert_eq!(shortened(&"ü".repeat(200)).chars().count(), MAX_SUBJECT + 1);
     }
 }

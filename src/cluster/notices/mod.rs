@@ -1,12 +1,13 @@
-//! Being told: what is wrong with the cluster, and that it is well again, reaches people who look at no screen.
+//! Sends notices when a problem begins and ends, for people who are not watching the overview.
 //!
-//! There are two groups of [recipients]: those of the cluster's own settings, whom every board with content can tell, and
-//! those of the section `notifications`. Of the running members that can tell a group, the one with the lowest peer id
-//! does it. No leader is needed for that, as the lack of one is among the things to tell. What people know already goes
-//! along with the pings and into a file: whoever takes over, or starts again, does not tell it twice. Only a board that dies
-//! in the moment between telling and saying so leaves that to chance: twice is better than never.
+//! There are two groups of [recipients]: those in the cluster's alert settings, whom every board with content
+//! can reach, and those in a board's `notifications` section. Of the running members that can reach a group,
+//! the one with the lowest peer id sends. This needs no leader, since the lack of one must be reported too.
+//! Sent alerts are shared in pings and saved to a file, so a takeover or restart does not repeat them. Only a
+//! board that dies between sending an alert and recording it causes a duplicate, which is better than a lost
+//! alert.
 //!
-//! Programs that follow the events of a board are told the same by that board, whoever tells people.
+//! Each board sends the same notices to its own event subscribers, whichever board alerts people.
 
 mod alert_tracker;
 mod chat;
@@ -38,13 +39,13 @@ use pinfold_state::Event;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Longest time between two looks.
+/// Longest time between two checks.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// Shortest time between two looks.
+/// Shortest time between two checks.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
 
-/// Sends a test alert to the recipients of a running `cluster`, and as service.json says now, which may be more than its peer
-/// has read. Blocks.
+/// Sends a test alert to the recipients of a running `cluster`, and to those now in service.json, which the
+/// peer may not have loaded yet. Blocks.
 pub fn try_out(folder: &PeerFolder, cluster: Option<&Cluster>, message: String) -> Result<()> {
     let (config, _) = Config::load(folder, &Env::process())?;
     let own = config.notifications.filter(NotificationsSection::reaches_somebody).map(Destinations::Board);
@@ -115,7 +116,7 @@ impl Notifier {
         let wanted = self.cluster.accounts().alert_settings()?.map(Destinations::Cluster);
         if wanted.as_ref() != self.of_cluster.as_ref().map(|group| &group.destinations) {
             self.of_cluster = wanted.map(|wanted| Recipients::new(&self.cluster, wanted, &self.folder));
-            self.cluster.metrics().share_told(AlertGroup::Cluster, None);
+            self.cluster.metrics().share_sent_alerts(AlertGroup::Cluster, None);
         }
         Ok(())
     }
@@ -124,7 +125,7 @@ impl Notifier {
         (self.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
     }
 
-    /// For each group, whether it is on this board to tell it.
+    /// For each group, whether it is this board's turn to send.
     fn turns(&mut self) -> Vec<bool> {
         let pause = self.pause();
         self.groups().map(|group| group.is_our_turn(pause)).collect()
@@ -139,7 +140,7 @@ impl Notifier {
         for (change, notice) in subscribers.news(now, expired, self.started.elapsed(), self.delay) {
             let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
             self.cluster.events().tell_subscribers(change.name(), change.lasts(), notice);
-            subscribers.told_of(&change, expired, self.started.elapsed());
+            subscribers.mark_sent(&change, expired, self.started.elapsed());
         }
     }
 }
@@ -178,11 +179,11 @@ impl Worker for Notifier {
             return Ok(());
         }
         match cluster.health().content_health().await {
-            // Half a look would say that something is well again because it was not looked at.
-            Ok(looked) if looked.complete => {
-                (self.content, self.full_survey) = (looked, FullSurvey::default())
+            // A partial survey would report problems as resolved just because it did not reach them.
+            Ok(survey) if survey.complete => {
+                (self.content, self.full_survey) = (survey, FullSurvey::default())
             }
-            Ok(looked) if looked.unanswered.is_empty() => {
+            Ok(survey) if survey.unanswered.is_empty() => {
                 let cluster = cluster.clone();
                 if let Some(all) =
                     self.full_survey.poll(async move { cluster.health().full_content_health().await })

@@ -1,8 +1,10 @@
-//! Telling people by programs of this machine: `notifications.command`, and `sendmail` for `notifications.mail_to`.
+//! Delivers notices through local programs: `notifications.command`, and `sendmail` for
+//! `notifications.mail_to`.
 //!
-//! The service that our packages install may start no program, and `sendmail` needs more than most: it belongs to another
-//! user or group, writes a queue, and delivers in the background. So the service hands the notice over to a unit that may,
-//! by the socket that `$PINFOLD_NOTIFIER` names. That unit runs [`deliver`] as the same user.
+//! The packaged service is not allowed to start programs, and `sendmail` needs more privileges than most: it
+//! runs as another user or group, writes a queue, and delivers in the background. So the service passes the
+//! notice to a less restricted unit, through the socket that `$PINFOLD_NOTIFIER` names. That unit runs
+//! [`deliver`] as the same user.
 
 use super::sending::{Notice, NoticeState, LIMIT};
 use pinfold_base::error::{Context as _, Error, Result};
@@ -19,12 +21,12 @@ use std::time::{Duration, Instant};
 const NOTIFIER: &str = "PINFOLD_NOTIFIER";
 /// Largest notice that is handed over, bytes.
 const MAX_REQUEST: u64 = 1 << 20;
-/// Between two looks at whether a program has ended.
-const LOOK: Duration = Duration::from_millis(20);
-/// Where `sendmail` is: on the `$PATH`, which has no `sbin` for many, or else there.
+/// How often to check whether a program has exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Where to look for `sendmail`: on the `$PATH` first, which often lacks `sbin`.
 const SENDMAIL: [&str; 3] = ["sendmail", "/usr/sbin/sendmail", "/usr/lib/sendmail"];
 
-/// What is handed over.
+/// The request to the notifier unit.
 #[derive(Serialize, Deserialize)]
 struct DeliveryRequest {
     command: String,
@@ -32,13 +34,13 @@ struct DeliveryRequest {
     notice: Notice,
 }
 
-/// What became of each way, by its key: empty, or why it failed.
+/// Each channel's configuration key and error message, which is empty on success.
 type DeliveryResults = Vec<(String, String)>;
 
-/// Sends a notice in those of the two ways that are configured.
-pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
-    let command = how.command.clone();
-    let mail_to = how.mail_to.clone();
+/// Sends a notice by command and by mail, where configured.
+pub(super) fn tell(config: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
+    let command = config.command.clone();
+    let mail_to = config.mail_to.clone();
     if command.is_empty() && mail_to.is_empty() {
         return Vec::new();
     }
@@ -48,8 +50,8 @@ pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, 
     };
     match hand_over(Path::new(&socket), &request) {
         Ok(answer) => {
-            let way = |why: String| if why.is_empty() { Ok(()) } else { Err(Error::unavailable(why)) };
-            answer.into_iter().map(|(key, why)| (key, way(why))).collect()
+            let result = |why: String| if why.is_empty() { Ok(()) } else { Err(Error::unavailable(why)) };
+            answer.into_iter().map(|(key, why)| (key, result(why))).collect()
         }
         Err(error) => vec![(
             "notifications".to_owned(),
@@ -63,7 +65,7 @@ pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, 
 fn hand_over(socket: &Path, request: &DeliveryRequest) -> Result<DeliveryResults> {
     let failed = |e: std::io::Error| Error::from_io(socket.display(), &e);
     let mut stream = UnixStream::connect(socket).map_err(failed)?;
-    // Both ways take their time one after the other.
+    // The command and the mail run in sequence, each with its own time limit.
     stream.set_read_timeout(Some(LIMIT * 3)).map_err(failed)?;
     stream.set_write_timeout(Some(LIMIT)).map_err(failed)?;
     let request = serde_json::to_vec(request).map_err(|e| Error::internal(e.to_string()))?;
@@ -74,33 +76,34 @@ fn hand_over(socket: &Path, request: &DeliveryRequest) -> Result<DeliveryResults
     serde_json::from_slice(&answer).map_err(|_| Error::unavailable("it ended without an answer"))
 }
 
-/// Does what a peer hands over: reads it, and answers what became of it.
+/// Reads a peer's delivery request, runs it, and writes the results.
 pub fn deliver(from: impl Read, mut to: impl Write) -> Result<()> {
     let request: DeliveryRequest = serde_json::from_reader(from.take(MAX_REQUEST))
         .map_err(|e| Error::invalid(format!("this is for pinfold's own units: no notice came ({e})")))?;
     let outcomes = run_all(&request).into_iter();
-    let answer: DeliveryResults =
-        outcomes.map(|(key, way)| (key, way.err().map_or_else(String::new, |e| e.to_string()))).collect();
+    let answer: DeliveryResults = outcomes
+        .map(|(key, result)| (key, result.err().map_or_else(String::new, |e| e.to_string())))
+        .collect();
     serde_json::to_writer(&mut to, &answer).map_err(std::io::Error::from).context("the answer")?;
     to.flush().context("the answer")
 }
 
 fn run_all(request: &DeliveryRequest) -> Vec<(String, Result<()>)> {
-    let mut ways = Vec::new();
+    let mut results = Vec::new();
     if !request.command.is_empty() {
-        ways.push(("notifications.command".to_owned(), run(Path::new(&request.command), &request.notice)));
+        results.push(("notifications.command".to_owned(), run(Path::new(&request.command), &request.notice)));
     }
     if !request.mail_to.is_empty() {
-        ways.push(("notifications.mail_to".to_owned(), mail(&request.mail_to, &request.notice)));
+        results.push(("notifications.mail_to".to_owned(), mail(&request.mail_to, &request.notice)));
     }
-    ways
+    results
 }
 
 fn run(program: &Path, notice: &Notice) -> Result<()> {
     let event = serde_json::to_value(notice.event).unwrap_or_default();
     let state = if notice.state == NoticeState::Begun { "begun" } else { "over" };
     let mut command = Command::new(program);
-    // A NUL cannot be in a variable.
+    // An environment variable cannot contain NUL.
     let plain = |text: &str| text.replace('\0', " ");
     command
         .env("PINFOLD_EVENT", event.as_str().unwrap_or("test"))
@@ -137,7 +140,7 @@ fn start(command: &mut Command) -> std::io::Result<Child> {
 fn feed(started: std::io::Result<Child>, input: &[u8]) -> Result<()> {
     let failed = |e: std::io::Error| Error::from_io("running it", &e);
     let mut child = started.map_err(failed)?;
-    // It may end without reading; a notice fits into the pipe, so that writing does not wait for it.
+    // The program may exit without reading. A notice fits in the pipe buffer, so the write does not block.
     let _ = child.stdin.take().map(|mut pipe| pipe.write_all(input));
     let until = Instant::now() + LIMIT;
     loop {
@@ -149,7 +152,7 @@ fn feed(started: std::io::Result<Child>, input: &[u8]) -> Result<()> {
                 let _ = child.wait();
                 return Err(Error::timeout(format!("it did not end within {LIMIT:?}, and was killed")));
             }
-            None => std::thread::sleep(LOOK),
+            None => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }

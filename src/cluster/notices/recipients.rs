@@ -9,10 +9,9 @@ use pinfold_base::runtime::{self, Backoff};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A notice that nobody took is sent again after this time, which doubles up to …
-const FIRST_AGAIN: Duration = Duration::from_secs(30);
-/// … this.
-const LAST_AGAIN: Duration = Duration::from_secs(1_800);
+/// The initial delay before an undelivered notice is retried; it doubles up to `MAX_RETRY_DELAY`.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1_800);
 
 pub(super) struct Recipients {
     cluster: Cluster,
@@ -20,17 +19,17 @@ pub(super) struct Recipients {
     pub(super) destinations: Destinations,
     tracker: AlertTracker,
     started: Instant,
-    /// Whether a ping has said that this board can tell them.
+    /// Whether a ping has announced that this board can reach these recipients.
     is_announced: bool,
-    again: Backoff,
-    /// Why the last alert was not delivered, and before when no other is sent.
+    backoff: Backoff,
+    /// Why the last alert was not delivered, and the earliest time of the next attempt.
     undelivered: Option<(Error, Instant)>,
-    /// The ways in which the last alert failed.
+    /// The errors of the channels on which the last alert failed.
     pub(super) failed: Vec<String>,
 }
 
 impl Recipients {
-    /// What they know is kept in the peer's `folder`.
+    /// The record of sent alerts is kept in the peer's `folder`.
     pub(super) fn new(cluster: &Cluster, destinations: Destinations, folder: &Path) -> Recipients {
         let (group, file) = match destinations {
             Destinations::Board(_) => (AlertGroup::Board, "notices.json"),
@@ -43,18 +42,19 @@ impl Recipients {
             tracker: AlertTracker::remembered(folder.join(file)),
             started: Instant::now(),
             is_announced: false,
-            again: Backoff::new(FIRST_AGAIN, LAST_AGAIN),
+            backoff: Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY),
             undelivered: None,
             failed: Vec::new(),
         }
     }
 
-    /// Puts what they know into this board's pings.
+    /// Puts the sent alerts into this board's pings.
     fn share(&self) {
-        self.cluster.metrics().share_told(self.group, Some(self.tracker.told(self.started.elapsed())));
+        self.cluster.metrics().share_sent_alerts(self.group, Some(self.tracker.told(self.started.elapsed())));
     }
 
-    /// The same, and the first time pings at once: members that do not know of each other would all tell them.
+    /// Like `share`, but pings at once the first time: members that do not know of each other would all send
+    /// alerts.
     pub(super) async fn announce(&mut self) {
         self.share();
         if !std::mem::replace(&mut self.is_announced, true) {
@@ -62,14 +62,15 @@ impl Recipients {
         }
     }
 
-    /// Hears what the other members have told them, and says whether it is on us to tell them more. Members look
-    /// at intervals of `pause`.
+    /// Merges what the other members have sent, and returns whether it is our turn to send. Members check
+    /// every `pause`.
     pub(super) fn is_our_turn(&mut self, pause: Duration) -> bool {
-        let (others, expired) = (self.cluster.metrics().tellers(self.group), self.cluster.events().expired());
+        let (others, expired) =
+            (self.cluster.metrics().alert_senders(self.group), self.cluster.events().expired());
         others.iter().for_each(|(_, told)| self.tracker.hear(told, &expired, self.started.elapsed()));
         if others.iter().any(|(peer, _)| *peer < self.cluster.local().me()) {
-            // The other member may have begun to wait a ping before our last turn, and must have had our ping by the time
-            // that it would tell the same.
+            // The other member may have started its delay one ping before our last turn, and must receive our
+            // ping before it would send the same alert.
             return self.tracker.ledger.hand_over(self.cluster.local().settings.ping_interval + pause / 2);
         }
         self.tracker.ledger.take_turn(self.started.elapsed());
@@ -80,7 +81,7 @@ impl Recipients {
     pub(super) fn follow_tests(&mut self) {
         if self.cluster.metrics().take_passed_test(self.group) {
             (self.undelivered, self.failed) = (None, Vec::new());
-            self.again.note(true);
+            self.backoff.note(true);
         }
     }
 
@@ -99,9 +100,9 @@ impl Recipients {
                     continue;
                 }
             }
-            self.tracker.told_of(&change, expired, self.started.elapsed());
+            self.tracker.mark_sent(&change, expired, self.started.elapsed());
             self.share();
-            // At once: who takes over a moment later must not tell it again.
+            // Ping at once, so that a member that takes over now does not repeat the alert.
             self.cluster.health().ping_all().await;
         }
         outcome
@@ -116,9 +117,9 @@ impl Recipients {
         let destinations = self.destinations.clone();
         let delivery = runtime::unblock(move || destinations.send(&notice)).await;
         self.failed.clone_from(&delivery.failed);
-        let pause = self.again.pause().max(delivery.wait.unwrap_or_default());
+        let pause = self.backoff.pause().max(delivery.wait.unwrap_or_default());
         let delivered = delivery.into_result();
-        self.again.note(delivered.is_ok());
+        self.backoff.note(delivered.is_ok());
         delivered.inspect_err(|error| {
             log::warn!(target: "notices", "an alert could not be delivered, next attempt in {pause:?}: {error}");
             self.undelivered = Some((error.clone(), Instant::now() + pause));

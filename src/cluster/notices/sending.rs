@@ -1,4 +1,4 @@
-//! The ways that a notice takes: a program, the machine's mail, a web address. All of them end, and none sees a shell.
+//! The delivery channels: a program, e-mail and webhooks. Each has a time limit, and none uses a shell.
 
 use super::{programs, smtp, webhook};
 use crate::accounts::alert_settings::AlertSettings;
@@ -10,7 +10,7 @@ use pinfold_config::{NotificationsSection, WebhookFormat};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Longest time for one way.
+/// The time limit for one channel.
 pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,18 +20,18 @@ pub enum NoticeState {
     Over,
 }
 
-/// What a person is told. As JSON it is what a web address gets, beside the fields of `chat`.
+/// A message for a person. Its JSON, plus the fields from `chat`, is the body of a webhook.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Notice {
     /// What it is about; `null` when it is only a test.
     pub event: Option<ProblemKind>,
     pub state: NoticeState,
-    /// The board that it is about; empty when it is about all.
+    /// The affected board; empty if it concerns the whole cluster.
     pub board: String,
     pub message: String,
     /// The command that helps, or shows more.
     pub command: String,
-    /// When it was told.
+    /// When the notice was created.
     pub time: Timestamp,
 }
 
@@ -46,7 +46,7 @@ impl Notice {
         Notice { event: Some(concern), state, board, message, command, time: Timestamp::now() }
     }
 
-    /// One that only shows that it arrives.
+    /// A notice for testing delivery.
     #[must_use]
     pub fn test(message: String) -> Notice {
         Notice {
@@ -59,27 +59,28 @@ impl Notice {
         }
     }
 
-    /// For a person. Names come from strangers, and stay on their line.
+    /// The notice as plain text. Names are untrusted, so line breaks and other control characters are
+    /// replaced.
     pub(super) fn text(&self) -> String {
         let plain = |text: &str| text.replace(char::is_control, " ");
         format!("{}\n{}\n", plain(&self.message), plain(&self.command))
     }
 }
 
-/// What became of a notice.
+/// The result of sending a notice.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// Whether it was accepted in at least one way.
+    /// Whether at least one channel accepted it.
     pub told: bool,
-    /// The ways that failed: each its key in the configuration, and why.
+    /// The channels that failed, each as `KEY: ERROR`.
     pub failed: Vec<String>,
-    /// How long the web address asked to be left alone.
+    /// The delay that a webhook asked for with `Retry-After`.
     pub wait: Option<Duration>,
 }
 
 impl Delivery {
-    fn note(&mut self, key: &str, way: Result<()>) {
-        match way {
+    fn note(&mut self, key: &str, result: Result<()>) {
+        match result {
             Ok(()) => self.told = true,
             Err(error) => self.failed.push(format!("{key}: {error}")),
         }
@@ -87,13 +88,13 @@ impl Delivery {
 
     fn post(&mut self, key: &str, url: &str, format: WebhookFormat, notice: &Notice) {
         if !url.is_empty() {
-            let (way, wait) = webhook::post(url, format, notice);
-            self.note(key, way);
+            let (result, wait) = webhook::post(url, format, notice);
+            self.note(key, result);
             self.wait = self.wait.max(wait);
         }
     }
 
-    /// Nobody took it: the error says why for each way. One that failed where another did not is only logged.
+    /// Fails, with every channel's error, if none accepted the notice. A partial failure is only logged.
     pub fn into_result(self) -> Result<()> {
         let failed = self.failed.join("; ");
         if !self.told {
@@ -121,23 +122,23 @@ fn without_mail_server(cause: Error) -> Error {
 }
 
 impl Destinations {
-    /// Sends it in every way that is configured. Blocks.
+    /// Sends a notice on every configured channel. Blocks.
     pub(super) fn send(&self, notice: &Notice) -> Delivery {
         let mut delivery = Delivery::default();
         match self {
-            Destinations::Board(how) => {
-                for (key, way) in programs::tell(how, notice) {
-                    delivery.note(&key, way);
+            Destinations::Board(section) => {
+                for (key, result) in programs::tell(section, notice) {
+                    delivery.note(&key, result);
                 }
-                // Last, for it may take its time.
-                delivery.post("notifications.webhook", &how.webhook.0, how.webhook_format, notice);
+                // Last, because it can be slow.
+                delivery.post("notifications.webhook", &section.webhook.0, section.webhook_format, notice);
             }
             Destinations::Cluster(settings) => {
                 if settings.mail_server.is_empty() {
-                    let how =
+                    let section =
                         NotificationsSection { mail_to: settings.mail_to.clone(), ..Default::default() };
-                    for (_, way) in programs::tell(&how, notice) {
-                        delivery.note("e-mail", way.map_err(without_mail_server));
+                    for (_, result) in programs::tell(&section, notice) {
+                        delivery.note("e-mail", result.map_err(without_mail_server));
                     }
                 } else {
                     delivery.note("e-mail", smtp::mail(settings, notice));

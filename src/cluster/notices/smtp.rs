@@ -49,7 +49,8 @@ fn submit(settings: &AlertSettings, notice: &Notice) -> Result<(), Box<dyn std::
     Ok(())
 }
 
-/// This machine's name for `EHLO`. Servers refuse a name without a domain, and those that every machine has.
+/// This machine's name for `EHLO`. Servers refuse a name without a domain, and generic ones such as
+/// `localhost`.
 fn qualified(host_name: &str) -> String {
     let is_label = |label: &str| {
         let is_plain = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');

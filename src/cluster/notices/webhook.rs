@@ -1,4 +1,4 @@
-//! A notice by POST to a web address, which may be as good as a password: it is in no message.
+//! POSTs a notice to a webhook. The URL can be as sensitive as a password, so it never appears in a message.
 
 use super::sending::{Notice, NoticeState, LIMIT};
 use crate::ProblemKind;
@@ -13,18 +13,18 @@ use ureq::http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
 use ureq::http::{HeaderMap, StatusCode, Uri};
 
 /// Most redirects that are followed.
-const REDIRECTS: usize = 5;
-/// Longest time that a server can ask to be left alone.
+const MAX_REDIRECTS: usize = 5;
+/// The cap on a server's `Retry-After`.
 const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
-/// ntfy turns a longer message than 4,096 bytes into an attachment, or refuses it.
+/// ntfy turns a message longer than 4,096 bytes into an attachment, or refuses it.
 const MAX_NTFY_BYTES: usize = 4_000;
 /// How much of a refusal is read, in bytes, and how much of it is shown, in characters.
 const MAX_REFUSAL: u64 = 4 << 10;
 const MAX_QUOTE: usize = 200;
-/// A shorter part of an address is no secret, and would blank out ordinary words.
+/// Shorter parts of a URL are not redacted: they are not secrets, and would match ordinary words.
 const SHORTEST_SECRET: usize = 4;
 
-/// Also how long the server asks to be left alone, if it does.
+/// Also returns the server's `Retry-After`, if any.
 pub(super) fn post(url: &str, format: WebhookFormat, notice: &Notice) -> (Result<()>, Option<Duration>) {
     let mut wait = None;
     let sent = send(url, format, notice, &mut wait);
@@ -39,7 +39,7 @@ fn send(
 ) -> Result<(), String> {
     let agent = web::agent();
     let (mut address, login) = without_login(url);
-    for _ in 0..=REDIRECTS {
+    for _ in 0..=MAX_REDIRECTS {
         let mut request = agent.post(&address).header("Title", "pinfold");
         if let Some(login) = &login {
             request = request.header(AUTHORIZATION, format!("Basic {}", data_encoding::BASE64.encode(login)));
@@ -58,7 +58,7 @@ fn send(
                 text[..end.unwrap_or(0)].to_owned()
             }
         };
-        // Clients turn a POST into a GET where they are sent elsewhere, and the notice would be lost.
+        // Follow redirects by hand: the client would turn the POST into a GET and lose the notice.
         let answer = request.config().max_redirects(0).timeout_global(Some(LIMIT)).build().send(&body);
         let answer = answer.map_err(|e| e.to_string().replace(&address, "the address"))?;
         match answer.status() {
@@ -92,10 +92,10 @@ fn without_login(url: &str) -> (String, Option<Vec<u8>>) {
     (format!("{scheme}://{}", &rest[login.len() + 1..]), Some([user, password].map(decoded).join(&b':')))
 }
 
-/// The service's own words for a refusal, to append to its status. They may repeat parts of the address, which are removed.
+/// The service's error message, to append to its status, with any parts of the URL redacted.
 fn quote(body: &[u8], url: &str) -> String {
     let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
-    // Gotify's, Discord's and Home Assistant's, and ntfy's. Slack answers in plain text.
+    // The error fields of Gotify, of Discord and Home Assistant, and of ntfy. Slack answers in plain text.
     let field = ["errorDescription", "message", "error"].iter().find_map(|name| json[name].as_str());
     let mut words = field.map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned);
     let (address, login) = without_login(url);
@@ -146,7 +146,7 @@ fn asked_wait(headers: &HeaderMap) -> Option<Duration> {
     Some(Duration::from_secs(seconds).min(LONGEST_WAIT))
 }
 
-/// How loud a phone is, and what stands before the message there: ntfy's priority, and one of its emoji.
+/// ntfy's priority, and the tag of the emoji that it shows before the message.
 fn urgency(notice: &Notice) -> (&'static str, &'static str) {
     match (notice.state, notice.event) {
         (NoticeState::Over, _) => ("default", "white_check_mark"),

@@ -1,14 +1,15 @@
-//! Pinning again what is pinned already: what was not given stays as it is.
+//! Pins an already pinned CID again, keeping the options that the request leaves unset.
 //!
-//! Whatever a request leaves open ([`KeptOptions`]) is taken from the pin that exists. Between that look and the write nobody may
-//! come, or one of two people who change a pin in the same moment would undo what the other did. So the leader does it,
-//! whoever was asked, and does one change of a pin after the other. Where it cannot (it runs 0.4, or has just gone) the peer that
-//! was asked does it itself: to do it twice changes nothing more.
+//! Unset options ([`KeptOptions`]) are taken from the existing pin. That read-modify-write must be atomic, or
+//! two concurrent changes could undo each other. So requests are forwarded to the leader, which serialises
+//! the changes to each pin. If the leader cannot do it (it runs 0.4, or has just failed), the contacted peer
+//! does it itself; the operation is idempotent.
 //!
-//! An expiry is the exception: who pins without one wants to keep the content, and an old expiry would delete it.
+//! The expiry is the exception: pinning without one means keeping the content, and an old expiry would delete
+//! it.
 //!
-//! Uploads come here, too, for the sake of their expiry: content is the same whoever adds it, and one person's upload
-//! for an hour must not end what another one keeps.
+//! Uploads take this path too, because of their expiry: the CID is the same whoever adds the content, and one
+//! person's one-hour upload must not remove what another person keeps.
 
 use super::PinService;
 use crate::rpc::Handlers;
@@ -24,17 +25,17 @@ use serde::{Deserialize, Serialize};
 use smol::lock::Mutex;
 use std::time::Duration;
 
-/// Pin this, and keep what it leaves open; the pin as it is then.
-const AMEND: Method<Amendment, Vec<u8>> = Method::of_holders("cluster.amend", LIMIT);
-/// How long the leader may take: a commit on slow cards, and some in line before it.
-const LIMIT: Duration = Duration::from_secs(10);
-/// How soon it is noticed that the leader who was asked does not lead any more.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// Changes of different pins that may be under way at one time.
-const LANES: usize = 64;
+/// Pins, keeping the unset options, and returns the resulting pin.
+const AMEND: Method<Amendment, Vec<u8>> = Method::of_holders("cluster.amend", REPLY_TIMEOUT);
+/// How long the leader may take: a commit on slow cards, plus a few queued ahead of it.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often to check that the peer that was asked is still the leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of lock stripes, which bounds concurrent changes to different pins.
+const LOCK_STRIPES: usize = 64;
 
 /// Makes changes of one pin wait for each other.
-pub(crate) struct PinLocks([Mutex<()>; LANES]);
+pub(crate) struct PinLocks([Mutex<()>; LOCK_STRIPES]);
 
 impl Default for PinLocks {
     fn default() -> Self {
@@ -44,37 +45,38 @@ impl Default for PinLocks {
 
 impl PinLocks {
     fn of(&self, cid: &Cid) -> &Mutex<()> {
-        // The end of a hash is as good as any number.
+        // The last byte of a hash is evenly distributed.
         let last = cid.hash().digest().last().copied().unwrap_or_default();
-        &self.0[usize::from(last) % LANES]
+        &self.0[usize::from(last) % LOCK_STRIPES]
     }
 }
 
 /// What one peer asks of the leader.
 #[derive(Serialize, Deserialize)]
 struct Amendment {
-    /// The pin as a record, with defaults for what was left open.
+    /// The encoded pin, with defaults for unset options.
     pin: Vec<u8>,
     keep: KeptOptions,
-    /// Who is to get a copy before others.
+    /// The preferred holders.
     preferred: Vec<Vec<u8>>,
-    /// Whether its content has just been stored by those that the pin names.
+    /// Whether the content has just been uploaded to the pin's allocations.
     uploaded: bool,
 }
 
 pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
-    calls.one(&AMEND, |service, _, asked| {
-        Box::pin(async move { Ok(service.amend_here(&asked).await?.encode()) })
+    calls.one(&AMEND, |service, _, amendment| {
+        Box::pin(async move { Ok(service.amend_here(&amendment).await?.encode()) })
     });
 }
 
 impl PinService {
-    /// Pins with what `options` gives, and keeps of a pin that exists what they leave open.
+    /// Pins with `options`, taking the unset ones from the existing pin, if any.
     pub(crate) async fn pin_again(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         self.amend(self.left_open(cid, options)?, options.keep, &options.user_allocations, false).await
     }
 
-    /// A pin with defaults for what the options leave open. Whether its factors go together shows when both are known.
+    /// A pin with defaults for unset options. Its replication factors are validated later, when both are
+    /// known.
     pub(crate) fn left_open(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         let open = PinOptions { replication_min: 0, replication_max: 0, ..options.clone() };
         let mut pin = self.described(cid, &open)?;
@@ -82,7 +84,7 @@ impl PinService {
         Ok(pin)
     }
 
-    /// Pins what was uploaded and lies with those that `pin` names.
+    /// Pins content that has been uploaded to the allocations of `pin`.
     pub(crate) async fn pin_uploaded(&self, pin: Pin, keep: KeptOptions) -> Result<Pin> {
         if keep == KeptOptions::default() && pin.expire_at.is_zero() {
             return self.commit(pin).await;
@@ -90,7 +92,8 @@ impl PinService {
         self.amend(pin, keep, &[], true).await
     }
 
-    /// Makes the plain pin of a CID last, if it has one that expires: to add without an expiry is to pin for good.
+    /// Removes the expiry from a CID's plain pin, if it has one: adding without an expiry means pinning for
+    /// good.
     pub(crate) async fn lift_expiry(&self, cid: Cid) -> Result<()> {
         match self
             .local
@@ -103,22 +106,22 @@ impl PinService {
     }
 
     async fn amend(&self, pin: Pin, keep: KeptOptions, preferred: &[PeerId], uploaded: bool) -> Result<Pin> {
-        // The leader takes a record beyond the limits for a damaged one.
+        // Check the limits here, because the leader would report an oversized record as corrupt.
         pin.check()?;
         let preferred = preferred.iter().map(|peer| peer.to_bytes()).collect();
-        let asked = Amendment { pin: pin.encode(), keep, preferred, uploaded };
+        let amendment = Amendment { pin: pin.encode(), keep, preferred, uploaded };
         let leader = self.local.consensus.leader().map(|m| m.peer_id).filter(|id| *id != self.local.me);
-        let Some(leader) = leader else { return self.amend_here(&asked).await };
+        let Some(leader) = leader else { return self.amend_here(&amendment).await };
         let deposed = async {
             while self.local.consensus.leader().is_some_and(|m| m.peer_id == leader) {
-                runtime::sleep(LOOK_AGAIN).await;
+                runtime::sleep(POLL_INTERVAL).await;
             }
             Err(Error::unavailable("it is no longer the leader"))
         };
-        let answer = self.local.rpc.ask(leader, &AMEND, &asked);
+        let answer = self.local.rpc.ask(leader, &AMEND, &amendment);
         match smol::future::or(answer, deposed).await {
             Ok(record) => {
-                // Who asks next must see it here. That it is pinned is true whether or not we get to know.
+                // Catch up so that the next read here sees the pin. It is committed even if that fails.
                 if let Err(error) = self.local.catch_up().await {
                     log::debug!(target: "cluster", "{} is pinned, but this peer does not know it yet: {error}", pin.cid);
                 }
@@ -129,36 +132,37 @@ impl PinService {
             }
             Err(error) => {
                 log::debug!(target: "cluster", "the leader did not pin {} for us: {error}", pin.cid);
-                self.amend_here(&asked).await
+                self.amend_here(&amendment).await
             }
         }
     }
 
-    async fn amend_here(&self, asked: &Amendment) -> Result<Pin> {
-        let mut pin = Pin::decode(&asked.pin)?;
-        let preferred = asked.preferred.iter().map(|id| PeerId::from_bytes(id));
+    async fn amend_here(&self, amendment: &Amendment) -> Result<Pin> {
+        let mut pin = Pin::decode(&amendment.pin)?;
+        let preferred = amendment.preferred.iter().map(|id| PeerId::from_bytes(id));
         let preferred = preferred
             .collect::<std::result::Result<Vec<_>, _>>()
             .map_err(|e| Error::invalid(format!("a peer sent an invalid peer id: {e}")))?;
         let _turn = self.lanes.of(&pin.cid).lock().await;
-        // As fresh as this moment, like `catch_up`; and where that cannot be, the person hears who is missing.
+        // Like `catch_up`, but the error names the missing peers.
         self.local.consensus.majority().await?;
         let now = Timestamp::now();
-        // One that is over is only waiting to be removed.
+        // An expired pin is only waiting to be removed.
         let old = self.local.find_plain(&pin.cid)?.filter(|old| !old.is_over(now));
         let before = (pin.replication_min, pin.replication_max);
         if let Some(old) = &old {
-            keep_open(&mut pin, old, asked.keep);
+            keep_open(&mut pin, old, amendment.keep);
         }
-        if !asked.uploaded {
+        if !amendment.uploaded {
             pin = self.placed(pin, old.as_ref(), &preferred).await?;
         } else if let Some(old) = &old {
-            // Other claims keep the content for their own time.
+            // Other claims have their own expiries.
             if !(old.only_requested && self.local.has_claims()) {
                 keep_alive(&mut pin, old);
             }
             if before != (pin.replication_min, pin.replication_max) {
-                // Who has it anyway, or has just got it; if those are too few now, the failover finds others.
+                // Prefer boards that already had the content or have just received it. If they are too few,
+                // failover adds more.
                 let current = if pin.allocations.is_empty() { &old.allocations } else { &pin.allocations };
                 let chosen = self.metrics.allocate(&pin, current, &old.allocations);
                 pin.allocations = chosen.unwrap_or_else(|_| old.allocations.clone());
@@ -168,9 +172,9 @@ impl PinService {
     }
 }
 
-/// Takes over what was left open, but for an expiry.
+/// Copies the unset options from the old pin, except the expiry.
 pub(crate) fn keep_open(pin: &mut Pin, old: &Pin, keep: KeptOptions) {
-    // What came without a name may get one.
+    // An unnamed pin may take the new name.
     if keep.name && !old.name.is_empty() {
         pin.name.clone_from(&old.name);
     }
@@ -196,7 +200,7 @@ pub(crate) fn keep_open(pin: &mut Pin, old: &Pin, keep: KeptOptions) {
     }
 }
 
-/// An upload brings all of the content, for at least as long as it was to be kept.
+/// An upload has all the content, so its pin is recursive, and it never shortens the old pin's life.
 pub(crate) fn keep_alive(pin: &mut Pin, old: &Pin) {
     pin.mode = PinMode::Recursive;
     if !pin.expire_at.is_zero() && (old.expire_at.is_zero() || old.expire_at > pin.expire_at) {

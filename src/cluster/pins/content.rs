@@ -8,8 +8,8 @@ use pinfold_state::Pin;
 use smol::lock::RwLockReadGuardArc;
 
 impl PinService {
-    /// For as long as the result lives, this peer collects no garbage in an IPFS daemon beside it: what a client puts
-    /// there has time to be pinned.
+    /// Blocks garbage collection in this peer's external IPFS daemon while the guard lives, so that what a
+    /// client puts there can be pinned first.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Unavailable`] while a collection is under way.

@@ -1,8 +1,8 @@
 //! What the cluster knows about garbage: which content it keeps, and when a collection may begin.
 //!
-//! Between "the cluster keeps this" and "the IPFS node has pinned it" lie moments, a long queue, or a power cut. So a
-//! collection asks here first ([`WantedContent`]). It must never: go by a state that may lack what a majority has acknowledged,
-//! or leave to the next time what was unpinned before it was asked for.
+//! A long queue or a power cut can come between a pin's commit and the IPFS node pinning it. So a collection
+//! asks here first ([`WantedContent`]). It must never use a state that may lack what a majority has
+//! acknowledged, or miss content that was unpinned before the collection was requested.
 
 use super::PinService;
 use crate::placement::leftovers::Deletion;
@@ -21,10 +21,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// How long a collection waits until the node has let go of what was unpinned, and Kubo has pinned what is new.
-const SETTLING: Duration = Duration::from_secs(10);
-/// Between two looks at that.
-const LOOK: Duration = Duration::from_millis(50);
+/// How long a collection waits for the node to finish pending unpins, and for Kubo to finish new pins.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a collection waits for one that is running.
 const WAIT_FOR_TURN: Duration = Duration::from_secs(60);
 /// Pins that an IPFS daemon is asked for at once, before it collects.
@@ -32,16 +31,16 @@ const PINS_AT_ONCE: usize = 8;
 /// Statuses that are read in one go.
 const PAGE: usize = 500;
 /// How long a collection waits for other boards to verify their copies. An upload may be waiting for it.
-const VERIFYING: Duration = Duration::from_secs(10);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the cluster keeps, for this peer's IPFS node.
 struct ClusterContent {
     service: Weak<PinService>,
-    /// The state has been as fresh as a majority's since the start.
+    /// Whether the state has caught up with a majority at least once since the start.
     caught_up: AtomicBool,
 }
 
-/// Lets the IPFS node ask.
+/// Registers the cluster's wanted content with the IPFS node.
 pub(crate) fn tell(service: &Arc<PinService>) {
     let wanted = ClusterContent { service: Arc::downgrade(service), caught_up: AtomicBool::new(false) };
     service.local.ipfs.heed(Arc::new(wanted));
@@ -86,7 +85,7 @@ impl WantedContent for ClusterContent {
         });
         let folders = futures::stream::iter(service.network.public_folders())
             .map(|(cid, _)| Ok(WantedRoot { cid, mode: PinMode::Recursive, place: WantedWhere::Cache }));
-        let guard = CollectionGuard::new(&service.placement, VERIFYING);
+        let guard = CollectionGuard::new(&service.placement, VERIFY_TIMEOUT);
         Ok((folders.chain(service.placement.leftover_roots()?).chain(pins).boxed(), Box::new(guard)))
     }
 
@@ -101,7 +100,7 @@ impl WantedContent for ClusterContent {
 }
 
 impl PinService {
-    /// Collects garbage here, after this peer has seen what was unpinned until now and its node has let go of it.
+    /// Collects garbage on this peer, after catching up and waiting for pending unpins.
     pub(super) async fn collect_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         if let Err(error) = self.local.catch_up().await {
             log::debug!("collecting garbage based on what this peer knows: {error}");
@@ -112,7 +111,7 @@ impl PinService {
             self.wait_until_none("unpin_queued,unpinning").await?;
             return self.collect_in_turn().await;
         }
-        // Kubo asks nobody what is wanted: what was just uploaded has to be pinned there first.
+        // Kubo does not ask what the cluster wants, so new uploads must be pinned there first.
         let turn = self.uploads.try_write_arc().ok_or_else(|| {
             Error::conflict("an upload to this peer's IPFS daemon is in progress: collect garbage afterwards")
         })?;
@@ -123,7 +122,8 @@ impl PinService {
         Ok(removed.inspect(move |_| _ = &turn).boxed())
     }
 
-    /// A full store collects by itself, which is just when people ask for a collection too.
+    /// Waits for a running collection to end. A full store starts one by itself, just when people ask for one
+    /// too.
     async fn collect_in_turn(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         let deadline = Instant::now() + WAIT_FOR_TURN;
         loop {
@@ -131,22 +131,22 @@ impl PinService {
                 Err(error) if error.kind() == Kind::Conflict && Instant::now() < deadline => {}
                 started => return started,
             }
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until the tracker has nothing more to do of these kinds, but not for ever.
+    /// Waits, for a limited time, until the tracker has no pins with these statuses.
     pub(super) async fn wait_until_none(&self, statuses: &str) -> Result<()> {
         let filter = StatusFilter::parse(statuses)?;
-        let deadline = Instant::now() + SETTLING;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         while self.has_any(filter).await? && Instant::now() < deadline {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Has the IPFS daemon pin what it has whole of all that this peer is to hold and could not pin yet: these may be the
-    /// only copies, and others may stand before them in the queue for long.
+    /// Has the IPFS daemon pin every pending or failed pin whose content it already has in full. These may be
+    /// the only copies, and may be far back in the queue.
     async fn pin_what_is_here(&self) -> Result<()> {
         let filter = StatusFilter::parse("pin_queued,pinning,pin_error,unexpectedly_unpinned")?;
         let mut rows = self.local.tracker().rows(filter);
@@ -172,7 +172,7 @@ impl PinService {
 
     /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while some must stay.
     async fn check_no_last_copies(&self) -> Result<()> {
-        let mut guard = CollectionGuard::new(&self.placement, VERIFYING);
+        let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
         let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);
         let mut last_copy = None;
         while let Some(pins) = pages.try_next().await? {
@@ -197,7 +197,8 @@ impl PinService {
 
     async fn daemon_would_drop(&self, pin: &Pin) -> Result<bool> {
         let local = &self.local;
-        // A daemon fetches plain pins from the public network, and one that it cannot finish must not end all collections.
+        // A daemon fetches plain pins from the public network, and one that it cannot finish must not block
+        // all collections.
         let is_plain_fetch = pin.is_allocated_to(&local.me) && !local.tree().has_files(&pin.cid)?;
         if pin.kind == PinType::Meta
             || is_plain_fetch
@@ -205,7 +206,7 @@ impl PinService {
         {
             return Ok(false);
         }
-        // A lower cluster serves no blocks, and has a guard of its own.
+        // A nested cluster acting as the daemon serves no blocks, and has its own guard.
         let has_part = self.placement.has_part_of(pin.cid).await == Ok(true);
         Ok(has_part && local.ipfs.pin_state(&pin.cid).await? == IpfsPin::Unpinned)
     }

@@ -1,11 +1,11 @@
-//! Whether a pin is kept, in one word: what the holders say, put together; and following a pin until that word is
-//! final. This is how a cluster looks like one IPFS daemon to a cluster above it.
+//! Combines the holders' reports into one verdict on a pin, and follows a pin until that verdict is final.
+//! This lets a cluster act as a single IPFS daemon for a parent cluster.
 //!
 //! A holder that cannot be asked counts neither way while another one has the content: the loss of one peer
 //! is this cluster's own business (failover will see to it), not its client's. A holder that failed counts against
 //! the pin unless enough others (`replication_min`) have it.
 //!
-//! It must never: take an error of an earlier attempt for one of the attempt it follows, ask the IPFS nodes twice
+//! It must never mistake an earlier attempt's error for one of the current attempt, poll the IPFS nodes twice
 //! a second, or wait for a peer that is known to be dead.
 
 use super::PinService;
@@ -25,18 +25,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Between two reports on a pin that is followed, as with Kubo.
-const REPORT: Duration = Duration::from_millis(500);
+/// The interval between progress reports, as in Kubo.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_REPORT: Duration = Duration::from_millis(20);
-/// Most pins are done in a moment, so the pause between two looks starts at this and grows with the time taken.
-const FIRST_LOOK: Duration = Duration::from_millis(4);
-/// How long a holder may take to say how far it is.
-const ASK_HOLDER: Duration = Duration::from_secs(5);
-/// An error that a holder had before the new attempt counts again after this long: it should have begun by then.
-const OLD_ERRORS: Duration = Duration::from_secs(5);
+/// Most pins are done in a moment, so the polling interval starts at this and grows with the time taken.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(4);
+/// How long a holder may take to report its progress.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// An error from before the new attempt is ignored for this long; by then the retry should have begun.
+const OLD_ERROR_GRACE: Duration = Duration::from_secs(5);
 
-/// How far is this CID.
-const PROGRESS: Method<Vec<u8>, (StatusRow, u64)> = Method::of_members("cluster.progress", ASK_HOLDER);
+/// Returns the callee's status and block count for a CID.
+const PROGRESS: Method<Vec<u8>, (StatusRow, u64)> = Method::of_members("cluster.progress", REPLY_TIMEOUT);
 
 pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.one(&PROGRESS, |service, _, key| {
@@ -44,7 +44,7 @@ pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     });
 }
 
-/// A pin, as a whole.
+/// The status of a pin across all its holders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PinHealth {
     Held,
@@ -58,12 +58,12 @@ pub enum PinHealth {
 struct HolderReport {
     peer: PeerId,
     name: String,
-    /// `None`: it cannot be asked.
+    /// `None` if the holder is unreachable.
     row: Option<StatusRow>,
     blocks: u64,
 }
 
-/// Puts together what the holders say: name, status and error of each.
+/// Combines the holders' reports, each a name, a status and an error.
 fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus, &'a str)>) -> PinHealth {
     let mut held = 0;
     let mut waiting = 0;
@@ -76,7 +76,7 @@ fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus,
             TrackerStatus::PinError | TrackerStatus::UnexpectedlyUnpinned => {
                 failed.get_or_insert_with(|| format!("{name}: {}", reason(error)));
             }
-            // Also what a peer says that has not heard of the pin yet.
+            // This includes a peer that has not applied the pin yet.
             _ => waiting += 1,
         }
     }
@@ -90,8 +90,8 @@ fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus,
     }
 }
 
-/// An error of a pin without what the connector put in front of the daemon's words: through several levels of
-/// clusters that would be longer than the reason itself.
+/// Strips the connector's prefix from a pin error. Through several nested clusters, the prefixes would be
+/// longer than the reason itself.
 fn reason(error: &str) -> &str {
     match error.split_once(". Message: ") {
         Some((frame, words)) if frame.starts_with("IPFS error (") => words,
@@ -100,8 +100,7 @@ fn reason(error: &str) -> &str {
 }
 
 impl PinHealth {
-    /// Of a pin and its global status: whether a list of what is pinned names it. One good copy is enough to be named
-    /// while others are on their way.
+    /// The verdict for pin listings, where one good copy counts as held while others are in progress.
     pub fn of(pin: &Pin, info: &GlobalPinInfo) -> PinHealth {
         let holders = info.peer_map.values().filter(|p| p.status != TrackerStatus::Remote);
         let holding =
@@ -124,8 +123,8 @@ impl PinService {
         Ok(Some((pin, holding)))
     }
 
-    /// The options of a pin that is there already, with this name if it is one: pinning again changes nothing that
-    /// was not asked for.
+    /// The options of the existing pin, with the wanted mode and name (if any), so that pinning again changes
+    /// nothing else. Without an existing pin, `wanted`.
     pub fn options_of(&self, cid: &Cid, wanted: PinOptions) -> Result<PinOptions> {
         let Some(pin) = self.local.find_plain(cid)? else { return Ok(wanted) };
         let known = PinOptions::of(pin);
@@ -133,9 +132,8 @@ impl PinService {
         Ok(PinOptions { name, mode: wanted.mode, ..known })
     }
 
-    /// Pins and yields, twice a second, how many blocks the holders have reached together; ends when the pin is kept,
-    /// or with the reason why it is not. A pin that is on its way already is only followed, one that failed is
-    /// tried again: asking twice does not make anybody begin anew.
+    /// Pins a CID and yields the holders' total block count twice a second, until the pin is held or fails. A
+    /// pin in progress is only followed, so asking twice restarts nothing; a failed one is retried.
     pub async fn pin_and_follow(
         self: &Arc<Self>,
         cid: Cid,
@@ -180,10 +178,10 @@ impl PinService {
             async move {
                 let due = Instant::now() + wait?;
                 let seen = loop {
-                    let pause = (begun.elapsed() / 5).max(FIRST_LOOK);
+                    let pause = (begun.elapsed() / 5).max(MIN_POLL_INTERVAL);
                     runtime::sleep(pause.min(due.saturating_duration_since(Instant::now()))).await;
-                    let old: &[HolderReport] = if begun.elapsed() < OLD_ERRORS { &before } else { &[] };
-                    match service.look(&cid, old).await {
+                    let old: &[HolderReport] = if begun.elapsed() < OLD_ERROR_GRACE { &before } else { &[] };
+                    match service.poll_holders(&cid, old).await {
                         Ok((PinHealth::Waiting, _)) if Instant::now() < due => {}
                         seen => break seen,
                     }
@@ -193,7 +191,7 @@ impl PinService {
                     // Never less than before: holders that are done no longer count their blocks.
                     Ok((PinHealth::Waiting, blocks)) => {
                         let blocks = blocks.max(reached);
-                        Some((Ok(blocks), (Some(REPORT), blocks)))
+                        Some((Ok(blocks), (Some(REPORT_INTERVAL), blocks)))
                     }
                     Ok((PinHealth::Failed(why), _)) => Some((Err(Error::ipfs(why)), (None, reached))),
                     Err(error) => Some((Err(error), (None, reached))),
@@ -203,7 +201,7 @@ impl PinService {
         .boxed()
     }
 
-    async fn look(&self, cid: &Cid, old: &[HolderReport]) -> Result<(PinHealth, u64)> {
+    async fn poll_holders(&self, cid: &Cid, old: &[HolderReport]) -> Result<(PinHealth, u64)> {
         let pin = self
             .local
             .find(cid)?

@@ -1,4 +1,5 @@
-//! Plain pins and the pinning service's requests: making, changing and ending them, and how they stand on each board.
+//! Plain pins and the pinning service's requests: making, changing and ending them, and their status on each
+//! board.
 //!
 //! | file | contents |
 //! |---|---|
@@ -42,10 +43,10 @@ use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What ipfs-cluster says when a CID is not pinned; clients look for this very text.
+/// ipfs-cluster's message for a CID that is not pinned; clients match this exact text.
 pub(crate) const NOT_PINNED: &str = "pin is not part of the pinset";
 /// How long a new pin waits for a board to say whether it has the content.
-const ASK_FOR_CONTENT: Duration = Duration::from_millis(250);
+const CONTENT_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Changes the pin list, and asks the holders about it.
 pub struct PinService {
@@ -56,7 +57,8 @@ pub struct PinService {
     lanes: amend::PinLocks,
     plain: plain::PlainPins,
     last_reclaim: smol::lock::Mutex<Option<reclaim::LastCollection>>,
-    /// Uploads share it, a collection of an IPFS daemon that knows nothing of them takes it.
+    /// Held for reading by uploads, and for writing by a collection in an external IPFS daemon, which knows
+    /// nothing of them.
     pub(crate) uploads: Arc<smol::lock::RwLock<()>>,
 }
 
@@ -91,8 +93,8 @@ impl PinService {
         garbage::tell(self);
     }
 
-    /// Makes or changes the plain pin; answers when committed. The pin as stored, but with the full-precision timestamp. Of a pin that exists
-    /// stays what `options.keep` says.
+    /// Creates or changes the plain pin, and returns it once committed, with a full-precision timestamp. An
+    /// existing pin keeps the options named in `options.keep`.
     ///
     /// # Errors
     /// Bad options, not enough peers, a direct pin over a recursive one, no majority.
@@ -120,7 +122,8 @@ impl PinService {
         }
     }
 
-    /// A new pin that takes everything from `source` but name and expiry, and the mark if its own CID has another.
+    /// A new pin copied from `source`, except for a name or expiry given in `options`, and the public mark if
+    /// `cid` already has a different one.
     pub(crate) async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
         let from = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
         if from.kind != PinType::Data {
@@ -158,7 +161,7 @@ impl PinService {
         self.placed(self.described(cid, options)?, existing.as_ref(), &options.user_allocations).await
     }
 
-    /// A pin with its holders, where `existing` is what it takes the place of.
+    /// Allocates holders to a pin that replaces `existing`.
     pub(crate) async fn placed(
         &self,
         mut pin: Pin,
@@ -177,7 +180,7 @@ impl PinService {
         };
         self.metrics.until_settled(pin.replication_min).await;
         pin.allocations = self.metrics.allocate(&pin, &current, preferred)?;
-        // The answer names these, so they are the ones to stay when the leader drops the others.
+        // The response names these holders, so they are the ones to stay when the leader drops the others.
         let has_surplus = |old: &Pin| {
             old.is_everywhere() || old.allocations.iter().any(|peer| !pin.allocations.contains(peer))
         };
@@ -187,13 +190,13 @@ impl PinService {
         Ok(pin)
     }
 
-    /// The boards that have the content of a new pin for the sake of another claim, which may end at any moment. Asking Kubo
-    /// for every pin would slow all of them down.
+    /// The boards that already have a new pin's content through another claim, which may end at any moment.
+    /// Skipped with Kubo, where asking would slow down every pin.
     async fn present_holders(&self, pin: &Pin) -> Vec<PeerId> {
         if pin.is_everywhere() || self.local.ipfs.embedded().is_none() || self.local.holder_ids().len() < 2 {
             return Vec::new();
         }
-        Box::pin(self.placement.boards_with(&pin.cid, ASK_FOR_CONTENT)).await
+        Box::pin(self.placement.boards_with(&pin.cid, CONTENT_PROBE_TIMEOUT)).await
     }
 
     /// A pin with defaults filled in and checked, not allocated yet.
@@ -206,14 +209,14 @@ impl PinService {
         Ok(pin)
     }
 
-    /// Replication factors with the defaults for what is 0, validated.
+    /// The validated replication factors, with 0 replaced by the default.
     pub(crate) fn factors(&self, options: &PinOptions) -> Result<(i32, i32)> {
         let (min, max) = self.factors_or_defaults(options);
         allocator::check_factors(min, max)?;
         Ok((min, max))
     }
 
-    /// Replication factors with the defaults for what is 0.
+    /// The replication factors, with 0 replaced by the default.
     pub(crate) fn factors_or_defaults(&self, options: &PinOptions) -> (i32, i32) {
         let settings = &self.local.settings;
         let or = |given: i32, default: i32| if given == 0 { default } else { given };
@@ -223,7 +226,7 @@ impl PinService {
         )
     }
 
-    /// Commits a pin and answers it as stored, with the precise time.
+    /// Commits a pin and returns it as stored, with the precise time.
     pub(crate) async fn commit(&self, mut pin: Pin) -> Result<Pin> {
         let change = if self.local.has_claims() {
             PinChange::Claim(vec![pin.clone()])
@@ -235,7 +238,7 @@ impl PinService {
         Ok(pin)
     }
 
-    /// Ends the plain pin and the requests; the record as it was.
+    /// Ends the plain pin and the requests, and returns the record as it was.
     ///
     /// # Errors
     /// NotFound `pin is not part of the pinset`; no majority.

@@ -1,4 +1,4 @@
-//! What a client wants of a pin.
+//! The options of a pin request.
 
 use cid::Cid;
 use libp2p::{Multiaddr, PeerId};
@@ -18,11 +18,11 @@ pub struct PinOptions {
     pub replication_min: i32,
     /// 0: cluster default.
     pub replication_max: i32,
-    /// An upload fails unless boards on so many machines have it.
+    /// An upload fails unless boards on this many machines have it.
     pub min_boards: u16,
     /// Bytes.
     pub shard_size: u64,
-    /// Priority hints.
+    /// The preferred holders.
     pub user_allocations: Vec<PeerId>,
     pub expire_at: Option<Timestamp>,
     /// The same moment by the monotonic clock, if the expiry was given as a duration.
@@ -30,9 +30,9 @@ pub struct PinOptions {
     pub metadata: BTreeMap<String, String>,
     /// Copy options and allocations of this pin.
     pub pin_update: Option<Cid>,
-    /// Where the content can be had.
+    /// Where the content can be fetched from.
     pub origins: Vec<Multiaddr>,
-    /// What a pin that exists keeps.
+    /// The options to keep from an existing pin.
     pub keep: KeptOptions,
     /// In a list, the CID of an added entry gets a pin of its own, and the entry stays as it is.
     pub spares_entries: bool,
@@ -48,7 +48,7 @@ impl PinOptions {
         !self.name.is_empty() && !self.keep.name
     }
 
-    /// Those that a pin has.
+    /// The options of an existing pin.
     pub(crate) fn of(pin: Pin) -> PinOptions {
         let Pin {
             name,
@@ -59,7 +59,7 @@ impl PinOptions {
             expire_at,
             metadata,
             origins,
-            // Nobody asks for these.
+            // These are not carried over.
             cid: _,
             kind: _,
             allocations: _,
@@ -87,7 +87,7 @@ impl PinOptions {
         }
     }
 
-    /// Gives them to a new pin, all but those that need a look at the cluster.
+    /// Applies the options to a new pin, except those that depend on the cluster's state.
     pub(crate) fn describe(&self, pin: &mut Pin) {
         let PinOptions {
             name,
@@ -114,15 +114,16 @@ impl PinOptions {
     }
 }
 
-/// What stays as it is on a pin that exists, because the options leave it open; nothing of it does as ipfs-cluster has
-/// it. It travels between peers: what is new in it needs a call of another name.
+/// Which options an existing pin keeps because the request left them unset. The default keeps none, as in
+/// ipfs-cluster. It is sent between peers, so a new field needs a new RPC name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptOptions {
     pub name: bool,
     pub mode: bool,
     pub replication_min: bool,
     pub replication_max: bool,
-    /// Not heeded: to pin without an expiry means to keep for good. Boards on 0.7 have it in this place.
+    /// Ignored: pinning without an expiry means keeping for good. Boards on 0.7 expect the field at this
+    /// position.
     pub expiry: bool,
     /// Entries whose keys are not given.
     pub metadata: bool,

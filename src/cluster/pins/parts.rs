@@ -51,7 +51,8 @@ impl PinnedParts {
 }
 
 impl PinService {
-    /// Unpins the parts that are no longer needed. A root is pinned before its parts, so one without a pin has lost it.
+    /// Unpins the parts that are no longer needed. A root is pinned before its parts, so a root without a pin
+    /// has been unpinned.
     pub(crate) async fn release_parts(&self, parts: PinnedParts) -> Result<()> {
         for (root, parts) in parts.by_root {
             if let Some(pin) = self.local.find(&root)? {

@@ -1,4 +1,5 @@
-//! Remembers which pins do not exist only for files, so that listing a few of them need not read the pins of all files.
+//! Caches which pins have a plain claim or a request, so that listing those few need not read the pins of all
+//! files.
 
 use super::PinService;
 use crate::rpc::cid_of;
@@ -9,7 +10,8 @@ use std::sync::Arc;
 
 const MAX_REMEMBERED: usize = 5_000;
 
-/// Their keys, or one too many of them, as of a count of the journal.
+/// The journal's change count, and the pins' keys as of then. More than `MAX_REMEMBERED` keys means too many
+/// to cache.
 pub(super) type PlainPins = parking_lot::Mutex<Option<(u64, Vec<Vec<u8>>)>>;
 
 impl PinService {

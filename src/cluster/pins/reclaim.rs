@@ -1,7 +1,7 @@
-//! The collection that the leader asks of a nearly full board before it gives up removed files there.
+//! The collection that the leader asks of a nearly full board before it deletes removed files there.
 //!
-//! A collection keeps a large disk busy for hours. So the board runs one only if it may have garbage, and only once from one of the
-//! scrub's daily windows to the next, unless a write needs room.
+//! A collection keeps a large disk busy for hours. So the board runs one only if it may have garbage, and at
+//! most once per daily scrub window, unless a write needs room.
 
 use super::repos::{GC, GC_IDLE};
 use super::PinService;
@@ -12,11 +12,12 @@ use pinfold_base::error::{Kind, Result};
 use pinfold_net::rpc::{Method, StreamOf};
 use std::time::{Duration, Instant};
 
-/// Collect garbage if that is due. Answers once, with whether the store is free of it. Since 0.19.
+/// Collects garbage if that is due, and sends one reply: whether the store is now free of garbage. Since
+/// 0.19.
 const RECLAIM: Method<(), StreamOf<bool>> =
     Method::of_holders("cluster.reclaim", crate::PEER_TIMEOUT).silent_for(GC_IDLE);
-/// Even for writes, the disk rests this many times as long as the last collection took.
-const REST: u32 = 10;
+/// Even when writes need space, the disk rests this many times as long as the last collection took.
+const REST_FACTOR: u32 = 10;
 
 pub(super) struct LastCollection {
     scrub_window: u64,
@@ -65,7 +66,7 @@ impl PinService {
         let is_due = last.as_ref().is_none_or(|last| {
             let needs_room = self.metrics.is_full(&self.local.me)
                 || node.is_some_and(|node| node.was_full_since(last.ended));
-            last.scrub_window != scrub_window || needs_room && last.ended.elapsed() >= last.took * REST
+            last.scrub_window != scrub_window || needs_room && last.ended.elapsed() >= last.took * REST_FACTOR
         });
         if !is_due {
             return Ok(false);
@@ -73,7 +74,7 @@ impl PinService {
         let mut removed = self.collect_here().await?;
         let (began, mut failure) = (Instant::now(), None);
         while let Some(block) = removed.next().await {
-            // Garbage that there is no room to compact goes only when more is deleted.
+            // Lack of space for compaction is not a failure: only deleting more can free that garbage.
             failure = failure.or(block.err().filter(|error| error.kind() != Kind::Full));
         }
         log::info!(target: "cluster", "this board is nearly full, and has run a garbage collection");

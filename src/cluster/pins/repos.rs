@@ -19,11 +19,11 @@ const STAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Removed CIDs in one frame between peers.
 const KEYS_PER_FRAME: usize = 1_000;
 
-/// How large is your repository, and how large may it be.
+/// Returns the size and limit of the callee's repository.
 pub(crate) const STAT: Method<(), (u64, u64)> = Method::of_members("cluster.repo_stat", STAT_TIMEOUT);
-/// What else is there to know of it.
+/// Returns further details of the callee's repository.
 const FACTS: Method<(), RepoFacts> = Method::of_members("cluster.repo_facts", STAT_TIMEOUT);
-/// Collect garbage; CIDs in batches.
+/// Collects garbage, and streams the removed CIDs in batches.
 pub(super) const GC: Method<(), StreamOf<Vec<String>>> =
     Method::of_holders("cluster.gc", crate::PEER_TIMEOUT).silent_for(GC_IDLE);
 /// A collection may take long between two frames.
@@ -40,7 +40,7 @@ pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
     calls.each(&GC, |service, (), out| Box::pin(serve_gc(service, out)));
 }
 
-/// Whatever goes wrong, what was removed is told first.
+/// Sends all removed CIDs before reporting any error.
 async fn serve_gc(service: &PinService, mut out: ResponseSink<'_, Vec<String>>) -> Result<()> {
     out.set_idle(GC_IDLE);
     let mut removed = service.collect_here().await?;
@@ -62,7 +62,7 @@ async fn serve_gc(service: &PinService, mut out: ResponseSink<'_, Vec<String>>) 
     failed.end()
 }
 
-/// Errors of one collection, as one.
+/// Merges the errors of one collection into one.
 #[derive(Default)]
 struct GcFailures {
     first: Option<Error>,
@@ -99,8 +99,8 @@ impl PinService {
         })
     }
 
-    /// The number of blocks in all repositories, and what is to be known of this peer's own. A daemon has to count for
-    /// this; one that is not done in time is left out.
+    /// The total number of blocks in all repositories, with the other details from this peer's own. A daemon
+    /// has to count its blocks, and is left out if it times out.
     pub async fn repo_facts(&self) -> RepoFacts {
         let facts: Vec<(PeerId, RepoFacts)> = self.ask_repos(&FACTS).await;
         let objects = facts.iter().fold(0, |sum: u64, (_, facts)| sum.saturating_add(facts.objects));
@@ -108,13 +108,13 @@ impl PinService {
         RepoFacts { objects, ..own.map(|(_, facts)| facts).unwrap_or_default() }
     }
 
-    /// What the peers say that answer in time.
+    /// The replies of the peers that answer in time.
     async fn ask_repos<T: DeserializeOwned>(&self, method: &Method<(), T>) -> Vec<(PeerId, T)> {
         let asked = self.metrics.alive().into_iter().map(|peer| async move {
-            let told = self.local.rpc.ask(peer, method, &()).await;
-            let told = told.inspect_err(|e| log::debug!("{peer} is left out of {}: {e}", method.name()));
-            let told = told.ok()?;
-            Some((peer, told))
+            let reply = self.local.rpc.ask(peer, method, &()).await;
+            let reply = reply.inspect_err(|e| log::debug!("{peer} is left out of {}: {e}", method.name()));
+            let reply = reply.ok()?;
+            Some((peer, reply))
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
@@ -132,7 +132,7 @@ impl PinService {
         keys.boxed()
     }
 
-    /// Who has a repository, in the order of ipfs-cluster's answer.
+    /// The members that have a repository, in the order of ipfs-cluster's answer.
     fn collectors(&self, local: bool) -> Vec<Member> {
         let members = self.local.consensus.members().into_iter();
         let mut members =
@@ -141,15 +141,15 @@ impl PinService {
         members
     }
 
-    /// Collects on one peer after the other, so that content stays reachable: what was removed, in batches, and then the
-    /// error, if there was one.
+    /// Collects on one peer after the other, so that content stays reachable. Yields the removed CIDs in
+    /// batches, followed by any error.
     pub(crate) fn collect(
         self: &Arc<Self>,
         local: bool,
     ) -> BoxStream<'static, (Member, Result<Vec<String>>)> {
         let (sender, collected) = async_channel::bounded(1);
         let service = self.clone();
-        // Ends by itself when nobody reads any more: sending fails then.
+        // The task ends when the receiver is dropped, because sending then fails.
         runtime::spawn(async move {
             for member in service.collectors(local) {
                 let removed = match service.local.rpc.each(member.peer_id, &GC, &()).await {

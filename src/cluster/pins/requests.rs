@@ -10,8 +10,8 @@ use pinfold_base::types::{PublicBoard, PublicScope};
 use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
 
 impl PinService {
-    /// Asks for a pin, instead of what `instead_of` asked for, if that is given. The pin as it is then, and the request: the one
-    /// that was there already, when a client only says the same again.
+    /// Adds a pin request, replacing `instead_of` if given. Returns the resulting pin and the request, which
+    /// is the existing one if the client has only repeated it.
     ///
     /// # Errors
     /// As [`PinService::pin`]; NotFound when `instead_of` has ended.
@@ -42,7 +42,7 @@ impl PinService {
         pin.requests = vec![request.clone()];
         let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
         self.local.consensus.propose(Command::Request(change)).await?;
-        // Nobody need have it any more: whoever ended it in this moment was faster.
+        // The request may be gone already, if somebody ended it concurrently.
         let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.requests.is_empty()) else {
             return Ok((pin, request));
         };
@@ -52,13 +52,13 @@ impl PinService {
         Ok((pin, kept))
     }
 
-    /// Where the IPFS nodes listen that are to hold a pin, as far as they have told.
+    /// The last reported addresses of the IPFS nodes of a pin's holders.
     pub fn ipfs_addresses(&self, pin: &Pin) -> Vec<String> {
         let readings = self.metrics.readings.lock();
         let members = self.local.consensus.members();
         let holders = members.iter().filter(|member| member.is_to_hold(pin));
         let nodes = holders.filter_map(|member| readings.last_ping(&member.peer_id));
-        // Clients outside can only reach the public addresses, and give them only public content.
+        // Outside clients can reach only the public addresses, which are listed only for public content.
         let public = |board: &PublicBoard| pin.mark().unwrap_or(board.scope == PublicScope::All);
         nodes
             .flat_map(|node| {

@@ -31,30 +31,30 @@ pub(crate) mod sync;
 #[cfg(test)]
 mod tests;
 
-/// Items that are ready together go to the client together, up to so many; as many again are computed ahead.
-const AHEAD: usize = 128;
+/// Ready items are sent to the client in batches of up to this many; one more batch is computed ahead.
+const BATCH_SIZE: usize = 128;
 
 const ROWS_PER_FRAME: usize = 500;
-/// How long whoever asked for all statuses may leave us waiting: it reads from all peers in step, at the pace
-/// of the slowest and of its own client.
+/// How long the caller of `STATUS` may stall the stream: it reads from all peers in lockstep, at the pace of
+/// the slowest peer and of its own client.
 const STATUS_IDLE: Duration = Duration::from_secs(300);
 
 /// How long a peer may take to catch up with the one that asks for its copies.
-const CATCH_UP: Duration = Duration::from_secs(1);
-/// What a holder may say of a pin that it does not have.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The statuses of a pin that a holder does not have.
 const MISSING: &str = "cluster_error,pin_error,pinning,pin_queued,unpinned,unexpectedly_unpinned";
 
-/// Your rows that pass this filter, in key order.
+/// Streams the callee's rows that pass the filter, in key order.
 const STATUS: Method<StatusFilter, StreamOf<Vec<StatusRow>>> =
     Method::of_members("cluster.status", PEER_TIMEOUT);
-/// Answer when you have applied this entry of the log: from then on you know all pins that are up to there.
-const HAS_APPLIED: Method<u64, ()> = Method::of_members("cluster.has_applied", CATCH_UP);
-/// Your row of this CID.
+/// Returns once the callee has applied this log index, and so knows all pins up to it.
+const HAS_APPLIED: Method<u64, ()> = Method::of_members("cluster.has_applied", CATCH_UP_TIMEOUT);
+/// Returns the callee's row for a CID.
 pub(crate) const STATUS_ONE: Method<Vec<u8>, StatusRow> =
     Method::of_members("cluster.status_one", PEER_TIMEOUT);
-/// Try this CID again; your row of it.
+/// Retries a CID, and returns its row.
 const RECOVER_ONE: Method<Vec<u8>, StatusRow> = Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
-/// Try everything again; what was re-queued.
+/// Retries all failed pins, and streams the re-queued rows.
 const RECOVER: Method<(), StreamOf<Vec<StatusRow>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
 
 pub(crate) fn answers(calls: &Handlers<'_, PinService>) {
@@ -92,15 +92,15 @@ async fn send_rows(
         rows = back;
         let Some(page) = page? else { return Ok(()) };
         match page.is_empty() {
-            // It says that we are still looking.
+            // An empty page is a keep-alive.
             true => out.send_now(&page).await?,
             false => out.send(&page).await?,
         }
     }
 }
 
-/// Does work that compares a whole repository, and sends the rows that it finds as it finds them, with signs of life
-/// between them: that takes its time.
+/// Runs a slow comparison of the whole repository, and streams rows as they are found, with keep-alives
+/// between them.
 async fn send_found<F>(
     mut out: ResponseSink<'_, Vec<StatusRow>>,
     work: impl FnOnce(async_channel::Sender<StatusRow>) -> F,
@@ -120,21 +120,21 @@ where
     }
 }
 
-/// The rows of one peer, with a look ahead.
+/// The rows of one peer, with a look-ahead buffer.
 pub(crate) struct PeerRows {
     pub(crate) member: Member,
     source: Option<BoxStream<'static, Result<Vec<StatusRow>>>>,
     ahead: VecDeque<StatusRow>,
-    /// The last key that came, for the order.
+    /// The last key received, for checking the order.
     last: Vec<u8>,
     /// Looked up again with each page.
     known: Option<PeerDetails>,
     error: Option<String>,
-    /// How the pins stand there of which it says nothing.
+    /// The status of pins for which the peer sends no row.
     default_status: TrackerStatus,
 }
 
-/// What is told of a peer with each of its rows.
+/// The details of a peer that accompany each of its rows.
 struct PeerDetails {
     id: Arc<str>,
     name: Arc<str>,
@@ -177,7 +177,8 @@ impl PeerRows {
         PeerRows { source, error, ..PeerRows::none(member) }
     }
 
-    /// A member that has no rows of its own: a witness. What the state says about it is added like for everybody.
+    /// A member that has no rows of its own: a witness. What the state says about it is added as for any
+    /// member.
     fn none(member: Member) -> Self {
         PeerRows {
             member,
@@ -213,7 +214,7 @@ impl PeerRows {
         }
     }
 
-    /// One peer's rows out of order, or of no CID, must not spoil the merge for the others.
+    /// Rejects unordered rows and invalid CIDs, so that one peer cannot corrupt the merge.
     fn check(&mut self, rows: &[StatusRow]) -> Result<()> {
         for row in rows {
             if row.key <= self.last || Cid::try_from(row.key.as_slice()).is_err() {
@@ -227,20 +228,20 @@ impl PeerRows {
         Ok(())
     }
 
-    /// How the pin of this key stands there. To be asked in the order of the keys.
+    /// The status of a pin on this peer. Must be called in key order.
     pub(crate) async fn status_of(&mut self, key: &[u8]) -> HolderStatus {
         loop {
             self.fill().await;
-            let unsaid = HolderStatus { status: self.default_status, attempts: 0 };
+            let unreported = HolderStatus { status: self.default_status, attempts: 0 };
             match self.ahead.front() {
                 None if self.error.is_some() => {
-                    return HolderStatus { status: TrackerStatus::ClusterError, ..unsaid }
+                    return HolderStatus { status: TrackerStatus::ClusterError, ..unreported }
                 }
                 Some(row) if row.key.as_slice() < key => drop(self.ahead.pop_front()),
                 Some(row) if row.key == key => {
                     return HolderStatus { status: row.status, attempts: row.attempts }
                 }
-                _ => return unsaid,
+                _ => return unreported,
             }
         }
     }
@@ -254,16 +255,16 @@ impl PeerRows {
     }
 }
 
-/// What a merged item needs to know besides the rows.
+/// Merges the peers' rows with the pins in the state.
 struct StatusMerge {
     state: Arc<dyn StateStore>,
     readings: Arc<Readings>,
     filter: StatusFilter,
     peers: Vec<PeerRows>,
-    /// The state in key order; `None` when only rows count (recover, sync).
+    /// The state in key order; `None` when only rows count (recover).
     pins: Option<PinWalk>,
     /// Whether it is an error when not a single peer can answer.
-    complain: bool,
+    requires_answer: bool,
 }
 
 /// The pins of the state, page by page.
@@ -309,7 +310,9 @@ impl StatusMerge {
             for rows in &mut self.peers {
                 rows.fill().await;
             }
-            if self.complain && !self.peers.iter().any(|rows| rows.error.is_none() && !rows.member.witness) {
+            if self.requires_answer
+                && !self.peers.iter().any(|rows| rows.error.is_none() && !rows.member.witness)
+            {
                 return self.end();
             }
             let mut key =
@@ -335,9 +338,9 @@ impl StatusMerge {
         }
     }
 
-    /// The end, once.
+    /// Ends the merge. With `requires_answer`, fails once if no peer could answer.
     fn end(&mut self) -> Result<Option<GlobalPinInfo>> {
-        if !std::mem::take(&mut self.complain) {
+        if !std::mem::take(&mut self.requires_answer) {
             return Ok(None);
         }
         let silent = self
@@ -406,7 +409,7 @@ fn find_by_key(state: &Arc<dyn StateStore>, key: &[u8]) -> Result<Option<Pin>> {
     state.get(Table::Pins, key)?.map(|v| Pin::decode(&v)).transpose()
 }
 
-/// The status of a CID on these peers. `known` has the ids of holders as text, as far as they are known.
+/// The status of a CID on these peers. `known` returns a holder's id as text, if that is cached.
 fn global(
     cid: &Cid,
     pin: Option<&Pin>,
@@ -431,7 +434,7 @@ impl PinService {
         self.ask_all(cid, local, &STATUS_ONE).await
     }
 
-    /// The members that do not confirm in time that they know all that this peer knows.
+    /// The holders that do not confirm in time that they have caught up with this peer.
     pub(crate) async fn lagging(&self) -> Vec<PeerId> {
         let applied = self.local.consensus.status().applied;
         let asked = self.local.holder_ids().into_iter().map(|peer| async move {
@@ -465,7 +468,7 @@ impl PinService {
                 let key = key.clone();
                 let pin = pin.as_ref();
                 async move {
-                    // Who holds nothing need not be asked; a witness has nobody to ask.
+                    // Skip other peers that do not hold the pin, and witnesses, which have no IPFS node.
                     let concerned =
                         !member.witness && (member.peer_id == me || pin.is_none_or(|p| member.is_to_hold(p)));
                     let row = match concerned {
@@ -502,7 +505,7 @@ impl PinService {
             return Ok(items);
         }
         let check = self.unfetched_check();
-        let explained = items.ready_chunks(AHEAD).then(move |mut batch| {
+        let explained = items.ready_chunks(BATCH_SIZE).then(move |mut batch| {
             let check = check.clone();
             async move {
                 let items = batch.iter_mut().flatten().collect();
@@ -513,8 +516,9 @@ impl PinService {
         Ok(explained.flatten().boxed())
     }
 
-    /// What each member says of all pins. One that knows all that this peer knows sends only those that it does not have,
-    /// so that a healthy cluster sends next to nothing. One that is behind has not heard of some: it has what it says.
+    /// Each member's rows for all pins. A member that has caught up with this peer sends only the pins that
+    /// it lacks, so a healthy cluster sends almost nothing. A lagging one may not know some pins, so it sends
+    /// all rows and counts as having only those that it reports.
     pub(super) async fn rows_of_each(&self, silent: &[PeerId]) -> Result<Vec<PeerRows>> {
         let missing = StatusFilter::parse(MISSING)?;
         let applied = self.local.consensus.status().applied;
@@ -524,12 +528,12 @@ impl PinService {
             }
             // A release without this call is asked for everything, too.
             let is_behind = self.local.rpc.ask(member.peer_id, &HAS_APPLIED, &applied).await.is_err();
-            let (filter, unsaid) = if is_behind {
+            let (filter, unreported) = if is_behind {
                 (StatusFilter::ALL, TrackerStatus::Unpinned)
             } else {
                 (missing, TrackerStatus::Pinned)
             };
-            PeerRows { default_status: unsaid, ..self.rows_of(member, &STATUS, &filter).await }
+            PeerRows { default_status: unreported, ..self.rows_of(member, &STATUS, &filter).await }
         });
         Ok(futures::future::join_all(asked).await)
     }
@@ -537,10 +541,10 @@ impl PinService {
     fn merge(&self, filter: StatusFilter, peers: Vec<PeerRows>, pins: Option<PinWalk>) -> StatusMerge {
         let state = self.local.state.clone();
         let readings = self.metrics.readings.clone();
-        StatusMerge { state, readings, filter, peers, pins, complain: false }
+        StatusMerge { state, readings, filter, peers, pins, requires_answer: false }
     }
 
-    /// What each member that holds content answers, or this one alone.
+    /// The rows of each member, or with `local` only of this peer.
     async fn rows<Q: Serialize + Sync>(
         &self,
         local: bool,
@@ -561,7 +565,7 @@ impl PinService {
         if member.witness {
             return PeerRows::none(member);
         }
-        // The others wait while this one is waited for, see `STATUS_IDLE`.
+        // The other peers' streams stall while this one connects; see `STATUS_IDLE`.
         let rows = self.local.rpc.each(member.peer_id, method, request).await;
         let rows = rows.map_err(|error| Error::new(error.kind(), self.local.unreached(&member, &error)));
         PeerRows::new(member, rows.map(ResponseStream::stream))
@@ -585,7 +589,7 @@ fn run(merge: StatusMerge) -> BoxStream<'static, Result<GlobalPinInfo>> {
             Err(error) => Some((Err(error), None)),
         }
     });
-    let mut batches = items.boxed().ready_chunks(AHEAD);
+    let mut batches = items.boxed().ready_chunks(BATCH_SIZE);
     let (sender, ready) = async_channel::bounded(1);
     runtime::spawn(async move {
         while let Some(batch) = batches.next().await {

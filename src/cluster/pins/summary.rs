@@ -1,7 +1,7 @@
-//! How pins stand, in the four words of the pinning service API.
+//! Maps pins to the four statuses of the pinning service API.
 //!
-//! Who asks wants one answer and not one for each board. A pin stands as *pinned* when as many boards have it as it wants at
-//! least; boards that are off at this moment are taken to have what they had, unless all of its holders are.
+//! Clients want one status, not one per board. A pin is *pinned* when it has its minimum number of copies.
+//! Boards that are off are assumed to still have theirs, unless all holders are off.
 
 use super::status::PeerRows;
 use super::PinService;
@@ -76,13 +76,13 @@ impl ReplicaSummary {
     }
 }
 
-/// A pin of which the holders are still to be asked.
+/// A pin whose holders have not been asked yet.
 struct UnresolvedPin<T> {
     key: Vec<u8>,
     made: T,
     fewest: i32,
     pinned_at: Timestamp,
-    /// Their places in the list of all members.
+    /// Indices into the list of all members.
     holders: Vec<usize>,
 }
 
@@ -97,7 +97,8 @@ impl PinService {
         ReplicaSummary::of(self.placement.copies(pin, reported))
     }
 
-    /// What `make` makes of each pin, and how that stands, in the order of the pins' keys. `make` runs off the executor.
+    /// Maps each pin through `make` and pairs the result with its summary, in key order. `make` runs off the
+    /// executor.
     pub async fn pins_with_summaries<T: Send + 'static>(
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
@@ -107,7 +108,7 @@ impl PinService {
         Ok(pages.map(move |page| Ok(page?.into_iter().map(summary).collect())).boxed())
     }
 
-    /// The same with what the holders of each pin have of it. The `silent` members are not asked.
+    /// Like `pins_with_summaries`, but with copy counts. The `silent` members are not asked.
     pub(crate) async fn pins_with_copies<T: Send + 'static>(
         &self,
         silent: &[libp2p::PeerId],

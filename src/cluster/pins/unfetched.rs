@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Most pins in one question: a page of a survey.
+/// The maximum number of pins per call: one page of a survey.
 const MAX_ASKED: usize = 1_000;
 
 const HISTORIES: Method<Vec<Vec<u8>>, Vec<FetchHistory>> =
@@ -40,7 +40,7 @@ pub enum UnfetchedReason {
     Private,
     Unmarked,
     Incomplete,
-    /// Also one that a later release has added.
+    /// Also the fallback for reasons that a later release adds.
     #[serde(other)]
     Unavailable,
 }
@@ -144,7 +144,7 @@ impl UnfetchedCheck {
         runtime::unblock(move || cids.into_iter().enumerate().filter_map(judge).collect()).await
     }
 
-    /// Of every board, since failover takes a silent one out of the allocations.
+    /// Asks every board, not just the holders, since failover takes a silent one out of the allocations.
     async fn histories(&self, cids: &[Cid]) -> Option<Vec<Vec<FetchHistory>>> {
         let LocalPeer { consensus, rpc, .. } = &*self.local;
         let boards = Vec::from_iter(consensus.members().into_iter().filter(|member| !member.witness));

@@ -1,9 +1,9 @@
-//! Names that one content has at a time, and the versions before it.
+//! Versioned names: a name refers to one CID at a time, and keeps its earlier versions.
 //!
-//! Names are not unique: who pins chooses one, and ipfs-cluster's clients give the same to many pins. Who *replaces* what has
-//! a name says with it what he took for that, so that of two who do so at the same time one is told (`state/names.rs`). The
-//! older versions stay pinned, and the leader gives them up when there are too many or they are too old, and the present one
-//! has its copies.
+//! Pin names are not unique: ipfs-cluster's clients give the same name to many pins. *Replacing* a name is a
+//! compare-and-set, so one of two concurrent replacements fails (`state/names.rs`). Older versions stay
+//! pinned. The leader drops them when they are too many or too old, provided that the current one has its
+//! copies.
 
 use super::PinService;
 use crate::RequestStatus;
@@ -20,10 +20,10 @@ use std::time::Duration;
 
 /// Pins that are looked at in one go.
 const PAGE: usize = 5_000;
-/// When versions are looked at again that could not be given up yet.
-const LATER: Duration = Duration::from_secs(300);
-/// Pins that are named in a sentence.
-const NAMED: usize = 5;
+/// The delay before rechecking versions that could not be dropped yet.
+const RETRY_DELAY: Duration = Duration::from_secs(300);
+/// The maximum number of CIDs in an error message.
+const MAX_NAMED: usize = 5;
 
 /// A version that another one has replaced.
 pub(crate) struct OlderVersion {
@@ -42,7 +42,7 @@ impl OlderVersion {
     }
 }
 
-/// The requests by which a pin has this name or had it; 0 is that of whoever pinned it without one.
+/// The requests through which a pin has or had this name. The plain pin counts as request 0.
 fn requests(pin: &Pin, name: &str) -> Vec<PinRequest> {
     let own = (!pin.only_requested && pin.name == name).then(|| PinRequest::own(pin));
     own.into_iter().chain(pin.requests.iter().filter(|known| known.name == name).cloned()).collect()
@@ -54,7 +54,7 @@ impl PinService {
         self.local.cluster_version() >= version::REQUESTS
     }
 
-    /// What has this name, to be replaced; `None` when nothing has it.
+    /// The request that currently has this name, if any: the expected value for `replace`.
     ///
     /// # Errors
     /// [`Kind::Conflict`] when several pins have it; [`Kind::Unavailable`] without a majority, or until every member knows versions.
@@ -73,7 +73,7 @@ impl PinService {
             [] => Ok(None),
             [one] => Ok(Some(*one)),
             several => {
-                let cids: Vec<_> = several.iter().take(NAMED).map(|id| id.cid.to_string()).collect();
+                let cids: Vec<_> = several.iter().take(MAX_NAMED).map(|id| id.cid.to_string()).collect();
                 Err(Error::conflict(format!(
                     "{} pins are called {name:?} ({}), but only one can be replaced: unpin or rename the others",
                     several.len(),
@@ -96,10 +96,10 @@ impl PinService {
         Ok(all)
     }
 
-    /// Gives a name to `pin`, which names its holders, if `expected` still has it.
+    /// Moves the name to the already allocated `pin`, if `expected` still has it.
     ///
     /// # Errors
-    /// [`Kind::Conflict`] when somebody was faster.
+    /// [`Kind::Conflict`] after a concurrent replacement.
     pub(crate) async fn replace(&self, mut pin: Pin, expected: Option<RequestId>) -> Result<()> {
         pin.requests = vec![PinRequest {
             id: random::id()?,
@@ -112,7 +112,7 @@ impl PinService {
         self.local.consensus.propose(Command::Request(change)).await.map(drop)
     }
 
-    /// What has this name and what had it before, newest first.
+    /// The current and earlier versions of a name, newest first.
     pub async fn versions(&self, name: &str) -> Result<Vec<ContentVersion>> {
         let mut all = self.all_of(name).await?;
         all.sort_by_key(|(_, request)| {
@@ -149,7 +149,7 @@ impl PinService {
         self.replace(Pin { name: name.to_owned(), metadata, ..old }, expected).await
     }
 
-    /// Gives up an older version.
+    /// Deletes an older version.
     pub async fn forget_version(&self, name: &str, cid: Cid) -> Result<()> {
         self.local.check_writable()?;
         self.local.catch_up().await?;
@@ -158,7 +158,8 @@ impl PinService {
         self.end_request(older.ok_or_else(|| no_version(name, &cid))?.id).await
     }
 
-    /// Gives up versions that are too old or too many, each when the present one has its copies. When to look again.
+    /// Drops versions that are too old or too many, once the current version has its copies. Returns when to
+    /// run again.
     pub(crate) async fn thin_out(
         &self,
         now: Timestamp,
@@ -183,7 +184,7 @@ impl PinService {
                 continue;
             }
             if !self.is_safe(&name).await? {
-                at(now.plus(LATER));
+                at(now.plus(RETRY_DELAY));
                 continue;
             }
             for (_, one) in over {
@@ -201,7 +202,7 @@ impl PinService {
         Ok(next)
     }
 
-    /// Whether what has this name now has its copies.
+    /// Whether the current version of this name has its copies.
     async fn is_safe(&self, name: &str) -> Result<bool> {
         let Some(id) = holder(&*self.local.state, name)? else { return Ok(true) };
         let Some(pin) = self.local.find(&id.cid)? else { return Ok(true) };

@@ -17,11 +17,11 @@ use std::time::Duration;
 
 /// How long a board may take to look up root blocks. The overview waits for it.
 pub(crate) const ASK_ROOTS: Duration = Duration::from_secs(2);
-/// Which of these blocks do you have?
+/// Returns which of these blocks the callee has.
 const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_members("cluster.has_blocks", ASK_ROOTS);
-/// How long a block may take before the boards are asked whether they have it, and between two such questions.
+/// How long a block read may take before the boards are asked whether they have the block at all.
 const ASK_AFTER: Duration = Duration::from_millis(25);
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&HAS_BLOCKS, |service, _, blocks| Box::pin(service.has_blocks(blocks)));
@@ -40,7 +40,7 @@ impl BlockGetter for OnlyStored {
             runtime::sleep(ASK_AFTER).await;
             // A board says that it has a damaged block until it has tried to read it.
             while self.placement.on_no_board(vec![*cid]).await.is_empty() {
-                runtime::sleep(ASK_AGAIN).await;
+                runtime::sleep(ASK_INTERVAL).await;
             }
             Err(Error::not_found(format!("no board within reach has the block {cid}")))
         };

@@ -1,8 +1,8 @@
 //! How many copies a pin has: the one place where that is counted.
 //!
-//! A copy is a board that said it has the pin. What a board did not say does not count: it may be out of reach, or may not
-//! have heard of the pin yet. Lists, the overview, `doctor`, the page, the pinning service API and the figures all
-//! take their number from [`CopyCounts`].
+//! A copy counts only if its board has reported it: a board that says nothing may be unreachable, or may not
+//! know of the pin yet. Lists, the overview, `doctor`, the page, the pinning service API and the metrics all
+//! take their numbers from [`CopyCounts`].
 
 use super::PlacementService;
 use crate::pins::repos;
@@ -14,20 +14,20 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How long a peer may take to say how full its store is.
-const STORE: Duration = Duration::from_secs(5);
+const STAT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A store that is fuller than this needs attention, in percent.
 const NEARLY_FULL: u64 = 90;
-/// A holder that has tried so often will hardly succeed.
-pub(crate) const MANY: u32 = 10;
+/// After this many attempts, a holder is unlikely to succeed.
+pub(crate) const MANY_ATTEMPTS: u32 = 10;
 
 /// How full the IPFS store of one member is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreOf {
     pub peer: String,
     pub peername: String,
-    /// Bytes in it.
+    /// In bytes.
     pub used: u64,
-    /// Bytes that it may have; 0: it has no limit.
+    /// In bytes; 0 means unlimited.
     pub limit: u64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
@@ -49,28 +49,28 @@ pub(crate) struct HolderStatus {
     pub(crate) attempts: u32,
 }
 
-/// What the holders of a pin have of it.
+/// A pin's holders, counted by the state of their copies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CopyCounts {
-    /// Holders that the state names.
+    /// Holders that the pin is allocated to.
     pub(crate) named: usize,
-    /// Those that say that they have it.
+    /// Holders that report a complete copy.
     pub(crate) there: usize,
-    /// Those that are fetching it …
+    /// Holders that are fetching it.
     pub(crate) pinning: usize,
-    /// … or will, or have not heard of it yet.
+    /// Holders that have queued it, or do not know of it yet.
     pub(crate) queued: usize,
-    /// Those that tried and could not, or lost it.
+    /// Holders that failed to fetch it, or lost it.
     pub(crate) failed: usize,
-    /// Of those that are fetching it or will, the ones that have not failed before.
+    /// The pinning or queued holders that have not failed before.
     hopeful: usize,
-    /// Those that cannot be asked.
+    /// Unreachable holders.
     pub(crate) silent: usize,
-    /// Those that have tried so often that people should know.
+    /// Holders with at least `MANY_ATTEMPTS` attempts.
     pub(crate) given_up: usize,
-    /// Only a survey of all pins counts them.
+    /// Set only by a survey of all pins.
     pub(crate) zones: ZoneCount,
-    /// How many it should have at least; `None`: one on every peer.
+    /// The minimum number of copies; `None` means one on every peer.
     pub(crate) fewest: Option<usize>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct CopyCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ZoneCount {
     pub(crate) confirmed: usize,
-    /// With the holders that may have fetched it before they fell silent.
+    /// Including the holders that may have fetched it before they fell silent.
     pub(crate) at_most: usize,
 }
 
@@ -92,12 +92,12 @@ pub(crate) enum CopyVerdict {
 }
 
 impl CopyCounts {
-    /// Of a pin that wants so many at least, by what each of its holders says.
+    /// Counts the holders' reports for a pin with a minimum of `fewest` copies.
     pub(crate) fn of(fewest: i32, reported: impl IntoIterator<Item = HolderStatus>) -> CopyCounts {
         let mut copies = CopyCounts { fewest: usize::try_from(fewest).ok(), ..CopyCounts::default() };
         for HolderStatus { status, attempts } in reported {
             copies.named += 1;
-            copies.given_up += usize::from(attempts >= MANY);
+            copies.given_up += usize::from(attempts >= MANY_ATTEMPTS);
             let fetching = copies.pinning + copies.queued;
             *match status {
                 TrackerStatus::Pinned | TrackerStatus::Sharded => &mut copies.there,
@@ -111,9 +111,10 @@ impl CopyCounts {
         copies
     }
 
-    /// How many it should have at least.
+    /// The minimum number of copies.
     pub(crate) fn wanted(self) -> usize {
-        // What is on every peer need not be on one that is off: nobody else is to take its place.
+        // A pin that is everywhere does not need the peers that are off, since no other peer could replace
+        // them.
         self.fewest.unwrap_or(self.named.saturating_sub(self.silent)).max(1)
     }
 
@@ -150,7 +151,7 @@ impl PlacementService {
     pub(crate) async fn stores(&self) -> Vec<StoreOf> {
         let holders = self.local.consensus.members().into_iter().filter(|m| !m.witness);
         join_all(holders.map(|member| async move {
-            let asked = self.local.rpc.ask(member.peer_id, &repos::STAT.within(STORE), &()).await;
+            let asked = self.local.rpc.ask(member.peer_id, &repos::STAT.within(STAT_TIMEOUT), &()).await;
             let error = asked.as_ref().err().map(ToString::to_string).unwrap_or_default();
             let (used, limit) = asked.unwrap_or_default();
             let opening = !error.is_empty() && self.metrics.is_opening(&member.peer_id);

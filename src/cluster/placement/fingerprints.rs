@@ -63,7 +63,7 @@ impl FingerprintFile {
         })
     }
 
-    /// Which of these keys a file has that was written in order, without reading all of it.
+    /// Looks up each key by binary search. The file must have been written in sorted order.
     pub(crate) fn search_sorted(&self, keys: impl Iterator<Item = Fingerprint>) -> Vec<bool> {
         let (file, count) = (File::open(&self.0).ok(), self.count());
         let find = |key: Fingerprint| {

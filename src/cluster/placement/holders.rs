@@ -1,8 +1,8 @@
-//! Who keeps its copy when a pin is to have fewer: those that really have it.
+//! Chooses which holders stay when a pin's number of copies is lowered: those that really have it.
 //!
-//! The shared state says who shall hold a pin, not who does. When copies are to be dropped, the holders are asked, so
-//! that the copies that stay are copies: dropping the good ones and keeping the one in error would lose content that
-//! nobody else may have. It is asked once and not for long; who does not answer in time counts as not having it.
+//! The shared state says who should hold a pin, not who does. So the holders are asked first: dropping the
+//! good copies and keeping a failed one could lose the content. They are asked once, with a short timeout,
+//! and one that does not answer counts as not having it.
 
 use super::PlacementService;
 use crate::pins::status::STATUS_ONE;
@@ -12,11 +12,11 @@ use pinfold_tracker::{StatusRow, TrackerStatus};
 use std::time::Duration;
 
 /// How long a holder may take to say whether it has a pin.
-const ASK_HOLDER: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl PlacementService {
-    /// The present holders of a pin in the order in which they should keep it, at most `max` of them (-1: all) being
-    /// allowed to. For a pin that is everywhere, those that have it, when that is more than may.
+    /// A pin's current holders, those with a copy first, given that at most `max` (-1: all) may stay. For a
+    /// pin that is everywhere, only those with a copy, or none if any choice will do.
     pub(crate) async fn holders_to_keep(&self, pin: &Pin, max: i32) -> Vec<PeerId> {
         let everywhere = pin.replication_min < 0;
         let named = if everywhere { self.local.holder_ids() } else { pin.allocations.clone() };
@@ -25,7 +25,7 @@ impl PlacementService {
             return pin.allocations.clone();
         }
         let key = pin.cid.to_bytes();
-        let ask = STATUS_ONE.within(ASK_HOLDER);
+        let ask = STATUS_ONE.within(REPLY_TIMEOUT);
         let asked = named.iter().map(|peer| self.local.rpc.ask(*peer, &ask, &key));
         let rows = futures::future::join_all(asked).await;
         let has = |row: &pinfold_base::error::Result<StatusRow>| {
@@ -34,7 +34,7 @@ impl PlacementService {
         let (have, have_not): (Vec<_>, Vec<_>) = named.into_iter().zip(&rows).partition(|(_, row)| has(row));
         let peers = |list: Vec<(PeerId, _)>| list.into_iter().map(|(peer, _)| peer);
         match everywhere {
-            // Then none of them is named: the allocator chooses among all, unless that could miss the copies.
+            // Every peer has a copy, so the allocator may choose freely.
             true if have.len() == rows.len() => Vec::new(),
             true => peers(have).collect(),
             false => peers(have).chain(peers(have_not)).collect(),

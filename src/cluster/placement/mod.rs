@@ -63,7 +63,7 @@ impl PlacementService {
         tasks
     }
 
-    /// Has the leader look over all pins, although nothing that it watches has changed.
+    /// Triggers a pass over all pins on the leader, even if nothing that it watches has changed.
     pub(crate) fn request_pass(&self) {
         self.repin.wake();
     }

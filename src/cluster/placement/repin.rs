@@ -1,10 +1,10 @@
 //! Failover, draining, rebalancing: what moves copies between peers without a user naming the pin.
 //!
-//! One peer decides: the leader. It alone watches who lives ([`Liveness`], monotonic time), it alone walks over the
-//! pins and proposes moves, so two peers never answer the same death with two different moves, and none is
-//! forgotten because the peer that should have looked after it died too. There is nothing to hand over when another
-//! leads: what has to be done is read off the replicated state again ([`pinfold_allocator::repin`]), half-done or
-//! not, and every move applies only where the allocations are still what the decision saw.
+//! Only the leader decides. It tracks liveness ([`Liveness`], monotonic time), walks the pins and proposes
+//! moves, so one failure never causes two different moves, and none is missed because the peer responsible
+//! for it failed too. A change of leader needs no handover: the remaining work is derived from the replicated
+//! state again ([`pinfold_allocator::repin`]), and a move applies only if the allocations are still those
+//! that the decision saw.
 //!
 //! ```text
 //!  metrics ──> Liveness ──> View ──> pass (pass.rs): every pin, page by page
@@ -17,10 +17,11 @@
 //!  whatever drops a copy ──> guard.rs ──> verifier.rs, on each holder that stays
 //! ```
 //!
-//! A pass runs when something has changed (a peer is gone, back, leaving, full, no member any more; a pin has too many
-//! or too few holders), while copies are on their way or being verified, and now and then while something is amiss; with everybody there and one zone it does not run at all. Memory
-//! is one page of pins. It must never: propose a move that changes nothing, move a pin that is everywhere, take away
-//! the last holder, or decide by a wall clock.
+//! A pass runs when something has changed (a peer is gone, back, leaving, full, no longer a member; a pin has
+//! too many or too few holders), while copies are on their way or being verified, and now and then while
+//! something is amiss; with all peers present and one zone it does not run at all. Memory is one page of
+//! pins. It must never: propose a move that changes nothing, move a pin that is everywhere, take away the
+//! last holder, or decide by a wall clock.
 
 mod away;
 mod collection;
@@ -71,25 +72,25 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The leader checks who is alive at least this often, give or take a tenth, …
+/// The leader checks who is alive at least this often, give or take a tenth.
 const LONGEST_TICK: Duration = Duration::from_secs(1);
-/// … and at most this often.
+/// The leader checks who is alive at most this often.
 const SHORTEST_TICK: Duration = Duration::from_millis(50);
-/// A leader that has not looked for this long (or a ping's interval, if that is longer) was not watching.
+/// A gap this long between checks (or the ping interval, if longer) means that the leader was stalled.
 const STALL: Duration = Duration::from_secs(3);
 /// How long a whole zone may be away before its copies are made elsewhere.
 const ZONE_GRACE: Duration = Duration::from_secs(12 * 3_600);
 /// A peer with less free space than this cannot be expected to store the next block.
-const NO_ROOM: u64 = 1 << 20;
+const MIN_FREE_SPACE: u64 = 1 << 20;
 /// The leader looks at changed pins at most this often, so that a busy writer does not wake it for each.
 const BATCH_CHANGES: Duration = Duration::from_millis(20);
 
-/// How long a peer that is no member any more keeps its copies. A re-flashed card comes back under its old identity and
-/// a new Raft id: the old one is removed and the new one added right after, and between the two nobody must take
-/// everything that the card is about to fetch again for homeless.
-const BETWEEN_IDS: Duration = Duration::from_secs(10);
+/// How long a removed peer keeps its allocations. A re-flashed card returns with its old identity and a new
+/// Raft id: the old member is removed just before the new one is added, and in that gap the pins that it is
+/// about to refetch must not be reallocated.
+const REJOIN_GRACE: Duration = Duration::from_secs(10);
 
-/// Members, and those that have ceased to be of late.
+/// The current members, and those that were removed recently.
 #[derive(Default)]
 struct FormerMembers {
     members: BTreeSet<PeerId>,
@@ -102,30 +103,30 @@ impl FormerMembers {
         for peer in self.members.difference(&members) {
             self.since.insert(*peer, now);
         }
-        self.since.retain(|peer, at| !members.contains(peer) && now.duration_since(*at) < BETWEEN_IDS);
+        self.since.retain(|peer, at| !members.contains(peer) && now.duration_since(*at) < REJOIN_GRACE);
         self.members = members;
     }
 }
 
-/// Where the passes, and whoever waits for them, meet.
+/// State shared between the passes and the jobs that wait for them.
 pub(crate) struct RepinState {
-    /// Peers that somebody wants empty right now, with how many want it.
+    /// Peers that are being emptied, with the number of jobs for each.
     vacating: Mutex<BTreeMap<PeerId, usize>>,
     /// Pins that a rebalance is moving.
     busy: Mutex<HashSet<Cid>>,
     rebalancing: AtomicBool,
-    /// Passes begun.
+    /// The number of passes started.
     begun: AtomicU64,
     report: Mutex<PassReport>,
-    /// Pins that have left a peer that was to be emptied, since the start.
+    /// How many pins have left each peer that is being emptied.
     moved: Mutex<BTreeMap<PeerId, u64>>,
     watchers: Mutex<Vec<async_channel::Sender<()>>>,
-    /// A pass is wanted although nothing that is looked at has changed.
+    /// Requests a pass even though nothing that is watched has changed.
     wake: Notify,
     /// A pin has got too many or too few holders since the last pass began.
     miscounted: AtomicBool,
     miscounted_news: Notify,
-    /// Those of the passes.
+    /// The verifications that the passes have requested.
     verifications: Mutex<Verifications>,
     preferences: preference::Preferences,
     verifier: verifier::Verifier,
@@ -141,7 +142,7 @@ pub(crate) struct RepinState {
 }
 
 impl RepinState {
-    /// `drained_file` is there while this peer is drained.
+    /// `drained_file` exists while this peer is drained.
     pub(crate) fn new(drained_file: PathBuf) -> Self {
         RepinState {
             vacating: Mutex::default(),
@@ -168,7 +169,6 @@ impl RepinState {
     }
 
     pub(crate) fn wake(&self) {
-        // Full: a pass is due already.
         self.wake.notify();
     }
 
@@ -215,20 +215,20 @@ impl RepinState {
     }
 }
 
-/// Who is there, at one moment.
+/// A snapshot of the holders' states.
 #[derive(Clone)]
 struct ClusterView {
     holder_state: Arc<BTreeMap<PeerId, HolderState>>,
-    /// What a holder is that is no member.
+    /// The state of a holder that is not a member.
     stranger: HolderState,
-    /// Whether the dead are replaced.
+    /// Whether the copies of dead peers are replaced.
     repin: bool,
     candidates: Vec<Candidate>,
-    /// The live peers that are no candidates.
+    /// The live peers that are not candidates.
     closed: Vec<Candidate>,
-    /// The candidates that were gone, where tags differ.
+    /// The candidates that have returned from an outage; empty unless the boards' tags differ.
     returned: Vec<PeerId>,
-    /// The live peers that have [`NO_ROOM`].
+    /// The live peers with less free space than [`MIN_FREE_SPACE`].
     full: Vec<PeerId>,
 }
 
@@ -244,7 +244,7 @@ impl ClusterView {
         self.holder_state.get(peer).copied().unwrap_or(self.stranger)
     }
 
-    /// What a holder is for one pin, given what is known of its copy.
+    /// A holder's state for one pin, given what is known of its copy.
     fn of_copy(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
         self.of(peer).for_copy(self.full.contains(peer), copy)
     }
@@ -253,7 +253,7 @@ impl ClusterView {
         self.holder_state.keys().filter(|peer| self.of(peer) == HolderState::Leaving).copied().collect()
     }
 
-    /// Whose copies have to move, and who is a member: a pass is due when this changes.
+    /// Every holder, with its state if its copies have to move. A pass is due when this changes.
     fn troubles(&self) -> Vec<(PeerId, Option<HolderState>)> {
         self.holder_state.iter().map(|(p, s)| (*p, (!s.is_staying()).then_some(*s))).collect()
     }
@@ -284,7 +284,7 @@ async fn observe(service: Arc<PlacementService>, events: Receiver<Event>) {
 }
 
 impl PlacementService {
-    /// Who is there, by what this peer has heard since it started; it need not lead.
+    /// The view from what this peer has heard since it started. Works on any peer, not just the leader.
     fn local_view(&self) -> ClusterView {
         let settings = &self.local.settings;
         let mut liveness = Liveness::new(settings.ping_interval * 2, settings.repin_grace, Duration::MAX);
@@ -303,7 +303,7 @@ impl PlacementService {
         let cut_off = self.metrics.cut_off();
         {
             let monitor = readings.lock();
-            // A witness is none here: what is allocated to it (by an older wish) is to be somewhere else.
+            // Witnesses are left out, so that anything still allocated to one is moved elsewhere.
             for peer in self.local.holder_ids() {
                 let presence = if peer == self.local.me {
                     Presence::Live
@@ -312,12 +312,13 @@ impl PlacementService {
                 } else {
                     liveness.presence(monitor.valid_until(PING, &peer))
                 };
-                // It lives and votes, but its copies are as good as those of a dead one.
+                // A live peer whose store is unavailable counts as silent or gone.
                 let presence = match (presence, self.copies_of(&monitor, &peer, now)) {
                     (Presence::Live, Some(without)) => without,
                     (presence, _) => presence,
                 };
-                if presence == Presence::Live && monitor.free_space(&peer).is_some_and(|free| free < NO_ROOM)
+                if presence == Presence::Live
+                    && monitor.free_space(&peer).is_some_and(|free| free < MIN_FREE_SPACE)
                 {
                     full.push(peer);
                 }
@@ -334,7 +335,8 @@ impl PlacementService {
             }
         }
         {
-            // The members have been read above, one by one: who was between two ids just then is no stranger either.
+            // The membership may have changed since it was read above: a peer that was between two Raft ids
+            // at that moment must not count as a non-member.
             let mut gone = self.repin.gone.lock();
             gone.note(self.local.member_ids().into_iter(), Instant::now());
             let back = gone.members.iter().filter(|peer| !self.local.consensus().is_witness(peer));
@@ -355,8 +357,8 @@ impl PlacementService {
     }
 }
 
-/// How long one peer may take to answer one question of this module.
-const CALL: Duration = crate::PEER_TIMEOUT;
+/// The time limit for this module's calls.
+const CALL_TIMEOUT: Duration = crate::PEER_TIMEOUT;
 
 impl RepinState {
     fn note_outages(&self, view: &ClusterView) {
@@ -473,12 +475,12 @@ mod tests {
         gone.note([a, b].into_iter(), t);
         gone.note([a].into_iter(), t);
         assert!(gone.since.contains_key(&b));
-        gone.note([a, b].into_iter(), t + BETWEEN_IDS / 2);
+        gone.note([a, b].into_iter(), t + REJOIN_GRACE / 2);
         assert!(gone.since.is_empty(), "it is back");
-        gone.note([a].into_iter(), t + BETWEEN_IDS);
-        gone.note([a].into_iter(), t + BETWEEN_IDS * 3 / 2);
+        gone.note([a].into_iter(), t + REJOIN_GRACE);
+        gone.note([a].into_iter(), t + REJOIN_GRACE * 3 / 2);
         assert!(gone.since.contains_key(&b), "counted from the last time that it went");
-        gone.note([a].into_iter(), t + BETWEEN_IDS * 2);
+        gone.note([a].into_iter(), t + REJOIN_GRACE * 2);
         assert!(gone.since.is_empty(), "it was removed, and that was meant");
     }
 }

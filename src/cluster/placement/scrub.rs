@@ -32,19 +32,19 @@ use std::time::{Duration, Instant};
 
 const FILE: &str = "scrub.json";
 /// How long a peer may take to answer.
-const ASK: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The position of a running pass is saved this often.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Damage often comes in bursts, which are saved together.
 const GATHER_DAMAGE: Duration = Duration::from_secs(1);
 /// How long the end of a pass waits for repairs, so that its result is final where other boards have the blocks.
-const REPAIR_PATIENCE: Duration = Duration::from_secs(10);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 const REPAIR_POLL: Duration = Duration::from_millis(200);
 
-const STATUS: Method<(), ScrubStatus> = Method::of_members("cluster.scrub_status", ASK);
-const START: Method<(), ScrubStatus> = Method::of_holders("cluster.scrub", ASK);
+const STATUS: Method<(), ScrubStatus> = Method::of_members("cluster.scrub_status", REPLY_TIMEOUT);
+const START: Method<(), ScrubStatus> = Method::of_holders("cluster.scrub", REPLY_TIMEOUT);
 /// Since 0.14.
-const INCIDENT: Method<(), String> = Method::of_members("cluster.store_incident", ASK);
+const INCIDENT: Method<(), String> = Method::of_members("cluster.store_incident", REPLY_TIMEOUT);
 
 pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&STATUS, |service, _, ()| Box::pin(service.scrub_status_here()));
@@ -52,7 +52,7 @@ pub(crate) fn answers(calls: &Handlers<'_, PlacementService>) {
     calls.one(&INCIDENT, |service, _, ()| Box::pin(service.incident_here()));
 }
 
-/// How one board's scrub stands. Peers exchange it, so its fields are fixed.
+/// The status of one board's scrub. Peers exchange it, so its fields are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubStatus {
     /// Whether a scrub that somebody asked for is under way.
@@ -156,7 +156,7 @@ impl Scrubber {
 }
 
 impl PlacementService {
-    /// How the scrub stands on each board that stores content.
+    /// The scrub status of each board that stores content.
     pub async fn scrubs(&self) -> Vec<BoardScrub> {
         self.ask_scrubbers(&STATUS).await
     }
@@ -196,7 +196,7 @@ impl PlacementService {
         self.scrubber.state.lock().windows
     }
 
-    /// What a scrub that somebody asked for has done, and its total.
+    /// The progress and total of a requested scrub, if one is running.
     pub(crate) fn requested_scrub(&self) -> Option<(u64, u64)> {
         let pass = self.scrubber.pass();
         pass.requested.then(|| (pass.done, self.keys_to_scrub().max(pass.done)))
@@ -267,14 +267,14 @@ impl PlacementService {
         Ok(())
     }
 
-    /// Moves the tracker's counts into the ledger; whether there were any.
+    /// Moves the tracker's counts into the ledger. Returns whether there were any.
     fn take_tally(&self) -> bool {
         let tally = self.local.tracker().take_tally();
         self.scrubber.state.lock().ledger.count(tally);
         tally.found + tally.repaired > 0
     }
 
-    /// Verifies what is due, and finishes the pass if that is the rest.
+    /// Verifies what is due, and finishes the pass if nothing remains.
     async fn scrub_slice(&self, pace: Pace) -> Result<()> {
         let scrubber = &self.scrubber;
         self.identify_node().await?;
@@ -288,7 +288,7 @@ impl PlacementService {
         }
         {
             let mut state = scrubber.state.lock();
-            // The retry of a slice is no new window.
+            // The retry of a slice is not a new window.
             state.windows += u64::from(state.error.is_empty());
         }
         let is_first_ever = {
@@ -349,7 +349,8 @@ impl PlacementService {
         let (cid, began) = (cid_of(&key)?, Instant::now());
         match self.local.tracker().verify(&cid).await {
             Ok(()) => {}
-            // The daemon is well, but this DAG cannot be followed. That must not hold up all pins behind it.
+            // The daemon is healthy, but this DAG cannot be followed. That must not hold up all pins behind
+            // it.
             Err(error) if matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt) => {
                 log::warn!("the scrub skips {cid}: {error}");
             }
@@ -376,7 +377,8 @@ impl PlacementService {
         walked.map(drop)
     }
 
-    /// Has the leader check that a pin covers every file; whether it will. Without a majority, blocks are still scrubbed.
+    /// Has the leader check that a pin covers every file. Returns whether the request was committed. Without
+    /// a majority, blocks are still scrubbed.
     async fn ask_for_claim_check(&self) -> bool {
         let tree = self.local.tree();
         let has_entries = [ROOT, REMOVED, LINKED].into_iter().any(|area| tree.is_empty(area) == Ok(false));
@@ -395,7 +397,7 @@ impl PlacementService {
         let node = self.local.ipfs.embedded();
         let is_checking = self.ask_for_claim_check().await;
         self.walk_pins().await?;
-        let deadline = Instant::now() + REPAIR_PATIENCE;
+        let deadline = Instant::now() + REPAIR_TIMEOUT;
         while Instant::now() < deadline {
             let lost_blocks = node.as_ref().map_or(0, |node| node.lost_blocks());
             let is_checked = !is_checking || self.local.tree().note(LeaderNote::Check)?.is_none();

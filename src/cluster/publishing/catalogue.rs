@@ -21,10 +21,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A review reads every pin, so after one the keeper rests this many times as long, within these bounds.
+/// A review reads every pin, so after one the reviewer rests this many times as long, within these bounds.
 const REST: (u32, Duration, Duration) = (10, Duration::from_millis(200), Duration::from_secs(30));
-/// Between two looks at the other boards.
-const LOOK: Duration = Duration::from_secs(5);
+/// How often to check whether the policy has changed.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The marked files and folders.
 pub(super) type MarkedEntries = Mutex<BTreeMap<EntryId, MarkedEntry>>;
@@ -40,7 +40,7 @@ pub(super) struct MarkedEntry {
 struct CatalogueUpdater {
     service: Arc<PublishingService>,
     public_node: Arc<PublicNode>,
-    /// Ends the rest: something may have been made private.
+    /// Cuts the pause between reviews short, because something may have been made private.
     urgent: Notify,
     /// Counts the changes after which the cluster may have private content.
     alarms: Mutex<u64>,
@@ -49,7 +49,7 @@ struct CatalogueUpdater {
 pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<PublicNode>) {
     service.local.keys().until_confirmed().await;
     let events = service.local.consensus().events();
-    let keeper = Arc::new(CatalogueUpdater {
+    let updater = Arc::new(CatalogueUpdater {
         service,
         public_node,
         urgent: Notify::default(),
@@ -57,19 +57,19 @@ pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<Public
     });
     let listen = async {
         while let Ok(event) = events.recv().await {
-            keeper.hear(&event);
+            updater.on_event(&event);
         }
     };
-    let policy = keeper.service.network.policy();
-    let reviewer = Reviewer { keeper: keeper.clone(), policy, took: Duration::ZERO, is_unfinished: false };
-    smol::future::or(listen, keeper.service.local.workers.enlist(reviewer)).await;
+    let policy = updater.service.network.policy();
+    let reviewer = Reviewer { updater: updater.clone(), policy, took: Duration::ZERO, is_unfinished: false };
+    smol::future::or(listen, updater.service.local.workers.enlist(reviewer)).await;
 }
 
 struct Reviewer {
-    keeper: Arc<CatalogueUpdater>,
-    /// What the last review went by.
+    updater: Arc<CatalogueUpdater>,
+    /// The policy of the last review.
     policy: PublishingPolicy,
-    /// How long it read the pins.
+    /// How long the last review took to read the pins.
     took: Duration,
     is_unfinished: bool,
 }
@@ -82,25 +82,25 @@ impl Worker for Reviewer {
 
     async fn wait(&mut self, last: Option<Round>) {
         let Some(last) = last.filter(|_| !self.is_unfinished) else { return };
-        let keeper = &self.keeper;
+        let updater = &self.updater;
         let rest = if last.failed { REST.2 } else { (self.took * REST.0).clamp(REST.1, REST.2) };
-        smol::future::or(keeper.urgent.wait(), runtime::sleep(rest)).await;
+        smol::future::or(updater.urgent.wait(), runtime::sleep(rest)).await;
         let unchanged = async {
-            while !last.failed && keeper.service.network.policy() == self.policy {
-                runtime::sleep(LOOK).await;
+            while !last.failed && updater.service.network.policy() == self.policy {
+                runtime::sleep(POLL_INTERVAL).await;
             }
         };
-        smol::future::or(keeper.public_node.stale.wait(), unchanged).await;
+        smol::future::or(updater.public_node.stale.wait(), unchanged).await;
     }
 
     async fn work(&mut self) -> Result<()> {
-        let decided = self.keeper.decide().await;
-        self.policy = self.keeper.service.network.policy();
-        let built = self.keeper.build_folders().await;
+        let decided = self.updater.decide().await;
+        self.policy = self.updater.service.network.policy();
+        let built = self.updater.build_folders().await;
         let began = Instant::now();
-        let keeper = self.keeper.clone();
+        let updater = self.updater.clone();
         let policy = self.policy.clone();
-        let reviewed = runtime::unblock(move || keeper.review(&policy)).await;
+        let reviewed = runtime::unblock(move || updater.review(&policy)).await;
         self.took = began.elapsed();
         self.is_unfinished = reviewed == Ok(ReviewProgress::Unfinished);
         reviewed.and(built).and(decided).inspect_err(|error| {
@@ -117,7 +117,7 @@ impl PublicNetwork {
 }
 
 impl CatalogueUpdater {
-    fn hear(&self, event: &Event) {
+    fn on_event(&self, event: &Event) {
         for marked in self.service.network.folders.lock().values_mut() {
             marked.is_current &= match event {
                 Event::File(file) => !Path::new(&file.path).starts_with(&marked.path),
@@ -163,7 +163,7 @@ impl CatalogueUpdater {
             .await
     }
 
-    /// One that cannot be built is left out: its previous version may contain what was removed.
+    /// A folder that cannot be built is left out: its previous version may contain what was removed.
     async fn build_folders(&self) -> Result<()> {
         let service = &self.service;
         let folders = &self.service.network.folders;
@@ -183,18 +183,19 @@ impl CatalogueUpdater {
         let folders = &self.service.network.folders;
         let node = {
             let mut folders = folders.lock();
-            let Some(trail) = self.service.local.tree().trail(id)?.filter(|trail| trail.area() == ROOT)
+            let Some(node_path) =
+                self.service.local.tree().trail(id)?.filter(|node_path| node_path.area() == ROOT)
             else {
                 folders.remove(&id);
                 return Ok(());
             };
             let marked = folders.entry(id).or_default();
-            if marked.is_current && marked.path == trail.path() {
+            if marked.is_current && marked.path == node_path.path() {
                 return Ok(());
             }
-            // Before the work, so that a change during it is noticed.
-            (marked.path, marked.is_current) = (trail.path(), true);
-            trail.node
+            // Set before building, so that a change during it is noticed.
+            (marked.path, marked.is_current) = (node_path.path(), true);
+            node_path.node
         };
         let cid = self.service.files.view(Principal::board()).content(&node).await?.cid;
         folders.lock().entry(id).or_default().root = Some((cid, Timestamp::now().secs));

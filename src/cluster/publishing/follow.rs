@@ -100,7 +100,8 @@ impl PublishingService {
                     self.pins.end_request(RequestId { cid: old.cid, id: 0 }).await?;
                 }
             }
-            // Not here yet; or someone else's pin, which a stranger's name must neither publish nor get unpinned.
+            // Either the new version is not held yet, or it is someone else's pin, which a foreign name must
+            // not be able to publish or unpin.
             Some(_) => {}
         }
         Ok(())

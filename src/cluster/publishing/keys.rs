@@ -26,26 +26,26 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const REPUBLISH: Duration = Duration::from_secs(4 * 3_600);
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(60);
 /// How long a folder that has just changed may take to be served.
-const REVIEW: Duration = Duration::from_secs(3);
-const LIMIT: Duration = Duration::from_secs(150);
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(150);
 const LIFETIMES: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(60)..=Duration::from_secs(200 * 365 * 86_400);
 
 /// Fails unless this path may be published.
-const CHECK: Method<String, ()> = Method::of_holders("public.check", LIMIT);
+const CHECK: Method<String, ()> = Method::of_holders("public.check", REPLY_TIMEOUT);
 /// Publishes the current value of this key.
-const PUBLISH: Method<String, ()> = Method::of_holders("public.publish", LIMIT);
+const PUBLISH: Method<String, ()> = Method::of_holders("public.publish", REPLY_TIMEOUT);
 
 pub(super) fn answers(calls: &Handlers<'_, PublishingService>) {
     calls.one(&CHECK, |service, _, path| {
         Box::pin(async move {
             service.local.catch_up().await?;
             let began = Instant::now();
-            while service.check_public(&path).await.is_err() && began.elapsed() < REVIEW {
-                runtime::sleep(REVIEW / 20).await;
+            while service.check_public(&path).await.is_err() && began.elapsed() < REVIEW_TIMEOUT {
+                runtime::sleep(REVIEW_TIMEOUT / 20).await;
             }
             service.check_public(&path).await
         })
@@ -85,7 +85,7 @@ impl PublishingService {
         self.secrets.commit_secret(secret, Command::Public(change)).await.map(|()| id)
     }
 
-    /// The IPNS name of a key, and its private half.
+    /// The IPNS name of a key, and its private key.
     pub async fn export_key(&self, name: &str) -> Result<(String, Vec<u8>)> {
         self.local.catch_up().await?;
         let publicity = self.local.publicity()?;
@@ -108,7 +108,8 @@ impl PublishingService {
         }
     }
 
-    /// Points the name of a key to a path; the name. With `offline`, it need not reach the public network now.
+    /// Points the name of a key to a path, and returns the name. With `offline`, it need not reach the public
+    /// network now.
     pub async fn publish(&self, key: &str, mut new: PublishedName, offline: bool) -> Result<String> {
         if !LIFETIMES.contains(&new.lifetime) {
             return Err(Error::invalid("the lifetime of a record must be between one minute and 200 years"));
@@ -141,7 +142,7 @@ impl PublishingService {
         by.check_admin("publish")?;
         self.files.view(by.clone()).check_cid(&cid)?;
         let value = format!("/ipfs/{cid}");
-        // First, so that a refusal leaves no key behind.
+        // Check first, so that a refusal leaves no key behind.
         self.local.rpc.ask(self.network.envoy()?, &CHECK, &value).await?;
         self.local.catch_up().await?;
         if self.local.publicity()?.key(key).is_err() {
@@ -153,7 +154,7 @@ impl PublishingService {
         self.publish(key, record, false).await
     }
 
-    /// By its name or its id. Records that are out stay valid until they expire.
+    /// Removes a key by name or id. Published records stay valid until they expire.
     pub async fn remove_key(&self, by: &Principal, key: &str) -> Result<()> {
         by.check_admin("remove a key")?;
         self.local.catch_up().await?;
@@ -198,7 +199,7 @@ impl PublicNetwork {
             .map_or(Ok(None), |key| self.signed(key))
     }
 
-    /// As `ipfs key export` writes it.
+    /// The key as `ipfs key export` writes it.
     fn private_key(&self, key: &NameKey) -> Result<Vec<u8>> {
         let secret = self.local.accounts().vault.get(&key.secret);
         secret.and_then(|text| BASE64.decode(text.as_bytes()).ok()).ok_or_else(|| {
@@ -246,7 +247,7 @@ impl Worker for Republisher {
         if last.is_none() {
             self.service.local.keys().until_confirmed().await;
         }
-        runtime::sleep(LOOK.min(self.interval)).await;
+        runtime::sleep(POLL_INTERVAL.min(self.interval)).await;
     }
 
     async fn work(&mut self) -> Result<()> {

@@ -1,4 +1,5 @@
-//! The cluster's side of the public network: [`PublicNetwork`] knows, and [`PublishingService`] acts.
+//! The cluster's side of the public network: [`PublicNetwork`] answers queries, and [`PublishingService`]
+//! makes changes.
 //!
 //! | file | contents |
 //! |---|---|
@@ -47,7 +48,7 @@ use smol::Task;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How the search for a CID is going.
+/// Returns the progress of the search for a CID.
 const PROGRESS: Method<Vec<u8>, Option<String>> =
     Method::of_holders("public.progress", Duration::from_secs(2));
 
@@ -63,7 +64,7 @@ fn all_private() -> Error {
     Error::conflict(here("no running board is on the public network: `pinfold public` puts one there"))
 }
 
-/// What is public and which boards are, and the lookup of names. Pins and files consult it.
+/// Knows which content and boards are public, and looks up names. Pins and files consult it.
 pub struct PublicNetwork {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
@@ -109,7 +110,7 @@ impl PublicNetwork {
         self.local.consensus().propose(Command::Public(change)).await.map(drop)
     }
 
-    /// Sets what [`PublishingService::settle_node`] works towards; what it was before.
+    /// Sets the target settings for [`PublishingService::settle_node`], and returns the previous ones.
     fn request_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
         let before = std::mem::replace(
             &mut *self.requested.lock(),
@@ -167,7 +168,7 @@ impl PublicNetwork {
         }
     }
 
-    /// Those that are running, in the same order on every board.
+    /// The public boards that are running, in the same order on every board.
     fn public_boards(&self) -> Vec<(PeerId, PublicBoard)> {
         let host = self.local.rpc.host();
         let holders = std::collections::BTreeSet::from_iter(self.local.holder_ids());
@@ -175,7 +176,7 @@ impl PublicNetwork {
         running.filter_map(|peer| Some((peer, self.public_board(&peer)?))).collect()
     }
 
-    /// Whether any board does, running or not.
+    /// Whether any board shares everything, running or not.
     pub(crate) fn shares_everything(&self) -> bool {
         self.local
             .holder_ids()
@@ -184,7 +185,8 @@ impl PublicNetwork {
             .any(|board| board.scope == PublicScope::All)
     }
 
-    /// The board that goes outside for this one.
+    /// The public board that contacts the public network on this one's behalf; this board itself if it is
+    /// public.
     fn envoy(&self) -> Result<PeerId> {
         let best = self
             .public_boards()

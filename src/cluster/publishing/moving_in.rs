@@ -113,11 +113,11 @@ impl ServiceImport {
         }
     }
 
-    /// Sends each pin, until nobody listens. Returns how many the service has not listed. Blocks.
+    /// Sends each pin, until the receiver is dropped. Returns how many the service has not listed. Blocks.
     fn list(self, entries: &Sender<ListEntry>) -> Result<usize> {
         let token = pinning_service::bare_token(&self.token)
             .ok_or_else(|| Error::invalid("the service's token is missing or damaged: copy it again"))?;
-        // Without quoting it: it may be the token, pasted into the wrong field.
+        // Do not quote the URL: it may be the token, pasted into the wrong field.
         let is_local = pinning_service::is_local(&self.url)
             .map_err(|_| Error::invalid("the endpoint is not a URL: enter one that starts with https://"))?;
         check_encryption(&self.url, is_local)?;

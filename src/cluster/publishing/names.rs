@@ -17,14 +17,14 @@ use pinfold_net::rpc::Method;
 use std::time::Duration;
 
 const MAX_DEPTH: usize = 32;
-const LIMIT: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the cluster gets to resolve a path before its root is taken for a foreign one.
-const INSIDE: Duration = Duration::from_secs(3);
+const LOCAL_RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// One name; with true, past the cache.
-const LOOK_UP: Method<(String, bool), NameTarget> = Method::of_holders("public.look_up", LIMIT);
-/// The CID below a foreign root and these names.
-const DESCEND: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<u8>> = Method::of_holders("public.descend", LIMIT);
+/// Looks up one name; `true` bypasses the cache.
+const LOOK_UP: Method<(String, bool), NameTarget> = Method::of_holders("public.look_up", REPLY_TIMEOUT);
+/// Resolves these path segments below a foreign root.
+const DESCEND: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<u8>> = Method::of_holders("public.descend", REPLY_TIMEOUT);
 
 pub(super) fn answers(calls: &Handlers<'_, PublicNetwork>) {
     calls.one(&LOOK_UP, |service, _, (name, fresh)| {
@@ -176,7 +176,8 @@ impl PublicNetwork {
         }
     }
 
-    /// The same for a new pin. What a foreign name points to is marked public, or it could not be fetched.
+    /// Resolves a path for a new pin. What a foreign name points to is marked public, or it could not be
+    /// fetched.
     pub async fn resolve_for_pin(&self, path: ContentPath, options: &mut PinOptions) -> Result<Cid> {
         let follows = options.metadata.get(FOLLOW_KEY).filter(|name| !name.is_empty());
         if follows.is_some() {
@@ -191,7 +192,7 @@ impl PublicNetwork {
             && self.envoy().is_ok()
             && self.local.find(&target.root)?.is_none()
         {
-            match runtime::timeout(INSIDE, "", self.descend(&target)).await {
+            match runtime::timeout(LOCAL_RESOLVE_TIMEOUT, "", self.descend(&target)).await {
                 Err(error) if error.kind() == Kind::Timeout => target.is_foreign = true,
                 found => return found,
             }

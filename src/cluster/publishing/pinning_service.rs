@@ -24,7 +24,7 @@ use ureq::http::Uri;
 /// The most that the API allows.
 const PAGE: usize = 1_000;
 pub const MAX_TOKEN: usize = 8 << 10;
-/// A shorter token is no secret, and may be a part of any word.
+/// A shorter token is not redacted: it is not a real secret, and could match part of any word.
 const MIN_SECRET: usize = 6;
 const MAX_ORIGINS: usize = 20;
 /// Bytes of a refusal that are read, and of its explanation that are shown.
@@ -55,7 +55,7 @@ pub struct ResultPage {
     results: Option<Vec<Request>>,
 }
 
-/// Nanoseconds since 1970; `None` is open. Services differ in whether the ends belong to it.
+/// Nanoseconds since 1970; `None` is open. Services differ in whether the bounds are inclusive.
 #[derive(Clone, Copy, Default)]
 pub struct TimeRange {
     after: Option<i64>,
@@ -117,7 +117,7 @@ pub fn is_local(url: &str) -> Result<bool> {
     Ok(addresses.any(|address| !is_global(address.ip())))
 }
 
-/// A token without what is often copied with it; `None` if it cannot be one.
+/// Strips whitespace and a `Bearer` prefix from a pasted token; `None` if the rest is not a valid token.
 pub fn bare_token(text: &str) -> Option<&str> {
     let token = text.trim().trim_start_matches("Bearer ");
     ((1..=MAX_TOKEN).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic()))
@@ -234,7 +234,7 @@ impl<'a> RemoteService<'a> {
         ))
     }
 
-    /// A service's own words for a refusal, as a clause of our sentence.
+    /// The service's error message, as a clause to append to ours.
     fn explanation(&self, body: &[u8]) -> Option<String> {
         let answer: Value = serde_json::from_slice(body).ok()?;
         let error = &answer["error"];

@@ -54,15 +54,15 @@ pub(super) fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
 /// Whether a pin is in use, and keeps nothing that is private or only in Removed.
 fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
-    let has_private = tree.any_user(&pin.cid, |trail| {
-        let is_in_use = [ROOT, LINKED].contains(&trail.area());
+    let has_private = tree.any_user(&pin.cid, |node_path| {
+        let is_in_use = [ROOT, LINKED].contains(&node_path.area());
         is_used |= is_in_use;
-        is_used_whole |= is_in_use && trail.node.cid() == Some(pin.cid);
-        if trail.remnant().is_some() {
+        is_used_whole |= is_in_use && node_path.node.cid() == Some(pin.cid);
+        if node_path.remnant().is_some() {
             return Ok(false);
         }
-        has_removed |= !is_in_use && trail.node.is_bundled() && !trail.node.is_folder();
-        Ok(!Viewer::Other.sees(tree.access(&trail)?.as_ref()))
+        has_removed |= !is_in_use && node_path.node.is_bundled() && !node_path.node.is_folder();
+        Ok(!Viewer::Other.sees(tree.access(&node_path)?.as_ref()))
     })?;
     Ok(!has_private && (!pin.is_only_filed() || is_used_whole || is_used && !has_removed))
 }
@@ -76,12 +76,14 @@ fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
         return Ok(true);
     }
     if is_marked(shares.files)
-        && tree.any_user(&pin.cid, |trail| Ok(trail.area() == ROOT && trail.node.cid() == Some(pin.cid)))?
+        && tree.any_user(&pin.cid, |node_path| {
+            Ok(node_path.area() == ROOT && node_path.node.cid() == Some(pin.cid))
+        })?
     {
         return Ok(true);
     }
-    tree.any_added(&pin.cid, |trail, added| {
-        Ok(trail.area() == ROOT && trail.access().is_none() && mark_in(&added.metadata) == Some(true))
+    tree.any_added(&pin.cid, |node_path, added| {
+        Ok(node_path.area() == ROOT && node_path.access().is_none() && mark_in(&added.metadata) == Some(true))
     })
 }
 

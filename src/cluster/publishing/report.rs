@@ -14,11 +14,11 @@ use serde::Serialize;
 use std::collections::HashSet;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Those of these CIDs that you have announced.
-const ANNOUNCED: Method<Vec<Vec<u8>>, Vec<Vec<u8>>> = Method::of_holders("public.announced", PATIENCE);
-/// Your [`PublicStatus`], as JSON so that it can gain fields.
-const STATUS: Method<(), String> = Method::of_holders("public.status", PATIENCE);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Returns those of these CIDs that the callee has announced.
+const ANNOUNCED: Method<Vec<Vec<u8>>, Vec<Vec<u8>>> = Method::of_holders("public.announced", REPLY_TIMEOUT);
+/// Returns the callee's [`PublicStatus`], as JSON so that it can gain fields.
+const STATUS: Method<(), String> = Method::of_holders("public.status", REPLY_TIMEOUT);
 
 pub(super) fn answers(calls: &Handlers<'_, PublicNetwork>) {
     calls.one(&STATUS, |network, _, ()| {

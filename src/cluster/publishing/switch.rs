@@ -14,8 +14,8 @@ use pinfold_state::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two attempts to join the network, and two checks that the node is still the same.
-const WATCH: Duration = Duration::from_secs(2);
+/// How often to retry joining the network, and to check that the embedded node is still the same.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl PublishingService {
     /// `pinfold public` and `pinfold private`. Becoming private needs neither a majority nor room on the disk to take effect.
@@ -100,7 +100,7 @@ impl PublishingService {
     }
 }
 
-/// Keeps a public board on the network, also when its port was taken at first or its disk was away.
+/// Keeps a public board on the network, even if its port was taken at first or its disk was away.
 pub(super) struct Rejoiner(pub(super) Arc<PublishingService>);
 
 #[async_trait]
@@ -111,7 +111,7 @@ impl Worker for Rejoiner {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            runtime::doze(WATCH).await;
+            runtime::doze(POLL_INTERVAL).await;
         }
         if self.0.network.requested_scope() == PublicScope::Off {
             self.0.network.switched.wait().await;

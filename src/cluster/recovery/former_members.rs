@@ -1,4 +1,4 @@
-//! The members that a recovery has given up. The file lies among the recovered data, and goes with it.
+//! The members that a recovery has given up. The file is stored, and removed, with the recovered Raft data.
 
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::durable::write_private;

@@ -22,13 +22,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How long a board may take to show that it is there.
-const ANSWER: Duration = Duration::from_secs(2);
-/// Between two attempts to dial the former members.
-const DIAL_AGAIN: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval between attempts to dial the former members.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Open, because the two boards are no longer members of one cluster.
-const LINEAGE: Method<(), Lineage> = Method::open("cluster.lineage", ANSWER);
+const LINEAGE: Method<(), Lineage> = Method::open("cluster.lineage", REPLY_TIMEOUT);
 
-/// Which cluster a board is in, and where that comes from.
+/// Which cluster a board is in, and that cluster's ancestry.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Lineage {
     name: String,
@@ -44,7 +44,7 @@ struct Lineage {
     has_diverged: bool,
 }
 
-/// What another board is to this one, after a recovery has separated them.
+/// How another board relates to this one after a recovery has separated them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Separation {
@@ -196,7 +196,7 @@ impl RecoveryService {
         let may_dial = self.may_dial();
         let asked = peers.into_iter().map(|(peer, addresses)| async move {
             if !host.is_connected(&peer) {
-                // Most of them are gone for good, so nobody waits for that.
+                // Dial in the background, because most former members are gone for good.
                 if may_dial {
                     let host = host.clone();
                     runtime::spawn(async move { host.connect(peer, addresses).await }).detach();
@@ -216,14 +216,15 @@ impl RecoveryService {
 
     fn may_dial(&self) -> bool {
         let mut last = self.dialled_at.lock();
-        let is_due = last.is_none_or(|at| at.elapsed() >= DIAL_AGAIN);
+        let is_due = last.is_none_or(|at| at.elapsed() >= REDIAL_INTERVAL);
         if is_due {
             *last = Some(Instant::now());
         }
         is_due
     }
 
-    /// Whether the board that has continued without this one wants it to wait for its owner, who has a page to come to.
+    /// Whether the board that has continued without this one wants it to wait for its owner. Applies only if
+    /// this board's page is open, since the owner decides there.
     pub async fn must_wait(&self) -> bool {
         let ours = self.local.consensus.status().cluster_id;
         self.naming.own_page().is_some()
@@ -295,7 +296,8 @@ impl RecoveryService {
                 && are_named(std::slice::from_ref(&other.name), typed)
         };
         let wanted = lineages.iter().find(|(_, other)| is_wanted(other));
-        // The boards of a cluster that was given up follow one another. Were that allowed on both sides, both could dissolve.
+        // Only the boards of a cluster that was given up may leave it one by one. If both sides could, both
+        // might dissolve.
         let was_given_up = wanted.is_some_and(|(_, other)| other.ancestors.contains(&own.cluster_id));
         let is_with_us = |member: &Member| {
             lineages.get(&member.peer_id).is_none_or(|other| other.cluster_id == own.cluster_id)

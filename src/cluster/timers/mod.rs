@@ -1,7 +1,8 @@
-//! Makes a duration last that long, whatever happens to the date. See decision 50.
+//! Makes an expiry that was given as a duration last that long, even if the clock is changed. See decision
+//! 50.
 //!
-//! The peer that turns a duration into a date starts a timer, and nothing is deleted for its date while that runs. The
-//! leader corrects dates and removes timers in `review`.
+//! The peer that turns a duration into a date starts a timer, and the date deletes nothing while that timer
+//! runs. The leader corrects dates and removes timers in `review`.
 
 mod review;
 

@@ -11,12 +11,12 @@ use pinfold_state::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A date stays if it is off by no more seconds than this.
+/// A date is corrected only if it is off by more than this many seconds.
 const TOLERANCE: u64 = 60;
 /// How long a timer waits for its target to be committed.
 const GRACE: Duration = Duration::from_secs(600);
-/// The pause between two saves of the uptimes doubles from the first to the second, so that a board that runs only briefly
-/// still makes progress, and one that runs for long hardly writes.
+/// The pause between two saves of the uptimes doubles from the first value up to the second, so that a board
+/// that runs only briefly still makes progress, and one that runs for long hardly writes.
 const SAVE_EVERY: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs(6 * 3_600)];
 
 /// The clocks at the start of a review.
@@ -32,7 +32,7 @@ impl ClockReadings {
         &self.uptimes[..self.uptimes.len().min(MAX_UPTIMES)]
     }
 
-    /// What is to replace a timer, and how soon to look at it again.
+    /// The timer's replacement, if it needs one, and how soon to review it again.
     fn judge(&self, timer: &Timer, has_target: bool) -> (Option<Timer>, Duration) {
         let elapsed = match timer.elapsed(&self.uptimes) {
             Some(elapsed) if has_target => elapsed,
@@ -75,7 +75,7 @@ fn has_target(local: &LocalPeer, timer: &Timer) -> Result<bool> {
     })
 }
 
-/// What the last review went by, so that an idle board stays idle.
+/// The inputs of the last review, so that an idle board can skip the next.
 #[derive(Default)]
 pub(crate) struct TimerReview {
     applied: u64,
@@ -156,7 +156,8 @@ mod tests {
             .collect()
     }
 
-    /// The new date and the days left of a week that began on day 100, with the boot 1. Two days of it are saved.
+    /// The new date and days left of a one-week timer that began on day 100, during boot 1, with two days of
+    /// uptime saved.
     fn judged(target: TimerTarget, has_target: bool, day: u64, now: &[(u64, u64)]) -> Option<(u64, u64)> {
         let (date, left) = (107 * DAY as i64, Duration::from_secs(7 * DAY));
         let timer = Timer { target, date, left, since: uptimes(&[(1, 0)]) };

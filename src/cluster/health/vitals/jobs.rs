@@ -9,7 +9,7 @@ use pinfold_tracker::StatusFilter;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// A pace is not trusted before this.
+/// No time is estimated until a job has been observed for this long.
 const WARM_UP: Duration = Duration::from_secs(4);
 /// Rows of the tracker that are counted in one go.
 const ROWS: usize = 1_000;
@@ -30,7 +30,7 @@ pub enum BoardJobKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoardJob {
     pub kind: BoardJobKind,
-    /// In words. If it names a step, the numbers are those of that step.
+    /// A description. If it names a step, the numbers refer to that step.
     pub what: String,
     pub done: u64,
     /// 0 if it is not known.
@@ -51,7 +51,7 @@ pub(super) struct JobClocks {
     first_seen: Vec<(BoardJob, Instant)>,
     /// The tracker's count of finished pins when it last had nothing to do.
     copying_from: u64,
-    /// What that count will be in the end, while the queue cannot hold all pins.
+    /// The expected final value of that count, used while the queue cannot hold all pins.
     copying_until: Option<u64>,
 }
 

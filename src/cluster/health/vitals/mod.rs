@@ -24,7 +24,8 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Your [`BoardVitals`], with or without their history. They travel as JSON, so that they can gain fields.
+/// Returns the callee's [`BoardVitals`], with or without their history. They travel as JSON, so that they can
+/// gain fields.
 const VITALS: Method<bool, String> = Method::of_members("cluster.vitals", Duration::from_secs(2));
 
 pub(super) fn answers(calls: &Handlers<'_, HealthService>) {
@@ -44,9 +45,9 @@ pub(super) fn answers(calls: &Handlers<'_, HealthService>) {
 #[serde(default)]
 pub struct BoardVitals {
     pub peer: String,
-    /// Its IP address or host name. Of a silent board or an older release, nothing else is known.
+    /// Its IP address or host name. For a silent board or an older release, nothing else is known.
     pub address: Option<String>,
-    /// Of the machine.
+    /// The uptime of the machine, not of the peer.
     pub uptime_seconds: Option<u64>,
     pub temperature_celsius: Option<f64>,
     /// Whether the voltage has been too low within the last day.
@@ -142,7 +143,7 @@ impl HealthService {
         }
     }
 
-    /// Of all members.
+    /// The vitals of all members.
     pub(crate) async fn vitals(&self, with_history: bool) -> Vec<BoardVitals> {
         let asked = self.local.consensus.members().into_iter().map(|member| async move {
             let answer = match self.local.consensus.answers(&member) {
@@ -156,7 +157,7 @@ impl HealthService {
     }
 }
 
-/// The one that a person would most likely type.
+/// The host that a person would most likely type.
 fn host_of(addresses: &[Multiaddr]) -> Option<String> {
     let ranked = addresses.iter().filter_map(|address| match address.iter().next()? {
         Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => {

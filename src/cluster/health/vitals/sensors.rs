@@ -1,15 +1,16 @@
 //! The processor's temperature and the Raspberry Pi's under-voltage alarm, from sysfs.
 //!
-//! Only sensors that are known by name are read: that of a hard disk can keep it from sleeping.
+//! Only sensors that are known by name are read: reading a hard disk's sensor can keep the disk from spinning
+//! down.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A weak supply dips for moments, so one dip counts for this long.
+/// A weak supply dips only briefly, so each dip is reported for this long.
 const DIP_COUNTS_FOR: Duration = Duration::from_secs(24 * 3_600);
-/// Most devices of one class that are looked at.
+/// The maximum number of devices examined per sysfs class.
 const MAX_DEVICES: usize = 256;
-/// How the names of processors' sensors begin.
+/// Name prefixes of CPU temperature sensors.
 const PROCESSORS: [&str; 5] = ["cpu", "soc", "coretemp", "k10temp", "x86_pkg_temp"];
 
 #[derive(Clone, Default)]

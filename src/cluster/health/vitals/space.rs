@@ -8,7 +8,7 @@ use std::path::Path;
 pub(super) const FILE: &str = "space-history.json";
 const MAX_FILE_BYTES: u64 = 16 << 10;
 const MAX_DAYS: usize = 90;
-/// A forecast needs so many days of history, and looks no further ahead than so many.
+/// The days of history that a forecast needs.
 const MIN_DAYS: usize = 14;
 const MAX_FORECAST_DAYS: u64 = 5 * 365;
 
@@ -21,8 +21,7 @@ pub(super) fn today() -> i64 {
 pub(super) struct SpaceHistory {
     /// Bytes of content, on the days on which they changed.
     changes: BTreeMap<i64, u64>,
-    /// Bytes that still fit.
-    room: u64,
+    free_bytes: u64,
     pub(super) is_unsaved: bool,
 }
 
@@ -41,12 +40,12 @@ impl SpaceHistory {
     }
 
     pub(super) fn record(&mut self, day: i64, used: u64, limit: u64) {
-        self.room = limit.saturating_sub(used);
+        self.free_bytes = limit.saturating_sub(used);
         if self.on(day) != Some(used) {
             self.changes.insert(day, used);
             self.is_unsaved = true;
         }
-        // By count and not by age, so that a wrong clock cannot erase the history.
+        // Prune by count rather than by age, so that a wrong clock cannot erase the history.
         while self.changes.len() > MAX_DAYS {
             self.changes.pop_first();
         }
@@ -60,15 +59,16 @@ impl SpaceHistory {
         (0..MAX_DAYS as i64).rev().filter_map(|ago| self.on(today - ago)).collect()
     }
 
-    /// By the slower half of the history, so that one large import is no trend.
+    /// Extrapolates from the slower-growing half of the history, so that one large import is not taken for a
+    /// trend.
     pub(super) fn full_in_days(&self, today: i64) -> Option<u64> {
         let series = self.series(today);
-        if series.len() < MIN_DAYS || self.room == 0 {
+        if series.len() < MIN_DAYS || self.free_bytes == 0 {
             return None;
         }
         let last = series.len() - 1;
         let rate = |from: usize, to: usize| series[to].saturating_sub(series[from]) / (to - from) as u64;
-        self.room
+        self.free_bytes
             .checked_div(rate(0, last / 2).min(rate(last / 2, last)))
             .filter(|days| *days <= MAX_FORECAST_DAYS)
     }

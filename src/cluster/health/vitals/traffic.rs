@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 const MAX_PERIODS: usize = 288;
-/// How the names of physical interfaces begin. Bridges, tunnels and VLANs would count the same bytes again.
+/// Name prefixes of physical interfaces. Bridges, tunnels and VLANs would count the same bytes again.
 const INTERFACES: [&str; 7] = ["en", "eth", "wl", "ww", "usb", "lan", "wan"];
 
 /// In bytes.

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 pub(super) const SAMPLE_EVERY: Duration = Duration::from_secs(300);
 /// The kernel keeps the alarm up for two seconds.
 const POLL_ALARM_EVERY: Duration = Duration::from_millis(1_500);
-/// Drivers may load after the peer has started, so it looks once more. Not for ever: a sandbox logs each refusal.
+/// Drivers may load after the peer has started, so discovery is repeated, but only once: a sandbox logs every
+/// denied access.
 const REDISCOVER_AFTER: Duration = Duration::from_secs(60);
 
 impl HealthService {
@@ -32,7 +33,7 @@ impl HealthService {
         self.vitals.sensors.lock().discover(Path::new(&sysfs));
     }
 
-    /// For moments at which the disk is awake anyway. A short run has nothing worth a write.
+    /// Call this when the disk is awake anyway. A peer that has run only briefly has nothing worth writing.
     pub(crate) async fn save_space_history(&self) {
         if self.vitals.started.elapsed() < SAMPLE_EVERY {
             return;

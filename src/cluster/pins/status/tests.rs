@@ -85,7 +85,7 @@ impl Model {
         PeerRows::new(self.members[peer].clone(), Err(Error::unavailable("no answer")))
     }
 
-    /// All items of a merge of all peers, some of them as given.
+    /// All items of a merge of all peers, where `odd` overrides the rows of some.
     fn merge(
         &self,
         filter: StatusFilter,
@@ -103,7 +103,7 @@ impl Model {
             filter,
             peers,
             pins,
-            complain: false,
+            requires_answer: false,
         };
         block_on(run(merge).map(|item| item.expect("an item")).collect())
     }
@@ -175,16 +175,16 @@ fn a_silent_peer_is_an_error_where_it_holds_something() {
         }
         assert_eq!(item.peer_map.len(), PEERS);
     }
-    // Asked for errors of this kind, there are those and no others.
+    // A `cluster_error` filter yields those errors and nothing else.
     let items = model.merge(filter("cluster_error"), silent(), true);
     let held = model.pins.iter().filter(|p| p.is_allocated_to(&model.members[2].peer_id));
     assert_eq!(items.len(), held.count());
     assert!(items.iter().all(|i| i.peer_map.len() == 1 && model.on(i, 2).is_some()));
-    // Asked for something else, it comes with what others say, and makes no item of its own.
+    // With another filter, the error is attached to other peers' items but creates none of its own.
     for item in model.merge(filter("pinning"), silent(), true) {
         assert!(item.peer_map.values().any(|i| i.status == TrackerStatus::Pinning), "{item:?}");
     }
-    // Without anybody the state is still told.
+    // The pins are still listed when no peer answers.
     let nobody = (0..PEERS).map(|n| (n, model.silent(n))).collect();
     assert_eq!(model.merge(StatusFilter::ALL, nobody, true).len(), model.pins.len());
 }

@@ -1,4 +1,5 @@
-//! The pins that a recovered cluster began with. One of these that it no longer has was deleted, and not just never known.
+//! The pins that a recovered cluster began with. If it no longer has one of them, that pin was deleted,
+//! rather than never known.
 
 use super::PAGE;
 use crate::placement::fingerprints::{Fingerprint, FingerprintFile};
@@ -16,9 +17,9 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Among the Raft data of the board that was recovered.
+/// Stored with the Raft data of the recovered board.
 const FILE: &str = "inherited-pins";
-/// Which of these pins did your recoveries begin with? Since 0.18.
+/// Returns which of these pins the callee's recoveries began with. Since 0.18.
 const INHERITED: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_holders("cluster.inherited", PEER_TIMEOUT);
 
 /// Writes the file for the recovered data, including what earlier recoveries inherited. Blocks.

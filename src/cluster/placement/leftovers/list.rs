@@ -1,7 +1,7 @@
 //! `leftovers.ndjson`: the pins that this board held when its Raft data was set aside. All calls block.
 //!
-//! Each [`FormerCluster`] line is followed by that cluster's pins. A damaged line makes the pins after it ones of an unknown
-//! cluster, which only an admin can delete.
+//! Each [`FormerCluster`] line is followed by that cluster's pins. Pins after a damaged line are attributed
+//! to an unknown cluster, so only an admin can delete them.
 
 use cid::Cid;
 use pinfold_base::durable;
@@ -32,7 +32,8 @@ pub struct FormerCluster {
 }
 
 impl FormerCluster {
-    /// Whether a cluster has had all of this board's former pins, so that it has deleted those that it lacks.
+    /// Whether a cluster has had all of this board's former pins, in which case any that it lacks were
+    /// deleted.
     pub(super) fn is_continued_by(&self, cluster_id: u64, state: &Arc<dyn StateStore>) -> Result<bool> {
         if cluster_id == self.cluster_id {
             // The same peers may have founded another cluster under this id.

@@ -42,10 +42,10 @@ use std::time::Duration;
 
 const PAGE: usize = 500;
 /// How long a round waits for other boards to verify their copies.
-const VERIFYING: Duration = Duration::from_secs(5);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest and the longest pause between two rounds.
-const SOON: Duration = Duration::from_secs(1);
-const LATE: Duration = Duration::from_secs(600);
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// Which of the undecided pins an admin wants deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,18 +67,19 @@ pub(crate) struct RoundReport {
 pub(super) struct Leftovers {
     list: LeftoverList,
     /// Held while the list is changed.
-    turn: smol::lock::Mutex<()>,
+    list_lock: smol::lock::Mutex<()>,
     /// Pins that are settled but still on the list, which a full disk may keep from being rewritten.
     settled: Mutex<HashSet<Fingerprint>>,
     undecided: Mutex<Undecided>,
-    /// Keys the handles of listed leftovers, so that they tell nothing of a private CID.
+    /// The hash key for the handles of listed leftovers, so that a handle reveals nothing about a private
+    /// CID.
     handles: RandomState,
 }
 
 impl Leftovers {
     pub(super) fn new(folder: &Path) -> Arc<Self> {
-        let (turn, settled, undecided, handles) = Default::default();
-        Arc::new(Leftovers { list: LeftoverList::in_folder(folder), turn, settled, undecided, handles })
+        let (list_lock, settled, undecided, handles) = Default::default();
+        Arc::new(Leftovers { list: LeftoverList::in_folder(folder), list_lock, settled, undecided, handles })
     }
 
     fn is_settled(&self, cid: &Cid) -> bool {
@@ -122,7 +123,8 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
 }
 
 impl PlacementService {
-    /// For collections: a leftover that is incomplete, or whose pin a power cut has cost, has no pin to protect it.
+    /// Roots that garbage collection must consider: a leftover that is incomplete, or lost its pin in a power
+    /// cut, has no pin to protect it.
     pub(crate) fn leftover_roots(&self) -> Result<BoxStream<'static, Result<WantedRoot>>> {
         let root = |pin: FormerPin| {
             Ok(WantedRoot { cid: pin.cid, mode: PinMode::Recursive, place: WantedWhere::Elsewhere })
@@ -145,7 +147,7 @@ impl PlacementService {
             return Err(Error::unavailable(away.cause));
         }
         let Some(node) = self.local.ipfs.embedded() else { return Ok(()) };
-        let _turn = self.leftovers.turn.lock().await;
+        let _lock = self.leftovers.list_lock.lock().await;
         let list = self.leftovers.list.clone();
         let listed = runtime::unblock(move || {
             list.read()?.map(|pin| Ok(fingerprint(&pin?.cid))).collect::<Result<FingerprintSet>>()
@@ -180,8 +182,8 @@ impl PlacementService {
         }
         // Before this, a pin that the state lacks may just not have arrived yet.
         self.local.consensus.majority().await?;
-        let _turn = self.leftovers.turn.lock().await;
-        let mut guard = CollectionGuard::new(self, VERIFYING);
+        let _lock = self.leftovers.list_lock.lock().await;
+        let mut guard = CollectionGuard::new(self, VERIFY_TIMEOUT);
         let mut pages = self.leftovers.pages()?;
         while let Some(page) = pages.try_next().await? {
             let (mut surplus, mut unwanted) = (Vec::new(), Vec::new());
@@ -269,7 +271,7 @@ impl LeftoverWorker {
     pub(super) fn new(service: &Arc<PlacementService>) -> Self {
         LeftoverWorker {
             service: service.clone(),
-            backoff: Backoff::new(SOON, LATE),
+            backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
             has_searched: false,
             idle_at: None,
         }
@@ -294,7 +296,7 @@ impl Worker for LeftoverWorker {
             is_due = self.idle_at != Some(local.state.applied().index);
         }
         while local.consensus.leader().is_none() {
-            runtime::sleep(SOON).await;
+            runtime::sleep(MIN_PAUSE).await;
         }
     }
 

@@ -18,13 +18,13 @@ use serde::{Deserialize, Serialize};
 use std::hash::BuildHasher as _;
 use std::time::Duration;
 
-/// How many undecided leftovers do you have, and which are the first so many? Since 0.18.
+/// Returns the number of undecided leftovers, and the first ones up to the given limit. Since 0.18.
 const LIST: Method<u32, (u64, Vec<Leftover>)> =
     Method::of_holders("cluster.leftovers", Duration::from_secs(2));
-/// Delete this one, or all of them; how many were deleted. Since 0.18.
+/// Deletes one leftover, or all, and returns the count. Since 0.18.
 const DELETE: Method<Option<Vec<u8>>, u64> =
     Method::of_holders("cluster.delete_leftovers", Duration::from_secs(600));
-/// Delete these; how many were deleted. Since 0.19.
+/// Deletes these leftovers, and returns the count. Since 0.19.
 const DELETE_THESE: Method<Vec<Vec<u8>>, u64> =
     Method::of_holders("cluster.delete_these_leftovers", Duration::from_secs(600));
 /// Most leftovers that a board lists.
@@ -46,14 +46,15 @@ pub struct BoardLeftovers {
     pub peer: String,
     pub peername: String,
     pub count: u64,
-    /// The first of them.
+    /// The first leftovers; there may be fewer than `count`.
     pub pins: Vec<Leftover>,
-    /// One for each of `pins`, for `POST /leftovers/delete`. They hold at the board that answers, until it restarts.
+    /// One for each of `pins`, for `POST /leftovers/delete`. They are valid only at the board that issued
+    /// them, until it restarts.
     #[serde(default)]
     pub handles: Vec<String>,
 }
 
-/// This board's, as of the last round.
+/// This board's undecided leftovers, as of the last round.
 #[derive(Default)]
 pub(super) struct Undecided {
     listed: Vec<(Cid, Leftover)>,
@@ -168,7 +169,7 @@ impl PlacementService {
         Ok(deleted)
     }
 
-    /// Audits what the boards have deleted. Returns how many that are, unless a board has failed.
+    /// Audits what the boards have deleted. Returns the total, unless a board has failed.
     async fn record_deletions(&self, by: &Principal, answers: Vec<Result<u64>>) -> Result<u64> {
         let deleted: u64 = answers.iter().flatten().sum();
         if deleted > 0 {

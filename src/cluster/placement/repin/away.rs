@@ -1,8 +1,9 @@
-//! Peers that live and whose content cannot be had: the disk with their blocks is not there.
+//! Live peers whose content is unavailable because the disk with their blocks is missing.
 //!
-//! Such a peer tells with each ping since when, by its own monotonic clock, and takes that back as soon as the disk is
-//! there. Whoever leads treats its copies as those of a peer that has been silent for so long: after the time of grace
-//! others make new ones. Allocation leaves it out at once. That time does not run while the peer is opening its store.
+//! Such a peer reports the outage's duration with each ping, by its own monotonic clock, and withdraws the
+//! metric as soon as the disk is back. The leader treats it like a peer that has been silent for that long:
+//! after the grace period its copies are replaced. Allocation excludes it at once. The time does not run
+//! while the peer is opening its store.
 
 use crate::monitor::liveness::Presence;
 use crate::monitor::{MetricReading, Monitor, CONTENT_AWAY, STORE_OPENING};
@@ -17,20 +18,20 @@ use pinfold_ipfs::StoreUnavailable;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at whether the content came or went.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often to check whether the store has gone or come back.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PlacementService {
-    /// What the others are told with each ping, while the content cannot be had.
+    /// The reading to send with each ping while the store is unavailable.
     pub(crate) fn content_away(&self) -> Option<MetricReading> {
         let ttl_ms = (self.local.settings.ping_interval * 2).as_millis() as u64;
         self.local.ipfs.away().map(|away| reading(&away, ttl_ms))
     }
 
-    /// How a peer that lives counts for its copies, when they cannot be had.
+    /// The presence to assume for a live peer whose store is unavailable; `None` if it is available.
     pub(super) fn copies_of(&self, monitor: &Monitor, peer: &PeerId, now: u64) -> Option<Presence> {
-        let told = monitor.reading(CONTENT_AWAY, peer, now)?;
-        let away = Duration::from_millis(told.value.parse().unwrap_or(0));
+        let metric = monitor.reading(CONTENT_AWAY, peer, now)?;
+        let away = Duration::from_millis(metric.value.parse().unwrap_or(0));
         Some(presence(away, self.local.settings.repin_grace))
     }
 }
@@ -55,8 +56,8 @@ fn presence(away: Duration, grace: Duration) -> Presence {
     }
 }
 
-/// Tells at once when the content goes and when it comes: until the next ping others would allocate to this peer, or
-/// copy what is there.
+/// Reports at once when the store goes or comes back. Until the next ping, the others would otherwise keep
+/// allocating to this peer, or replace copies that are available again.
 pub(crate) struct AwayReporter {
     service: Arc<PlacementService>,
     was_away: bool,
@@ -83,7 +84,7 @@ impl Worker for AwayReporter {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            smol::future::or(runtime::doze(LOOK), self.opened.wait()).await;
+            smol::future::or(runtime::doze(POLL_INTERVAL), self.opened.wait()).await;
         }
     }
 
@@ -92,16 +93,16 @@ impl Worker for AwayReporter {
         if away.is_some() == std::mem::replace(&mut self.was_away, away.is_some()) {
             return Ok(());
         }
-        // A reading without a life takes the last one back.
-        let told = away.unwrap_or_else(|| MetricReading {
+        // A TTL of 0 withdraws the metric.
+        let metric = away.unwrap_or_else(|| MetricReading {
             name: CONTENT_AWAY.into(),
             value: "0".into(),
             weight: 0,
             partitionable: false,
             ttl_ms: 0,
         });
-        self.service.metrics.keep(vec![told.clone()]);
-        self.service.metrics.tell_all(&[told]).await;
+        self.service.metrics.keep(vec![metric.clone()]);
+        self.service.metrics.send_to_all(&[metric]).await;
         Ok(())
     }
 }
@@ -119,7 +120,7 @@ mod tests {
         assert_eq!(presence(s(30), s(30)), Presence::Gone);
         assert_eq!(presence(s(0), s(0)), Presence::Gone, "without grace at once");
         let away = StoreUnavailable { cause: "gone".into(), since: Instant::now(), is_opening: false };
-        let told = reading(&away, 30_000);
-        assert!(told.value.parse::<u64>().is_ok_and(|ms| ms < 10_000) && told.ttl_ms == 30_000);
+        let metric = reading(&away, 30_000);
+        assert!(metric.value.parse::<u64>().is_ok_and(|ms| ms < 10_000) && metric.ttl_ms == 30_000);
     }
 }

@@ -3,7 +3,7 @@
 //! It may if a holder has verified its copy for that purpose and still reports it as whole. Verifying can take hours, so it goes
 //! on in the background, and a later collection finds the result in the [release log](super::released).
 
-use super::pass::{MovablePin, ANSWER, PAGE};
+use super::pass::{MovablePin, PAGE, REPLY_TIMEOUT};
 use super::verifier::VerifyRequest;
 use crate::placement::fingerprints::FingerprintSet;
 use crate::placement::PlacementService;
@@ -26,9 +26,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Where did you get what you have of these pins? Since 0.18.
+/// Returns where the callee got its blocks of these pins. Since 0.18.
 const PROVENANCE: Method<VerifyRequest<Vec<u8>>, Vec<Provenance>> =
-    Method::of_holders("cluster.provenance", ANSWER);
+    Method::of_holders("cluster.provenance", REPLY_TIMEOUT);
 /// Most pins that wait for their verification. The others are queued by a later collection.
 const MAX_QUEUED: usize = 100_000;
 
@@ -36,7 +36,7 @@ const MAX_QUEUED: usize = 100_000;
 enum Provenance {
     /// The board has nothing of the pin, and never had it whole.
     Nothing,
-    /// It has not finished the pin since it fetched the root block from there.
+    /// The board fetched the root block from another board, and has not completed the pin since.
     Neighbour,
     PublicNetwork,
     Unknown,
@@ -105,17 +105,17 @@ pub(crate) struct CollectionGuard {
     service: Arc<PlacementService>,
     released: Option<FingerprintSet>,
     /// How much longer it may wait for verifications.
-    patience: Duration,
+    wait_budget: Duration,
     /// Whether a later collection will ask about some of the same pins.
     will_ask_again: bool,
 }
 
 impl CollectionGuard {
-    pub(crate) fn new(service: &Arc<PlacementService>, patience: Duration) -> Self {
-        CollectionGuard { service: service.clone(), released: None, patience, will_ask_again: false }
+    pub(crate) fn new(service: &Arc<PlacementService>, wait_budget: Duration) -> Self {
+        CollectionGuard { service: service.clone(), released: None, wait_budget, will_ask_again: false }
     }
 
-    /// Those of at most a page of pins of which this board may drop what it has.
+    /// Returns the pins whose blocks this board may drop. Takes at most one page.
     pub(crate) async fn releasable(&mut self, cids: &[Cid]) -> Result<HashSet<Cid>> {
         let (service, log) = (&self.service, &self.service.repin.released);
         let holders = service.whole_copies(cids, service.local.me).await?;
@@ -132,8 +132,8 @@ impl CollectionGuard {
         let unverified = holders.iter().filter(|pin| !pin.1.is_empty() && !is_released(pin));
         let unverified = Vec::from_iter(unverified.map(|(cid, _)| cid.to_bytes()));
         let began = Instant::now();
-        smol::future::or(service.repin.surplus.verify(unverified), runtime::sleep(self.patience)).await;
-        self.patience = self.patience.saturating_sub(began.elapsed());
+        smol::future::or(service.repin.surplus.verify(unverified), runtime::sleep(self.wait_budget)).await;
+        self.wait_budget = self.wait_budget.saturating_sub(began.elapsed());
         let nowhere_whole =
             Vec::from_iter(holders.iter().filter(|pin| pin.1.is_empty()).map(|(cid, _)| *cid));
         let outside = service.only_from_outside(nowhere_whole).await?;
@@ -175,7 +175,8 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
 }
 
 impl PlacementService {
-    /// Those of at most a page of pins that exist, each with the live holders besides `except` that report a whole copy.
+    /// For each of these pins that exists (at most one page), the live holders other than `except` that
+    /// report a complete copy.
     pub(super) async fn whole_copies(&self, cids: &[Cid], except: PeerId) -> Result<Vec<(Cid, Vec<PeerId>)>> {
         let (members, view) = (self.local.holder_ids(), self.local_view());
         let mut pins = Vec::new();
@@ -215,12 +216,12 @@ impl PlacementService {
         let boards = self.local.holder_ids().into_iter();
         let answers = join_all(boards.map(|board| self.local.rpc.ask(board, &PROVENANCE, &request))).await;
         let answers = Vec::from_iter(answers.into_iter().map(Result::unwrap_or_default));
-        let about =
+        let provenances =
             |n: usize| Vec::from_iter(answers.iter().map(|all| *all.get(n).unwrap_or(&Provenance::Unknown)));
         Ok(cids
             .into_iter()
             .enumerate()
-            .filter(|(n, _)| is_only_from_outside(&about(*n)))
+            .filter(|(n, _)| is_only_from_outside(&provenances(*n)))
             .map(|(_, cid)| cid)
             .collect())
     }

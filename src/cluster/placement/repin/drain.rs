@@ -1,11 +1,12 @@
-//! Draining: a peer that is to go, or to rest, takes no new pins and gives away those it has.
+//! Draining: a peer that is about to be removed or switched off takes no new pins and hands over those that
+//! it has.
 //!
-//! That a peer is drained is known at one place, its own disk, in a file beside its state (so that a peer that
-//! leaves and joins anew begins undrained). It tells the others with each ping, by the metric `drained`: allocation
-//! leaves it out, and whoever leads moves its pins away, now and after any restart or change of leader, until
-//! it is undone. Pins that are everywhere stay: that is what everywhere means.
+//! The drained flag is stored only on the peer itself, in a file beside its state, so a peer that leaves and
+//! rejoins starts undrained. The peer reports it with each ping as the metric `drained`. Allocation then
+//! excludes the peer and the leader moves its pins away, across restarts and leader changes, until the drain
+//! is undone. Pins that are allocated everywhere stay.
 
-use super::{MoveProgress, CALL};
+use super::{MoveProgress, CALL_TIMEOUT};
 use crate::monitor::{MetricReading, DRAINED};
 use crate::placement::PlacementService;
 use crate::rpc::Handlers;
@@ -28,13 +29,13 @@ use std::time::Duration;
 /// Pins that are read in one go.
 const PAGE: usize = 5_000;
 
-/// Be drained, or no longer.
-const DRAIN: Method<bool, ()> = Method::of_holders("cluster.drain", CALL);
+/// Sets or clears the callee's drained flag.
+const DRAIN: Method<bool, ()> = Method::of_holders("cluster.drain", CALL_TIMEOUT);
 
 impl PlacementService {
-    /// Drains a peer: it takes no new pins from now on, and those it has are moved away. The stream tells how it goes
-    /// and ends when nothing is left that can be moved; whether somebody reads it to the end makes no difference to
-    /// the draining. With `undo`, the peer takes pins again (and gets none back).
+    /// Drains a peer: it takes no new pins from now on, and those it has are moved away. The stream reports
+    /// progress and ends when nothing is left that can be moved; draining continues if it is dropped. With
+    /// `undo`, the peer takes pins again (and gets none back).
     ///
     /// # Errors
     /// Not a member; in the stream: the peer does not answer and repinning is disabled, no leader.
@@ -52,12 +53,17 @@ impl PlacementService {
             )));
         }
         let service = self.clone();
-        Ok(super::progress_of(move |tell| async move { service.drain_one(peer, undo, &tell).await }))
+        Ok(super::progress_of(move |sender| async move { service.drain_one(peer, undo, &sender).await }))
     }
 
-    async fn drain_one(&self, peer: PeerId, undo: bool, tell: &Sender<MoveProgress>) -> Result<MoveProgress> {
-        let told = self.set_drained(peer, !undo).await;
-        match told {
+    async fn drain_one(
+        &self,
+        peer: PeerId,
+        undo: bool,
+        sender: &Sender<MoveProgress>,
+    ) -> Result<MoveProgress> {
+        let outcome = self.set_drained(peer, !undo).await;
+        match outcome {
             Ok(()) if undo => {
                 let message = format!("{} accepts pins again", self.local.describe(&peer));
                 return Ok(MoveProgress { done: true, message, ..MoveProgress::default() });
@@ -73,17 +79,17 @@ impl PlacementService {
                     self.local.describe(&peer)
                 );
                 log::warn!(target: "cluster", "{message}");
-                let _ = tell.send(MoveProgress { message, ..MoveProgress::default() }).await;
+                let _ = sender.send(MoveProgress { message, ..MoveProgress::default() }).await;
             }
         }
-        let last = self.vacate(peer, Some(tell.clone())).await?;
+        let last = self.vacate(peer, Some(sender.clone())).await?;
         self.with_those_everywhere(last).await
     }
 
-    /// Tells a peer to be drained, or no longer.
+    /// Sets or clears a peer's drained flag.
     pub(crate) async fn set_drained(&self, peer: PeerId, yes: bool) -> Result<()> {
         self.local.rpc.ask(peer, &DRAIN, &yes).await?;
-        // What the peer has told everyone may not have reached us yet.
+        // Record it locally, because the peer's broadcast may not have reached us yet.
         let readings = &self.metrics.readings;
         let ttl = if yes { self.local.settings.ping_interval * 2 } else { Duration::ZERO };
         let reading = drained_reading(ttl.as_millis() as u64);
@@ -91,8 +97,8 @@ impl PlacementService {
         Ok(())
     }
 
-    /// The last word, with the pins that are kept on every board: they stay, and whoever wants the board empty has to hear
-    /// what to do about them.
+    /// Adds the pins that are kept on every board to the final report. They cannot be moved, so the user
+    /// needs advice on them.
     async fn with_those_everywhere(&self, mut last: MoveProgress) -> Result<MoveProgress> {
         let count = |pins: Vec<Pin>| pins.iter().filter(|pin| pin.is_everywhere()).count() as u64;
         let mut pages = self.local.pages_of_pins(PAGE, count);
@@ -123,7 +129,7 @@ impl PlacementService {
         readings.lock().reading(DRAINED, peer, readings.now_ms()).is_some()
     }
 
-    /// What the others are told with each ping, while this peer is drained.
+    /// The reading to send with each ping, while this peer is drained.
     pub(crate) fn drained(&self) -> Option<MetricReading> {
         self.repin.drained.load(Ordering::SeqCst).then(|| {
             let ttl_ms = (self.local.settings.ping_interval * 2).as_millis() as u64;
@@ -131,11 +137,11 @@ impl PlacementService {
         })
     }
 
-    /// Remembers it, then tells it.
+    /// Persists the drained flag, then announces it.
     async fn be_drained(&self, yes: bool) -> Result<()> {
         let file = self.repin.drained_file.clone();
-        match runtime::unblock(move || remember(&file, yes)).await {
-            // A full or failing disk is a good reason to empty a board.
+        match runtime::unblock(move || persist(&file, yes)).await {
+            // Drain anyway: a full or failing disk is a common reason to empty a board.
             Err(error) if yes => {
                 log::warn!(target: "cluster", "this peer stays drained only until it restarts: {error}")
             }
@@ -145,7 +151,7 @@ impl PlacementService {
         Ok(())
     }
 
-    /// Is drained, or not, until the next start; whether it was before.
+    /// Sets and broadcasts the drained flag without persisting it. Returns its previous value.
     pub(crate) async fn announce_drained(&self, yes: bool) -> bool {
         let was = self.repin.drained.swap(yes, Ordering::SeqCst);
         if was != yes {
@@ -155,10 +161,10 @@ impl PlacementService {
                 if yes { "this peer is drained and accepts no new pins" } else { "this peer accepts pins again" }
             );
         }
-        // A reading without a life takes the last one back.
+        // A TTL of 0 withdraws the metric.
         let reading = vec![self.drained().unwrap_or_else(|| drained_reading(0))];
         self.metrics.keep(reading.clone());
-        self.metrics.tell_all(&reading).await;
+        self.metrics.send_to_all(&reading).await;
         was
     }
 }
@@ -167,8 +173,8 @@ fn drained_reading(ttl_ms: u64) -> MetricReading {
     MetricReading { name: DRAINED.into(), value: "true".into(), weight: 0, partitionable: false, ttl_ms }
 }
 
-/// Durable before it is told: a peer that says it is drained still is after a power cut.
-fn remember(file: &Path, yes: bool) -> Result<()> {
+/// Writes the flag durably, so that a peer that has announced it is still drained after a power cut.
+fn persist(file: &Path, yes: bool) -> Result<()> {
     let what = || file.display().to_string();
     if yes {
         let mut mark = std::fs::File::create(file).context(what())?;

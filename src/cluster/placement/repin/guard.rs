@@ -23,16 +23,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 /// How long [`PlacementService::until_agreed`] waits while nothing is being copied or verified.
-const PATIENCE: Duration = Duration::from_secs(15);
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The shortest and the longest pause between two of its rounds.
-const SOON: Duration = Duration::from_millis(100);
-const LATE: Duration = Duration::from_secs(2);
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 /// What the holders report, by holder and pin.
 type HolderReports = HashMap<(PeerId, Cid), CopyEvidence>;
 type HeldBy = HashMap<(PeerId, Cid), CopyState>;
 
-/// How far a pin is.
+/// The guard's decision on one pin.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum GuardDecision {
     Agreed(CopyRelease),
@@ -47,11 +47,11 @@ pub(super) enum GuardDecision {
 pub(super) struct HolderEvidence<'a> {
     pub holder_state: &'a dyn Fn(&PeerId) -> HolderState,
     pub evidence: &'a dyn Fn(&PeerId) -> CopyEvidence,
-    /// Those that were chosen to stay the last time.
+    /// The holders that the previous round chose to keep.
     pub keeping: &'a [PeerId],
 }
 
-/// How many pins of a page are still waited for.
+/// How many pins of a page are still pending.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PendingCounts {
     pub verifying: u64,
@@ -123,7 +123,7 @@ impl PlacementService {
         mut report: impl FnMut(PendingCounts),
     ) -> Result<Vec<Cid>> {
         let verifications = verifications();
-        let mut backoff = Backoff::new(SOON, LATE);
+        let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
         let mut advanced = Instant::now();
         loop {
             let members = self.local.holder_ids();
@@ -152,7 +152,7 @@ impl PlacementService {
             if cids.len() < before || waiting.verifying + waiting.copying > 0 {
                 advanced = Instant::now();
             }
-            if cids.is_empty() || advanced.elapsed() >= PATIENCE {
+            if cids.is_empty() || advanced.elapsed() >= STALL_TIMEOUT {
                 return Ok(cids);
             }
             backoff.note(cids.len() < before);

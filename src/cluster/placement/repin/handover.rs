@@ -24,7 +24,8 @@ use std::time::{Duration, Instant};
 
 /// Most pins that are remembered as changed; after more, all are checked again.
 const MAX_CHANGED: usize = 50_000;
-/// With a writer at work there is always something new. A round as short as this one is the last.
+/// Under constant writes there are always new pins, so the handover ends after the first round shorter than
+/// this.
 const LAST_ROUND: Duration = Duration::from_secs(2);
 
 /// What has to be checked.
@@ -57,7 +58,7 @@ async fn collect(events: Receiver<Event>, unchecked: Arc<Mutex<UncheckedPins>>, 
     }
 }
 
-/// One hand-over and how far it is.
+/// One handover and its progress.
 struct Handover<'a> {
     service: &'a Arc<PlacementService>,
     peer: PeerId,
@@ -131,7 +132,7 @@ impl Handover<'_> {
     }
 }
 
-/// `through`: the pins up to the end of the present page.
+/// `through` is the number of pins up to the end of the current page.
 fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
     let PendingCounts { verifying, copying, stuck } = waiting;
     let total = through + unread;

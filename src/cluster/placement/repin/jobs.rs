@@ -1,11 +1,12 @@
-//! What a person asks for and takes a while: emptying a peer, rebalancing. Run by the leader, followed from anywhere.
+//! Long jobs that a user starts: emptying a peer, and rebalancing. The leader runs them, and any peer can
+//! follow them.
 //!
-//! The contacted peer calls the leader (itself included) and passes on what it tells. The leader has everything at
-//! hand that the work needs, and nothing else decides about copies; should another peer lead in the middle, the
-//! contacted peer calls that one, which finds in the state how far it has come. Whoever asked may go away: the
-//! call is given up, the leader stops, and what is half done is finished or undone by its next pass.
+//! The contacted peer calls the leader, which may be itself, and relays its progress. Only the leader decides
+//! about copies. If the leader changes, the contacted peer calls the new one, which resumes from the
+//! replicated state. If the client disconnects, the call is dropped and the leader stops; its next pass
+//! finishes or undoes half-done moves.
 
-use super::{RepinState, CALL};
+use super::{RepinState, CALL_TIMEOUT};
 use crate::placement::PlacementService;
 use crate::rpc::Handlers;
 use async_channel::Sender;
@@ -19,36 +20,35 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Do this, and tell how it goes. Answered by the leader only.
-const JOB: Method<MoveJob, StreamOf<MoveProgress>> = Method::of_holders("cluster.job", CALL);
-/// How long there may be no leader, or none that answers, before a job that is followed is given up.
-const LEADERLESS: Duration = Duration::from_secs(60);
-/// Between two attempts to reach the leader.
-const AGAIN: Duration = Duration::from_millis(500);
-/// A job tells how it goes at least this often: whoever follows it knows that it lives, and a client that has gone
-/// away is noticed.
-pub(super) const TELL: Duration = Duration::from_secs(1);
-/// How long a job goes on when nothing ends and nothing is being worked on. A copy that is being fetched is work: the
-/// tracker that fetches it knows when it has stopped (`pin_timeout`).
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
-/// Reports that whoever follows a job may be behind.
-const AHEAD: usize = 16;
+/// Runs a job and streams its progress. Only the leader accepts it.
+const JOB: Method<MoveJob, StreamOf<MoveProgress>> = Method::of_holders("cluster.job", CALL_TIMEOUT);
+/// How long to wait for a reachable leader before giving up on a job.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay between attempts to reach the leader.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// A job reports progress at least this often, as a keep-alive and to detect a disconnected client.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A job ends after this long without progress. A running fetch counts as progress, because its tracker
+/// detects stalls itself (`pin_timeout`).
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many progress reports are buffered for a slow reader.
+const PROGRESS_BUFFER: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MoveProgress {
     /// Pins that have (or had) to move.
     pub total: u64,
     pub moved: u64,
-    /// Of these, that their new holders are fetching or verifying.
+    /// Pins that their new holders are fetching or verifying.
     pub coming: u64,
-    /// Of these, that their new holders failed to fetch so far.
+    /// Pins that their new holders have failed to fetch so far.
     pub failed: u64,
-    /// Of these, that no other peer can hold.
+    /// Pins that no other peer can hold.
     pub short: u64,
-    /// Whether this is the last word.
+    /// Whether this is the final report.
     pub done: bool,
     pub message: String,
-    /// Copies by peer, where that is what changes (rebalance).
+    /// The copies on each peer; only for a rebalance.
     pub peers: Vec<PeerShare>,
 }
 
@@ -72,11 +72,11 @@ pub struct PeerShare {
 pub(super) enum MoveJob {
     /// Empty this peer (its id's bytes).
     Vacate(Vec<u8>),
-    /// Even out the copies, or only say what that would mean.
+    /// Even out the copies, or only report the plan.
     Rebalance { dry_run: bool },
 }
 
-/// As long as it lives, a peer is to be emptied.
+/// Marks a peer to be emptied until it is dropped.
 struct VacateGuard<'a> {
     shared: &'a RepinState,
     peer: PeerId,
@@ -104,42 +104,43 @@ impl Drop for VacateGuard<'_> {
     }
 }
 
-/// What `run` tells, and its last word, as a stream. It is given up when the stream is dropped.
+/// Streams the progress reports of `run`, followed by its result. Dropping the stream cancels it.
 pub(crate) fn progress_of<F>(
     run: impl FnOnce(Sender<MoveProgress>) -> F,
 ) -> BoxStream<'static, Result<MoveProgress>>
 where
     F: std::future::Future<Output = Result<MoveProgress>> + Send + 'static,
 {
-    let (tell, told) = async_channel::bounded(AHEAD);
-    let work = runtime::spawn(run(tell));
+    let (sender, updates) = async_channel::bounded(PROGRESS_BUFFER);
+    let work = runtime::spawn(run(sender));
     let last = futures::stream::once(work);
-    told.map(Ok).chain(last).boxed()
+    updates.map(Ok).chain(last).boxed()
 }
 
 impl PlacementService {
-    /// Moves every pin off a peer, running or dead: its copies are dropped only when the guard agrees. The new
-    /// holders of a dead one's pins get them from whoever else has them. Returns when nothing is left that can
-    /// be moved, with what is left in the last word ([`MoveProgress::left`]: no other peer can hold these, or
-    /// their new holders could not get the content for a minute without any progress). New pins may
-    /// come to the peer as long as it is a member and not [drained](PlacementService::drain). Says how it goes to `tell`; ends
-    /// early when nobody listens there any more.
-    pub async fn vacate(&self, peer: PeerId, tell: Option<Sender<MoveProgress>>) -> Result<MoveProgress> {
-        self.follow(&MoveJob::Vacate(peer.to_bytes()), tell.as_ref()).await
+    /// Moves every pin off a peer, running or dead. Its copies are dropped only when the guard agrees; the
+    /// new holders of a dead peer's pins fetch them from any other holder.
+    ///
+    /// Returns when nothing more can be moved. [`MoveProgress::left`] then counts the pins that no other peer
+    /// can hold, or that made no progress for a minute. The peer can still get new pins while it is a member
+    /// and not [drained](PlacementService::drain). Progress goes to `sender`, and closing that channel ends
+    /// the job early.
+    pub async fn vacate(&self, peer: PeerId, sender: Option<Sender<MoveProgress>>) -> Result<MoveProgress> {
+        self.follow(&MoveJob::Vacate(peer.to_bytes()), sender.as_ref()).await
     }
 
-    /// [`PlacementService::vacate`] and [`PlacementService::rebalance`], wherever the leader is.
+    /// Runs a job on the leader and relays its progress, retrying when the leader changes.
     pub(super) async fn follow(
         &self,
         job: &MoveJob,
-        tell: Option<&Sender<MoveProgress>>,
+        sender: Option<&Sender<MoveProgress>>,
     ) -> Result<MoveProgress> {
-        let mut heard = Instant::now();
+        let mut last_heard = Instant::now();
         loop {
-            let failure = match self.follow_one_leader(job, tell, &mut heard).await {
+            let failure = match self.follow_one_leader(job, sender, &mut last_heard).await {
                 Ok(last) => {
-                    // Whoever was told that pins have moved finds them moved here too: the last move was committed by
-                    // the leader. That it cannot be asked takes nothing back of what was done.
+                    // Catch up, so that the caller sees the moves on this peer too. They are committed even
+                    // if that fails.
                     if let Err(error) = self.local.catch_up().await {
                         log::warn!(target: "cluster", "the pins have moved, but this peer may show their old places \
                             for a while: {error}");
@@ -152,37 +153,37 @@ impl PlacementService {
                 failure.kind(),
                 Kind::NotLeader | Kind::Unavailable | Kind::Timeout | Kind::Io | Kind::Cancelled
             );
-            if tell.is_some_and(Sender::is_closed) || !again || heard.elapsed() >= LEADERLESS {
+            if sender.is_some_and(Sender::is_closed) || !again || last_heard.elapsed() >= LEADER_TIMEOUT {
                 return Err(failure);
             }
             log::info!(target: "cluster", "asking the leader again: {failure}");
-            runtime::sleep(AGAIN).await;
+            runtime::sleep(RETRY_DELAY).await;
         }
     }
 
     async fn follow_one_leader(
         &self,
         job: &MoveJob,
-        tell: Option<&Sender<MoveProgress>>,
-        heard: &mut Instant,
+        sender: Option<&Sender<MoveProgress>>,
+        last_heard: &mut Instant,
     ) -> Result<MoveProgress> {
-        let leader = self.local.consensus.wait_leader(CALL).await?;
-        let mut told = self.local.rpc.each(leader.peer_id, &JOB, job).await?;
+        let leader = self.local.consensus.wait_leader(CALL_TIMEOUT).await?;
+        let mut updates = self.local.rpc.each(leader.peer_id, &JOB, job).await?;
         let mut last = None;
-        while let Some(progress) = told.next().await? {
-            *heard = Instant::now();
+        while let Some(progress) = updates.next().await? {
+            *last_heard = Instant::now();
             if progress.done {
                 last = Some(progress);
-            } else if let Some(tell) = tell {
+            } else if let Some(sender) = sender {
                 let gone = |_| Error::cancelled("the caller is gone");
-                tell.send(progress).await.map_err(gone)?;
+                sender.send(progress).await.map_err(gone)?;
             }
         }
         last.ok_or_else(|| Error::unavailable("the leader stopped without a final answer"))
     }
 
     /// Empties a peer; the leader's side. The passes do the work.
-    async fn empty(&self, peer: PeerId, tell: &Sender<MoveProgress>) -> Result<MoveProgress> {
+    async fn empty(&self, peer: PeerId, sender: &Sender<MoveProgress>) -> Result<MoveProgress> {
         self.local.can_reallocate()?;
         let shared = &self.repin;
         let earlier = shared.begun.load(Ordering::SeqCst);
@@ -197,7 +198,7 @@ impl PlacementService {
                 return Err(Error::not_leader("another peer is now the leader"));
             }
             let report = shared.report.lock().clone();
-            // A pass that began before knew nothing of our wish.
+            // A pass that began before this job did not know that the peer is to be emptied.
             let left = report.left.get(&peer).filter(|_| report.pass > earlier).copied();
             if let Some(left) = left {
                 progress.moved = left.moved.saturating_sub(before);
@@ -208,20 +209,20 @@ impl PlacementService {
                 if left.pins < fewest || progress.coming > 0 {
                     (fewest, moving) = (left.pins.min(fewest), Instant::now());
                 }
-                if left.pins == 0 || left.pins == left.short || moving.elapsed() >= PATIENCE {
+                if left.pins == 0 || left.pins == left.short || moving.elapsed() >= STALL_TIMEOUT {
                     progress.done = true;
-                    progress.message = last_word(&progress);
+                    progress.message = final_message(&progress);
                     return Ok(progress);
                 }
-            } else if moving.elapsed() >= LEADERLESS {
+            } else if moving.elapsed() >= LEADER_TIMEOUT {
                 return Err(Error::timeout("checking the pins took too long, see the leader's log"));
             }
             progress.message = so_far(&progress, left.map_or(0, |left| left.verifying));
-            tell.send(progress.clone()).await.map_err(|_| Error::cancelled("the caller is gone"))?;
+            sender.send(progress.clone()).await.map_err(|_| Error::cancelled("the caller is gone"))?;
             let changed = async {
                 let _ = watch.recv().await;
             };
-            smol::future::or(changed, runtime::sleep(TELL)).await;
+            smol::future::or(changed, runtime::sleep(REPORT_INTERVAL)).await;
         }
     }
 }
@@ -246,7 +247,7 @@ pub(super) fn so_far(progress: &MoveProgress, verifying: u64) -> String {
     words
 }
 
-fn last_word(progress: &MoveProgress) -> String {
+fn final_message(progress: &MoveProgress) -> String {
     match progress.left() {
         0 => format!("{} pins moved, nothing is left", progress.total),
         left if left == progress.short => format!(
@@ -269,26 +270,26 @@ async fn work(
     job: MoveJob,
     mut out: ResponseSink<'_, MoveProgress>,
 ) -> Result<()> {
-    // A witness is about to hand over, and its successor would refuse the remaining moves.
+    // A witness is about to hand over leadership, and its successor would refuse the remaining moves.
     if !service.local.leads() || service.local.is_witness() {
         return Err(Error::not_leader("this peer is not the leader"));
     }
-    let (tell, told) = async_channel::bounded(AHEAD);
+    let (sender, updates) = async_channel::bounded(PROGRESS_BUFFER);
     let work = async {
         let last = match job {
             MoveJob::Vacate(peer) => {
                 let peer = PeerId::from_bytes(&peer)
                     .map_err(|e| Error::invalid(format!("a peer asks to drain an invalid peer id: {e}")))?;
-                service.empty(peer, &tell).await
+                service.empty(peer, &sender).await
             }
-            MoveJob::Rebalance { dry_run } => service.even_out(dry_run, &tell).await,
+            MoveJob::Rebalance { dry_run } => service.even_out(dry_run, &sender).await,
         };
-        // No more reports: the other half ends.
-        drop(tell);
+        // Closing the channel ends `pass_on`.
+        drop(sender);
         last
     };
     let pass_on = async {
-        while let Ok(progress) = told.recv().await {
+        while let Ok(progress) = updates.recv().await {
             out.send_now(&progress).await?;
         }
         Ok::<_, Error>(())

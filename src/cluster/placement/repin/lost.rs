@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How long the search may take. The leader starts to take the peer out of the allocations soon after.
-const SEARCH: Duration = Duration::from_secs(8);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 /// Most pins that are named.
-const NAMED: usize = 10;
+const MAX_NAMED: usize = 10;
 
 #[derive(Default)]
 struct LostContent {
@@ -38,7 +38,7 @@ pub struct StrandedPart {
 }
 
 impl PlacementService {
-    /// A large one of these lost pins of which a board has a part.
+    /// Picks a large one among the lost pins of which `board` has a part.
     pub(crate) async fn stranded_part(&self, board: PeerId, lost: &[Cid]) -> Result<Option<StrandedPart>> {
         if lost.is_empty() {
             return Ok(None);
@@ -46,7 +46,7 @@ impl PlacementService {
         let request = VerifyRequest::new(lost.iter().take(PAGE).map(Cid::to_bytes));
         let lacks = self.local.rpc.ask(board, &LACKS, &request).await.unwrap_or_default();
         let parts = lost.iter().zip(lacks).filter(|(_, lacks)| !lacks);
-        let parts = Vec::from_iter(parts.map(|(cid, _)| (*cid, true)).take(NAMED));
+        let parts = Vec::from_iter(parts.map(|(cid, _)| (*cid, true)).take(MAX_NAMED));
         let sizes = self.local.sizes_of(&parts).await;
         let Some((_, (cid, _))) = sizes.into_iter().zip(parts).max() else { return Ok(None) };
         let name = self.name_for(cid, Viewer::Other).await?;
@@ -55,12 +55,13 @@ impl PlacementService {
         Ok(Some(StrandedPart { peer: board.to_string(), cid: cid.to_string(), name, files_only }))
     }
 
-    /// What a peer that has just been removed held, and no board in reach has; empty if there is nothing. Paths that
-    /// `viewer` may not see are left out.
+    /// A message naming the pins of a just-removed peer that no reachable board has; empty if there are none.
+    /// Paths that `viewer` may not see are left out.
     pub async fn lost_with(&self, peer: PeerId, viewer: &Viewer) -> String {
         let mut lost = LostContent::default();
         let searched =
-            runtime::timeout(SEARCH, "the other boards", self.find_lost(peer, viewer, &mut lost)).await;
+            runtime::timeout(SEARCH_TIMEOUT, "the other boards", self.find_lost(peer, viewer, &mut lost))
+                .await;
         let LostContent { count, names } = lost;
         if count == 0 {
             let unfinished = "not all pins could be checked: `pinfold ls --lost` lists what has no copy left";
@@ -91,7 +92,7 @@ impl PlacementService {
                     continue;
                 }
                 lost.count += 1;
-                if lost.names.len() < NAMED {
+                if lost.names.len() < MAX_NAMED {
                     lost.names.push(self.name_for(pin.cid, viewer.clone()).await?);
                 }
             }
@@ -106,11 +107,11 @@ impl PlacementService {
         runtime::unblock(move || {
             let mut shortest: Option<String> = None;
             let mut is_filed = false;
-            tree.any_user(&cid, |trail| {
+            tree.any_user(&cid, |node_path| {
                 is_filed = true;
-                let path = trail.path();
+                let path = node_path.path();
                 let is_shorter = shortest.as_ref().is_none_or(|known| path.len() < known.len());
-                if is_shorter && trail.area() == ROOT && viewer.sees(trail.access()) {
+                if is_shorter && node_path.area() == ROOT && viewer.sees(node_path.access()) {
                     shortest = Some(path);
                 }
                 Ok(false)

@@ -1,9 +1,9 @@
 //! One pass of the leader over all pins: add the holders that are missing, drop those that are too many.
 //!
-//! Pins are read by pages on the blocking pool, and only those that concern somebody who is not simply there come
-//! back from it. For whoever is too many on a page, the guard is consulted at once, with one or two calls per
-//! holder and page; a pin whose verification takes longer is left to a later pass. What was decided for a page is committed before the next
-//! one is read.
+//! Pins are read in pages on the blocking pool, which returns only those that need attention. The guard is
+//! consulted about a page's surplus holders at once, with one or two calls per holder; a pin whose
+//! verification takes longer is left to a later pass. Each page's moves are committed before the next page is
+//! read.
 
 use super::guard::GuardDecision;
 use super::ClusterView;
@@ -23,43 +23,43 @@ use pinfold_tracker::TableReader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// What do you have of these: at most [`PAGE`] CIDs; one byte each.
-const HELD: Method<Vec<Vec<u8>>, Vec<u8>> = Method::of_members("cluster.held", ANSWER);
+/// Returns the state of the callee's copies of at most [`PAGE`] CIDs, one byte each.
+const HELD: Method<Vec<Vec<u8>>, Vec<u8>> = Method::of_members("cluster.held", REPLY_TIMEOUT);
 /// Pins looked at in one go: one read transaction, one call per holder, one command.
 pub(super) const PAGE: usize = Command::MAX_BATCH;
-/// First wait while copies are on their way; doubles while nothing ends, up to …
-const SOON: Duration = Duration::from_millis(250);
-/// … this.
-const LATE: Duration = Duration::from_secs(15);
-/// After a pass that moved something the next one begins when so many times what it took have passed: the copying
-/// needs the board too.
+/// The initial pause between passes while copies are in progress. It doubles up to `MAX_PAUSE` while nothing
+/// moves.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+const MAX_PAUSE: Duration = Duration::from_secs(15);
+/// After a pass that moved something, rest for this multiple of its duration, to leave the board time for
+/// copying.
 const REST_BUSY: u32 = 4;
-/// The same after a pass that found nothing to do.
+/// The multiple after a pass that moved nothing.
 const REST: u32 = 20;
 /// The longest rest while copies are being verified: the holders drop work that nobody asks about.
 const REST_VERIFYING: Duration = Duration::from_secs(60);
-/// The watch over who lives goes on at least this often while a page is being handled.
-const WATCH: Duration = Duration::from_millis(500);
-/// How long a holder may take to say what it has of a page; then nobody knows, until the next pass.
-pub(super) const ANSWER: Duration = Duration::from_secs(5);
-/// How long the size of a pin, as estimated, is good.
-const ESTIMATE: Duration = Duration::from_secs(600);
-/// The size of a pin when the IPFS node does not say how much it holds.
-const ASSUMED: i64 = 1 << 20;
-/// How long our IPFS node may take to say that.
-const ASK_IPFS: Duration = Duration::from_secs(5);
+/// Liveness is updated at least this often while a page is being handled.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a holder may take to report on a page. After that, its copies are unknown until the next pass.
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the estimate of the average pin size is cached.
+const ESTIMATE_TTL: Duration = Duration::from_secs(600);
+/// The pin size to assume when the IPFS node does not report its usage.
+const DEFAULT_PIN_SIZE: i64 = 1 << 20;
+/// How long our IPFS node may take to report its usage.
+const IPFS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct PassReport {
-    /// Its number, counted as begun; 0: there was none since we lead.
+    /// The pass's sequence number; 0 if there has been none since this peer became leader.
     pub pass: u64,
-    /// Pins that got more holders in it.
+    /// Pins that gained holders.
     pub grown: u64,
-    /// Pins that lost holders in it.
+    /// Pins that lost holders.
     pub settled: u64,
     /// Pins whose copies are on their way.
     pub unsettled: u64,
-    /// Of these, whose remaining copies are being verified.
+    /// The unsettled pins whose remaining copies are being verified.
     pub verifying: u64,
     /// Pins that have fewer copies than they should, with nobody to hold more.
     pub short: u64,
@@ -74,26 +74,26 @@ pub(super) struct RemainingPins {
     pub pins: u64,
     /// Pins that have left it since this peer was started.
     pub moved: u64,
-    /// Of these, whose new holders work on them.
+    /// Remaining pins that their new holders are fetching.
     pub coming: u64,
-    /// Of these, whose remaining copies are being verified.
+    /// Remaining pins whose other copies are being verified.
     pub verifying: u64,
-    /// Of these, whose new holders have failed so far.
+    /// Remaining pins whose new holders have failed so far.
     pub failed: u64,
-    /// Of these, that nobody else can hold.
+    /// Remaining pins that nobody else can hold.
     pub short: u64,
 }
 
-/// Between two passes.
+/// The backoff between passes.
 struct PassIntervals(Backoff);
 
 impl Default for PassIntervals {
     fn default() -> Self {
-        PassIntervals(Backoff::new(SOON, LATE))
+        PassIntervals(Backoff::new(MIN_PAUSE, MAX_PAUSE))
     }
 }
 
-/// When to pass, and what was said about it.
+/// Decides when a pass is due, and remembers what has been logged.
 #[derive(Default)]
 pub(super) struct PassScheduler {
     /// `None` before the first pass of this leadership.
@@ -111,17 +111,18 @@ struct LastPass {
     candidates: Vec<(PeerId, u64)>,
     full: Vec<PeerId>,
     short: bool,
-    /// Whether it looked for pins to spread wider. A zone that leaves is then noted, so that its return is news.
+    /// Whether it looked for pins to spread wider. A zone that leaves is then noted, so that its return
+    /// triggers a pass.
     widened: bool,
     at: Instant,
-    /// Before this, pins that have changed are no reason for a pass.
+    /// Until then, changed pins do not trigger a pass.
     rested: Instant,
-    /// When it is worth looking again at what is on its way.
+    /// When to recheck the copies that are in progress.
     again: Option<Instant>,
 }
 
 impl PassScheduler {
-    /// Another peer leads; whether that is news.
+    /// Resets the scheduler when another peer leads. Returns whether there was a pass to forget.
     pub(super) fn forget(&mut self) -> bool {
         (self.pause, self.logged_shortage, self.logged_old_version) = (PassIntervals::default(), None, false);
         self.last.take().is_some()
@@ -131,7 +132,7 @@ impl PassScheduler {
         self.last.as_ref().is_none_or(|last| last.rested <= Instant::now())
     }
 
-    pub(super) fn is_due(&self, view: &ClusterView, asked: bool, now_and_then: Duration) -> bool {
+    pub(super) fn is_due(&self, view: &ClusterView, asked: bool, recheck_interval: Duration) -> bool {
         let Some(last) = &self.last else { return true };
         let may_grow = last.short || last.widened || view.pool(Vec::new()).widens();
         asked
@@ -139,10 +140,11 @@ impl PassScheduler {
             || view.full.iter().any(|peer| !last.full.contains(peer))
             || may_grow && (last.candidates != names(view) || last.full != view.full)
             || last.again.is_some_and(|at| at <= Instant::now())
-            || (may_grow || view.is_troubled() || !view.full.is_empty()) && last.at.elapsed() >= now_and_then
+            || (may_grow || view.is_troubled() || !view.full.is_empty())
+                && last.at.elapsed() >= recheck_interval
     }
 
-    /// Moves have to wait; it is said once.
+    /// Logs once that moves have to wait for an upgrade.
     pub(super) fn wait_for_upgrade(&mut self, view: &ClusterView, why: &Error) {
         if view.is_troubled() && !std::mem::replace(&mut self.logged_old_version, true) {
             log::warn!(target: "cluster", "not moving pins for now: {why}");
@@ -172,7 +174,7 @@ impl PassScheduler {
         });
     }
 
-    /// A pass that broke off is repeated soon.
+    /// A failed pass is repeated soon.
     fn failed(&mut self, view: &ClusterView) {
         self.pause.0.failed();
         let (now, short) = (Instant::now(), self.last.as_ref().is_some_and(|l| l.short));
@@ -203,7 +205,7 @@ pub(crate) struct MovablePin {
 }
 
 impl MovablePin {
-    /// A pin with a number of copies; not one that is everywhere, nor one that no peer ever fetches.
+    /// `None` for a pin that is everywhere, and for a meta pin, which no peer fetches.
     pub(super) fn counted(pin: &Pin) -> Option<MovablePin> {
         if pin.is_everywhere() || pin.kind == PinType::Meta {
             return None;
@@ -214,7 +216,7 @@ impl MovablePin {
         Some(MovablePin { cid: pin.cid, mode: pin.mode, min, max, holders: pin.allocations.clone() })
     }
 
-    /// The same, where a pin that is everywhere counts as held by these members, with a minimum of one.
+    /// Like `counted`, but a pin that is everywhere counts as held by these members, with a minimum of one.
     pub(super) fn on(pin: Pin, members: &[PeerId]) -> Option<MovablePin> {
         if !pin.is_everywhere() {
             return MovablePin::counted(&pin);
@@ -242,7 +244,7 @@ impl PassWalk {
         PassWalk { reader: Some(TableReader::new(service.local.state.clone(), Table::Pins)) }
     }
 
-    /// The pins of the next `rows` rows that pass; `None` at the end.
+    /// Reads the next `rows` rows and returns the pins that match the filter; `None` at the end.
     pub(crate) async fn page(
         &mut self,
         rows: usize,
@@ -269,14 +271,14 @@ impl PassWalk {
     }
 }
 
-/// Whether a pass has anything to say about a pin.
+/// Whether a pin needs a pass's attention.
 fn concerns(view: &ClusterView, pin: &MovablePin) -> bool {
     pin.subject().needs_attention(&|peer| view.of(peer), view.repin)
         || view.repin && pin.holders.iter().any(|holder| view.full.contains(holder))
 }
 
 impl PlacementService {
-    /// One pass; what comes of it is published, and logged when it is news.
+    /// Runs one pass, publishes its report, and logs what has changed.
     pub(super) async fn pass(&self, passes: &mut PassScheduler, liveness: &mut Liveness, view: &ClusterView) {
         let began = Instant::now();
         let number = self.repin.begin_pass();
@@ -294,7 +296,7 @@ impl PlacementService {
                     self.repin.returning.lock().retain(|peer| !view.returned.contains(peer));
                 }
                 passes.ended(view, &report, began);
-                self.say(passes, view, &report);
+                self.log_report(passes, view, &report);
                 self.repin.publish(report);
             }
             Err(error) => {
@@ -304,7 +306,7 @@ impl PlacementService {
         }
     }
 
-    fn say(&self, passes: &mut PassScheduler, view: &ClusterView, report: &PassReport) {
+    fn log_report(&self, passes: &mut PassScheduler, view: &ClusterView, report: &PassReport) {
         if report.grown > 0 {
             let trouble = view.troubles().into_iter().filter(|(_, state)| state.is_some());
             let names: Vec<String> = trouble.map(|(peer, _)| self.local.describe(&peer)).collect();
@@ -350,7 +352,7 @@ impl PlacementService {
         let mut report = PassReport { pass: number, ..PassReport::default() };
         for (peer, state) in first.holder_state.iter() {
             if matches!(state, HolderState::Leaving | HolderState::Expelled) {
-                // Those that nobody is named for are nobody's to be told of.
+                // Remaining pins are counted only for peers that are being emptied.
                 report.left.insert(*peer, RemainingPins::default());
             }
         }
@@ -381,10 +383,11 @@ impl PlacementService {
                 }
                 Ok(true)
             };
-            // A holder that takes its time to answer must not look as if we had not watched.
+            // Keep updating liveness, so that waiting for a slow holder does not look like a stall of the
+            // leader.
             let watch = async {
                 while !liveness.look(self.metrics.readings.now_ms()) {
-                    runtime::sleep(WATCH).await;
+                    runtime::sleep(LIVENESS_INTERVAL).await;
                 }
                 Err(Error::unavailable("this peer was interrupted"))
             };
@@ -396,7 +399,7 @@ impl PlacementService {
         }
     }
 
-    /// Decides about the pins of a page and commits it.
+    /// Plans and commits the moves for one page.
     async fn handle(
         &self,
         page: &[MovablePin],
@@ -411,7 +414,7 @@ impl PlacementService {
             let copy = |peer: &PeerId| {
                 on_full.get(&(*peer, pin.cid)).map_or(CopyEvidence::Unknown, |held| (*held).into())
             };
-            // It is about to fail, and is replaced then.
+            // A fetch on a full peer is about to fail; a later pass replaces that holder.
             report.unsettled += u64::from(pin.holders.iter().any(|peer| copy(peer) == CopyEvidence::Coming));
             let state = |peer: &PeerId| view.of_copy(peer, copy(peer));
             let growth = grow(&pin.subject(), &state, pool, view.repin);
@@ -426,14 +429,14 @@ impl PlacementService {
             });
             match growth.to {
                 Some(to) => {
-                    report.unnote(&pin.holders, &to);
+                    report.note_moved(&pin.holders, &to);
                     moves.push(pin.to(to));
                 }
                 None if growth.ask => asked.push(pin),
                 None => {}
             }
         }
-        // On their way, or to be looked at again because a user was faster.
+        // These need another pass: either their copies are in progress, or a user changed the pin first.
         report.unsettled += moves.len() as u64;
         report.grown += self.propose_moves(moves).await?;
         if asked.is_empty() {
@@ -456,7 +459,7 @@ impl PlacementService {
             };
             preferences.forget(&pin.cid);
             let to = release.remaining(&pin.holders);
-            report.unnote(&pin.holders, &to);
+            report.note_moved(&pin.holders, &to);
             if to.len() > pin.max || to.iter().any(|p| view.of(p) == HolderState::Leaving) {
                 report.unsettled += 1;
             }
@@ -469,7 +472,7 @@ impl PlacementService {
         Ok(())
     }
 
-    /// Commits moves; how many of them found their pin as it was.
+    /// Commits moves. Returns how many applied, because their pin's allocations were unchanged.
     pub(super) async fn propose_moves(&self, moves: Vec<Reallocation>) -> Result<u64> {
         let mut moved = 0;
         for batch in batches(moves) {
@@ -485,12 +488,16 @@ impl PlacementService {
     /// By how much one more pin lowers each metric that allocation goes by.
     async fn costs(&self, passes: &mut PassScheduler) -> Vec<i64> {
         let size = match passes.estimate {
-            Some((at, size)) if at.elapsed() < ESTIMATE => size,
+            Some((at, size)) if at.elapsed() < ESTIMATE_TTL => size,
             _ => {
-                let stat = runtime::timeout(ASK_IPFS, "the IPFS daemon", self.local.ipfs.repo_stat()).await;
+                let stat =
+                    runtime::timeout(IPFS_TIMEOUT, "the IPFS daemon", self.local.ipfs.repo_stat()).await;
                 let pins = self.local.state.count(Table::Local).max(1);
-                let size =
-                    stat.map_or(ASSUMED, |s| i64::try_from(s.repo_size / pins).unwrap_or(ASSUMED)).max(1);
+                let size = stat
+                    .map_or(DEFAULT_PIN_SIZE, |s| {
+                        i64::try_from(s.repo_size / pins).unwrap_or(DEFAULT_PIN_SIZE)
+                    })
+                    .max(1);
                 passes.estimate = Some((Instant::now(), size));
                 size
             }
@@ -503,7 +510,8 @@ impl PlacementService {
         self.local.settings.allocate_by.iter().map(cost).collect()
     }
 
-    /// What those holders of these pins that are `asked` have of them. Who does not answer is not in it.
+    /// Asks the holders that `asked` selects about their copies of these pins. Holders that do not answer are
+    /// omitted.
     pub(super) async fn ask_held(
         &self,
         pins: &[&MovablePin],
@@ -542,7 +550,7 @@ impl PlacementService {
 }
 
 impl PassReport {
-    /// Counts a pin with those of its holders that are to be emptied.
+    /// Counts a pin as remaining on each of its holders that is being emptied.
     fn note(&mut self, holders: &[PeerId], mut how: impl FnMut(&mut RemainingPins)) {
         for holder in holders {
             if let Some(left) = self.left.get_mut(holder) {
@@ -567,8 +575,8 @@ impl PassReport {
         }
     }
 
-    /// A pin that was counted has left these holders.
-    fn unnote(&mut self, before: &[PeerId], after: &[PeerId]) {
+    /// Recounts a pin as moved for each holder that it has left.
+    fn note_moved(&mut self, before: &[PeerId], after: &[PeerId]) {
         for holder in before.iter().filter(|p| !after.contains(p)) {
             if let Some(left) = self.left.get_mut(holder) {
                 left.pins -= 1;
@@ -578,7 +586,7 @@ impl PassReport {
     }
 }
 
-/// Moves in commands of a size that is taken.
+/// Splits moves into batches within a command's size limits.
 fn batches(moves: Vec<Reallocation>) -> Vec<Vec<Reallocation>> {
     let mut batches: Vec<Vec<Reallocation>> = Vec::new();
     let mut mentions = 0;
@@ -598,7 +606,7 @@ fn batches(moves: Vec<Reallocation>) -> Vec<Vec<Reallocation>> {
     batches
 }
 
-/// How a peer says it.
+/// Encodes a copy's state for `HELD`.
 fn wire_code(held: Option<bool>) -> u8 {
     match held {
         Some(true) => 1,

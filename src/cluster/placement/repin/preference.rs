@@ -1,4 +1,5 @@
-//! Who should keep a pin whose number of copies is lowered: those that the user has named, or was told.
+//! Which holders should keep a pin whose number of copies is lowered: those that the user named, or that the
+//! response listed.
 //!
 //! The pin's record has no place for that preference, so the leader is told, and remembers it until it has trimmed the pin. A preference
 //! that is lost with the leader costs no copy: those with the most free space stay instead.

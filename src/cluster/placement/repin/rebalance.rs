@@ -1,15 +1,15 @@
 //! Rebalancing, the leader's side: executes what [`RebalancePlanner`] says, a bounded number of pins at a time.
 //!
-//! Each copy moves in two steps, like everything here: the taker is added, and the giver dropped when the guard
-//! agrees; so there are never fewer copies than before. While it runs, the passes leave the pins
-//! that are on their way alone. When it is given up, those stay with one holder more; what that puts above their
-//! maximum the next pass trims, preferring those that have the content. A run that is repeated goes on where that one
-//! stopped, because it goes by how the copies lie and by nothing else.
+//! Each copy moves in two steps: the target is added, and the source is dropped once the guard agrees, so
+//! there are never fewer copies than before. The passes skip pins that are in flight. If the rebalance is
+//! cancelled, those keep their extra holder; the next pass trims any that exceed their maximum, preferring
+//! holders that have the content. A repeated run resumes where the last one stopped, because it depends only
+//! on the current allocations.
 
 use super::guard::{self, GuardDecision, HolderEvidence};
 use super::jobs::{self, MoveJob};
 use super::pass::{MovablePin, PassWalk, PAGE};
-use super::{ClusterView, MoveProgress, PeerShare, RepinState, CALL};
+use super::{ClusterView, MoveProgress, PeerShare, RepinState, CALL_TIMEOUT};
 use crate::placement::PlacementService;
 use crate::rpc::Handlers;
 use async_channel::Sender;
@@ -29,27 +29,27 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How much can you hold, bytes.
-const CAPACITY: Method<(), u64> = Method::of_members("cluster.capacity", CALL);
-/// Pins that are on their way at once. The trackers of the takers fetch a few at a time; more only wait there.
+/// Returns the callee's storage capacity in bytes.
+const CAPACITY: Method<(), u64> = Method::of_members("cluster.capacity", CALL_TIMEOUT);
+/// The maximum number of pins in flight. The targets' trackers fetch only a few at a time, so more would just
+/// queue.
 const WINDOW: usize = 1_000;
-/// Between two looks at what has arrived; doubles while nothing does, up to …
-const LOOK: Duration = Duration::from_millis(100);
-/// … this.
-const LOOK_LATE: Duration = Duration::from_secs(2);
-/// How long a taker may fail at one pin before that pin stays where it was.
-const GIVE_UP: Duration = Duration::from_secs(30);
+/// The initial interval between checks for finished copies. It backs off while none finish.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a move may be stuck before that pin stays where it was.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long our own IPFS node may take to say how much it can hold.
-const ASK_IPFS: Duration = Duration::from_secs(5);
+const IPFS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One pin on its way.
+/// A move in flight.
 struct PendingMove {
     swap: CopyMove,
-    /// The holders with the taker.
+    /// The holders, including the target.
     with: Vec<PeerId>,
     /// Since when nothing has advanced.
     idle: Option<Instant>,
-    /// The taker has failed, and is the one to give up its copy.
+    /// The move has failed and is being undone: the target gives up its copy.
     is_returning: bool,
 }
 
@@ -60,7 +60,7 @@ impl PendingMove {
     }
 }
 
-/// The one rebalance of this leader; leaves nothing behind when it is dropped.
+/// Allows one rebalance at a time, and cleans up when it is dropped.
 struct RebalanceGuard<'a>(&'a RepinState);
 
 impl<'a> RebalanceGuard<'a> {
@@ -78,23 +78,27 @@ impl Drop for RebalanceGuard<'_> {
     fn drop(&mut self) {
         self.0.busy.lock().clear();
         self.0.rebalancing.store(false, Ordering::SeqCst);
-        // Whatever stayed half-way is for the next pass.
+        // The next pass settles unfinished moves.
         self.0.wake();
     }
 }
 
 impl PlacementService {
-    /// Evens out the copies between the peers, by tags and capacity; with `dry_run`, only says what that would mean.
-    /// The stream tells how it goes; dropping it ends the work, and leaves every pin with its copies.
+    /// Evens out the copies between the peers, by tags and capacity; with `dry_run`, only reports the plan.
+    /// The stream reports progress; dropping it ends the work, and leaves every pin with its copies.
     pub fn rebalance(self: &Arc<Self>, dry_run: bool) -> BoxStream<'static, Result<MoveProgress>> {
         let service = self.clone();
-        super::progress_of(move |tell| async move {
-            service.follow(&MoveJob::Rebalance { dry_run }, Some(&tell)).await
+        super::progress_of(move |sender| async move {
+            service.follow(&MoveJob::Rebalance { dry_run }, Some(&sender)).await
         })
     }
 
     /// See [`PlacementService::rebalance`]; the leader's side.
-    pub(super) async fn even_out(&self, dry_run: bool, tell: &Sender<MoveProgress>) -> Result<MoveProgress> {
+    pub(super) async fn even_out(
+        &self,
+        dry_run: bool,
+        sender: &Sender<MoveProgress>,
+    ) -> Result<MoveProgress> {
         self.local.can_reallocate()?;
         let shared = &self.repin;
         let _running = RebalanceGuard::begin(shared)?;
@@ -112,8 +116,8 @@ impl PlacementService {
             progress.done = true;
             return Ok(progress);
         }
-        self.execute(&view, &mut planner, &mut progress, tell).await?;
-        // The plan may have been off by what users did meanwhile.
+        self.execute(&view, &mut planner, &mut progress, sender).await?;
+        // Concurrent changes by users may have made the planned total wrong.
         progress.total = progress.moved + progress.failed;
         progress.peers = self.shares(&before, planner.slots());
         progress.done = true;
@@ -127,7 +131,7 @@ impl PlacementService {
         Ok(progress)
     }
 
-    /// Who is there now, and not a moment ago: a board that has just been added is what this is for.
+    /// Waits for a new view, because a rebalance usually follows right after a board was added.
     async fn fresh_view(&self) -> Result<ClusterView> {
         let shared = &self.repin;
         *shared.view.lock() = None;
@@ -136,14 +140,14 @@ impl PlacementService {
             if let Some(view) = shared.view.lock().clone() {
                 return Ok(view);
             }
-            if !self.local.leads() || began.elapsed() >= CALL {
+            if !self.local.leads() || began.elapsed() >= CALL_TIMEOUT {
                 return Err(Error::not_leader("this peer has only just become the leader"));
             }
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Who takes part, with capacity and copies.
+    /// A planner with each candidate's capacity and number of copies.
     async fn planner(&self, view: &ClusterView) -> Result<RebalancePlanner> {
         let mut copies: BTreeMap<PeerId, u64> = BTreeMap::new();
         let mut pins = 0;
@@ -154,7 +158,7 @@ impl PlacementService {
                 *copies.entry(*holder).or_default() += 1;
             }
         }
-        // By space where allocation goes by free space; else all alike.
+        // Weight peers by capacity if allocation uses free space, and equally otherwise.
         let first = self.local.settings.allocate_by.iter().find(|name| !name.starts_with("tag:"));
         let by_space = first.is_some_and(|name| name == "freespace");
         let slots = view.candidates.iter().map(|candidate| {
@@ -176,7 +180,7 @@ impl PlacementService {
         Ok(RebalancePlanner::new(slots, pins))
     }
 
-    /// Plans without doing; how many pins would move.
+    /// Runs the planner without moving anything. Returns how many pins would move.
     async fn plan(&self, view: &ClusterView, planner: &mut RebalancePlanner) -> Result<u64> {
         let mut moves = 0;
         loop {
@@ -195,53 +199,53 @@ impl PlacementService {
         view: &ClusterView,
         planner: &mut RebalancePlanner,
         progress: &mut MoveProgress,
-        tell: &Sender<MoveProgress>,
+        sender: &Sender<MoveProgress>,
     ) -> Result<()> {
-        let mut flights: BTreeMap<Cid, PendingMove> = BTreeMap::new();
+        let mut in_flight: BTreeMap<Cid, PendingMove> = BTreeMap::new();
         let verifications = guard::verifications();
         let mut walk = PassWalk::new(self);
         let mut walking = true;
-        let mut backoff = Backoff::new(LOOK, LOOK_LATE);
-        let mut told = None::<Instant>;
+        let mut backoff = Backoff::new(POLL_INTERVAL, MAX_POLL_INTERVAL);
+        let mut last_report = None::<Instant>;
         loop {
             if !self.local.leads() {
                 return Err(Error::not_leader("another peer is now the leader"));
             }
-            while walking && flights.len() <= WINDOW / 2 {
-                let Some(page) = walk.page(WINDOW - flights.len(), settled(view.clone())).await? else {
-                    // The second round sees what the first has moved, so that has to have landed.
-                    walking = !flights.is_empty() || planner.next_round();
-                    if walking && flights.is_empty() {
+            while walking && in_flight.len() <= WINDOW / 2 {
+                let Some(page) = walk.page(WINDOW - in_flight.len(), settled(view.clone())).await? else {
+                    // The next round depends on this round's moves, so they must finish first.
+                    walking = !in_flight.is_empty() || planner.next_round();
+                    if walking && in_flight.is_empty() {
                         walk = PassWalk::new(self);
                         continue;
                     }
                     break;
                 };
-                self.take_off(page, planner, &mut flights).await?;
+                self.start_moves(page, planner, &mut in_flight).await?;
             }
-            let flying = flights.len();
-            let verifying = self.land(&mut flights, &verifications, progress).await?;
-            let landed = flights.len() < flying;
-            progress.coming = flights.len() as u64;
-            if flights.is_empty() && !walking {
+            let count_before = in_flight.len();
+            let verifying = self.finish_moves(&mut in_flight, &verifications, progress).await?;
+            let any_finished = in_flight.len() < count_before;
+            progress.coming = in_flight.len() as u64;
+            if in_flight.is_empty() && !walking {
                 return Ok(());
             }
-            if landed || told.is_none_or(|at| at.elapsed() >= jobs::TELL) {
-                told = Some(Instant::now());
+            if any_finished || last_report.is_none_or(|at| at.elapsed() >= jobs::REPORT_INTERVAL) {
+                last_report = Some(Instant::now());
                 progress.message = jobs::so_far(progress, verifying);
-                tell.send(progress.clone()).await.map_err(|_| Error::cancelled("the caller is gone"))?;
+                sender.send(progress.clone()).await.map_err(|_| Error::cancelled("the caller is gone"))?;
             }
-            backoff.note(landed);
-            runtime::sleep(backoff.pause().min(jobs::TELL)).await;
+            backoff.note(any_finished);
+            runtime::sleep(backoff.pause().min(jobs::REPORT_INTERVAL)).await;
         }
     }
 
-    /// Adds the takers of a page's pins.
-    async fn take_off(
+    /// Adds the target of each planned move as a holder.
+    async fn start_moves(
         &self,
         page: Vec<MovablePin>,
         planner: &mut RebalancePlanner,
-        flights: &mut BTreeMap<Cid, PendingMove>,
+        in_flight: &mut BTreeMap<Cid, PendingMove>,
     ) -> Result<()> {
         let mut moves = Vec::new();
         for pin in page {
@@ -249,54 +253,55 @@ impl PlacementService {
             let mut with = pin.holders.clone();
             with.push(swap.to);
             moves.push(pin.to(with.clone()));
-            flights.insert(pin.cid, PendingMove { swap, with, idle: None, is_returning: false });
+            in_flight.insert(pin.cid, PendingMove { swap, with, idle: None, is_returning: false });
         }
-        // Before they are committed: a pass must not see one of them without knowing whose it is.
+        // Mark them before the commit, so that no pass sees the extra holder and trims it.
         self.repin.busy.lock().extend(moves.iter().map(|m| m.cid));
         self.propose_moves(moves).await.map(|_| ())
     }
 
-    /// Ends what can be ended; how many pins are being verified.
-    async fn land(
+    /// Completes or abandons the moves that are ready for it. Returns how many pins are being verified.
+    async fn finish_moves(
         &self,
-        flights: &mut BTreeMap<Cid, PendingMove>,
+        in_flight: &mut BTreeMap<Cid, PendingMove>,
         verifications: &Mutex<Verifications>,
         progress: &mut MoveProgress,
     ) -> Result<u64> {
-        let mut pins = Vec::with_capacity(flights.len());
+        let mut pins = Vec::with_capacity(in_flight.len());
         let mut over = Vec::new();
-        for (cid, flight) in flights.iter() {
+        for (cid, pending) in in_flight.iter() {
             match self.local.find(cid)?.as_ref().and_then(MovablePin::counted) {
-                Some(pin) if pin.holders == flight.with => pins.push(pin),
-                // A user was faster, or a holder has died: the pin has another fate now.
+                Some(pin) if pin.holders == pending.with => pins.push(pin),
+                // A user or failover has changed the pin, so abandon the move.
                 _ => over.push(*cid),
             }
         }
         let pins: Vec<&MovablePin> = pins.iter().collect();
         let choose =
-            |pin: &MovablePin, known: &HolderEvidence<'_>| Some(flights.get(&pin.cid)?.release(known));
+            |pin: &MovablePin, known: &HolderEvidence<'_>| Some(in_flight.get(&pin.cid)?.release(known));
         let decisions = self.consult(verifications, &pins, &self.local_view(), choose).await;
         let mut moves = Vec::new();
         let mut arrived = 0;
         let mut verifying = 0;
         for (pin, decision) in pins.into_iter().zip(decisions) {
-            let Some(flight) = flights.get_mut(&pin.cid) else { continue };
+            let Some(pending) = in_flight.get_mut(&pin.cid) else { continue };
             match decision {
                 GuardDecision::Agreed(release) => {
                     moves.push(pin.to(release.remaining(&pin.holders)));
-                    arrived += u64::from(!flight.is_returning);
+                    arrived += u64::from(!pending.is_returning);
                     over.push(pin.cid);
                 }
                 GuardDecision::Verifying => {
                     verifying += 1;
-                    flight.idle = None;
+                    pending.idle = None;
                 }
-                GuardDecision::Copying => flight.idle = None,
-                GuardDecision::Stuck if flight.idle.get_or_insert_with(Instant::now).elapsed() < GIVE_UP => {}
-                GuardDecision::Stuck if flight.is_returning => over.push(pin.cid),
+                GuardDecision::Copying => pending.idle = None,
+                GuardDecision::Stuck
+                    if pending.idle.get_or_insert_with(Instant::now).elapsed() < MOVE_TIMEOUT => {}
+                GuardDecision::Stuck if pending.is_returning => over.push(pin.cid),
                 GuardDecision::Stuck => {
-                    flight.is_returning = true;
-                    flight.idle = None;
+                    pending.is_returning = true;
+                    pending.idle = None;
                 }
             }
         }
@@ -305,14 +310,14 @@ impl PlacementService {
         progress.failed += over.len() as u64 - arrived;
         let mut busy = self.repin.busy.lock();
         for cid in &over {
-            flights.remove(cid);
+            in_flight.remove(cid);
             busy.remove(cid);
             verifications.lock().close(cid);
         }
         Ok(verifying)
     }
 
-    /// Members that take no part, for a person.
+    /// A message suffix that names the skipped members.
     fn left_out(&self, view: &ClusterView) -> String {
         let out = view.holder_state.keys().filter(|p| !view.candidates.iter().any(|c| c.peer == **p));
         let names: Vec<String> = out.map(|p| self.local.describe(p)).collect();
@@ -350,6 +355,6 @@ pub(super) fn answers(calls: &Handlers<'_, PlacementService>) {
 }
 
 async fn capacity(service: &PlacementService) -> Result<u64> {
-    let stat = runtime::timeout(ASK_IPFS, "the IPFS daemon", service.local.ipfs.repo_stat()).await?;
+    let stat = runtime::timeout(IPFS_TIMEOUT, "the IPFS daemon", service.local.ipfs.repo_stat()).await?;
     Ok(stat.storage_max)
 }

@@ -3,7 +3,7 @@
 //! Whoever consulted the guard tells the boards that give up a copy which holders have verified theirs. A collection then need
 //! not have them read again. If that message is lost, it costs one more verification.
 
-use super::pass::{ANSWER, PAGE};
+use super::pass::{PAGE, REPLY_TIMEOUT};
 use super::verifier::VerifyRequest;
 use crate::placement::fingerprints::{Fingerprint, FingerprintFile, FingerprintSet};
 use crate::placement::PlacementService;
@@ -17,8 +17,8 @@ use pinfold_net::rpc::Method;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// You may drop these copies, each given as a [`release_key`]. Since 0.18.
-const RELEASED: Method<VerifyRequest<Vec<u8>>, ()> = Method::of_holders("cluster.released", ANSWER);
+/// Tells the callee that it may drop these copies, each given as a [`release_key`]. Since 0.18.
+const RELEASED: Method<VerifyRequest<Vec<u8>>, ()> = Method::of_holders("cluster.released", REPLY_TIMEOUT);
 /// Most releases in the file, and in memory.
 const MAX_SAVED: u64 = 2_000_000;
 const MAX_RECENT: usize = 16_384;

@@ -1,8 +1,8 @@
 //! Copies that nobody replaces, because `cluster.disable_repinning` says so.
 //!
-//! It is what `ipfs-cluster-service init` writes, as ipfs-cluster's own does, and whoever wrote it that way does not know
-//! why nothing moves when a board dies. So each peer that notices a silence looks once whether pins have too few copies by
-//! it, and names the key in its log and among the alerts.
+//! `ipfs-cluster-service init` sets that key, as ipfs-cluster's own does, so users may not know why nothing
+//! moves when a board dies. Each peer that notices a silent member therefore checks once whether pins are
+//! short of copies, and names the key in its log and in an alert.
 
 use super::PassWalk;
 use crate::monitor::PING;
@@ -18,7 +18,8 @@ const KEY: &str = "cluster.disable_repinning";
 /// Pins of the state that are read in one go.
 const PAGE: usize = 5_000;
 
-/// Tells of the copies that are missing because a peer is silent, if there are any. `silence` is the alert of its ping.
+/// Reports the copies that are missing because a peer is silent, if there are any. `silence` is the alert of
+/// its ping.
 pub(crate) async fn tell(service: Arc<PlacementService>, silence: Alert) {
     let Ok(peer) = silence.metric.peer.parse::<PeerId>() else { return };
     match service.short_without(peer).await {
@@ -43,7 +44,7 @@ pub(crate) async fn tell(service: Arc<PlacementService>, silence: Alert) {
 }
 
 impl PlacementService {
-    /// How many pins of this peer have too few holders that live, and one of them.
+    /// How many pins of this peer have too few live holders, with an example.
     async fn short_without(&self, peer: PeerId) -> Result<(u64, Option<Cid>)> {
         let live: Vec<PeerId> = {
             let readings = &self.metrics.readings;

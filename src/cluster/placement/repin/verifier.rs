@@ -3,7 +3,7 @@
 //! A large pin takes hours, so a request only queues the work, and the caller repeats it until it gets the result. A
 //! result is reported once and then forgotten; so is work that nobody has asked about for [`LEASE`].
 
-use super::pass::{ANSWER, PAGE};
+use super::pass::{PAGE, REPLY_TIMEOUT};
 use crate::placement::PlacementService;
 use crate::rpc::{cid_of, Handlers};
 use async_trait::async_trait;
@@ -26,12 +26,14 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Verify these copies. For each: whether it is intact, or `None` while that is not known yet. Since 0.12.
+/// Verifies these copies. Returns for each whether it is intact, or `None` while that is not known yet. Since
+/// 0.12.
 pub(super) const VERIFY: Method<VerifyRequest<VerifyItem>, Vec<Option<bool>>> =
-    Method::of_holders("cluster.verify", ANSWER);
-/// Of which of these pins have you never had a copy, nor have the root block or a file now? The answer may cover only the first ones. Since 0.12.
+    Method::of_holders("cluster.verify", REPLY_TIMEOUT);
+/// Returns for each pin whether the callee never had a copy, and has neither its root block nor any of its
+/// files. The reply may cover only the first pins. Since 0.12.
 pub(super) const LACKS: Method<VerifyRequest<Vec<u8>>, Vec<bool>> =
-    Method::of_holders("cluster.lacks", ANSWER);
+    Method::of_holders("cluster.lacks", REPLY_TIMEOUT);
 
 const FORMAT: u8 = 1;
 /// Copies that are read at once. More than one, so that a large pin does not hold up all others.
@@ -97,7 +99,7 @@ struct VerifyJob {
 #[derive(Default)]
 struct VerifyJobs {
     all: BTreeMap<u64, VerifyJob>,
-    /// What was asked about last comes first, so that abandoned work delays nobody.
+    /// Most recently requested first, so that abandoned work delays nobody.
     queue: VecDeque<u64>,
 }
 

@@ -18,13 +18,14 @@ const SLICE: Duration = Duration::from_secs(24 * 3_600);
 const CHECKPOINT: Duration = Duration::from_secs(3_600);
 /// The pause after a failure, if the pass has to end.
 const RETRY: Duration = Duration::from_secs(30);
-/// A pass in the background begins its walk of the pins at most this often.
+/// A pass in the background begins its walk of the pins at most this many times.
 const WALK_ATTEMPTS: u8 = 3;
 /// A disk is judged by this many passes, including the current one.
 const JUDGED_PASSES: usize = 6;
-/// It is failing if so many of them found damage, …
+/// A disk is failing if this many of those passes found damage.
 const FAILING_PASSES: usize = 3;
-/// … or if they found so many damaged blocks together. One bad erase block of a card takes up to 17 of the usual size.
+/// It is also failing if they found this many damaged blocks in total. One bad erase block of a card destroys
+/// up to 17 blocks of the usual size.
 const FAILING_BLOCKS: u64 = 20;
 
 /// The pass that is under way. There always is one.
@@ -43,7 +44,7 @@ pub(super) struct ScrubPass {
     /// The most keys that the store had at the start of a slice.
     #[serde(default)]
     pub(super) most_keys: u64,
-    /// Walks of the pins that have begun since one ended.
+    /// Walks of the pins started since the last one finished.
     #[serde(default)]
     pub(super) walks: u8,
 }
