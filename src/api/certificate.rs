@@ -1,8 +1,9 @@
-//! The certificates that this board shows: the one that all boards share at the cluster's name and floating address, and its own
-//! everywhere else.
+//! The certificates that this board serves: the shared one for the cluster's name and floating address, and
+//! its own everywhere else.
 //!
-//! They are checked when a client shakes hands, so they are never outdated for anyone, and an idle board does nothing for its own.
-//! That is kept across restarts, because a browser without the authority warns once for each certificate.
+//! They are checked during a client's handshake, so no client sees an outdated one and an idle board does no
+//! work to renew its own. The board's certificate is kept across restarts, because a browser that does not
+//! trust the authority warns once for each certificate.
 
 use crate::http::encryption::Issuer;
 use crate::http::tls::{certified, choosing};
@@ -27,11 +28,11 @@ use std::time::{Duration, Instant};
 
 const FILE: &str = "certificate.json";
 /// Shortest time between two checks, however many handshakes there are.
-const RECHECK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a handshake waits for the cluster to agree on a new shared certificate.
-const AGREE: Duration = Duration::from_secs(3);
-/// After that has failed, before it is tried again.
-const RETRY: Duration = Duration::from_secs(30);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait after a failed renewal of the shared certificate before trying again.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Most addresses in a certificate.
 const MAX_ADDRESSES: usize = 32;
 
@@ -39,7 +40,7 @@ pub(super) struct BoardCertificate {
     cluster: Cluster,
     file: PathBuf,
     label: String,
-    /// Whether a listener listens on IPv6. Such addresses may change daily, so they are left out otherwise.
+    /// Whether any listener uses IPv6. If none does, IPv6 addresses are left out, as they may change daily.
     ipv6: AtomicBool,
     current: smol::lock::Mutex<Option<ServedCertificate>>,
     /// When renewing the shared certificate last failed.
@@ -63,7 +64,7 @@ struct ServedCertificate {
     checked: Instant,
 }
 
-/// Chooses by the name that the client asks for. Browsers send none to an address.
+/// Selects the certificate by SNI, which browsers do not send when they connect to an IP address.
 #[derive(Debug)]
 struct ByName {
     cluster_name: String,
@@ -134,7 +135,7 @@ impl BoardCertificate {
         self.ipv6.store(true, Ordering::Relaxed);
     }
 
-    /// The certificates, checked just now.
+    /// Returns the certificates, after renewing them if necessary.
     pub(super) async fn shown(&self) -> Result<CertificateSet> {
         self.renew(&mut *self.current.lock().await).await
     }
@@ -157,13 +158,13 @@ impl BoardCertificate {
         Ok(shown)
     }
 
-    /// All handshakes wait for this, so a failure is not repeated at once.
+    /// All handshakes wait for this, so a failed renewal is not retried immediately.
     async fn renew_shared(&self) {
-        if self.failed.lock().is_some_and(|at| at.elapsed() < RETRY) {
+        if self.failed.lock().is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return;
         }
         let renewal = Box::pin(self.cluster.accounts().renew_shared_certificate());
-        if let Err(error) = runtime::timeout(AGREE, "the other boards", renewal).await {
+        if let Err(error) = runtime::timeout(RENEWAL_TIMEOUT, "the other boards", renewal).await {
             log::warn!(target: "accounts", "cannot renew the certificate of the cluster's name: {error}");
             *self.failed.lock() = Some(Instant::now());
         }
@@ -204,7 +205,7 @@ fn none_yet() -> Error {
 impl Issuer for BoardCertificate {
     async fn acceptor(&self, local: Option<IpAddr>) -> Result<TlsAcceptor> {
         let mut current = self.current.lock().await;
-        if current.as_ref().is_none_or(|served| served.checked.elapsed() >= RECHECK) {
+        if current.as_ref().is_none_or(|served| served.checked.elapsed() >= RECHECK_INTERVAL) {
             if let Err(error) = self.renew(&mut current).await {
                 log::warn!(target: "accounts", "cannot check or renew this board's certificate: {error}");
             }
@@ -215,7 +216,8 @@ impl Issuer for BoardCertificate {
     }
 }
 
-/// The names and addresses of this board and its cluster that the authority may vouch for. A single other one would spoil the certificate.
+/// The names and addresses of this board and its cluster that the authority may vouch for. Including any
+/// other would make the whole certificate invalid.
 fn names(label: String, local_names: [String; 2], ipv6: bool) -> Vec<String> {
     let mut labels = vec![label, lan::host_label()];
     labels.dedup();

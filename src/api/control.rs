@@ -14,6 +14,6 @@ pub trait PeerControl: Send + Sync {
     /// Restarts the peer with its data set aside, to join the board that a recovery has separated it from.
     async fn rejoin(&self, by: &Principal, board: &str) -> Result<()>;
 
-    /// A report for whoever helps, without secrets or private names.
+    /// A troubleshooting report without secrets or private names.
     async fn diagnostics(&self, by: &Principal) -> Result<String>;
 }

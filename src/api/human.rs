@@ -1,4 +1,4 @@
-//! Sizes for people, as Kubo's text answers have them.
+//! Human-readable sizes, formatted as in Kubo's text output.
 
 /// `10 GB`, `338 kB`, `0 B`: three digits at most, powers of 1000.
 pub fn bytes(n: u64) -> String {

@@ -4,22 +4,22 @@
 //! |---|---|
 //! | `listeners` | opening the APIs, and opening them again when service.json has changed |
 //! | `certificate` | the certificate that the cluster issues to this board |
-//! | `own` | asking the daemon of a folder on this machine |
-//! | `query`, `multipart` | what comes in |
-//! | `lines` | what goes out |
+//! | `own` | a client for the daemon of a folder on this machine |
+//! | `query`, `multipart` | parsing options and uploads |
+//! | `lines` | fast serialisation of long listings |
 //! | `serving` | content over HTTP, for every API that shows files |
 //! | `proxy` | the IPFS proxy: looks like an IPFS daemon, pins in the cluster |
 //! | `dav` | the network drive |
-//! | `gateway` | content for browsers, as the gateway specification has it |
+//! | `gateway` | content for browsers, following the gateway specification |
 //! | `listing` | what is pinned, newest first, page by page |
 //! | `page` | what a browser gets at the address of the REST API |
 //! | `pinning` | the pinning service API |
-//! | `metrics` | figures for Prometheus |
+//! | `metrics` | metrics for Prometheus |
 //! | `rest` | the routes of ipfs-cluster's REST API, and pinfold's own reading of content |
 //!
 //! # Invariants
-//! Everything that a client sends is checked in this crate, so that [`Cluster`](pinfold_cluster::Cluster) only sees values of
-//! the right type and size. Errors are said in the form of the API that is being spoken.
+//! Everything that a client sends is checked in this crate, so that [`Cluster`](pinfold_cluster::Cluster)
+//! only sees values of the right type and size. Each API reports errors in its own format.
 //!
 //! # Tasks
 //! One for each listener and each connection, and one for each resumable upload.
@@ -53,7 +53,7 @@ use pinfold_base::error::Kind;
 use pinfold_config::LISTENERS;
 use std::fmt::Write as _;
 
-/// What `docs/reference/api.md` says of listeners and routes.
+/// Generates the listener and route tables of `docs/reference/api.md`.
 #[must_use]
 pub fn documentation() -> String {
     let mut page =
@@ -70,7 +70,7 @@ pub fn documentation() -> String {
     page
 }
 
-/// The status of an error where no client of ipfs-cluster expects a 500.
+/// The most specific status for an error, for routes that need not imitate ipfs-cluster's 500.
 pub fn precise_status(kind: Kind) -> StatusCode {
     match kind {
         Kind::Conflict => StatusCode::CONFLICT,

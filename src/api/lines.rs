@@ -1,8 +1,8 @@
-//! Lines of the two long listings, pins and statuses, written straight.
+//! Hand-written JSON serialisation for the two long listings, pins and statuses.
 //!
-//! Serde writes a line in a hundred small pieces, and that is most of what a listing of 100,000 pins costs. Nearly all
-//! pins have a name at most; their lines are put together here, byte for byte as serde would. Whatever has more to tell
-//! goes through the shapes of [`pinfold_base::types`].
+//! Serde writes a line in a hundred small pieces, which dominates the cost of listing 100,000 pins. Nearly
+//! all pins have no optional data but a name; their lines are built here, byte-identical to serde's. The rest
+//! go through the types in [`pinfold_base::types`].
 
 use libp2p::PeerId;
 use pinfold_base::error::Result;
@@ -11,7 +11,7 @@ use pinfold_state::{Pin, PinMode};
 use std::fmt::Display;
 use std::io::Write as _;
 
-/// Peer ids as text: the same few in every line, and dear to make.
+/// Caches peer ids as text: the same few occur in every line, and encoding them is expensive.
 #[derive(Default)]
 pub struct PeerIdCache(Vec<(PeerId, String)>);
 
@@ -112,10 +112,10 @@ pub fn append_status(out: &mut Vec<u8>, info: &GlobalPinInfo) -> Result<()> {
     Ok(())
 }
 
-/// What stands before a value, and the value, in which nothing needs escaping.
+/// Appends a prefix and a value, which must not need escaping.
 fn put(out: &mut Vec<u8>, before: &str, value: impl Display) {
     out.extend_from_slice(before.as_bytes());
-    // Memory takes all.
+    // Writing to a `Vec` cannot fail.
     let _ = write!(out, "{value}");
 }
 

@@ -38,10 +38,10 @@ pub struct Listeners {
     logins: Arc<LoginState>,
     certificate: Arc<BoardCertificate>,
     uploads: Uploads,
-    /// What the open listeners go by; locked while they change.
+    /// The configuration of the open listeners; locked while they change.
     config: smol::lock::Mutex<Config>,
     open: Mutex<Vec<RunningListener>>,
-    /// The REST API in the peer's folder. It stays open throughout, since reloads are asked for there.
+    /// The REST API in the peer's folder. It stays open throughout, since reload requests arrive on it.
     socket: Mutex<Option<Server>>,
 }
 
@@ -50,7 +50,7 @@ struct RunningListener {
     server: Server,
     scheme: &'static str,
     issued_tls: bool,
-    /// These last as long as the page is open.
+    /// This and `page` live as long as the page is open to the network.
     redirect: Option<Server>,
     page: Option<OpenPage>,
 }
@@ -61,7 +61,7 @@ impl RunningListener {
     }
 }
 
-/// The peer that an API speaks for.
+/// The peer behind an API.
 pub(super) struct Backend<'p> {
     pub config: &'p Config,
     pub folder: &'p PeerFolder,
@@ -71,7 +71,7 @@ pub(super) struct Backend<'p> {
 }
 
 impl Backend<'_> {
-    /// The access control of a listener, and how to serve there. `what` is what messages call it.
+    /// Builds a listener's access control and server configuration. `what` names the API in messages.
     pub(super) async fn access_control(
         &self,
         what: &str,
@@ -84,7 +84,7 @@ impl Backend<'_> {
             }
             Encryption::Issued(self.listeners.certificate.clone())
         });
-        // Whom the REST API lets only read is a reader at every listener that knows him.
+        // The REST API's read-only users are read-only at every listener.
         let readers = ReadOnly::of(self.config.restapi.as_ref());
         let access_control = AccessControl::of(http, self.folder, self.listeners.logins.clone(), &readers)?;
         let listen = http.listen.iter().map(ToString::to_string).collect();
@@ -123,7 +123,8 @@ impl Listeners {
         Ok(listeners)
     }
 
-    /// From now on only admins get in, for what they do in person, and the cluster's name is left to other boards.
+    /// Refuses everything but `Anyone` and `Admin` routes from now on, and leaves the cluster's name to other
+    /// boards.
     pub fn suspend(&self) {
         self.logins.suspend();
         self.open.lock().iter_mut().for_each(|open| open.page = None);
@@ -135,7 +136,7 @@ impl Listeners {
         let folder = self.folder.clone();
         let (mut new, _) = runtime::unblock(move || Config::load(&folder, &Env::process())).await?;
         new.check_exposure(true)?;
-        // What the peer is does not change while it runs.
+        // The peer's name, IPFS backend and consensus settings cannot change at runtime.
         new.cluster.peername.clone_from(&config.cluster.peername);
         (new.ipfs, new.consensus) = (config.ipfs.clone(), config.consensus.clone());
         if let Err(error) = self.change(&config, &new).await {
@@ -224,7 +225,7 @@ impl Listeners {
         })
     }
 
-    /// Looks at the server of a section, if it is open.
+    /// Calls a function with the server of a section, if it is open.
     pub fn with_server<T>(&self, section: &str, look: impl FnOnce(&Server) -> T) -> Option<T> {
         self.open.lock().iter().find(|open| open.listener.section == section).map(|open| look(&open.server))
     }
@@ -273,7 +274,7 @@ impl Listeners {
         reach::is_page_open(&*self.config.lock().await)
     }
 
-    /// The certificates from the cluster, if a listener shows them.
+    /// The cluster-issued certificates, if any listener uses them.
     pub(super) async fn certificates(&self) -> Result<CertificateSet> {
         if !self.open.lock().iter().any(|open| open.issued_tls) {
             return Err(Error::not_found("this board uses no certificate from the cluster"));
@@ -289,7 +290,7 @@ impl Listeners {
     }
 }
 
-/// All at once, so that their limits do not add up.
+/// Closes the servers concurrently, so that their drain timeouts do not add up.
 fn close(servers: impl Iterator<Item = Server>) -> impl std::future::Future<Output = Vec<()>> {
     futures::future::join_all(servers.map(|server| server.close(DRAIN_LIMIT)))
 }
@@ -336,8 +337,8 @@ async fn start_rest(
     Ok(server)
 }
 
-/// Serves the REST API on the socket of the peer's folder, to which the folder itself controls access: nobody is asked for a
-/// password there. Where no socket can be made the commands take the way of all others.
+/// Serves the REST API on the socket in the peer's folder. File permissions control access, so no password is
+/// required. If the socket cannot be created, commands fall back to the network API.
 async fn start_own(path: &Path, rest: Rest, limits: ServerLimits) -> Option<Server> {
     let listen = vec![format!("/unix{}", path.display())];
     let started = Server::bind(ServerConfig { listen, tls: None, limits }, Arc::new(rest)).await;

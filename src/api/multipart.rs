@@ -1,12 +1,12 @@
-//! Uploads: `multipart/form-data` as IPFS clients send it, taken apart while it arrives.
+//! Uploads: `multipart/form-data` as IPFS clients send it, parsed as it arrives.
 //!
 //! Files, folders (`application/x-directory`) and symbolic links (`application/symlink`) come as parts whose
-//! file name is a URL-encoded path. The parser yields [`AddPart`]s and holds at most one network chunk, one part's
-//! headers and one link target. An upload that does not end with its closing boundary is an error: what came
-//! before must not pass for the whole.
+//! file name is a URL-encoded path. The parser yields [`AddPart`]s and holds at most one network chunk, one
+//! part's headers and one link target. An upload that does not end with its closing boundary is an error: a
+//! truncated upload must not pass for a complete one.
 //!
-//! Paths are cleaned here, once, for everybody behind ([`file_name`]): relative, `/`-separated, no `.`, `..` or empty
-//! component, no NUL, bounded in length.
+//! Paths are sanitised once, here, for all consumers ([`file_name`]): relative, `/`-separated, no `.`, `..`
+//! or empty component, no NUL, bounded in length.
 //!
 //! It must never: look at a byte of content, trust a length, or keep an upload in memory.
 
@@ -23,7 +23,7 @@ use pinfold_ipfs::unixfs::Attributes;
 const MAX_BOUNDARY: usize = 200;
 /// Longest headers of one part, bytes.
 const MAX_PART_HEADERS: usize = 16 << 10;
-/// Most that may come before the first boundary, bytes.
+/// Maximum number of bytes before the first boundary.
 const MAX_PREAMBLE: usize = 16 << 10;
 /// Longest target of a symbolic link, bytes.
 const MAX_TARGET: usize = 4096;
@@ -78,7 +78,7 @@ where
 #[derive(Debug, PartialEq, Eq)]
 enum ParserState {
     Preamble,
-    /// Just behind a boundary.
+    /// Just after a boundary.
     Boundary,
     File,
     End,
@@ -90,13 +90,13 @@ struct Parser<S> {
     needle: BoundaryFinder,
     at: ParserState,
     parts: usize,
-    /// For messages: the part that came last.
+    /// The path of the latest part, for error messages.
     last: BString,
 }
 
 impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
     fn new(body: S, boundary: &str) -> Self {
-        // The first boundary may have no line break before it; with one in front all look the same.
+        // The first boundary need not follow a line break. Prepending one makes all boundaries look alike.
         let buffer = Bytes::from_static(b"\r\n");
         let needle = BoundaryFinder::new(format!("\r\n--{boundary}").as_bytes());
         Parser { body, buffer, needle, at: ParserState::Preamble, parts: 0, last: BString::default() }
@@ -165,7 +165,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Parser<S> {
         }
     }
 
-    /// More bytes, or the error that there are none.
+    /// Reads more bytes into the buffer; fails at the end of the body.
     async fn fill(&mut self) -> Result<()> {
         match self.body.next().await {
             Some(data) => {
@@ -329,8 +329,8 @@ impl PartHeaders {
     }
 }
 
-/// Mode and time, which Kubo's clients write behind the name of the field: `file?mode=0644&mtime=1700000000`. What makes no
-/// sense is not there, as for Kubo.
+/// Parses the mode and mtime that Kubo's clients append to the field name: `file?mode=0644&mtime=1700000000`.
+/// Invalid values are ignored, as in Kubo.
 fn attributes(field: BString) -> Attributes {
     let text = field.to_string();
     let Some((_, query)) = text.split_once('?') else { return Attributes::default() };
@@ -341,14 +341,15 @@ fn attributes(field: BString) -> Attributes {
             .find(|(name, _)| *name == wanted)
             .map(|(_, v)| v)
     };
-    // For folders the client sends a bit that is no permission.
+    // For folders, the client also sets a file type bit.
     let mode = value("mode").and_then(|mode| u32::from_str_radix(mode, 8).ok()).map(|mode| mode & 0o7777);
     let seconds = value("mtime").and_then(|seconds| seconds.parse().ok());
     let nanos = value("mtime-nsecs").and_then(|nanos| nanos.parse().ok()).unwrap_or(0);
     Attributes { mode, mtime: seconds.map(|seconds| (seconds, nanos)) }
 }
 
-/// The name in `UTF-8'de'K%C3%A4se.txt`, escaped as in a form: a plus stands for itself here.
+/// Extracts the name from `UTF-8'de'K%C3%A4se.txt`. A `+` is literal here, so it is escaped for the form
+/// decoding that follows.
 fn extended(value: &[u8]) -> Option<BString> {
     Some(value.splitn_str(3, "'").nth(2)?.replace("+", "%2B").into())
 }
@@ -376,7 +377,8 @@ fn parameter(text: &[u8], wanted: &str) -> Option<BString> {
                         at += 1;
                         match (byte, quoted.get(at)) {
                             (b'"', _) => break,
-                            // Only quotes and backslashes are escaped: Windows browsers send plain ones.
+                            // Only quotes and backslashes are escaped: Windows browsers send unescaped
+                            // backslashes.
                             (b'\\', Some(next @ (b'"' | b'\\'))) => {
                                 at += 1;
                                 value.push(*next);
@@ -409,7 +411,7 @@ impl BoundaryFinder {
         self.0.find(bytes)
     }
 
-    /// Where a boundary may begin that continues beyond these bytes.
+    /// The offset of a possible partial boundary at the end of `bytes`.
     fn find_beginning(&self, bytes: &[u8]) -> Option<usize> {
         (bytes.len().saturating_sub(self.len())..bytes.len())
             .find(|at| self.0.needle().starts_with(&bytes[*at..]))
@@ -422,7 +424,7 @@ mod tests {
     use futures::stream;
     use pinfold_base::runtime::block_on;
 
-    /// Parts as lines: `path kind`, then the content joined.
+    /// Parses a body that arrives in chunks of `step` bytes. Returns each part's path, kind and content.
     fn play_in(body: &[u8], step: usize) -> Result<Vec<(BString, PartKind, Vec<u8>)>> {
         let chunks: Vec<_> = body.chunks(step.max(1)).map(|c| Ok(Bytes::copy_from_slice(c))).collect();
         let mut parts = parts(stream::iter(chunks), "b");

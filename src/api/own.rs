@@ -1,9 +1,9 @@
-//! How a program of this machine asks the daemon of a folder: with the address and the credentials of its own
-//! service.json.
+//! A client for the daemon of a local folder, using the address and credentials in its service.json.
 //!
-//! Whoever may read service.json may command the daemon, by the socket beside it. A daemon that has none is asked at its
-//! address: with the plain password of the file, or with an expiring token that is signed by a hashed one, which cannot be
-//! typed. The certificate is not checked: it is our own file, on our own machine, and may well be what is wrong.
+//! Anyone who can read service.json may control the daemon through the socket next to it. Without that
+//! socket, the client connects to the configured address. It sends the plain password from the file or, if
+//! that is hashed, an expiring token signed with it. The certificate is not verified: it is our own file on
+//! our own machine, and may be the very thing that is broken.
 
 use crate::http::auth::token::{self, TokenPayload};
 use crate::http::endpoint::{Address, Endpoint};
@@ -27,10 +27,10 @@ pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3_600);
 /// Largest answer that is read, bytes.
 const MAX_ANSWER: usize = 16 << 20;
 
-/// Where the API of a folder's peer is, seen from this machine, and how one gets in.
+/// Where the API of a folder's peer is, seen from this machine, and how to authenticate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderApi {
-    /// The socket in the folder: nobody else can listen there, whoever has the port.
+    /// The socket in the folder. Unlike the port, it cannot belong to another program.
     pub socket: Option<Endpoint>,
     /// Where it listens; at least one.
     pub endpoints: Vec<Endpoint>,
@@ -39,7 +39,6 @@ pub struct FolderApi {
 }
 
 impl FolderApi {
-    /// As the configuration says.
     pub fn of(folder: &PeerFolder, api: &RestApiConfig, secret: &Secret) -> Result<FolderApi> {
         let tcp = api.http_listen_multiaddress.iter().filter_map(host_port).map(|at| at.for_client());
         let endpoint = |place, https| Endpoint { place, https };
@@ -61,12 +60,13 @@ impl FolderApi {
     }
 }
 
-/// The `Authorization` header that an API accepts in a cluster with this secret; `None` when it asks nobody.
+/// The `Authorization` header that an API accepts in a cluster with this secret; `None` if it has no usable
+/// user.
 fn authorization(api: &RestApiConfig, secret: &Secret) -> Result<Option<String>> {
     // A user without a password can never log in.
     let users = api.basic_auth_credentials.0.iter().flatten();
     let users = users.filter(|(user, password)| !user.is_empty() && !password.is_empty());
-    // Who may only read is asked for last: the folder's owner may do everything.
+    // Prefer a user who may write, since the folder's owner may do everything.
     let Some((user, password)) = users.min_by_key(|(user, _)| api.read_only_users.contains(user)) else {
         return Ok(None);
     };
@@ -79,7 +79,7 @@ fn authorization(api: &RestApiConfig, secret: &Secret) -> Result<Option<String>>
     Ok(token::issue(&claims, &password, secret.psk().as_ref()).map(|token| format!("Bearer {token}")))
 }
 
-/// The daemon of a folder, asked.
+/// A blocking client for a folder's daemon.
 pub struct OwnApi {
     at: FolderApi,
     limit: Duration,
@@ -117,20 +117,20 @@ impl OwnApi {
         self.at.endpoints[0].label()
     }
 
-    /// The JSON that a GET answers. Blocks.
+    /// Sends a GET and returns the JSON response. Blocks.
     ///
     /// # Errors
-    /// [`Kind::Unavailable`] when nobody answers; otherwise what the answer says.
+    /// [`Kind::Unavailable`] if the daemon does not answer; otherwise the error in its response.
     pub fn get(&self, path: &str) -> Result<Value> {
         self.send(&Method::GET, path)
     }
 
-    /// The JSON that a GET, a DELETE or a POST without a body is answered with. Blocks.
+    /// Sends a request without a body and returns the JSON response. Blocks.
     pub fn send(&self, method: &Method, path: &str) -> Result<Value> {
         self.send_body(method, path, Bytes::new())
     }
 
-    /// The same as a `T`. Blocks.
+    /// Like [`OwnApi::send`], but deserialises the response. Blocks.
     pub fn typed<T: serde::de::DeserializeOwned>(&self, method: &Method, path: &str) -> Result<T> {
         serde_json::from_value(self.send(method, path)?).map_err(|e| {
             Error::corrupt(format!(
@@ -140,12 +140,12 @@ impl OwnApi {
         })
     }
 
-    /// The JSON that a POST with this body is answered with. Blocks.
+    /// Posts JSON and returns the JSON response. Blocks.
     pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
         self.send_body(&Method::POST, path, body.to_string().into())
     }
 
-    /// The same with any method. Blocks.
+    /// Like [`OwnApi::send`], with a body. Blocks.
     pub fn send_body(&self, method: &Method, path: &str, body: Bytes) -> Result<Value> {
         let (status, body) = self.request(method, path, body)?;
         self.decode(path, status, &body)
@@ -207,7 +207,7 @@ impl OwnApi {
     }
 }
 
-/// Asks the running daemon of a folder; its absence becomes the sentence that says how to start it.
+/// Sends a GET to a folder's daemon. If it is not running, the error says how to start it.
 pub fn ask<T: serde::de::DeserializeOwned>(
     folder: &PeerFolder,
     config: &Config,
@@ -217,7 +217,7 @@ pub fn ask<T: serde::de::DeserializeOwned>(
     tell(folder, config, Method::GET, path, limit)
 }
 
-/// The same with another method.
+/// Like [`ask`], with any method.
 pub fn tell<T: serde::de::DeserializeOwned>(
     folder: &PeerFolder,
     config: &Config,

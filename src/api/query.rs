@@ -1,6 +1,6 @@
-//! What query strings say of pins.
+//! Parses pin options from query strings.
 //!
-//! Messages are ipfs-cluster's where it has one, because scripts match them. One thing is done better: an
+//! Messages are ipfs-cluster's where it has one, because scripts match them. One deliberate difference: an
 //! invalid option is answered 400 and *nothing is pinned*; ipfs-cluster answers 400 and pins anyway.
 
 pub use crate::http::query::{decode, Query};
@@ -33,7 +33,7 @@ impl Query {
         let size =
             |text: &str| text.parse::<u64>().map_err(|_| Error::invalid("parameter shard_size is invalid"));
         let shard_size = self.get("shard-size").map_or(Ok(0), size)?;
-        // These are hints: what is not a peer id is no hint.
+        // Allocations are only hints, so invalid peer ids are ignored.
         let peers = self.get("user-allocations").into_iter().flat_map(|peers| peers.split(','));
         let user_allocations = peers.filter_map(|peer| parse_peer_id(peer).ok()).collect();
         let (expire_at, deadline) = self.expiry()?;
@@ -60,14 +60,14 @@ impl Query {
             metadata,
             pin_update,
             origins: origins.map(parse_origin).collect::<Result<_>>()?,
-            keep: if self.flag("keep", false)? { self.left_open() } else { KeptOptions::default() },
+            keep: if self.flag("keep", false)? { self.kept_options() } else { KeptOptions::default() },
         })
     }
 
-    /// What `keep=true` (pinfold's own) leaves as it is on a pin that exists: the options that are not named. One that is
-    /// named without a value is the default again. An expiry goes unless it is named: an old one would delete what
-    /// somebody has just asked to keep.
-    fn left_open(&self) -> KeptOptions {
+    /// The options that `keep=true` (a pinfold extension) preserves on an existing pin: those absent from the
+    /// query. An option with an empty value resets to its default. The expiry is never preserved, because an
+    /// old one would delete what the user has just asked to keep.
+    fn kept_options(&self) -> KeptOptions {
         let open = |names: &[&str]| !self.pairs().any(|(name, _)| names.contains(&name));
         KeptOptions {
             name: open(&["name"]),

@@ -1,4 +1,4 @@
-//! Port 80: leads from a name that was typed without scheme and port to the page. It serves nothing itself.
+//! Port 80: redirects a host name typed without scheme and port to the page. It serves nothing else.
 
 use crate::http::browsers::without_port;
 use crate::http::encryption::insist;
@@ -16,7 +16,7 @@ struct Redirect {
     page_port: u16,
 }
 
-/// Redirects from a port of all IPv4 addresses.
+/// Listens on this port of all IPv4 addresses.
 pub(super) async fn bind(port: u32, page_port: u16) -> Result<Server> {
     let config = ServerConfig { listen: vec![format!("/ip4/0.0.0.0/tcp/{port}")], ..ServerConfig::default() };
     Server::bind(config, Arc::new(Redirect { page_port })).await

@@ -17,8 +17,9 @@ use pinfold_state::tree::{EntrySetting, Folder};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// Why something could not be put at a path: its folder is missing, or its name is not as expected.
-pub(super) fn unplaced(error: Error) -> DavError {
+/// Maps a failure to create an entry to its status: 409 if the parent folder is missing, 412 if the path does
+/// not hold what the client expected.
+pub(super) fn placement_error(error: Error) -> DavError {
     match error.kind() {
         Kind::NotFound => DavError(StatusCode::CONFLICT, error.to_string()),
         Kind::Conflict => DavError(StatusCode::PRECONDITION_FAILED, error.to_string()),
@@ -27,7 +28,7 @@ pub(super) fn unplaced(error: Error) -> DavError {
 }
 
 /// A body that fails unless it is as long as announced. Finder ends a cancelled copy like a complete one.
-fn exactly(body: Body, length: Option<u64>) -> BoxStream<'static, Result<Bytes>> {
+fn with_exact_length(body: Body, length: Option<u64>) -> BoxStream<'static, Result<Bytes>> {
     let pieces = stream::try_unfold((body, 0), move |(mut body, seen)| async move {
         match (body.try_next().await?, length) {
             (Some(data), _) => Ok(Some((data.clone(), (body, seen + data.len() as u64)))),
@@ -41,15 +42,15 @@ fn exactly(body: Body, length: Option<u64>) -> BoxStream<'static, Result<Bytes>>
 }
 
 impl DavCall {
-    /// The time that rclone and GNOME send along.
-    fn given_time(&self) -> Attributes {
+    /// The modification time that rclone and GNOME send in `X-OC-Mtime`.
+    fn client_mtime(&self) -> Attributes {
         let seconds = self.call.header("x-oc-mtime").and_then(|time| time.split('.').next()?.parse().ok());
         Attributes { mode: None, mtime: seconds.map(|seconds| (seconds, 0)) }
     }
 
     fn placed(&self, placed: &PlacedEntry) -> Response {
         let status = if placed.existed { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
-        let time = if self.given_time().is_empty() { "" } else { "accepted" };
+        let time = if self.client_mtime().is_empty() { "" } else { "accepted" };
         let copies = placed.shortfall.map(|shortfall| shortfall.to_string()).unwrap_or_default();
         response(
             status,
@@ -75,8 +76,8 @@ impl DavCall {
             return refuse(StatusCode::METHOD_NOT_ALLOWED, "a folder has this name: choose another one");
         }
         let seen = current.as_ref().map(|current| current.node.expected());
-        let taken = if self.is_conditional() { OnConflict::Expect(seen) } else { OnConflict::Replace };
-        let target = self.files.target(&self.path, taken).map_err(unplaced)?;
+        let on_conflict = if self.is_conditional() { OnConflict::Expect(seen) } else { OnConflict::Replace };
+        let target = self.files.target(&self.path, on_conflict).map_err(placement_error)?;
         self.check_preconditions(
             current.as_ref(),
             &[(&self.path, if seen.is_some() { WriteExtent::Content } else { WriteExtent::Name })],
@@ -88,17 +89,19 @@ impl DavCall {
         self.files.quota_budget(&target)?.take(length.unwrap_or(0))?;
         let expected = ExpectedChecksums::of(&self.call.headers)?;
         let (checksums, began) = (OnceLock::new(), Instant::now());
-        let content = expected.verify(exactly(std::mem::take(&mut self.call.body), length), &checksums);
+        let content =
+            expected.verify(with_exact_length(std::mem::take(&mut self.call.body), length), &checksums);
         let placed = self
             .files
-            .write(&target, ImportSettings::default(), self.given_time(), Some(&checksums), content)
+            .write(&target, ImportSettings::default(), self.client_mtime(), Some(&checksums), content)
             .await
-            .map_err(unplaced)?;
+            .map_err(placement_error)?;
         self.continue_deleted(&placed, began.elapsed()).await;
         Ok(self.placed(&placed))
     }
 
-    /// The file is stored by now, so a failure must not reach the client: rclone would delete it.
+    /// Lets a new file inherit the versions of a just-deleted file of the same name. The file is already
+    /// stored, so a failure must not reach the client: rclone would delete it.
     pub(super) async fn continue_deleted(&self, placed: &PlacedEntry, upload: Duration) {
         if placed.existed {
             return;
@@ -108,8 +111,8 @@ impl DavCall {
         }
     }
 
-    async fn set_given_time(&self, path: &TreePath, placed: &PlacedEntry) -> DavResult<()> {
-        if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
+    async fn set_client_mtime(&self, path: &TreePath, placed: &PlacedEntry) -> DavResult<()> {
+        if let Some(time) = self.client_mtime().nanos().filter(|time| *time != placed.entry.modified) {
             self.files.set(&self.files.get(path)?, vec![EntrySetting::Modified(time)]).await?;
         }
         Ok(())
@@ -123,13 +126,13 @@ impl DavCall {
         if self.files.find(&self.path)?.is_some() {
             return exists();
         }
-        let target = self.files.target(&self.path, OnConflict::Refuse).map_err(unplaced)?;
+        let target = self.files.target(&self.path, OnConflict::Refuse).map_err(placement_error)?;
         self.check_preconditions(None, &[(&self.path, WriteExtent::Name)]).await?;
         let placed = match self.files.make_folder(&target, Folder::default()).await {
             Err(error) if error.kind() == Kind::Conflict => return exists(),
-            made => made.map_err(unplaced)?,
+            made => made.map_err(placement_error)?,
         };
-        self.set_given_time(&self.path, &placed).await?;
+        self.set_client_mtime(&self.path, &placed).await?;
         Ok(self.placed(&placed))
     }
 
@@ -156,15 +159,18 @@ impl DavCall {
                 "the destination is the source, or inside it: choose another one",
             );
         }
-        let taken = match self.call.header("overwrite") {
+        let on_conflict = match self.call.header("overwrite") {
             None | Some("T" | "t") => OnConflict::Replace,
             Some("F" | "f") => OnConflict::Refuse,
             Some(_) => return refuse(StatusCode::BAD_REQUEST, "the Overwrite header must be T or F"),
         };
-        // People mean "into the folder", but RFC 4918 would replace it. That is done only on request, and if it has no files.
+        // People mean "move into the folder", but RFC 4918 says to replace the folder. Replace it only if the
+        // request has an `Overwrite` header and the folder contains no files.
         let is_requested = self.call.headers.contains_key("overwrite");
-        let is_meant_into =
-            moves && taken == OnConflict::Replace && destination.ends_with('/') && !from.node.is_folder();
+        let is_meant_into = moves
+            && on_conflict == OnConflict::Replace
+            && destination.ends_with('/')
+            && !from.node.is_folder();
         if is_meant_into
             && self
                 .files
@@ -173,7 +179,7 @@ impl DavCall {
         {
             return refuse(StatusCode::CONFLICT, "the destination is a folder: add the file's name to it");
         }
-        let target = self.files.target(&to, taken).map_err(unplaced)?;
+        let target = self.files.target(&to, on_conflict).map_err(placement_error)?;
         let writes = [
             (&self.path, if moves { WriteExtent::Name } else { WriteExtent::Nothing }),
             (&to, WriteExtent::Name),
@@ -183,16 +189,17 @@ impl DavCall {
             true => self.files.rename(from, &target).await,
             false => self.files.copy(&from, &target, self.depth()? != Some(0)).await,
         };
-        let placed = placed.map_err(unplaced)?;
+        let placed = placed.map_err(placement_error)?;
         if moves {
             self.clear(&locks).await;
             self.continue_deleted(&placed, Duration::ZERO).await;
         }
-        self.set_given_time(&to, &placed).await?;
+        self.set_client_mtime(&to, &placed).await?;
         Ok(self.placed(&placed))
     }
 
-    /// Ends the locks on a path that is gone. If the leader cannot be reached, they are gone with it or will expire.
+    /// Releases the locks on a path that no longer exists. A failure is harmless: the locks were lost with
+    /// the leader or will expire.
     async fn clear(&self, near: &Locks) {
         if !near.held.is_empty() {
             let _ = self.files.locks(&self.path, LockRequest::Clear).await;

@@ -19,7 +19,7 @@ enum Hasher {
 }
 
 impl Hasher {
-    /// With ownCloud's name for it.
+    /// Returns ownCloud's name for the algorithm, and a hasher for it.
     fn named(name: &str) -> Option<(&'static str, Hasher)> {
         let sha = |algorithm| Hasher::Sha(Box::new(Context::new(algorithm)));
         Some(match name.trim().to_ascii_lowercase().replace('-', "").as_str() {
@@ -113,7 +113,7 @@ impl ExpectedChecksums {
         Ok(())
     }
 
-    /// A body that at its end either fails or sets `verified`.
+    /// Hashes the body as it streams. At its end, fails on a mismatch or stores the checksums in `verified`.
     pub(super) fn verify<'a>(
         self,
         body: BoxStream<'static, Result<Bytes>>,

@@ -1,4 +1,5 @@
-//! What a write has to pass: `If-Match`, `If-None-Match`, `If-Unmodified-Since`, WebDAV's `If`, and other clients' locks.
+//! Preconditions of a write: `If-Match`, `If-None-Match`, `If-Unmodified-Since`, WebDAV's `If`, and other
+//! clients' locks.
 
 use super::{refuse, DavCall, DavResult};
 use crate::serving::conditions::{is_unmodified, judge};
@@ -8,11 +9,11 @@ use pinfold_base::input::path::TreePath;
 use pinfold_cluster::files::{Lock, LockRequest, Locks};
 use pinfold_state::tree::NodePath;
 
-/// One parenthesis of an `If` header: all of its conditions must hold for its resource.
+/// One parenthesised list of an `If` header: all of its conditions must hold for its resource.
 #[derive(Debug, PartialEq)]
 struct ConditionList<'h> {
     url: Option<&'h str>,
-    /// Each with whether it is negated.
+    /// The flag is true for a negated condition.
     conditions: Vec<(bool, Condition<'h>)>,
 }
 
@@ -55,7 +56,7 @@ fn parse(mut rest: &str) -> Option<Vec<ConditionList<'_>>> {
 pub(super) enum WriteExtent {
     Nothing,
     Content,
-    /// Also what its folder lists, and everything below it.
+    /// The entry, the listing of its parent folder, and everything below it.
     Name,
 }
 
@@ -63,16 +64,16 @@ pub(super) fn covers(lock: &Lock, path: &TreePath) -> bool {
     TreePath::parse(&lock.path).is_ok_and(|root| path.is_within(&root) && (lock.deep || root.is_within(path)))
 }
 
-fn guards(lock: &Lock, path: &TreePath, reach: WriteExtent) -> bool {
+fn guards(lock: &Lock, path: &TreePath, extent: WriteExtent) -> bool {
     let is_around = || {
         path.split().is_ok_and(|(folder, _)| covers(lock, &folder))
             || TreePath::parse(&lock.path).is_ok_and(|root| root.is_within(path))
     };
-    reach != WriteExtent::Nothing && covers(lock, path) || reach == WriteExtent::Name && is_around()
+    extent != WriteExtent::Nothing && covers(lock, path) || extent == WriteExtent::Name && is_around()
 }
 
 impl DavCall {
-    /// Whether the write depends on what the path has now, so that the commit has to compare.
+    /// Whether the write depends on the current entry, so that the commit must be a compare-and-set.
     pub(super) fn is_conditional(&self) -> bool {
         ["if-match", "if-none-match", "if-unmodified-since"]
             .iter()
@@ -93,7 +94,8 @@ impl DavCall {
             .collect())
     }
 
-    /// Checks all conditions, where `current` is what the request's path has; the locks near the given paths.
+    /// Checks all preconditions; `current` is the entry at the request's path. Returns the locks that are
+    /// relevant to the paths in `writes`.
     pub(super) async fn check_preconditions(
         &self,
         current: Option<&NodePath>,
@@ -121,8 +123,8 @@ impl DavCall {
         let tokens = self.tokens()?;
         let is_ours =
             |lock: &Lock| lock.viewer == *self.files.viewer() && tokens.contains(&lock.token.as_str());
-        for (path, reach) in writes {
-            let guarding = || locks.held.iter().filter(|lock| guards(lock, path, *reach));
+        for (path, extent) in writes {
+            let guarding = || locks.held.iter().filter(|lock| guards(lock, path, *extent));
             let has_share = guarding().any(|lock| lock.shared && is_ours(lock));
             if !guarding().all(|lock| is_ours(lock) || lock.shared && has_share) {
                 return locked();
@@ -135,10 +137,10 @@ impl DavCall {
         let Ok(path) = list.url.map_or_else(|| Ok(self.path.clone()), |url| self.path_of(url)) else {
             return false;
         };
-        // Clients also send the tokens of a destination or a folder without saying whose they are.
+        // Clients also send the lock tokens of a destination or parent folder without naming that resource.
         let applies = |lock: &Lock| {
             covers(lock, &path)
-                || list.url.is_none() && writes.iter().any(|(path, reach)| guards(lock, path, *reach))
+                || list.url.is_none() && writes.iter().any(|(path, extent)| guards(lock, path, *extent))
         };
         list.conditions.iter().all(|(not, condition)| {
             *not != match condition {

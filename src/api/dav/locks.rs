@@ -1,6 +1,6 @@
 //! LOCK and UNLOCK.
 
-use super::changes::unplaced;
+use super::changes::placement_error;
 use super::conditions::{covers, locked, WriteExtent};
 use super::{refuse, response, xml, DavCall, DavResult};
 use futures::stream::{self, StreamExt as _};
@@ -12,7 +12,7 @@ use pinfold_cluster::files::{Lock, LockRequest, Locks, OnConflict};
 use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use std::time::Duration;
 
-/// Longest life of a lock that is not refreshed, seconds.
+/// Maximum lifetime of a lock that is not refreshed, in seconds.
 const MAX_LIFE: u64 = 3_600;
 const MAX_OWNER: usize = 1 << 10;
 
@@ -36,8 +36,8 @@ pub(super) fn active(root: &str, lock: &Lock) -> String {
 impl DavCall {
     pub(super) async fn lock(mut self) -> DavResult {
         let (body, current) = (self.body().await?, self.files.find(&self.path)?);
-        // This also refuses the top folder, whose lock would reach into everybody's private one.
-        let target = self.files.target(&self.path, OnConflict::Refuse).map_err(unplaced)?;
+        // This also refuses the root folder: a lock on it would cover every user's private folder.
+        let target = self.files.target(&self.path, OnConflict::Refuse).map_err(placement_error)?;
         current.as_ref().map_or(Ok(()), |current| self.files.check_write(current))?;
         let locks = self
             .check_preconditions(
@@ -69,7 +69,7 @@ impl DavCall {
                 Err(error) if error.kind() == Kind::Conflict => {
                     self.files.check_write(&self.files.get(&self.path)?)?
                 }
-                Err(error) => return Err(unplaced(error)),
+                Err(error) => return Err(placement_error(error)),
             }
         }
         if !self
@@ -93,7 +93,7 @@ impl DavCall {
         Ok(response)
     }
 
-    /// An exclusive lock on the request's path alone, for as long as it asks.
+    /// An exclusive depth-0 lock on the request's path, with the requested timeout.
     fn plain_lock(&self, token: String) -> Lock {
         let asked = self
             .call

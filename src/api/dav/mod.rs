@@ -6,8 +6,8 @@
 //! | `checksums` | the checksums of a PUT |
 //! | `properties` | PROPFIND, PROPPATCH |
 //! | `locks` | LOCK, UNLOCK |
-//! | `conditions` | the `If` headers, and the locks that stand in a write's way |
-//! | `xml` | request bodies within limits, and text in answers |
+//! | `conditions` | the `If` headers, and the locks that block a write |
+//! | `xml` | size-limited parsing of requests, and escaping for responses |
 //!
 //! It must never: delete a destination before its replacement is committed, or send a weak ETag.
 
@@ -44,7 +44,7 @@ struct DavCall {
     root: String,
 }
 
-/// Why a request fails: clients act on the status, people read the sentence.
+/// Why a request fails: clients act on the status, people read the message.
 struct DavError(StatusCode, String);
 
 type DavResult<T = Response> = Result<T, DavError>;

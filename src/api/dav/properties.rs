@@ -20,20 +20,21 @@ use std::time::UNIX_EPOCH;
 
 const DAV: &str = "{DAV:}";
 const WINDOWS: &str = "{urn:schemas-microsoft-com:}";
-/// What `allprop` gets. Explorer refuses a folder whose listing exceeds a megabyte, so it is little.
-const USUAL: [&str; 5] = [
+/// The properties returned for `allprop`. The list is short because Explorer refuses a folder whose listing
+/// exceeds a megabyte.
+const ALLPROP: [&str; 5] = [
     "{DAV:}resourcetype",
     "{DAV:}getcontentlength",
     "{DAV:}getlastmodified",
     "{DAV:}creationdate",
     "{DAV:}getetag",
 ];
-/// What it gets in addition for a single resource.
+/// Additional `allprop` properties when the response describes a single resource.
 const DETAILS: [&str; 3] = ["{DAV:}getcontenttype", "{DAV:}supportedlock", LOCKS];
 const LOCKS: &str = "{DAV:}lockdiscovery";
 const CHECKSUMS: &str = "{http://owncloud.org/ns}checksums";
-/// Most files of a listing with `Depth: infinity`.
-const MAX_DEEP: u64 = 100_000;
+/// Maximum number of files in a listing with `Depth: infinity`.
+const MAX_DEEP_FILES: u64 = 100_000;
 /// The names under which clients set the modification time.
 const TIMES: [&str; 3] =
     ["{urn:schemas-microsoft-com:}Win32LastModifiedTime", "{DAV:}lastmodified", "{DAV:}getlastmodified"];
@@ -49,7 +50,7 @@ fn element(out: &mut String, key: &str, content: &str) {
     };
 }
 
-/// The part of a multistatus for one resource, from its properties by status.
+/// The multistatus element for one resource, given its properties grouped by status.
 fn resource(href: &str, groups: &[(StatusCode, String)]) -> String {
     let mut out = format!("<D:response><D:href>{href}</D:href>");
     let has_none = groups.iter().all(|(_, properties)| properties.is_empty());
@@ -88,7 +89,7 @@ struct PropfindRequest {
     /// As in [`DavCall`].
     root: String,
     /// Bytes that may still be written here.
-    room: Option<u64>,
+    available_bytes: Option<u64>,
 }
 
 impl PropfindRequest {
@@ -135,7 +136,7 @@ impl PropfindRequest {
                 .quota
                 .map(|quota| quota.saturating_sub(entry.used()))
                 .into_iter()
-                .chain(self.room)
+                .chain(self.available_bytes)
                 .min()?
                 .to_string(),
             _ => return None,
@@ -146,16 +147,17 @@ impl PropfindRequest {
         let stored = entry.properties.keys().map(String::as_str).filter(|key| {
             ![CHECKSUMS, Checksums::PROPERTY].contains(key) && (self.is_single || !key.starts_with(WINDOWS))
         });
-        let implied = USUAL
+        let implied = ALLPROP
             .into_iter()
             .chain(DETAILS.into_iter().chain([CHECKSUMS]).filter(|_| self.is_single))
             .chain(stored);
         let implied = implied.filter(|key| self.all && !self.named.iter().any(|named| named == key));
         let (mut found, mut missing) = (String::new(), String::new());
-        for (place, key) in self.named.iter().map(String::as_str).chain(implied).enumerate() {
-            // rclone sets checksums as a property too, where they would outlive their content.
+        for (position, key) in self.named.iter().map(String::as_str).chain(implied).enumerate() {
+            // rclone also stores checksums as a property. Ignore it, as it goes stale when the content
+            // changes.
             match (entry.properties.get(key).filter(|_| key != CHECKSUMS), self.live(key, entry, path)) {
-                (None, None) if place < self.named.len() => element(&mut missing, key, ""),
+                (None, None) if position < self.named.len() => element(&mut missing, key, ""),
                 (None, None) => {}
                 _ if self.only_names => element(&mut found, key, ""),
                 (Some(stored), _) => found.push_str(stored),
@@ -203,14 +205,14 @@ impl DavCall {
             found.node = self.files.with_visible_totals(found.node).await?;
         }
         requested.is_single = depth == Some(0) || !found.node.is_folder();
-        if depth.is_none() && found.node.files() > MAX_DEEP {
+        if depth.is_none() && found.node.files() > MAX_DEEP_FILES {
             return Ok(xml::document(StatusCode::FORBIDDEN, "error", "<D:propfind-finite-depth/>"));
         }
         if requested.all && requested.is_single || requested.named.iter().any(|key| key == LOCKS) {
-            // Reading works without a leader.
+            // Ignore errors, so that reading works without a leader.
             requested.locks = self.files.locks(&self.path, LockRequest::Look).await.unwrap_or_default().held;
         }
-        requested.room = self.files.free_space(&found);
+        requested.available_bytes = self.files.free_space(&found);
         requested.root = self.root;
         let (path, [start, end]) = (self.path, xml::frame("multistatus"));
         let href = format!("{}{}", requested.root, path.escaped());

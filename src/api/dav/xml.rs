@@ -1,4 +1,4 @@
-//! XML from clients, within limits, and XML for them.
+//! Size-limited parsing of XML requests, and helpers for writing XML responses.
 
 use super::{refuse, response, DavCall, DavError, DavResult};
 use crate::http::Response;
@@ -28,7 +28,7 @@ impl DavCall {
     }
 }
 
-/// XML shows its encoding in its first two bytes.
+/// Decodes UTF-8 or UTF-16, as indicated by the first two bytes.
 fn decoded(body: &[u8]) -> Option<String> {
     let unit = match body {
         [0xff, 0xfe, ..] | [b'<', 0, ..] => u16::from_le_bytes,
@@ -48,13 +48,13 @@ pub(super) fn parse<'t>(text: &'t str, root: &str) -> DavResult<Document<'t>> {
     let options = ParsingOptions { allow_dtd: false, nodes_limit: MAX_NODES, ..ParsingOptions::default() };
     let document =
         Document::parse_with_options(text, options).or_else(|error| malformed(&error.to_string()))?;
-    // Every name is written with its namespace, so a long one that is declared once would multiply.
-    let mut spelled = 0;
+    // We write every name out with its full namespace, so a long namespace declared once would be amplified.
+    let mut namespace_bytes = 0;
     for node in document.descendants() {
         let spaces =
             node.attributes().map(|attribute| attribute.namespace()).chain([node.tag_name().namespace()]);
-        spelled += spaces.flatten().map(str::len).sum::<usize>();
-        if node.ancestors().count() > MAX_DEPTH || spelled > MAX_BODY {
+        namespace_bytes += spaces.flatten().map(str::len).sum::<usize>();
+        if node.ancestors().count() > MAX_DEPTH || namespace_bytes > MAX_BODY {
             return malformed("it is nested too deeply, or its names are too long");
         }
         if node.namespaces().any(|space| space.name().is_some() && space.uri().is_empty()) {
@@ -72,7 +72,7 @@ pub(super) fn child<'a, 't>(node: Node<'a, 't>, name: &str) -> Option<Node<'a, '
     node.children().find(|child| child.has_tag_name((DAV, name)))
 }
 
-/// Text for an element or an attribute. XML has no way to write most control characters.
+/// Escapes text for an element or an attribute. XML has no way to write most control characters.
 pub(super) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -85,7 +85,7 @@ pub(super) fn escape(text: &str) -> String {
     out
 }
 
-/// A node as XML that declares its own namespaces, and so fits into any answer.
+/// Serialises a node with its own namespace declarations, so that it can be embedded in any response.
 pub(super) fn standalone(node: Node<'_, '_>) -> String {
     if !node.is_element() {
         return node.text().filter(|_| node.is_text()).map(escape).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A content path answered: the file, the folder's page, or the blocks, with what lets others keep a copy of it.
+//! Serves a content path as a file, a directory page or blocks, with the matching cache headers.
 
 use super::page::{self, LinkBase};
 use super::path::{follow, GatewayPath, ResolvedNode};
@@ -29,35 +29,35 @@ use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use std::sync::Arc;
 
-const FOR_EVER: &str = "public, max-age=29030400, immutable";
-/// Of a page that another version makes differently.
-const FOR_A_WEEK: &str = "public, max-age=604800, stale-while-revalidate=2678400";
-/// What a browser may do with a page whose origin others share: everything but act as that origin.
+const CACHE_FOREVER: &str = "public, max-age=29030400, immutable";
+/// For generated content, which may differ between pinfold versions.
+const CACHE_ONE_WEEK: &str = "public, max-age=604800, stale-while-revalidate=2678400";
+/// The CSP for pages on a shared origin: they may run scripts, but not act as that origin.
 const SANDBOX: &str = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts";
-/// Our own pages run nothing.
-const OWN_PAGE: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src 'self' data:; base-uri 'none'; form-action 'none'";
+/// The CSP for our own pages, which have no scripts.
+const OWN_PAGE_CSP: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src 'self' data:; base-uri 'none'; form-action 'none'";
 
 #[derive(Clone)]
 pub(super) struct GatewayRequest<'r> {
     pub(super) path: GatewayPath,
-    /// The path as it stands in the address, decoded as far as its letters go.
+    /// The percent-decoded path of the URL.
     pub(super) address: String,
     pub(super) query: &'r Query,
     pub(super) raw_query: Option<&'r str>,
     pub(super) headers: &'r HeaderMap,
-    /// Only the head of the answer is wanted.
+    /// Whether this is a HEAD request.
     pub(super) head: bool,
-    /// The host below which the content has an origin of its own; `None` when others share it.
+    /// The gateway's host if the content has an origin of its own; `None` if the origin is shared.
     pub(super) origin: Option<String>,
 }
 
-/// What is being answered, in the form that was wanted.
+/// The content to serve, and the requested format.
 struct ResolvedContent<'r> {
     files: &'r Files,
-    asked: &'r GatewayRequest<'r>,
+    request: &'r GatewayRequest<'r>,
     requested: FormatRequest,
     blocks: Arc<BlockReader>,
-    /// The blocks that need no fetching.
+    /// Reads only locally stored blocks.
     local: Arc<BlockReader>,
     found: ResolvedNode,
 }
@@ -67,71 +67,71 @@ impl Gateway {
         &self,
         files: &Files,
         memory: &RequestMemory,
-        asked: &GatewayRequest<'_>,
+        request: &GatewayRequest<'_>,
     ) -> Result<Response, GatewayError> {
-        let ipfs = files.ipfs_for(&[asked.path.root.to_string()]).await?;
-        let requested = FormatRequest::of(asked.query, asked.headers);
-        let cached = asked.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
+        let ipfs = files.ipfs_for(&[request.path.root.to_string()]).await?;
+        let requested = FormatRequest::of(request.query, request.headers);
+        let cached = request.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let only_here = cached.is_some_and(|value| value.contains("only-if-cached"));
         let blocks = BlockReader::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit, memory);
-        if only_here && blocks.get(&asked.path.root).await.is_err() {
-            let text = format!("{:?} not in local datastore", asked.path.to_string());
+        if only_here && blocks.get(&request.path.root).await.is_err() {
+            let text = format!("{:?} not in local datastore", request.path.to_string());
             return Err(GatewayError::new(StatusCode::PRECONDITION_FAILED, &text));
         }
         let local = BlockReader::of(ipfs.block_reader(false)?, self.limit, memory);
-        match follow(blocks.clone(), &asked.path).await {
-            Ok(found) => ResolvedContent { files, asked, requested, blocks, local, found }.answer().await,
+        match follow(blocks.clone(), &request.path).await {
+            Ok(found) => ResolvedContent { files, request, requested, blocks, local, found }.answer().await,
             Err(error)
-                if error.kind() == Kind::NotFound && asked.origin.is_some() && requested.form.is_none() =>
+                if error.kind() == Kind::NotFound && request.origin.is_some() && requested.form.is_none() =>
             {
-                let redirected = redirected(files, asked, &blocks, local).await?;
-                redirected.ok_or_else(|| unresolved(&asked.path, &error))
+                let redirected = redirected(files, request, &blocks, local).await?;
+                redirected.ok_or_else(|| unresolved(&request.path, &error))
             }
-            Err(error) => Err(unresolved(&asked.path, &error)),
+            Err(error) => Err(unresolved(&request.path, &error)),
         }
     }
 }
 
-/// What the site's own rules say of an address that it lacks.
+/// Applies the site's `_redirects` rules to a path that does not exist.
 async fn redirected(
     files: &Files,
-    asked: &GatewayRequest<'_>,
+    request: &GatewayRequest<'_>,
     blocks: &Arc<BlockReader>,
     local: Arc<BlockReader>,
 ) -> Result<Option<Response>, GatewayError> {
-    let rules = asked.path.sibling(&format!("/{}", redirects::FILE))?;
+    let rules = request.path.sibling(&format!("/{}", redirects::FILE))?;
     let Ok(found) = follow(blocks.clone(), &rules).await else { return Ok(None) };
     let node = Node::load(&**blocks, &found.cid).await?;
     if node.size() > redirects::MAX_FILE {
         return Err(redirects::too_large().into());
     }
     let file = gathered(unixfs::cat(blocks.clone(), found.cid, None).await?).await?;
-    let (status, path) = match redirects::find(&file, &asked.path.below(), asked.raw_query)? {
+    let (status, path) = match redirects::find(&file, &request.path.below(), request.raw_query)? {
         None => return Ok(None),
         Some(RuleMatch::Elsewhere(status, address)) => return Ok(Some(moved(status, &address))),
         Some(RuleMatch::Content(status, path)) => (status, path),
     };
     let resolve = |target: String| async move {
-        let path = asked.path.sibling(&target)?;
+        let path = request.path.sibling(&target)?;
         let found = follow(blocks.clone(), &path).await.map_err(|error| unresolved(&path, &error))?;
         Ok::<_, GatewayError>((path, found))
     };
     let (path, found) = match resolve(path.clone()).await {
-        // Kubo takes a percent sign in a target for a part of the name.
+        // Kubo treats a percent sign in a target as a literal part of the name.
         Err(error) if error.status.is_client_error() && path.contains('%') => {
             resolve(path.replace('%', "%25")).await.map_err(|_| error)?
         }
         resolved => resolved?,
     };
-    // A folder is shown where it was asked for: the browser is not sent to another address.
+    // With a trailing slash, a folder is served at the requested URL instead of causing a redirect.
     let address = format!("{}/", path.below().trim_end_matches('/'));
-    // A page that says what is missing is sent whole, whatever part was wanted of the thing itself.
+    // An error page is sent whole: the request's range and conditions were meant for the missing resource.
     let no_conditions = HeaderMap::new();
-    let headers = if status == StatusCode::OK { asked.headers } else { &no_conditions };
-    let asked = GatewayRequest { path, address, headers, ..asked.clone() };
+    let headers = if status == StatusCode::OK { request.headers } else { &no_conditions };
+    let request = GatewayRequest { path, address, headers, ..request.clone() };
     let mut response = ResolvedContent {
         files,
-        asked: &asked,
+        request: &request,
         requested: FormatRequest::default(),
         blocks: blocks.clone(),
         local,
@@ -150,17 +150,18 @@ impl GatewayRequest<'_> {
         self.query.get("download") == Some("true")
     }
 
-    /// What a download is called, and whether it is one although a browser could show it.
+    /// The `Content-Disposition` header; `download=true` forces an attachment.
     fn disposition(&self, kind: &str, name: &str) -> HeaderValue {
         disposition(if self.is_download() { "attachment" } else { kind }, name)
     }
 
-    /// The address for a header. Decoding may have put two slashes in front, which would name another host.
+    /// The request's path, escaped for a header. Decoding may have put two slashes in front, which would name
+    /// another host.
     fn location(&self) -> String {
         escape::path(clean(&self.address).as_ref().unwrap_or(&self.address))
     }
 
-    /// To where relative links count from.
+    /// Redirects to the URL with a trailing slash, so that relative links resolve correctly.
     fn with_slash(&self) -> Response {
         let query = self.raw_query.map(|query| format!("?{query}")).unwrap_or_default();
         moved(StatusCode::MOVED_PERMANENTLY, &format!("{}/{query}", self.location().trim_end_matches('/')))
@@ -169,16 +170,16 @@ impl GatewayRequest<'_> {
     fn links(&self) -> LinkBase {
         let here = self.address.split('/').filter(|name| !name.is_empty());
         let here: String = here.map(|name| format!("/{}", percent::encode(&raw::bytes(name)))).collect();
-        let middleware = self.origin.as_ref().map(|host| format!("//{host}")).unwrap_or_default();
-        LinkBase { here, middleware }
+        let gateway_host = self.origin.as_ref().map(|host| format!("//{host}")).unwrap_or_default();
+        LinkBase { here, gateway_host }
     }
 }
 
 impl ResolvedContent<'_> {
     async fn answer(&self) -> Result<Response, GatewayError> {
-        let (asked, found) = (self.asked, &self.found);
+        let (request, found) = (self.request, &self.found);
         if !found.rest.is_empty() {
-            let path = asked.path.to_string();
+            let path = request.path.to_string();
             let inside: String = found.rest.iter().map(|name| format!("/{}", name.to_str_lossy())).collect();
             let text = format!(
                 "{inside:?} of {path:?} could not be returned: reading IPLD Kinds other than Links (CBOR Tag 42) is not \
@@ -189,7 +190,7 @@ impl ResolvedContent<'_> {
         }
         let mut response = self.in_form().await?;
         if let Some(location) = &self.requested.location {
-            let location = format!("{}?{location}", asked.location());
+            let location = format!("{}?{location}", request.location());
             response.headers_mut().insert(names::CONTENT_LOCATION, header(&location));
         }
         let roots: Vec<String> = found.roots.iter().map(Cid::to_string).collect();
@@ -201,12 +202,12 @@ impl ResolvedContent<'_> {
         let bad = |text: &str| Err(GatewayError::new(StatusCode::BAD_REQUEST, text));
         let (cid, is_file) = (self.found.cid, [DAG_PB, RAW].contains(&self.found.cid.codec()));
         match self.requested.form {
-            _ if is_file && self.asked.query.get("format") == Some("preview") => {
+            _ if is_file && self.request.query.get("format") == Some("preview") => {
                 let size = Node::load(&*self.blocks, &cid).await?.size();
-                let owner = PictureOwner::Pin(self.asked.path.root);
+                let owner = PictureOwner::Pin(self.request.path.root);
                 let picture = Picture { files: self.files, blocks: self.blocks.clone(), cid, size, owner };
                 let mut response = Box::pin(picture.preview()).await?;
-                response.headers_mut().insert(names::CACHE_CONTROL, header(FOR_A_WEEK));
+                response.headers_mut().insert(names::CACHE_CONTROL, header(CACHE_ONE_WEEK));
                 Ok(response)
             }
             Some(ResponseFormat::Raw) => {
@@ -220,10 +221,10 @@ impl ResolvedContent<'_> {
             }
             Some(ResponseFormat::Car) => self.car().await,
             Some(ResponseFormat::Tar) => self.tar().await,
-            Some(ResponseFormat::IpnsRecord) => bad(&format!("{} is not an IPNS link", self.asked.path)),
+            Some(ResponseFormat::IpnsRecord) => bad(&format!("{} is not an IPNS link", self.request.path)),
             Some(ResponseFormat::Unknown) => bad("unsupported response format requested"),
             Some(form @ (ResponseFormat::DagJson | ResponseFormat::DagCbor)) if is_file => {
-                Err(other_codec(form, &cid))
+                Err(codec_mismatch(form, &cid))
             }
             _ if is_file => self.file_or_folder().await,
             _ => self.codec().await,
@@ -231,15 +232,15 @@ impl ResolvedContent<'_> {
     }
 
     async fn file_or_folder(&self) -> Result<Response, GatewayError> {
-        let (asked, cid) = (self.asked, self.found.cid);
+        let (request, cid) = (self.request, self.found.cid);
         let block = self.blocks.get(&cid).await?;
         let node = Node::read(&cid, block.clone())?;
         if !matches!(node, Node::Directory(_) | Node::Shard(..)) {
-            return self.file(cid, node, &format!("\"{cid}\""), asked.path.last()).await;
+            return self.file(cid, node, &format!("\"{cid}\""), request.path.last()).await;
         }
-        // `go get` reads the page at the very address of a module.
-        if !asked.address.ends_with('/') && asked.query.get("go-get") != Some("1") {
-            return Ok(asked.with_slash());
+        // `go get` expects the page at the module's exact URL.
+        if !request.address.ends_with('/') && request.query.get("go-get") != Some("1") {
+            return Ok(request.with_slash());
         }
         match unixfs::child(&*self.blocks, &cid, node, b"index.html".into()).await {
             Ok(index) => {
@@ -249,24 +250,27 @@ impl ResolvedContent<'_> {
             Err(error) if error.kind() == Kind::NotFound => {
                 let folder = Node::read(&cid, block)?;
                 let tag = format!("\"DirIndex-{}_CID-{cid}\"", pinfold_base::VERSION);
-                if let Err(instead) = judge(asked.headers, &[&tag, &format!("\"{cid}\"")]) {
-                    return Ok(instead.response(&tag, FOR_A_WEEK));
+                if let Err(outcome) = judge(request.headers, &[&tag, &format!("\"{cid}\"")]) {
+                    return Ok(outcome.response(&tag, CACHE_ONE_WEEK));
                 }
-                let body = match asked.head {
+                let body = match request.head {
                     true => empty(),
                     false => {
                         let entries = unixfs::links(self.blocks.clone(), folder);
                         let entries = self.blocks.begin(entries).await?;
-                        streamed(page::folder(&asked.path, asked.links(), entries, self.local.clone()), None)
+                        streamed(
+                            page::folder(&request.path, request.links(), entries, self.local.clone()),
+                            None,
+                        )
                     }
                 };
-                Ok(own_page(body, &tag, FOR_A_WEEK))
+                Ok(own_page(body, &tag, CACHE_ONE_WEEK))
             }
             Err(error) => Err(error.into()),
         }
     }
 
-    /// A file or a symbolic link, under a tag and a name.
+    /// Serves a file or a symbolic link with the given ETag and name.
     async fn file(
         &self,
         cid: Cid,
@@ -274,15 +278,15 @@ impl ResolvedContent<'_> {
         tag: &str,
         name: Option<&BStr>,
     ) -> Result<Response, GatewayError> {
-        let asked = self.asked;
-        let given = given(asked.query);
+        let request = self.request;
+        let given = given(request.query);
         let size = match &node {
             Node::Symlink(target) => target.len() as u64,
             file => file.size(),
         };
-        let range = match wanted(asked.headers, tag, size) {
+        let range = match wanted(request.headers, tag, size) {
             Ok(range) => range,
-            Err(instead) => return Ok(condition_response(instead, tag)),
+            Err(outcome) => return Ok(condition_response(outcome, tag)),
         };
         let (response, media) = if let Node::Symlink(target) = node {
             (bytes(Bytes::from(Vec::from(target)), range), "inode/symlink".to_owned())
@@ -293,19 +297,19 @@ impl ResolvedContent<'_> {
                 Some(media) => media,
                 None => file.media(range.as_ref()).await?,
             };
-            (file.send(range, asked.head).await?, media)
+            (file.send(range, request.head).await?, media)
         };
-        let mut response = labelled(response, &media, tag, FOR_EVER);
+        let mut response = labelled(response, &media, tag, CACHE_FOREVER);
         if let Some(name) = given {
-            response.headers_mut().insert(names::CONTENT_DISPOSITION, asked.disposition("inline", &name));
+            response.headers_mut().insert(names::CONTENT_DISPOSITION, request.disposition("inline", &name));
         }
-        if asked.origin.is_none() && media::is_active(&media) {
+        if request.origin.is_none() && media::is_active(&media) {
             response.headers_mut().insert(names::CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
         }
         Ok(response)
     }
 
-    /// A block as it is, for download.
+    /// Serves a single block unchanged.
     fn whole(
         &self,
         block: Bytes,
@@ -313,52 +317,52 @@ impl ResolvedContent<'_> {
         tag: &str,
         (kind, extension): (&str, &str),
     ) -> Result<Response, GatewayError> {
-        let range = match wanted(self.asked.headers, tag, block.len() as u64) {
+        let range = match wanted(self.request.headers, tag, block.len() as u64) {
             Ok(range) => range,
-            Err(instead) => return Ok(condition_response(instead, tag)),
+            Err(outcome) => return Ok(condition_response(outcome, tag)),
         };
-        let mut response = labelled(bytes(block, range), media, tag, FOR_EVER);
+        let mut response = labelled(bytes(block, range), media, tag, CACHE_FOREVER);
         self.attached(&mut response, kind, &format!("{}.{extension}", self.found.cid));
         Ok(response)
     }
 
-    /// Labels an answer that is no page, whatever a browser thinks of it.
+    /// Sets the file name, and keeps browsers from sniffing the response as HTML.
     fn attached(&self, response: &mut Response, kind: &str, name: &str) {
-        let name = given(self.asked.query).unwrap_or_else(|| name.to_owned());
+        let name = given(self.request.query).unwrap_or_else(|| name.to_owned());
         let headers = response.headers_mut();
-        headers.insert(names::CONTENT_DISPOSITION, self.asked.disposition(kind, &name));
+        headers.insert(names::CONTENT_DISPOSITION, self.request.disposition(kind, &name));
         headers.insert(names::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     }
 
     async fn car(&self) -> Result<Response, GatewayError> {
-        let (asked, found) = (self.asked, &self.found);
-        let requested = CarOptions::of(asked.query, &self.requested)?;
-        let options = format!("{} {requested:?}", asked.path);
-        let tag = format!("W/\"{}.car.{:08x}\"", asked.path.root, crc32fast::hash(options.as_bytes()));
-        if let Err(instead) = judge(asked.headers, &[&tag]) {
-            return Ok(instead.response(&tag, FOR_EVER));
+        let (request, found) = (self.request, &self.found);
+        let requested = CarOptions::of(request.query, &self.requested)?;
+        let options = format!("{} {requested:?}", request.path);
+        let tag = format!("W/\"{}.car.{:08x}\"", request.path.root, crc32fast::hash(options.as_bytes()));
+        if let Err(outcome) = judge(request.headers, &[&tag]) {
+            return Ok(outcome.response(&tag, CACHE_FOREVER));
         }
-        let body = match asked.head {
+        let body = match request.head {
             true => empty(),
             false => {
                 let archive = car::archive(self.blocks.clone(), found.cid, &found.proof, &requested).await?;
                 streamed(archive, None)
             }
         };
-        let mut response = labelled(Response::new(body), &requested.media(), &tag, FOR_EVER);
+        let mut response = labelled(Response::new(body), &requested.media(), &tag, CACHE_FOREVER);
         response.headers_mut().insert(names::ACCEPT_RANGES, HeaderValue::from_static("none"));
-        self.attached(&mut response, "attachment", &format!("{}.car", asked.path.joined()));
+        self.attached(&mut response, "attachment", &format!("{}.car", request.path.joined()));
         Ok(response)
     }
 
     async fn tar(&self) -> Result<Response, GatewayError> {
         let cid = self.found.cid;
         let tag = format!("W/\"{cid}.x-tar\"");
-        if let Err(instead) = judge(self.asked.headers, &[&tag]) {
-            return Ok(instead.response(&tag, FOR_EVER));
+        if let Err(outcome) = judge(self.request.headers, &[&tag]) {
+            return Ok(outcome.response(&tag, CACHE_FOREVER));
         }
         let (entry, entries) = unixfs::ls(self.blocks.clone(), cid).await?;
-        let body = match self.asked.head {
+        let body = match self.request.head {
             true => empty(),
             false => {
                 let source = Arc::new(GetterSource(self.blocks.clone()));
@@ -366,14 +370,14 @@ impl ResolvedContent<'_> {
                 streamed(self.blocks.begin(archive.into_stream().boxed()).await?, None)
             }
         };
-        let mut response = labelled(Response::new(body), ResponseFormat::Tar.media(), &tag, FOR_EVER);
+        let mut response = labelled(Response::new(body), ResponseFormat::Tar.media(), &tag, CACHE_FOREVER);
         self.attached(&mut response, "attachment", &format!("{cid}.tar"));
         Ok(response)
     }
 
-    /// A block that is no file.
+    /// Serves a block that is not UnixFS.
     async fn codec(&self) -> Result<Response, GatewayError> {
-        let (asked, cid) = (self.asked, self.found.cid);
+        let (request, cid) = (self.request, self.found.cid);
         let (own, others) = match cid.codec() {
             DAG_JSON => (ResponseFormat::DagJson, [ResponseFormat::DagJson, ResponseFormat::Json]),
             DAG_CBOR => (ResponseFormat::DagCbor, [ResponseFormat::DagCbor, ResponseFormat::Cbor]),
@@ -388,20 +392,20 @@ impl ResolvedContent<'_> {
         };
         let form = self.requested.form.unwrap_or(own);
         if !others.contains(&form) {
-            return Err(other_codec(form, &cid));
+            return Err(codec_mismatch(form, &cid));
         }
         let is_shown =
-            [ResponseFormat::DagJson, ResponseFormat::DagCbor].contains(&own) && !asked.is_download();
+            [ResponseFormat::DagJson, ResponseFormat::DagCbor].contains(&own) && !request.is_download();
         if is_shown && self.requested.html && self.requested.form.is_none() {
-            if !asked.address.ends_with('/') {
-                return Ok(asked.with_slash());
+            if !request.address.ends_with('/') {
+                return Ok(request.with_slash());
             }
             let tag = format!("\"DagIndex-{}_CID-{cid}\"", pinfold_base::VERSION);
-            if let Err(instead) = judge(asked.headers, &[&tag]) {
-                return Ok(instead.response(&tag, ""));
+            if let Err(outcome) = judge(request.headers, &[&tag]) {
+                return Ok(outcome.response(&tag, ""));
             }
             let size = self.blocks.get(&cid).await?.len();
-            let page = page::block(&asked.path, &asked.links(), &cid, own.name(), size);
+            let page = page::block(&request.path, &request.links(), &cid, own.name(), size);
             return Ok(own_page(full(page), &tag, ""));
         }
         let block = self.blocks.get(&cid).await?;
@@ -413,8 +417,8 @@ impl ResolvedContent<'_> {
     }
 }
 
-/// That a block is wanted as what it is not.
-fn other_codec(form: ResponseFormat, cid: &Cid) -> GatewayError {
+/// The error for a requested format that does not match the block's codec.
+fn codec_mismatch(form: ResponseFormat, cid: &Cid) -> GatewayError {
     let codec = match cid.codec() {
         RAW => "raw",
         DAG_PB => "dag-pb",
@@ -431,34 +435,34 @@ fn other_codec(form: ResponseFormat, cid: &Cid) -> GatewayError {
     GatewayError::new(StatusCode::NOT_ACCEPTABLE, &text)
 }
 
-/// That a path leads nowhere, or nobody gave what is on it.
+/// The error for a path that does not exist or whose blocks could not be fetched.
 fn unresolved(path: &GatewayPath, error: &Error) -> GatewayError {
     let text = format!("failed to resolve {path}: {}", error.message());
     GatewayError::new(precise_status(error.kind()), &text)
 }
 
-/// What is sent in place of bytes, in the words of Kubo's gateway.
-fn condition_response(instead: ConditionOutcome, tag: &str) -> Response {
-    let response = instead.response(tag, FOR_EVER);
-    match instead {
+/// The response to a failed precondition or a bad range, worded like Kubo's.
+fn condition_response(outcome: ConditionOutcome, tag: &str) -> Response {
+    let response = outcome.response(tag, CACHE_FOREVER);
+    match outcome {
         ConditionOutcome::Beyond(_) => text(response, "invalid range: failed to overlap"),
         ConditionOutcome::Malformed => text(response, "invalid range request: invalid range"),
         ConditionOutcome::Unchanged | ConditionOutcome::Changed => response,
     }
 }
 
-fn own_page(body: ResponseBody, tag: &str, kept: &str) -> Response {
-    let mut response = labelled(Response::new(body), "text/html", tag, kept);
-    response.headers_mut().insert(names::CONTENT_SECURITY_POLICY, HeaderValue::from_static(OWN_PAGE));
+fn own_page(body: ResponseBody, tag: &str, cache_control: &str) -> Response {
+    let mut response = labelled(Response::new(body), "text/html", tag, cache_control);
+    response.headers_mut().insert(names::CONTENT_SECURITY_POLICY, HeaderValue::from_static(OWN_PAGE_CSP));
     response
 }
 
-fn labelled(mut response: Response, media: &str, tag: &str, kept: &str) -> Response {
+fn labelled(mut response: Response, media: &str, tag: &str, cache_control: &str) -> Response {
     let headers = response.headers_mut();
     headers.insert(names::CONTENT_TYPE, header(media));
     headers.insert(names::ETAG, header(tag));
-    if !kept.is_empty() {
-        headers.insert(names::CACHE_CONTROL, header(kept));
+    if !cache_control.is_empty() {
+        headers.insert(names::CACHE_CONTROL, header(cache_control));
     }
     response
 }

@@ -1,8 +1,8 @@
-//! Text as it stands in an address.
+//! Percent-encoding for URLs.
 
 use pinfold_base::input::{percent, raw};
 
-/// Besides letters and digits, what may stand in the path of an address as it is.
+/// Characters other than letters and digits that need no escaping in a URL path.
 const PLAIN: &[u8] = b"/-_.~!$&'()*+,:;=@";
 
 /// Escapes a decoded path.
@@ -15,7 +15,7 @@ pub(super) fn value(text: &str) -> String {
     except(text, |byte| byte == b'/')
 }
 
-/// Escapes what a header cannot have, in an address that is escaped otherwise.
+/// Takes an already escaped URL and escapes the bytes that are not allowed in a header.
 pub(super) fn address(text: &str) -> String {
     except(text, |byte| byte.is_ascii_graphic())
 }

@@ -1,4 +1,5 @@
-//! Host names: under `CID.ipfs.NAME` each content has an origin of its own, so that browsers keep pages of strangers apart.
+//! Subdomain hosts: `CID.ipfs.NAME` gives each CID its own origin, so that browsers isolate untrusted pages
+//! from each other.
 
 use super::path::dns_label;
 use cid::Cid;
@@ -6,22 +7,22 @@ use hyper::header::{HeaderMap, HOST};
 use pinfold_base::error::{Error, Result};
 use pinfold_ipfs::public::names::is_domain;
 
-/// Longest part of a host name, bytes.
+/// Maximum length of a DNS label, in bytes.
 const MAX_LABEL: usize = 63;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum HostName {
-    /// Nothing: the path names the content.
+    /// An ordinary host: the path names the content.
     Plain,
-    /// A name below which contents have their own; with the port.
+    /// One of the `subdomain_hosts` itself, including the port.
     Middleware(String),
-    /// The origin of one content: its CID, and the name that it is below.
+    /// `CID.ipfs.HOST`: the CID and the gateway's host.
     Content(String, String),
     /// The same for an IPNS or DNSLink name.
     Name(String, String),
 }
 
-/// The host that a request came to, by way of a proxy perhaps; with its port, and without.
+/// The requested host, with and without its port. `X-Forwarded-Host` takes precedence.
 pub(super) fn of(headers: &HeaderMap) -> Option<(&str, &str)> {
     let host = headers.get("x-forwarded-host").or_else(|| headers.get(HOST))?.to_str().ok()?;
     let bare = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|b| b.is_ascii_digit()));
@@ -34,7 +35,7 @@ pub(super) fn domain(headers: &HeaderMap) -> Option<String> {
     (is_domain(&name) && !name.ends_with(".local")).then_some(name)
 }
 
-/// What the host says about the content. `names` are those below which contents have origins.
+/// Classifies the request's host. `names` are the configured `subdomain_hosts`.
 pub(super) fn place(headers: &HeaderMap, names: &[String]) -> HostName {
     let Some((host, bare)) = of(headers) else { return HostName::Plain };
     for name in names {
@@ -45,27 +46,27 @@ pub(super) fn place(headers: &HeaderMap, names: &[String]) -> HostName {
         if !end.eq_ignore_ascii_case(name) {
             continue;
         }
-        let middleware = host[cut..].to_owned();
+        let gateway_host = host[cut..].to_owned();
         if before.is_empty() {
-            return HostName::Middleware(middleware);
+            return HostName::Middleware(gateway_host);
         }
         let label = |space: &str| before.strip_suffix(space).filter(|label| !label.is_empty());
         if let Some(label) = label(".ipfs.") {
-            return HostName::Content(label.to_owned(), middleware);
+            return HostName::Content(label.to_owned(), gateway_host);
         }
         if let Some(label) = label(".ipns.") {
-            return HostName::Name(label.to_owned(), middleware);
+            return HostName::Name(label.to_owned(), gateway_host);
         }
     }
     HostName::Plain
 }
 
-/// The CID as a part of a host name.
+/// The CID as a DNS label.
 pub(super) fn label(cid: &Cid) -> Result<String> {
     fits(&dns_label(cid))
 }
 
-/// A CID that stands in a host name.
+/// Checks that `label` is short enough for DNS.
 pub(super) fn fits(label: &str) -> Result<String> {
     if label.len() <= MAX_LABEL {
         return Ok(label.to_owned());
@@ -87,7 +88,7 @@ mod tests {
             let headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
             place(&headers, &["localhost".to_owned(), "gw.example".to_owned()])
         };
-        let content = |cid: &str, middleware: &str| HostName::Content(cid.into(), middleware.into());
+        let content = |cid: &str, gateway_host: &str| HostName::Content(cid.into(), gateway_host.into());
         assert_eq!(of("127.0.0.1:8080"), HostName::Plain);
         assert_eq!(of("[::1]:8080"), HostName::Plain);
         assert_eq!(of("mylocalhost"), HostName::Plain);

@@ -1,18 +1,18 @@
-//! The gateway (port 8080): content for browsers and for whoever speaks HTTP only, as the IPFS gateway specification and
-//! Kubo have it. It reads from the IPFS node of this peer, embedded or Kubo, and only reads.
+//! The gateway (port 8080): read-only access to content for browsers and other HTTP clients, following the
+//! IPFS gateway specification and Kubo. It reads from this peer's IPFS node, embedded or Kubo.
 //!
 //! | file | what |
 //! |---|---|
-//! | `host`, `path` | which content is meant, and where its path leads |
-//! | `answer` | files, folders, blocks, and the headers by which copies are kept |
+//! | `host`, `path` | parsing and resolving the content path |
+//! | `answer` | files, folders, blocks, and cache headers |
 //! | `names`, `sites` | IPNS and DNSLink; which hosts are websites |
 //! | `page` | folders as pages |
 //! | `redirects` | `_redirects` of a site |
 //! | `escape` | paths and addresses for headers |
 //!
-//! Content comes from strangers. Under `CID.ipfs.localhost` each has an origin of its own; where contents share one, by IP
-//! address, a page may not act as that origin. It must never: write, wait for minutes for what nobody has, or hold a file or
-//! a folder in memory.
+//! Content is untrusted. Under `CID.ipfs.localhost` each CID has its own origin; where the origin is shared,
+//! as with an IP address, pages are sandboxed. The gateway must never write, wait minutes for content that
+//! nobody has, or hold a whole file or folder in memory.
 
 mod answer;
 mod escape;
@@ -47,7 +47,7 @@ use pinfold_state::tree::Viewer;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What pages of other origins may do: everything that reads.
+/// Any origin may read.
 const CORS: [(&str, &[&str]); 4] = [
     ("access-control-allow-origin", &["*"]),
     ("access-control-allow-methods", &["GET", "HEAD", "OPTIONS"]),
@@ -66,7 +66,7 @@ const CORS: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// Proxies send these without a value where the client sent none, and Go takes that for absent.
+/// Proxies send these headers empty if the client omitted them, and Go treats empty as absent.
 const IGNORED_IF_EMPTY: [&str; 4] = ["if-match", "if-range", "range", "x-forwarded-host"];
 
 struct Gateway {
@@ -79,7 +79,7 @@ struct Gateway {
     limit: Duration,
 }
 
-/// A refusal, and what it carries besides its sentence.
+/// An error response.
 #[derive(Debug)]
 struct GatewayError {
     status: StatusCode,
@@ -102,7 +102,7 @@ impl GatewayError {
     }
 }
 
-/// The answer with a sentence as its body.
+/// Replaces the response's body with a plain-text message.
 fn text(response: Response, text: &str) -> Response {
     let mut response = response.map(|_| full(format!("{text}\n")));
     let headers = response.headers_mut();
@@ -111,7 +111,7 @@ fn text(response: Response, text: &str) -> Response {
     response
 }
 
-/// An `ipfs://` or `ipns://` address as a path here.
+/// Converts an `ipfs://` or `ipns://` URI to a gateway path.
 fn path_of(uri: &str) -> Option<String> {
     let (scheme, rest) = uri.split_once("://").filter(|(scheme, _)| ["ipfs", "ipns"].contains(scheme))?;
     Some(format!("/{scheme}/{rest}"))
@@ -123,7 +123,7 @@ impl From<Error> for GatewayError {
     }
 }
 
-/// Text as a header value; a space stands for what cannot be in one.
+/// Converts text to a header value, replacing invalid characters with spaces.
 fn header(text: &str) -> HeaderValue {
     HeaderValue::from_str(text).unwrap_or_else(|_| {
         let clean: String = text.chars().map(|c| if (' '..='~').contains(&c) { c } else { ' ' }).collect();
@@ -131,7 +131,6 @@ fn header(text: &str) -> HeaderValue {
     })
 }
 
-/// Starts the gateway.
 pub(super) async fn start(
     http: &HttpListener<'_>,
     config: &GatewayConfig,
@@ -191,9 +190,9 @@ impl Gateway {
             }
         }
         let (content, origin) = match place {
-            HostName::Content(cid, middleware) => {
+            HostName::Content(cid, gateway_host) => {
                 host::fits(&cid)?;
-                (GatewayPath::new(&cid, path)?, Some(middleware))
+                (GatewayPath::new(&cid, path)?, Some(gateway_host))
             }
             HostName::Name(ref name, _) => {
                 return Box::pin(self.named(request, &query, &place, name, path)).await
@@ -215,7 +214,7 @@ impl Gateway {
                     })?;
                     return Ok(moved(StatusCode::MOVED_PERMANENTLY, &path));
                 }
-                // Its worker would see whatever else is below that address.
+                // A service worker at `/ipfs/CID` would control everything else under `/ipfs/`.
                 let is_worker = request.headers().get("service-worker").is_some_and(|kind| kind == "script");
                 if is_worker && !below.contains('/') {
                     let text = "navigator.serviceWorker: registration is not allowed for this scope";
@@ -234,9 +233,9 @@ impl Gateway {
                     return Box::pin(self.named(request, &query, &place, root, names)).await;
                 }
                 let content = GatewayPath::new(root, names)?;
-                if let HostName::Middleware(middleware) = place {
+                if let HostName::Middleware(gateway_host) = place {
                     let names = if names.is_empty() { "/" } else { names };
-                    let address = format!("{}.ipfs.{middleware}{names}", host::label(&content.root)?);
+                    let address = format!("{}.ipfs.{gateway_host}{names}", host::label(&content.root)?);
                     let scheme = if is_https(request) { "https" } else { "http" };
                     let address = with_query(&format!("{scheme}://{address}"));
                     return Ok(moved(StatusCode::MOVED_PERMANENTLY, &address));
@@ -276,7 +275,7 @@ impl Gateway {
         let answer = self.content(&files, &memory, &asked).await.unwrap_or_else(GatewayError::response);
         let mut response = while_readable(answer, files, vec![root]);
         response.headers_mut().insert("ipfs-uri", header(&uri));
-        // Other letters do not survive in a header.
+        // Only printable ASCII is safe in a header.
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {
             response.headers_mut().insert("x-ipfs-path", header(&shown));
         }
@@ -290,13 +289,13 @@ impl Gateway {
     }
 }
 
-/// Scripts escape `CID/name` as a whole, slash included.
+/// Decodes the first component, because scripts escape `CID/name` as a whole, slash included.
 fn with_plain_root(below: &str) -> String {
     let (root, names) = below.split_at(below.find('/').unwrap_or(below.len()));
     decode(root, false).map_or_else(|| below.to_owned(), |root| escape::path(&root) + names)
 }
 
-/// The path without doubled slashes and dots, if it has any.
+/// Normalises a path with doubled slashes or dot segments; `None` if it has neither.
 fn clean(path: &str) -> Option<String> {
     if !path.contains("//") && !path.split('/').any(|name| name == "." || name == "..") {
         return None;

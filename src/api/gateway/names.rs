@@ -19,7 +19,7 @@ use pinfold_ipfs::public::{ipns, names};
 use std::time::Duration;
 
 impl Gateway {
-    /// Answers for `below` under a name, which is in the host or in the path.
+    /// Serves the path `below` under an IPNS or DNSLink name, which comes from the host or the path.
     pub(super) async fn named(
         &self,
         request: &Request,
@@ -38,27 +38,28 @@ impl Gateway {
         let rest = |below: &str| {
             request.uri().query().map_or_else(|| below.to_owned(), |query| format!("{below}?{query}"))
         };
-        let to_subdomain = |middleware: &str| {
-            // One label keeps the cookies of sites apart, and a wildcard certificate covers no more.
+        let to_subdomain = |gateway_host: &str| {
+            // Inline the name into one label: that keeps sites' cookies apart, and a wildcard certificate
+            // covers only one level.
             let inlined = host::fits(&name.replace('-', "--").replace('.', "-"));
             let (scheme, label) = match is_https(request) {
                 true => ("https", inlined?),
                 false => ("http", inlined.unwrap_or_else(|_| name.clone())),
             };
             let address = format!(
-                "{scheme}://{label}.ipns.{middleware}{}",
+                "{scheme}://{label}.ipns.{gateway_host}{}",
                 rest(if below.is_empty() { "/" } else { below })
             );
             Ok(moved(StatusCode::MOVED_PERMANENTLY, &address))
         };
         let origin = match place {
-            HostName::Middleware(middleware) => return to_subdomain(middleware),
-            HostName::Name(_, middleware)
+            HostName::Middleware(gateway_host) => return to_subdomain(gateway_host),
+            HostName::Name(_, gateway_host)
                 if key.is_some() && (ipns::parse(written).is_none() || host::fits(written).is_err()) =>
             {
-                return to_subdomain(middleware)
+                return to_subdomain(gateway_host)
             }
-            HostName::Name(_, middleware) => Some(middleware.clone()),
+            HostName::Name(_, gateway_host) => Some(gateway_host.clone()),
             _ if key.is_some() && name != written => {
                 return Ok(moved(StatusCode::FOUND, &format!("/ipns/{name}{}", rest(below))))
             }
@@ -74,7 +75,9 @@ impl Gateway {
             };
         }
         let target = self.target(request, &name).await.map_err(|error| unresolved(&name, &error))?;
-        Ok(self.changing(request, query, GatewayPath::named(&name, target, below, false)?, origin).await)
+        Ok(self
+            .serve_with_ttl(request, query, GatewayPath::named(&name, target, below, false)?, origin)
+            .await)
     }
 
     /// The website of a host that has a DNSLink.
@@ -86,7 +89,7 @@ impl Gateway {
         self.sites.remember(&name, true);
         let target = self.target(request, &name).await.map_err(|error| unresolved(&name, &error))?;
         Ok(self
-            .changing(
+            .serve_with_ttl(
                 request,
                 query,
                 GatewayPath::named(&name, target, request.uri().path(), true)?,
@@ -105,8 +108,8 @@ impl Gateway {
         Ok(target)
     }
 
-    /// Content that may be cached only as long as its name.
-    async fn changing(
+    /// Serves content behind a name, limiting caching to the name's TTL.
+    async fn serve_with_ttl(
         &self,
         request: &Request,
         query: &Query,
@@ -124,16 +127,16 @@ impl Gateway {
     async fn record(&self, request: &Request, query: &Query, name: &str) -> Result<Response, GatewayError> {
         let (pointer, _) =
             self.cluster.network().look_up(name, false).await.map_err(|error| unresolved(name, &error))?;
-        let (tag, kept) =
+        let (tag, cache_control) =
             (format!("\"{:08x}.ipns-record\"", crc32fast::hash(&pointer.record)), cached_for(pointer.ttl));
-        if let Err(instead) = judge(request.headers(), &[&tag]) {
-            return Ok(instead.response(&tag, &kept));
+        if let Err(outcome) = judge(request.headers(), &[&tag]) {
+            return Ok(outcome.response(&tag, &cache_control));
         }
         let mut response = Response::new(full(pointer.record));
         response.headers_mut().extend([
             (CONTENT_TYPE, header(ipns::MEDIA)),
             (ETAG, header(&tag)),
-            (CACHE_CONTROL, header(&kept)),
+            (CACHE_CONTROL, header(&cache_control)),
             (X_CONTENT_TYPE_OPTIONS, header("nosniff")),
             (
                 CONTENT_DISPOSITION,
@@ -151,7 +154,7 @@ fn cached_for(ttl: Duration) -> String {
 fn unresolved(name: &str, error: &Error) -> GatewayError {
     let status = match error.kind() {
         Kind::Forbidden => StatusCode::FORBIDDEN,
-        // No board is public.
+        // The name is valid, so the error means that no board is on the public network.
         Kind::Invalid if names::canonical(name).is_ok() => StatusCode::NOT_IMPLEMENTED,
         Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

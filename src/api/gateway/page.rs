@@ -1,4 +1,4 @@
-//! Pages that the gateway makes itself: what is in a folder, and a block that is no file.
+//! Pages that the gateway generates: directory listings, and a summary of a non-UnixFS block.
 //!
 //! Entries are sent as they are read, so that a folder of any size needs no more memory than a small one.
 
@@ -20,25 +20,26 @@ use pinfold_ipfs::unixfs::Node;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// Only its own block tells whether an entry is a folder. This many are read for their icon.
-const MOST_OPENED: usize = 200;
+/// Maximum number of entries whose block is read to choose an icon. A link alone does not tell whether it
+/// points to a folder.
+const MAX_OPENED: usize = 200;
 
-/// Where the links of a page lead.
+/// URL prefixes for the links on a page.
 pub(super) struct LinkBase {
-    /// The folder as its entries name it: `/ipfs/CID/a`, or `/a` under an origin of its own.
+    /// The folder's URL path: `/ipfs/CID/a`, or `/a` if the content has its own origin.
     pub(super) here: String,
-    /// What stands before `/ipfs/…`: nothing, or `//` and the host that has all contents.
-    pub(super) middleware: String,
+    /// The prefix for `/ipfs/…` links: empty, or `//` and the gateway's host.
+    pub(super) gateway_host: String,
 }
 
-/// The beginning, with the way to what the page is about.
+/// The start of the page, including the breadcrumb heading.
 fn index(path: &GatewayPath, links: &LinkBase) -> String {
     let mut page = begin(&path.to_string());
     let (space, root) = (path.namespace(), path.root_text());
     let mut address = if path.is_website {
-        links.middleware.clone()
+        links.gateway_host.clone()
     } else {
-        format!("{}/{space}/{root}", links.middleware)
+        format!("{}/{space}/{root}", links.gateway_host)
     };
     let slash = if path.is_website { "/" } else { "" };
     let _ =
@@ -53,7 +54,7 @@ fn index(path: &GatewayPath, links: &LinkBase) -> String {
     page
 }
 
-/// `local` fetches nothing: a folder can be listed without its contents.
+/// Renders a directory listing. `local` never fetches, so the entries' content need not be available.
 pub(super) fn folder(
     path: &GatewayPath,
     links: LinkBase,
@@ -69,7 +70,7 @@ pub(super) fn folder(
     let rows = entries.and_then(move |entry| {
         let is_unclear = entry.cid.codec() == DAG_PB && media::by_name(&entry.name).is_none();
         opened += usize::from(is_unclear);
-        let local = (is_unclear && opened <= MOST_OPENED).then(|| local.clone());
+        let local = (is_unclear && opened <= MAX_OPENED).then(|| local.clone());
         async move {
             let Some(local) = local else { return Ok((entry, false)) };
             let node = Node::load(&*local, &entry.cid).await;
@@ -84,19 +85,19 @@ pub(super) fn folder(
 fn row(links: &LinkBase, entry: &PbLink, is_folder: bool) -> String {
     let escaped = percent::encode(&entry.name);
     let cid = entry.cid.to_string();
-    // Escaped twice, as Kubo's pages have it; the reader of `filename` knows.
+    // Escaped twice, as on Kubo's pages; the code that parses `filename` allows for that.
     let twice = percent::encode(escaped.as_bytes());
-    let about = format!(
+    let details = format!(
         "{} <a class=\"ipfs-hash\" translate=\"no\" href=\"{}/ipfs/{cid}?filename={twice}\">{}…{}</a>",
         human::bytes(entry.size),
-        links.middleware,
+        links.gateway_host,
         &cid[..4],
         &cid[cid.len() - 4..],
     );
-    tile(&format!("{}/{escaped}", links.here), entry.name.as_ref(), is_folder, &about)
+    tile(&format!("{}/{escaped}", links.here), entry.name.as_ref(), is_folder, &details)
 }
 
-/// The page of a block that is no file: what it is, and where to get it.
+/// The page for a non-UnixFS block: its CID, codec and size, and a download link.
 pub(super) fn block(path: &GatewayPath, links: &LinkBase, cid: &Cid, codec: &str, size: usize) -> String {
     let mut page = index(path, links);
     let _ = write!(
@@ -115,7 +116,7 @@ mod tests {
     #[test]
     fn names_of_strangers_stay_text() {
         let cid: Cid = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o".parse().expect("cid");
-        let links = LinkBase { here: "/x".into(), middleware: String::new() };
+        let links = LinkBase { here: "/x".into(), gateway_host: String::new() };
         let row = row(&links, &PbLink { name: "\"><img>".into(), cid, size: 3 }, false);
         assert!(row.contains("href=\"/x/%22%3E%3Cimg%3E\">&#34;&gt;&lt;img&gt;</a>"), "{row}");
     }

@@ -1,4 +1,4 @@
-//! The content path of a request, and where it leads.
+//! Parsing and resolving the content path of a request.
 
 use crate::query::decode;
 use async_trait::async_trait;
@@ -18,7 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Most names of a path.
+/// Maximum number of path components.
 const MAX_NAMES: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,15 +28,15 @@ pub(super) struct GatewayPath {
     root_text: String,
     pub(super) names: Vec<BString>,
     pub(super) ends_in_slash: bool,
-    /// What the root stands for, if it is a name.
+    /// What the root resolved to, if it is an IPNS or DNSLink name.
     target: Option<Box<ResolvedPath>>,
     /// Whether the name is the request's host.
     pub(super) is_website: bool,
 }
 
 impl GatewayPath {
-    /// From a root as it was written and the escaped path below it. Each part is decoded once; an escaped slash divides
-    /// names as a plain one does, and dots are resolved.
+    /// Parses a root and the escaped path below it. The path is decoded once, an escaped slash separates
+    /// components like a plain one, and dot segments are resolved.
     pub(super) fn new(root_text: &str, below: &str) -> Result<GatewayPath> {
         let bad = |why: &str| {
             let shown: String = format!("/ipfs/{root_text}{below}").chars().take(256).collect();
@@ -59,7 +59,7 @@ impl GatewayPath {
         })
     }
 
-    /// The same below a name.
+    /// Like `new`, for a path below an IPNS or DNSLink name.
     pub(super) fn named(
         name: &str,
         target: ResolvedPath,
@@ -88,7 +88,7 @@ impl GatewayPath {
         Ok(GatewayPath { names, ends_in_slash, ..self.clone() })
     }
 
-    /// `ipfs://…`, the one way to write it.
+    /// The canonical `ipfs://` or `ipns://` URI.
     pub(super) fn uri(&self) -> String {
         let mut uri = match self.target {
             Some(_) => format!("ipns://{}", self.root_text),
@@ -117,7 +117,7 @@ impl GatewayPath {
         self.names.iter().map(|name| format!("/{}", raw::text(name))).collect()
     }
 
-    /// What an archive of it is called: root and names.
+    /// The file name for an archive: the root and the components, joined with underscores.
     pub(super) fn joined(&self) -> String {
         let names = self.names.iter().map(|name| format!("_{}", name.to_str_lossy()));
         std::iter::once(self.root_text.clone()).chain(names).collect()
@@ -134,21 +134,21 @@ impl fmt::Display for GatewayPath {
     }
 }
 
-/// A CID as it stands in a host name, where letters have no case.
+/// A CID in base32, because host names are case-insensitive.
 pub(super) fn dns_label(cid: &Cid) -> String {
     let cid = Cid::new_v1(cid.codec(), *cid.hash());
     cid.to_string_of_base(Base::Base32Lower).unwrap_or_else(|_| cid.to_string())
 }
 
-/// Where a path leads.
+/// The result of resolving a path.
 pub(super) struct ResolvedNode {
     /// The last block's CID.
     pub(super) cid: Cid,
     /// The root, and what each name leads to.
     pub(super) roots: Vec<Cid>,
-    /// The blocks before the last one that prove the way, in order.
+    /// The blocks before the last one that prove the path, in order.
     pub(super) proof: Vec<Cid>,
-    /// Names that lead into the last block; empty when it is meant whole.
+    /// Remaining components that point inside the last block; empty if the path names the whole block.
     pub(super) rest: Vec<BString>,
 }
 
@@ -175,7 +175,7 @@ fn no_link(name: &BStr, under: &Cid) -> Error {
 }
 
 pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> Result<ResolvedNode> {
-    // A name may point below a CID.
+    // An IPNS or DNSLink name may resolve to a CID followed by a path.
     let names: Vec<BString> =
         path.target.iter().flat_map(|target| &target.path.names).chain(&path.names).cloned().collect();
     let reader = RecordingGetter { blocks, read: Mutex::new(Vec::new()) };
@@ -208,7 +208,8 @@ pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> 
     Ok(ResolvedNode { cid, roots, proof, rest })
 }
 
-/// Steps through a value up to a link, and how many names that took; `None` when the path ends inside.
+/// Follows `names` through a value to the first link. Returns its target and the number of names consumed, or
+/// `None` if the path ends inside the value.
 fn inside(cid: &Cid, value: &Value, names: &[BString]) -> Result<Option<(Cid, usize)>> {
     let mut value = value;
     for (n, name) in names.iter().enumerate() {

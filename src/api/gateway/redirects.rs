@@ -1,7 +1,7 @@
-//! `_redirects`: what the root of a web site says of addresses that it does not have.
+//! `_redirects`: a website's rules for paths that it does not contain.
 //!
-//! Only under an origin of its own: elsewhere one site's rules would lead into another. Rules go from the top, the first
-//! that fits counts. Where the specification leaves something open, it is as in Kubo.
+//! They apply only if the site has its own origin; otherwise one site's rules could lead into another. The
+//! first matching rule wins. Where the specification is silent, we follow Kubo.
 
 use super::escape;
 use crate::http::query::escaped_pairs;
@@ -13,9 +13,9 @@ use pinfold_base::input::raw;
 pub(super) const FILE: &str = "_redirects";
 /// Largest file that is read, bytes.
 pub(super) const MAX_FILE: u64 = 64 << 10;
-/// What a rule may answer with.
+/// The status codes allowed in a rule.
 const STATUSES: [u16; 9] = [200, 301, 302, 303, 307, 308, 404, 410, 451];
-/// Where a rule may send somebody, besides another path.
+/// The schemes allowed in a target that is a URL.
 const SCHEMES: [&str; 4] = ["http", "https", "ipfs", "ipns"];
 
 #[derive(Debug)]
@@ -25,11 +25,11 @@ struct RedirectRule<'t> {
     status: u16,
 }
 
-/// What a rule says of an address.
+/// The outcome of a matching rule.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RuleMatch {
     Elsewhere(StatusCode, String),
-    /// The content of this path below the root, under this status.
+    /// Serve this path of the site with this status.
     Content(StatusCode, String),
 }
 
@@ -37,13 +37,13 @@ fn bad(why: impl std::fmt::Display) -> Error {
     Error::corrupt(format!("could not parse {FILE}: {why}"))
 }
 
-/// That a file has more than [`MAX_FILE`] bytes.
+/// The error for a file larger than [`MAX_FILE`].
 pub(super) fn too_large() -> Error {
     bad(format!("redirects file size cannot exceed {MAX_FILE} bytes"))
 }
 
-/// What the file says of a path, which is decoded and begins with a slash; `None` when no rule fits. A redirect takes the
-/// query of the request along.
+/// Applies the rules in `file` to a decoded, absolute path; `None` if no rule matches. A redirect keeps the
+/// request's query.
 pub(super) fn find(file: &[u8], path: &str, query: Option<&str>) -> Result<Option<RuleMatch>> {
     let text = raw::text(file);
     let mut rules = Vec::new();
@@ -59,7 +59,7 @@ pub(super) fn find(file: &[u8], path: &str, query: Option<&str>) -> Result<Optio
     let status = StatusCode::from_u16(rule.status).unwrap_or(StatusCode::MOVED_PERMANENTLY);
     Ok(Some(match status.is_redirection() {
         true => RuleMatch::Elsewhere(status, with_query(fill(rule.to, &values), query)),
-        // Netlify would fetch it. The rule is well-formed, so it costs only the paths that it fits.
+        // Netlify would proxy this. The rule is well-formed, so only the paths that match it fail.
         false if !rule.to.starts_with('/') => {
             return Err(Error::invalid(format!(
                 "the rule for {:?} in {FILE} asks for content of another site, which a gateway does not fetch: give it the \
@@ -97,7 +97,7 @@ fn rule(line: &str) -> Result<RedirectRule<'_>, String> {
     Ok(RedirectRule { from, to, status })
 }
 
-/// What stands for the placeholders of a pattern in a path that fits it.
+/// Matches a path against a pattern, and returns the values of the placeholders.
 fn fit<'p>(pattern: &'p str, path: &'p str) -> Option<Vec<(&'p str, &'p str)>> {
     let mut values = Vec::new();
     let mut rest = path.strip_suffix('/').unwrap_or(path).strip_prefix('/');
@@ -115,12 +115,12 @@ fn fit<'p>(pattern: &'p str, path: &'p str) -> Option<Vec<(&'p str, &'p str)>> {
         }
         rest = below;
     }
-    // Without a star it is empty. It goes first, so that a placeholder of that name wins.
+    // Without a `*`, `:splat` is empty. It goes first, so that an explicit placeholder of that name wins.
     values.insert(0, ("splat", ""));
     rest.is_none().then_some(values)
 }
 
-/// The target with the values in it, wherever their placeholders stand. The longest name counts: `:slug` is no `:s`.
+/// Substitutes the placeholders in a target. The longest name wins, so `:s` does not match in `:slug`.
 fn fill(to: &str, values: &[(&str, &str)]) -> String {
     let mut out = String::with_capacity(to.len());
     let mut rest = to;
@@ -131,7 +131,7 @@ fn fill(to: &str, values: &[(&str, &str)]) -> String {
         match fitting.max_by_key(|(name, _)| name.len()) {
             None => out.push(':'),
             Some((name, value)) => {
-                // In a path, an app's router tells `/@ann` from `/%40ann`.
+                // Escape less in a path: an app's router distinguishes `/@ann` from `/%40ann`.
                 let is_path = !out.contains('?') && (to.starts_with('/') || out.matches('/').count() > 2);
                 out.push_str(&if is_path { escape::path(value) } else { escape::value(value) });
                 rest = &rest[name.len()..];
@@ -141,7 +141,7 @@ fn fill(to: &str, values: &[(&str, &str)]) -> String {
     escape::address(&(out + rest))
 }
 
-/// An address with the pairs of a query added to its own, all sorted by name. Their escapes are the site's business.
+/// Merges `query` into the URL's own query, sorted by name. Escapes are left as they are.
 fn with_query(address: String, query: Option<&str>) -> String {
     let Some(query) = query.filter(|query| !query.is_empty()) else { return address };
     let (address, fragment) = address.split_once('#').unwrap_or((address.as_str(), ""));

@@ -7,10 +7,11 @@ use pinfold_cluster::Cluster;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// How long a result holds. Without that, a gateway under an ordinary domain would ask DNS for every request.
-const REMEMBERED: Duration = Duration::from_secs(60);
+/// How long a result is cached. Without the cache, a gateway under an ordinary domain would ask DNS for every
+/// request.
+const CACHE_TTL: Duration = Duration::from_secs(60);
 /// Longest wait for DNS: the gateway has to work without the Internet.
-const LOOKUP: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_HOSTS: usize = 256;
 
 #[derive(Default)]
@@ -19,14 +20,15 @@ pub(super) struct KnownSites(Mutex<HashMap<String, (bool, Instant)>>);
 impl KnownSites {
     pub(super) async fn is_site(&self, cluster: &Cluster, domain: &str) -> bool {
         let known = self.0.lock().get(domain).copied();
-        if let Some((is_site, _)) = known.filter(|(_, at)| at.elapsed() < REMEMBERED) {
+        if let Some((is_site, _)) = known.filter(|(_, at)| at.elapsed() < CACHE_TTL) {
             return is_site;
         }
-        let is_site = match runtime::timeout(LOOKUP, "DNS", cluster.network().look_up(domain, false)).await {
-            Ok(_) => true,
-            // An outage must not turn a site into a gateway for everything.
-            Err(error) => error.kind() != Kind::NotFound && known.is_some_and(|(was_site, _)| was_site),
-        };
+        let is_site =
+            match runtime::timeout(LOOKUP_TIMEOUT, "DNS", cluster.network().look_up(domain, false)).await {
+                Ok(_) => true,
+                // An outage must not turn a site into a gateway for everything.
+                Err(error) => error.kind() != Kind::NotFound && known.is_some_and(|(was_site, _)| was_site),
+            };
         self.remember(domain, is_site);
         is_site
     }
@@ -35,7 +37,7 @@ impl KnownSites {
         let mut hosts = self.0.lock();
         hosts.insert(domain.to_owned(), (is_site, Instant::now()));
         if hosts.len() > MAX_HOSTS {
-            // The oldest goes, and sites go last.
+            // Evict the oldest entry, preferring hosts that are not sites.
             let least = hosts.values().min().copied();
             hosts.retain(|_, known| Some(*known) != least);
         }

@@ -1,8 +1,8 @@
 //! Access logs in files of their own: `http_log_file` and `log_file`.
 //!
-//! A line is handed over and written a moment later, many at once, so that no request waits for a disk. The file
-//! is opened for each batch: moved away by logrotate, it is made anew, and nobody need be told. When the disk does
-//! not keep up or refuses, lines are lost and counted, never a request.
+//! Lines are queued and written in batches, so that no request waits for the disk. The file is reopened for
+//! each batch, so logrotate can move it without signalling us. If the disk is too slow or fails, lines are
+//! dropped and counted; requests are unaffected.
 
 use super::query::decode;
 use pinfold_base::error::{Context as _, Result};
@@ -15,33 +15,34 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Lines that may wait to be written; more are lost.
+/// Maximum number of queued lines; further ones are dropped.
 const MAX_WAITING: usize = 4_096;
 /// Bytes that are written in one go.
 const MAX_BATCH: usize = 256 << 10;
 /// At most one failure is logged in this time.
-const COMPLAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Characters of a share link's key that are logged: enough to tell links apart.
-const SHOWN: usize = 6;
+const LOGGED_KEY_CHARS: usize = 6;
 
-/// An address for the log, with the key of a share link cut short. That holds at every listener and for mistyped links too, as
-/// their keys are just as valid.
+/// Truncates share link keys in a URL for logging. This applies to every listener and to mistyped URLs, since
+/// the keys in them are just as valid.
 pub(super) fn without_keys(address: &str) -> String {
     let mut is_key = false;
     let words = address.split('/').map(|word| {
         let is_route = decode(word, false).is_some_and(|word| word.eq_ignore_ascii_case("shared"));
-        let hidden = is_key && word.len() > SHOWN;
+        let hidden = is_key && word.len() > LOGGED_KEY_CHARS;
         is_key = is_route || is_key && !hidden;
         match hidden {
-            true => word.chars().take(SHOWN).chain("...".chars()).collect(),
+            true => word.chars().take(LOGGED_KEY_CHARS).chain("...".chars()).collect(),
             false => word.to_owned(),
         }
     });
     words.collect::<Vec<String>>().join("/")
 }
 
-/// A file that gets a line per request. Clones share it; it is written to its end when the last is gone.
+/// A file that gets a line per request. Clones share it; queued lines are still written after the last clone
+/// is dropped.
 #[derive(Clone, Debug)]
 pub struct AccessFile {
     lines: async_channel::Sender<String>,
@@ -49,7 +50,7 @@ pub struct AccessFile {
 }
 
 impl AccessFile {
-    /// Checks that the file can be appended to, making it if needed (for its owner alone), and starts writing.
+    /// Checks that the file can be appended to, creating it with mode 0600 if needed, and starts writing.
     pub fn open(path: PathBuf) -> Result<AccessFile> {
         append(&path).context(format!("opening the access log {}", path.display()))?;
         let (lines, waiting) = async_channel::bounded(MAX_WAITING);
@@ -58,7 +59,7 @@ impl AccessFile {
         Ok(AccessFile { lines, lost })
     }
 
-    /// Takes a line, without its end.
+    /// Queues a line, given without its newline.
     pub fn line(&self, line: String) {
         if self.lines.try_send(line).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
@@ -71,7 +72,7 @@ fn append(path: &Path) -> std::io::Result<File> {
 }
 
 async fn write(path: PathBuf, waiting: async_channel::Receiver<String>, lost: Arc<AtomicU64>) {
-    let mut complained: Option<Instant> = None;
+    let mut last_warning: Option<Instant> = None;
     while let Ok(first) = waiting.recv().await {
         let (mut text, mut count) = (first + "\n", 1);
         while text.len() < MAX_BATCH {
@@ -86,8 +87,8 @@ async fn write(path: PathBuf, waiting: async_channel::Receiver<String>, lost: Ar
             lost.fetch_add(count, Ordering::Relaxed);
         }
         let missing = lost.load(Ordering::Relaxed);
-        if missing > 0 && complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {
-            complained = Some(Instant::now());
+        if missing > 0 && last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            last_warning = Some(Instant::now());
             lost.fetch_sub(missing, Ordering::Relaxed);
             let why = written.err().map_or_else(|| "the disk is too slow".to_owned(), |e| e.to_string());
             log::warn!("{missing} lines of the access log {} were lost: {why}", path.display());

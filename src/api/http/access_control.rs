@@ -1,13 +1,13 @@
-//! Access control, the same at every listener. Before an API sees a request, it passes, in this order:
+//! Access control, the same at every listener. Before an API sees a request, these are checked in order:
 //!
-//! 1. where it comes from, and the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
+//! 1. the client's address, and the `Host` and `Origin` rules for browsers ([`super::browsers`]),
 //! 2. credentials ([`super::auth`]),
 //! 3. the caller's role.
 //!
-//! What a call asks of its caller is said by [`RouteAccess`]; routes have to say it ([`super::routes`]). A request that gets through
-//! carries a [`Principal`], by which the services judge the rest.
+//! Every route ([`super::routes`]) declares the [`RouteAccess`] that it requires. An admitted request carries
+//! a [`Principal`], which the services use for all further permission checks.
 //!
-//! It must never: let somebody do more because of the listener that they came to.
+//! A caller must never gain rights by choosing a different listener.
 
 use super::access::AccessFile;
 use super::auth::credentials::PresentedCredentials;
@@ -25,11 +25,12 @@ use pinfold_config::{Api, HttpListener, LoginRule, PeerFolder};
 use pinfold_state::tree::Viewer;
 use std::sync::Arc;
 
-/// Who may make a call. Members, guests and tokens for one folder get only as far as [`RouteAccess::admits_limited`] says.
+/// Who may make a call. Members, guests and folder-scoped tokens are restricted to the levels for which
+/// [`RouteAccess::admits_limited`] is true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteAccess {
     Anyone,
-    /// Whoever has a link, which is in the address and says what it shows.
+    /// Anyone with a share link. Its key is in the URL and determines what is visible.
     Linked,
     /// Every user and token.
     Guest,
@@ -37,18 +38,18 @@ pub enum RouteAccess {
     Reader,
     /// Every user and token that may write.
     Member,
-    /// Admins and members in person, with a password or a session: a token must not create what outlasts it.
+    /// Admins and members with a password or a session: a token must not create anything that outlives it.
     Person,
     /// Admins and their tokens.
     Owner,
-    /// Admins in person.
+    /// Admins with a password or a session.
     Admin,
-    /// Commands of the folder's owner, through its socket.
+    /// Only commands that connect through the socket in the peer's folder.
     Socket,
 }
 
 impl RouteAccess {
-    /// Whether the call goes by paths, and so is open to those who see nothing of pins and boards.
+    /// Whether the call is open to callers who may see files, but not pins or boards.
     pub fn admits_limited(self) -> bool {
         self <= RouteAccess::Guest || matches!(self, RouteAccess::Member | RouteAccess::Person)
     }
@@ -69,7 +70,7 @@ impl RouteAccess {
 }
 
 pub struct AccessControl {
-    /// `None` on the folder's socket, where credentials mean nothing.
+    /// `None` on the folder's socket, where credentials are ignored.
     auth: Option<Auth>,
     login: LoginRule,
     /// Whether the page is served here. Browsers send its cookie to the other ports too.
@@ -81,7 +82,8 @@ pub struct AccessControl {
 }
 
 impl AccessControl {
-    /// As the section of a listener says. `readers` are the users whom other sections let only read.
+    /// Builds access control from a listener's configuration. `readers` are the read-only users of other
+    /// sections.
     pub fn of(
         http: &HttpListener<'_>,
         folder: &PeerFolder,
@@ -101,7 +103,7 @@ impl AccessControl {
         })
     }
 
-    /// The same for whoever may open the peer's folder, whom nobody need ask.
+    /// The variant for the socket in the peer's folder, which requires no login.
     #[must_use]
     pub fn for_owner(&self) -> AccessControl {
         AccessControl {
@@ -115,8 +117,9 @@ impl AccessControl {
         }
     }
 
-    /// Lets a request in that only `who` may make, and tells its caller, if they have logged in; the answer then belongs in
-    /// [`Caller::bind`]. Without `pages` every web page may make it, or the API judges them itself.
+    /// Admits a request that requires the access level `who`. Returns the caller if they have logged in; the
+    /// response must then go through [`Caller::bind`]. `pages` is `None` if every origin is allowed or the
+    /// API checks origins itself.
     pub async fn admit(
         &self,
         request: &mut Request,
@@ -125,7 +128,8 @@ impl AccessControl {
     ) -> Result<Option<Arc<Caller>>, AuthError> {
         let mut remote = request.extensions().get::<RemoteAddress>().copied().unwrap_or(RemoteAddress(None));
         let is_tcp = remote.0.is_some();
-        // Other users and web servers may reach a socket of service.json, so it proves no more than loopback does.
+        // Other users and web servers may reach a Unix socket configured in service.json, so it proves no
+        // more than loopback does.
         if !is_tcp && self.auth.is_some() {
             remote = RemoteAddress::UNKNOWN_LOCAL;
             request.extensions_mut().insert(remote);
@@ -163,7 +167,7 @@ impl AccessControl {
         Ok(caller)
     }
 
-    /// On whose behalf the services act for someone who was let in.
+    /// The principal for an admitted request.
     pub fn principal(
         &self,
         caller: Option<&Caller>,
@@ -186,7 +190,7 @@ impl AccessControl {
         }
     }
 
-    /// Who asks; `None` for someone who need not say.
+    /// Authenticates the request; `None` if it is anonymous and no login is required.
     pub async fn identify(
         &self,
         headers: &HeaderMap,
@@ -208,12 +212,12 @@ impl AccessControl {
             None if is_required => Err(AuthError::anonymous()),
             None => Ok(None),
         };
-        // The page has its own form.
+        // The page has its own sign-in form, so suppress the browser's password prompt.
         let is_page = session.is_some() || self.has_sessions && is_part_of_own_page(headers);
         found.map_err(|refusal| if is_page { refusal.without_prompt() } else { refusal })
     }
 
-    /// Whether someone who was let in counts as `who`.
+    /// Checks that the caller has the access level `who`.
     pub async fn authorise(
         &self,
         caller: Option<&Caller>,
@@ -241,7 +245,7 @@ impl AccessControl {
         Err(Error::forbidden(here(refusal)))
     }
 
-    /// Checks what someone has typed into the page.
+    /// Checks the credentials from the page's sign-in form.
     pub async fn sign_in(
         &self,
         name: String,
@@ -255,7 +259,7 @@ impl AccessControl {
             .map_err(AuthError::without_prompt)
     }
 
-    /// Checks a share link's password, no faster than a user's. The folder's socket needs none.
+    /// Checks a share link's password, throttled like a user's. The folder's socket needs none.
     pub async fn check_link_password(
         &self,
         hash: &str,
@@ -288,7 +292,7 @@ pub async fn is_peers_user(headers: &HeaderMap, remote: RemoteAddress) -> bool {
     }
 }
 
-/// On whose behalf a request acts. One that was not [admitted](AccessControl::admit) with a login is a stranger's.
+/// The request's principal, or a stranger's if [`AccessControl::admit`] did not attach one.
 pub fn principal(request: &hyper::http::Extensions) -> Principal {
     request.get().cloned().unwrap_or_else(Principal::stranger)
 }

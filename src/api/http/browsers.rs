@@ -1,25 +1,24 @@
-//! What a web page may not do with an API that trusts its network.
+//! Protects APIs that trust their network from malicious web pages.
 //!
-//! An API on loopback without a password trusts whoever can connect: the programs of this machine. A browser is one of
-//! them, and runs code of strangers. Two ways lead from a web page to the API:
+//! An API on loopback without a password trusts every program on this machine. That includes browsers, which
+//! run untrusted code. A web page has three ways to attack the API:
 //!
-//! *DNS rebinding.* The page's own name is pointed at 127.0.0.1, and the browser takes the API for the page's server.
-//! Only the `Host` header tells: it carries the page's name. So an API that asks for no password takes requests only
-//! under names that no stranger's page can have: IP addresses, names without a dot (the public DNS has none),
-//! names of the local zones ([`LOCAL_ZONES`]), the name it listens under, this machine's name, and
-//! what `allowed_hosts` lists. With a password there is nothing to gain by rebinding, because the browser knows none
-//! for the page's name.
+//! *DNS rebinding.* The page's domain is pointed at 127.0.0.1, so the browser treats the API as the page's
+//! server. Only the `Host` header, which carries that domain, reveals this. An API without a password
+//! therefore accepts only hosts that an attacker cannot own: IP addresses, names without a dot (the public
+//! DNS has none), names in [`LOCAL_ZONES`], the name it listens on, this machine's name, and `allowed_hosts`.
+//! With a password, rebinding gains nothing, because the browser has no credentials for the page's domain.
 //!
-//! *Cross-site requests.* A page may send simple requests anywhere without asking; that it may not read the answer
-//! does not undo what they did. Browsers put the page's `Origin` on them. So a request that changes something is taken
-//! from a page only if it is the API's own (same origin) or the CORS rules allow the page and the method.
+//! *Cross-site requests.* A page may send simple requests anywhere without a preflight, and they take effect
+//! even if it cannot read the response. Browsers add the page's `Origin`. So a page's write is accepted only
+//! if it is same-origin, or the CORS rules allow both origin and method.
 //!
-//! *Embedding.* An image or a frame of foreign content tells the page whether this peer has it, without a word of CORS.
-//! Browsers say with `Sec-Fetch-Site` where such a request comes from, and it is refused whatever the answer would have been;
-//! a link that somebody follows is no page's request. The calls that ipfs-cluster does not have, content among them, are
-//! refused to every page that the rules do not name ([`ReadableBy`]).
+//! *Embedding.* By loading content as an image or a frame, a page learns whether this peer has it, and CORS
+//! does not apply. Such a request is recognised by `Sec-Fetch-Site` and refused regardless of what the
+//! response would have been; following a link is allowed. Calls that ipfs-cluster does not have, including
+//! those for content, are refused to every origin that the rules do not name ([`ReadableBy`]).
 //!
-//! Programs send no `Origin` and a `Host` that they were told: nothing changes for them.
+//! Other clients are unaffected: they send no `Origin`, and the `Host` they were configured with.
 
 use super::cors::Cors;
 use hyper::header::{HeaderMap, HOST, ORIGIN};
@@ -29,20 +28,21 @@ use pinfold_cluster::accounts::authority::LOCAL_ZONES;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// As much of a refused header as a message shows, characters.
-const SHOWN: usize = 80;
+/// How many characters of a refused header an error message quotes.
+const MAX_QUOTED_CHARS: usize = 80;
 
 #[derive(Clone, Debug)]
 pub struct BrowserGuard {
-    /// Names under which the API may be asked; `None` when any will do.
+    /// The accepted host names; `None` accepts any.
     names: Option<BTreeSet<String>>,
-    /// The key that the sentence names: `api.restapi.allowed_hosts`.
+    /// The configuration key that the error message names, such as `api.restapi.allowed_hosts`.
     key: String,
 }
 
 impl BrowserGuard {
-    /// The rules for an API that listens on these multiaddresses, in the section `section` of the configuration. Without
-    /// `allowed_hosts` it goes by any name. `authenticated`: it asks for a password.
+    /// The rules for an API that listens on these multiaddresses, in the section `section` of the
+    /// configuration. Any host is accepted if `allowed_hosts` is `None` or the API requires a password
+    /// (`authenticated`).
     pub fn new(
         section: &str,
         listen: &[String],
@@ -58,18 +58,18 @@ impl BrowserGuard {
             _ => None,
         });
         let names = allowed_hosts.iter().cloned().chain(listened).chain([machine]);
-        BrowserGuard { names: Some(names.map(|name| plain(&name)).collect()), key }
+        BrowserGuard { names: Some(names.map(|name| normalise(&name)).collect()), key }
     }
 
-    /// The first way: under which name was the API asked?
+    /// Guards against DNS rebinding by checking the `Host` header.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Forbidden`] with what to change, if the request is meant.
+    /// [`pinfold_base::Kind::Forbidden`], explaining how to allow the request.
     pub fn host(&self, headers: &HeaderMap) -> Result<()> {
         // HTTP/1.0 programs may leave it out; browsers never do.
         let (Some(names), Some(host)) = (&self.names, headers.get(HOST)) else { return Ok(()) };
         let host = String::from_utf8_lossy(host.as_bytes());
-        let name = plain(without_port(&host));
+        let name = normalise(without_port(&host));
         if is_local(&name) || names.contains(&name) {
             return Ok(());
         }
@@ -82,14 +82,14 @@ impl BrowserGuard {
     }
 }
 
-/// Which web pages may read what a call answers.
+/// Which web pages may read a call's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadableBy {
     /// Every page.
     All,
-    /// Those that the CORS rules let: from others the browser keeps the answer.
+    /// Origins that the CORS rules allow; the browser hides the response from others.
     Allowed,
-    /// Those that the CORS rules let; others get no answer.
+    /// Origins that the CORS rules allow; we refuse requests from others.
     Named,
 }
 
@@ -101,10 +101,10 @@ pub struct AllowedOrigins<'c> {
 }
 
 impl AllowedOrigins<'_> {
-    /// Whether the page that sent a request, if one did, may make it.
+    /// If a web page sent the request, checks that it is allowed to.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Forbidden`] with what to change, if the request is meant.
+    /// [`pinfold_base::Kind::Forbidden`], explaining how to allow the request.
     pub fn judge(&self, method: &Method, headers: &HeaderMap) -> Result<()> {
         match *method {
             Method::OPTIONS => Ok(()),
@@ -113,7 +113,7 @@ impl AllowedOrigins<'_> {
         }
     }
 
-    /// The second way: which page wants to change something?
+    /// Guards against cross-site writes.
     fn change(&self, method: &Method, headers: &HeaderMap) -> Result<()> {
         let Some(origin) = headers.get(ORIGIN) else { return Ok(()) };
         let origin = String::from_utf8_lossy(origin.as_bytes());
@@ -127,7 +127,7 @@ impl AllowedOrigins<'_> {
         )))
     }
 
-    /// The third way: which page wants to know what is here?
+    /// Guards against embedding and cross-origin reads.
     fn read(&self, headers: &HeaderMap) -> Result<()> {
         let origin = text(headers, ORIGIN.as_str());
         if origin.is_empty() {
@@ -157,7 +157,7 @@ fn text<'h>(headers: &'h HeaderMap, name: &str) -> &'h str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Whether a page of another origin shows the answer as a part of itself.
+/// Whether a page of another origin is embedding the response.
 fn is_embedded(headers: &HeaderMap) -> bool {
     let is_part = text(headers, "sec-fetch-mode") != "navigate"
         || matches!(text(headers, "sec-fetch-dest"), "embed" | "frame" | "iframe" | "object");
@@ -171,7 +171,7 @@ pub fn is_from_own_page(headers: &HeaderMap) -> bool {
         && (origin.is_empty() || is_own(origin, headers))
 }
 
-/// Whether a script or a part of the API's own page asks.
+/// Whether the browser marks the request as coming from the API's own page.
 pub(super) fn is_part_of_own_page(headers: &HeaderMap) -> bool {
     text(headers, "sec-fetch-site") == "same-origin"
 }
@@ -183,7 +183,7 @@ fn is_own(origin: &str, headers: &HeaderMap) -> bool {
     page.zip(host).is_some_and(|(page, host)| page.eq_ignore_ascii_case(host))
 }
 
-/// Host without port; IPv6 addresses keep their brackets off.
+/// Strips the port from a host, and the brackets from an IPv6 address.
 pub fn without_port(host: &str) -> &str {
     if let Some(rest) = host.strip_prefix('[') {
         return rest.split(']').next().unwrap_or(rest);
@@ -191,12 +191,12 @@ pub fn without_port(host: &str) -> &str {
     host.rsplit_once(':').map_or(host, |(name, _)| name)
 }
 
-/// A name as names are compared: lower case, without the root's dot.
-fn plain(name: &str) -> String {
+/// Normalises a host name for comparison: lower case, no trailing dot.
+fn normalise(name: &str) -> String {
     name.trim().trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// Whether no page of a stranger can be under this name.
+/// Whether this is an IP address or a local name, which an outside attacker cannot own.
 pub fn is_local(name: &str) -> bool {
     name.parse::<IpAddr>().is_ok()
         || !name.contains('.')
@@ -204,7 +204,7 @@ pub fn is_local(name: &str) -> bool {
 }
 
 fn shown(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(SHOWN).collect()
+    text.chars().filter(|c| !c.is_control()).take(MAX_QUOTED_CHARS).collect()
 }
 
 #[cfg(test)]

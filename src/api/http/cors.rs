@@ -46,12 +46,12 @@ impl Cors {
         }
     }
 
-    /// The same rules for calls that ipfs-cluster does not have: a `*` that its files hold says nothing of them, so only
-    /// pages that are named may make them.
+    /// The rules for calls that ipfs-cluster does not have. A `*` inherited from its configuration was not
+    /// meant for them, so only explicitly named origins are allowed.
     #[must_use]
     pub fn for_named_pages(&self) -> Cors {
         let named = self.origins.iter().filter(|origin| *origin != "*").cloned();
-        // An empty list would be any page.
+        // An empty list would allow any origin.
         let origins = named.chain([SAME_ORIGIN.to_owned()]).collect();
         Cors { origins, ..self.clone() }
     }
@@ -86,7 +86,7 @@ impl Cors {
         answer
     }
 
-    /// Adds what the answer to an ordinary request must carry.
+    /// Adds the CORS headers to the response to a non-preflight request.
     pub fn apply(&self, method: &Method, request: &HeaderMap, answer: &mut HeaderMap) {
         answer.append(header::VARY, HeaderValue::from_static("Origin"));
         let Some(origin) = self.allowed_origin(request) else { return };
@@ -100,7 +100,7 @@ impl Cors {
         self.put_credentials(answer);
     }
 
-    /// Whether a page's ordinary request is among what the rules allow.
+    /// Whether the rules allow this non-preflight request.
     pub fn permits(&self, method: &Method, request: &HeaderMap) -> bool {
         self.allowed_origin(request).is_some() && self.allows_method(method.as_str())
     }
@@ -111,7 +111,7 @@ impl Cors {
         }
     }
 
-    /// The value of `Access-Control-Allow-Origin`, if the request has an origin and it may ask.
+    /// The value of `Access-Control-Allow-Origin`, if the request has an allowed origin.
     fn allowed_origin(&self, request: &HeaderMap) -> Option<HeaderValue> {
         let given = request.get(header::ORIGIN).filter(|v| !v.is_empty())?;
         if self.is_open() {

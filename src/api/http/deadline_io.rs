@@ -1,19 +1,20 @@
-//! The layer between a socket and hyper: the deadlines hyper does not keep, and trailers for everybody.
+//! The layer between a socket and hyper. It enforces deadlines that hyper lacks, and enables trailers for all
+//! clients.
 //!
-//! *Deadlines.* A connection that sends nothing, half a request head, or does not read its answer must not
-//! hold its place for ever. This layer knows whether a head is under way because it watches the bytes go by:
-//! the first byte of a head starts the head deadline, silence between requests is bounded by the idle
-//! deadline, and a blocked write by the write deadline. (Silence inside a body is [`Body`](super::Body)'s.)
+//! *Deadlines.* A client that sends nothing, sends half a request head, or does not read the response must
+//! not hold its connection forever. This layer scans the incoming bytes: the first byte of a head starts the
+//! head deadline, silence between requests is bounded by the idle deadline, and a blocked write by the write
+//! deadline. ([`Body`](super::Body) handles silence within a body.)
 //!
 //! *Trailers.* hyper sends a declared trailer only to clients whose request said `TE: trailers`. ipfs-cluster
 //! sends `X-Stream-Error` to all, and its clients never ask. So this layer adds that header line after each
 //! request line. To find the next request line it follows `Content-Length`; a chunked or otherwise unusual
-//! request makes it stop looking ([`ConnectionState::is_opaque`]), and the server then closes the connection after
-//! that answer. A client that confuses this layer confuses only the reading of its own stream: hyper stays the
-//! only one that decides where a request ends.
+//! request makes it stop looking ([`ConnectionState::is_opaque`]), and the server then closes the connection
+//! after that answer. A client that confuses this layer affects only its own stream: hyper alone decides
+//! where a request ends.
 //!
-//! *Long queries.* Where a server takes them, this layer takes out of a request line what is too long for hyper, see
-//! [`long_query`](super::long_query).
+//! *Long queries.* If the server accepts them, this layer diverts the part of a request line that is too long
+//! for hyper; see [`long_query`](super::long_query).
 //!
 //! It must never: change, hold back or drop any other byte of what the client sent.
 
@@ -33,10 +34,10 @@ use std::time::{Duration, Instant};
 
 /// The line that makes hyper send trailers.
 const TE_LINE: &[u8] = b"TE: trailers\r\n";
-/// As much of a header line as is looked at: enough for `transfer-encoding` and for a 64-bit length.
-const LINE_LOOK: usize = 48;
-/// A client that takes none of its answer for this long gives way to requests that wait for memory.
-const GIVE_WAY: Duration = Duration::from_secs(10);
+/// How many bytes of a header line are inspected: enough for `transfer-encoding` and for a 64-bit length.
+const HEADER_PREFIX_LEN: usize = 48;
+/// A client that reads nothing for this long is disconnected if other requests are waiting for memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Both directions of a connection, whatever is underneath (TCP, TLS, Unix).
 pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -49,7 +50,7 @@ pub(super) struct Timeouts {
     pub head: Duration,
     /// Between two requests.
     pub idle: Duration,
-    /// For the client to take some of its answer.
+    /// For a blocked write to make progress.
     pub write: Duration,
 }
 
@@ -61,15 +62,16 @@ pub(super) struct ConnectionState {
     /// Whether its last request came from somebody who has not logged in.
     pub(super) is_visitor: AtomicBool,
     idle_since: Mutex<Instant>,
-    /// Since when a request under way waits for its client: for bytes of its body, and for it to take its answer.
+    /// Since when the current request has been waiting for the client to send its body, and to read the
+    /// response.
     waiting: [Mutex<Option<Instant>>; 2],
-    /// Of the request whose head is being read.
+    /// The diverted query tail of the request whose head is being read.
     long_query: Mutex<Option<LongQuery>>,
 }
 
 /// What a request waits for: an index into `ConnectionState::waiting`.
 const BODY: usize = 0;
-const ANSWER: usize = 1;
+const RESPONSE: usize = 1;
 
 impl ConnectionState {
     pub(super) fn new() -> Self {
@@ -83,28 +85,28 @@ impl ConnectionState {
         }
     }
 
-    /// What the address of the request that was just read lacks.
+    /// Takes the diverted query tail of the request that was just read.
     pub(super) fn long_query(&self) -> Option<LongQuery> {
         self.long_query.lock().take()
     }
 
-    /// A request was read; its answer is not finished until [`ConnectionState::end`].
+    /// Marks a request as in flight until [`ConnectionState::end`].
     pub(super) fn begin(&self) {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// An answer was sent or given up.
+    /// Marks a response as sent or abandoned.
     pub(super) fn end(&self) {
         *self.idle_since.lock() = Instant::now();
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Since when no request is being answered; `None` while one is.
+    /// When the connection became idle; `None` while a request is in flight.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         (self.in_flight.load(Ordering::Relaxed) == 0).then(|| *self.idle_since.lock())
     }
 
-    /// Since when the client has made this connection's request wait; `None` while it does not.
+    /// When the current request started waiting for the client; `None` if it is not waiting.
     pub(super) fn stalled_since(&self) -> Option<Instant> {
         let since = |waiting: &Mutex<Option<Instant>>| *waiting.lock();
         self.waiting.iter().filter_map(since).max()
@@ -119,12 +121,12 @@ impl ConnectionState {
         }
     }
 
-    /// The connection ends with the answer that is being given.
+    /// Closes the connection after the current response.
     pub(super) fn give_up(&self) {
         self.opaque.store(true, Ordering::Relaxed);
     }
 
-    /// Whether this layer lost sight of where the next request begins.
+    /// Whether this layer has lost track of where the next request begins.
     pub(super) fn is_opaque(&self) -> bool {
         self.opaque.load(Ordering::Relaxed)
     }
@@ -136,12 +138,12 @@ enum ScanPhase {
     /// Between requests; blank lines are skipped, as hyper does.
     Start,
     RequestLine,
-    /// In what hyper does not get of one.
+    /// In the tail of a long request line, which is diverted from hyper.
     Rest,
     Headers,
     /// In a body with this many bytes left.
     Body(u64),
-    /// Not known any more.
+    /// Request boundaries are no longer known.
     Opaque,
 }
 
@@ -158,7 +160,7 @@ enum StopReason {
 #[derive(Debug)]
 struct RequestScanner {
     phase: ScanPhase,
-    /// Bytes of a request line that hyper gets, and whether this one has a query.
+    /// How many bytes of a request line with a query are passed to hyper.
     shown: usize,
     asks: bool,
     line: Vec<u8>,
@@ -173,19 +175,19 @@ impl RequestScanner {
             phase: ScanPhase::Start,
             shown,
             asks: false,
-            line: Vec::with_capacity(LINE_LOOK),
+            line: Vec::with_capacity(HEADER_PREFIX_LEN),
             line_length: 0,
             content_length: None,
             unusual: false,
         }
     }
 
-    /// Follows `bytes` up to where this layer has to do something and returns the offset of that, or to the end.
+    /// Scans `bytes`, and returns the first offset at which this layer must intervene, if any.
     fn scan(&mut self, bytes: &[u8]) -> Option<(usize, StopReason)> {
         let mut at = 0;
         while let Some(&byte) = bytes.get(at) {
             match self.phase {
-                // This layer takes the rest of a line by itself.
+                // The tail of a long line is consumed by `poll_rest`.
                 ScanPhase::Opaque | ScanPhase::Rest => return None,
                 ScanPhase::Body(left) => {
                     let here = (bytes.len() - at) as u64;
@@ -214,7 +216,7 @@ impl RequestScanner {
                     if byte == b'\n' {
                         self.end_of_line();
                     } else {
-                        if self.line.len() < LINE_LOOK {
+                        if self.line.len() < HEADER_PREFIX_LEN {
                             self.line.push(byte);
                         }
                         self.line_length += 1;
@@ -250,8 +252,8 @@ impl RequestScanner {
     }
 }
 
-/// One direction's deadline. The timer is armed lazily and left alone while the deadline only moves away,
-/// so that a busy connection costs no timer work.
+/// One direction's deadline. The timer is armed lazily and left alone while the deadline only moves later, so
+/// that a busy connection costs no timer work.
 #[derive(Debug, Default)]
 struct Deadline {
     at: Option<Instant>,
@@ -287,14 +289,14 @@ impl Deadline {
 pub(super) struct DeadlineIo {
     inner: Box<dyn Duplex>,
     connection: Arc<ConnectionState>,
-    patience: Timeouts,
+    timeouts: Timeouts,
     scanner: RequestScanner,
-    /// Where long queries are taken.
-    room: Option<Arc<LineBudget>>,
-    /// What is taken out of a request line.
+    /// `None` if the server does not accept long queries.
+    line_budget: Option<Arc<LineBudget>>,
+    /// The tail being diverted from a long request line.
     rest: Option<LineTail>,
-    /// What hyper gets next.
-    adding: Bytes,
+    /// Bytes to hand to hyper before reading on.
+    injected: Bytes,
     /// Bytes read from the socket but not looked at yet, from `raw_at` on.
     raw: Vec<u8>,
     raw_at: usize,
@@ -309,18 +311,18 @@ impl DeadlineIo {
     pub(super) fn new(
         inner: Box<dyn Duplex>,
         connection: Arc<ConnectionState>,
-        patience: Timeouts,
-        room: Option<Arc<LineBudget>>,
+        timeouts: Timeouts,
+        line_budget: Option<Arc<LineBudget>>,
     ) -> Self {
-        let shown = if room.is_some() { SHOWN } else { usize::MAX };
+        let shown = if line_budget.is_some() { SHOWN } else { usize::MAX };
         DeadlineIo {
             inner,
             connection,
-            patience,
+            timeouts,
             scanner: RequestScanner::new(shown),
-            room,
+            line_budget,
             rest: None,
-            adding: Bytes::new(),
+            injected: Bytes::new(),
             raw: Vec::new(),
             raw_at: 0,
             first: true,
@@ -331,7 +333,8 @@ impl DeadlineIo {
         }
     }
 
-    /// Looks at `bytes` before hyper gets them: all of them, or those up to where something is added or taken out.
+    /// Scans `buf` and returns how many of its bytes hyper gets now: all, or those before an insertion or a
+    /// diverted tail.
     fn pass(&mut self, buf: &[u8]) -> usize {
         let before = self.scanner.phase;
         let found = self.scanner.scan(buf);
@@ -351,18 +354,18 @@ impl DeadlineIo {
         }
         match found {
             Some((end, StopReason::Ended)) => {
-                self.adding = Bytes::from_static(TE_LINE);
+                self.injected = Bytes::from_static(TE_LINE);
                 end
             }
             Some((end, StopReason::TooLong)) => {
-                self.rest = self.room.clone().map(LineTail::new);
+                self.rest = self.line_budget.clone().map(LineTail::new);
                 end
             }
             None => buf.len(),
         }
     }
 
-    /// Bytes that nobody has looked at: those put back, or new ones.
+    /// Reads unscanned bytes: first those that were put back, then from the socket.
     fn poll_raw(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         if self.raw_at < self.raw.len() {
             let n = (self.raw.len() - self.raw_at).min(buf.len());
@@ -370,7 +373,7 @@ impl DeadlineIo {
             self.raw_at += n;
             return Poll::Ready(Ok(n));
         }
-        // Given back: an idle connection should cost as little as it can.
+        // Free the buffer to keep idle connections cheap.
         (self.raw, self.raw_at) = (Vec::new(), 0);
         match Pin::new(&mut self.inner).poll_read(cx, buf) {
             Poll::Ready(read) => {
@@ -381,13 +384,13 @@ impl DeadlineIo {
                 Poll::Ready(read)
             }
             Poll::Pending => {
-                // Of a chunked body the end is not known here; its silence has a limit of its own.
+                // This layer cannot tell where a chunked body ends; `Body` has its own timeout.
                 self.connection.waits(BODY, matches!(self.scanner.phase, ScanPhase::Body(_)));
                 if !self.read_deadline(cx) {
                     return Poll::Pending;
                 }
                 if self.scanner.phase == ScanPhase::Start {
-                    // Nothing was promised: end it as if the client had.
+                    // No request has started, so report a clean EOF.
                     return Poll::Ready(Ok(0));
                 }
                 Poll::Ready(Err(timed_out("the request head did not arrive in time")))
@@ -404,8 +407,8 @@ impl DeadlineIo {
         }
     }
 
-    /// Takes the rest of a long request line out of the stream, and adds what follows the query in it. False when the client
-    /// ends before.
+    /// Diverts the tail of a long request line, and queues what follows the query for hyper. Returns false on
+    /// EOF before the end of the line.
     fn poll_rest(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<bool>> {
         while let Some(mut rest) = self.rest.take() {
             let read = match self.poll_raw(cx, buf) {
@@ -419,12 +422,12 @@ impl DeadlineIo {
             self.put_back(&buf[end.unwrap_or(read)..read]);
             if !rest.add(&buf[..end.unwrap_or(read)]) {
                 // hyper refuses it as too long.
-                (self.scanner.phase, self.adding) = (ScanPhase::Opaque, rest.give_up().into());
+                (self.scanner.phase, self.injected) = (ScanPhase::Opaque, rest.give_up().into());
             } else if end.is_some() {
                 let (query, mut after) = rest.end();
                 after.extend_from_slice(TE_LINE);
                 *self.connection.long_query.lock() = Some(query);
-                (self.scanner.phase, self.adding) = (ScanPhase::Headers, after.into());
+                (self.scanner.phase, self.injected) = (ScanPhase::Headers, after.into());
             } else {
                 self.rest = Some(rest);
             }
@@ -433,18 +436,19 @@ impl DeadlineIo {
     }
 
     fn read_deadline(&mut self, cx: &mut Context<'_>) -> bool {
-        let patience = self.patience;
+        let timeouts = self.timeouts;
         let (first, began) = (self.first, self.head_began);
         match self.scanner.phase {
             ScanPhase::RequestLine | ScanPhase::Rest | ScanPhase::Headers => {
-                // The deadline is the head's, not this read's.
-                self.reading.at = began.map(|b| b + patience.head);
-                self.reading.poll(cx, || Instant::now() + patience.head)
+                // The deadline covers the whole head, not just this read.
+                self.reading.at = began.map(|b| b + timeouts.head);
+                self.reading.poll(cx, || Instant::now() + timeouts.head)
             }
             ScanPhase::Start => {
-                let limit = if first { patience.head } else { patience.idle };
-                // hyper may ask for the next request while it still answers the last one, and not again when it
-                // has. So there is always a timer; when it fires too early, it is set to what is left.
+                let limit = if first { timeouts.head } else { timeouts.idle };
+                // hyper may poll for the next request while it is still sending a response, and not poll
+                // again afterwards. So always arm a timer; if it fires too early, it is re-armed for the
+                // remaining time.
                 let since = self.connection.idle_since().unwrap_or_else(Instant::now);
                 self.reading.at = Some(since + limit);
                 self.reading.poll(cx, Instant::now)
@@ -457,7 +461,7 @@ impl DeadlineIo {
     }
 
     fn written(&mut self, cx: &mut Context<'_>, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        self.connection.waits(ANSWER, result.is_pending());
+        self.connection.waits(RESPONSE, result.is_pending());
         if result.is_ready() {
             self.writing.clear();
             self.giving_way.clear();
@@ -467,7 +471,7 @@ impl DeadlineIo {
         if is_visitor && must_visitor_leave() {
             return Poll::Ready(Err(timed_out("the visitor is slow, and a user needs its memory")));
         }
-        while self.giving_way.poll(cx, || Instant::now() + GIVE_WAY) {
+        while self.giving_way.poll(cx, || Instant::now() + STALL_TIMEOUT) {
             if must_give_way(is_visitor) {
                 return Poll::Ready(Err(timed_out(
                     "the client is not reading the answer, and others need its memory",
@@ -475,7 +479,7 @@ impl DeadlineIo {
             }
             self.giving_way.clear();
         }
-        let limit = self.patience.write;
+        let limit = self.timeouts.write;
         if self.writing.poll(cx, || Instant::now() + limit) {
             return Poll::Ready(Err(timed_out("the client is not reading the answer")));
         }
@@ -496,9 +500,9 @@ impl AsyncRead for DeadlineIo {
         if !ready!(this.poll_rest(cx, buf))? {
             return Poll::Ready(Ok(0));
         }
-        if !this.adding.is_empty() {
-            let n = this.adding.len().min(buf.len());
-            this.adding.copy_to_slice(&mut buf[..n]);
+        if !this.injected.is_empty() {
+            let n = this.injected.len().min(buf.len());
+            this.injected.copy_to_slice(&mut buf[..n]);
             return Poll::Ready(Ok(n));
         }
         let read = ready!(this.poll_raw(cx, buf))?;
@@ -603,10 +607,10 @@ mod tests {
         for size in [1, 100, SHOWN, 1 << 20] {
             let connection = Arc::new(ConnectionState::new());
             let minute = Duration::from_secs(60);
-            let patience = Timeouts { head: minute, idle: minute, write: minute };
+            let timeouts = Timeouts { head: minute, idle: minute, write: minute };
             let client = Box::new(futures::io::Cursor::new(sent.clone().into_bytes()));
             let mut deadline_io =
-                DeadlineIo::new(client, connection.clone(), patience, Some(LineBudget::new()));
+                DeadlineIo::new(client, connection.clone(), timeouts, Some(LineBudget::new()));
             let (mut got, mut queries, mut piece) = (Vec::new(), Vec::new(), vec![0; size]);
             loop {
                 let read = pinfold_base::runtime::block_on(deadline_io.read(&mut piece)).expect("bytes");

@@ -32,7 +32,7 @@ pub enum Encryption {
 }
 
 impl Encryption {
-    /// What to answer this connection's handshake with; `None` if it is plain HTTP.
+    /// The TLS acceptor for this connection; `None` if it is plain HTTP.
     pub(super) async fn acceptor(&self, socket: &Socket) -> Result<Option<TlsAcceptor>> {
         match (self, socket) {
             // Our commands and ipfs-cluster-ctl speak plain HTTP to a Unix socket, where nobody can listen in.

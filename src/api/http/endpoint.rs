@@ -1,4 +1,4 @@
-//! Where an API is, and a connection to it, for programs that ask.
+//! The client side: an API's address, and connections to it.
 
 use bytes::Bytes;
 use futures::{AsyncRead, AsyncWrite};
@@ -38,7 +38,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Host and port as they stand in a URL and in the `Host` header.
+    /// Host and port as they appear in a URL and in the `Host` header.
     pub fn authority(&self) -> String {
         match &self.place {
             Address::Tcp(host, port) if host.contains(':') => format!("[{host}]:{port}"),
@@ -52,7 +52,7 @@ impl Endpoint {
         format!("{}://{}{path}", if self.https { "https" } else { "http" }, self.authority())
     }
 
-    /// What to call it in an error.
+    /// The endpoint's name in error messages.
     pub fn label(&self) -> String {
         match &self.place {
             Address::Unix(path) => format!("unix:{}", path.display()),
@@ -60,7 +60,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether the way to it never leaves this machine.
+    /// Whether connections to the endpoint stay on this machine.
     pub fn is_this_machine(&self) -> bool {
         match &self.place {
             Address::Unix(_) => true,
@@ -70,13 +70,13 @@ impl Endpoint {
         }
     }
 
-    /// A connection to it, still without TLS.
+    /// Connects, without starting TLS.
     pub async fn connect(&self) -> io::Result<Box<dyn Connection>> {
         let descriptor = match &self.place {
             Address::Unix(path) => UnixStream::connect(path).await?.as_fd().try_clone_to_owned()?,
             Address::Tcp(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
-                // A flag that cannot be set costs a little latency, nothing else.
+                // A failure only costs a little latency.
                 let _ = stream.set_nodelay(true);
                 stream.as_fd().try_clone_to_owned()?
             }
@@ -85,7 +85,7 @@ impl Endpoint {
         Ok(Box::new(runtime::Socket::new(descriptor)?))
     }
 
-    /// The connection with TLS where the address speaks it.
+    /// Wraps the connection in TLS if the endpoint uses HTTPS.
     pub async fn secure(
         &self,
         plain: Box<dyn Connection>,
@@ -95,7 +95,7 @@ impl Endpoint {
         Ok(Box::new(handshake(host, plain, trust).await?))
     }
 
-    /// Its certificate in DER, if `trust` accepts that.
+    /// The server's certificate in DER, if `trust` accepts it.
     pub async fn certificate(&self, trust: &ServerTrust) -> io::Result<Vec<u8>> {
         let none = || io::Error::other("it has no certificate");
         let Address::Tcp(host, _) = &self.place else { return Err(none()) };
@@ -103,7 +103,7 @@ impl Endpoint {
         stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(|der| der.to_vec()).ok_or_else(none)
     }
 
-    /// Sends one request over a connection to it. The status of the answer, and its body of at most `limit` bytes.
+    /// Sends one request, and returns the response's status and its body of at most `limit` bytes.
     pub async fn exchange(
         &self,
         wire: Box<dyn Connection>,
@@ -122,7 +122,7 @@ impl Endpoint {
         Ok((head.status, body.map_err(|e| failed(&format!("the response was cut off: {e}")))?.to_bytes()))
     }
 
-    /// The same on a new connection, without TLS or credentials.
+    /// Like `exchange`, but on a new connection, without TLS or credentials.
     pub async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
         let wire = self.connect().await.map_err(|error| Error::unavailable(error.to_string()))?;
         self.exchange(wire, Request::builder().method(method).uri(path), body, MAX_ANSWER).await
@@ -140,18 +140,18 @@ async fn handshake(
     futures_rustls::TlsConnector::from(Arc::new(config)).connect(name, plain).await
 }
 
-/// What HTTP is spoken over.
+/// A transport for HTTP.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// Begins to speak HTTP. Dropping the task closes the connection.
+/// Starts an HTTP client on the connection. Dropping the task closes the connection.
 pub async fn speak<B>(wire: Box<dyn Connection>) -> hyper::Result<(SendRequest<B>, smol::Task<()>)>
 where
     B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
     let (sender, connection) = http1::handshake(runtime::HyperIo(wire)).await?;
     let connection = runtime::spawn(async move {
-        // What goes wrong here shows where the answer is read.
+        // Errors surface when the response is read.
         let _ = connection.await;
     });
     Ok((sender, connection))

@@ -1,7 +1,8 @@
 //! Memory for a download whose blocks are larger than its reservation assumes.
 //!
-//! It learns that only on the way, when it cannot give back what it holds. So it does wait while holding memory, and one user
-//! and one visitor at a time may go beyond the budget: otherwise all downloads could wait for each other.
+//! A download discovers this only midway, when it cannot release what it holds, so it has to wait while
+//! holding memory. To keep downloads from deadlocking, one user and one visitor at a time may exceed the
+//! budget.
 
 use super::memory::{RequestMemory, DOWNLOAD};
 use async_trait::async_trait;
@@ -22,11 +23,11 @@ const STEP: usize = 16 << 10;
 static USER_OVERDRAFT: Semaphore = Semaphore::new(1);
 static VISITOR_OVERDRAFT: Semaphore = Semaphore::new(1);
 
-/// What a request has for large blocks, beyond its reservation.
+/// The memory that a request holds for large blocks, in addition to its reservation.
 #[derive(Default)]
 pub(super) struct BlockMemory {
     bytes: AtomicUsize,
-    /// Locked during the wait, because blocks that are read ahead ask at the same time.
+    /// Locked while waiting, because read-ahead requests memory for several blocks concurrently.
     grant: Mutex<Option<BlockGrant>>,
 }
 
@@ -79,7 +80,7 @@ impl RequestMemory {
         read().await
     }
 
-    /// The same blocks, counted as this request's.
+    /// Wraps a getter so that its blocks are charged to this request.
     pub fn counting(&self, blocks: Arc<dyn BlockGetter>) -> Arc<dyn BlockGetter> {
         Arc::new(CountingGetter { blocks, memory: self.clone() })
     }

@@ -1,4 +1,4 @@
-//! Listening sockets for the served APIs: from address text to a bound, non-blocking socket or a sentence.
+//! Binds the APIs' non-blocking listening sockets, and explains failures to the user.
 //!
 //! Addresses are those of ipfs-cluster's config: `/ip4/…/tcp/…`, `/ip6/…/tcp/…`, `/dns…/name/tcp/…` and
 //! `/unix/path`. An IPv6 socket takes IPv6 only, so that the same port may be given for both families,
@@ -69,7 +69,7 @@ pub(super) enum Socket {
 }
 
 impl Listener {
-    /// Opens the socket for `what` (`REST API`).
+    /// Opens the socket. `what` names the API in errors, such as `REST API`.
     pub(super) async fn open(text: &str, what: &str) -> Result<Listener> {
         let address = ListenAddress::parse(text).map_err(|e| e.context(what))?;
         let (text, what) = (text.to_owned(), what.to_owned());

@@ -7,12 +7,13 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::{IpAddr, SocketAddr};
 
-/// As much of each list as is read: some 400,000 sockets.
+/// How many bytes of each list are read: enough for about 400,000 sockets.
 const MAX_LIST: u64 = 64 << 20;
-/// How the lists write an established connection.
+/// The state code of an established connection.
 const ESTABLISHED: &str = "01";
 
-/// Whether the program at `client`, which has a connection to us, runs as our user. `false` where that cannot be seen.
+/// Whether the program at `client`, which has a connection to us, runs as our user. `false` if that cannot be
+/// determined.
 pub(super) fn is_ours(client: SocketAddr) -> bool {
     let own = rustix::process::geteuid().as_raw();
     let users: Vec<u32> = ["/proc/self/net/tcp", "/proc/self/net/tcp6"]
@@ -21,11 +22,12 @@ pub(super) fn is_ours(client: SocketAddr) -> bool {
         .flat_map(|list| BufReader::new(list.take(MAX_LIST)).lines().map_while(Result::ok))
         .filter_map(|line| user_of(&line, client))
         .collect();
-    // Sockets of several users may have one address, each to another server: which of them is this one cannot be seen.
+    // Sockets of different users can share a local address if they connect to different servers. We cannot
+    // tell which is the client's, so all must be ours.
     !users.is_empty() && users.iter().all(|user| *user == own)
 }
 
-/// The user of a line, if it is of a connection from this address.
+/// The UID in a line of the list, if the line describes a connection from `client`.
 fn user_of(line: &str, client: SocketAddr) -> Option<u32> {
     let mut words = line.split_ascii_whitespace().skip(1);
     let (local, _, state) = (words.next()?, words.next()?, words.next()?);
@@ -36,7 +38,7 @@ fn user_of(line: &str, client: SocketAddr) -> Option<u32> {
     is_client.then(|| words.nth(3)?.parse().ok()).flatten()
 }
 
-/// An address as the lists may write it: words of four bytes, in the order of this machine.
+/// The forms in which an address can appear in the lists: 32-bit hex words in native byte order.
 fn listed(ip: IpAddr) -> Vec<String> {
     let words = |bytes: &[u8]| {
         let words = bytes.as_chunks::<4>().0.iter();

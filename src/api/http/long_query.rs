@@ -1,8 +1,8 @@
-//! Queries too long for an address: `ipfs pin rm` names thousands of CIDs in one, and Kubo takes a mebibyte.
+//! Queries too long for hyper: `ipfs pin rm` can put thousands of CIDs in one, and Kubo accepts 1 MiB.
 //!
-//! hyper takes addresses of 65,534 bytes. So the [I/O layer](super::deadline_io) gives it the beginning of a longer query and takes the
-//! rest out of the request line, which comes with the request as a [`LongQuery`]. All connections of a server together get a
-//! limited [`LineBudget`] for that, because nobody has said yet who is asking.
+//! hyper accepts URIs of up to 65,534 bytes. So the [I/O layer](super::deadline_io) passes it the start of a
+//! long query and attaches the rest to the request as a [`LongQuery`]. This happens before authentication, so
+//! all connections of a server share a limited [`LineBudget`].
 
 use hyper::http::request::Parts;
 use pinfold_base::error::{Error, Result};
@@ -10,20 +10,20 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 
-/// Bytes of a request line that hyper gets; what is over is taken out.
+/// How many bytes of a request line hyper gets; the rest is diverted.
 pub(super) const SHOWN: usize = 32 << 10;
-/// Longest request line, bytes: what Go's servers take, and so Kubo.
-const LONGEST: usize = 1 << 20;
-/// Bytes that one server holds of long request lines.
-const ROOM: usize = 8 * LONGEST;
+/// Maximum length of a request line in bytes, as in Go's servers and hence Kubo.
+const MAX_LINE: usize = 1 << 20;
+/// Total bytes of long request lines that one server may buffer.
+const TOTAL_BUDGET: usize = 8 * MAX_LINE;
 
-/// What is left for long request lines.
+/// The bytes still available for long request lines.
 #[derive(Debug)]
 pub(super) struct LineBudget(AtomicUsize);
 
 impl LineBudget {
     pub(super) fn new() -> Arc<LineBudget> {
-        Arc::new(LineBudget(AtomicUsize::new(ROOM)))
+        Arc::new(LineBudget(AtomicUsize::new(TOTAL_BUDGET)))
     }
 
     fn take(&self, bytes: usize) -> bool {
@@ -44,20 +44,20 @@ impl LineTail {
         LineTail { text: Vec::new(), taken: 0, room }
     }
 
-    /// Adds some of it; false when that is too much.
+    /// Appends bytes; returns false if the line limit or the budget is exceeded.
     pub(super) fn add(&mut self, bytes: &[u8]) -> bool {
         self.text.extend_from_slice(bytes);
-        let fits = SHOWN + self.text.len() <= LONGEST && self.room.take(bytes.len());
+        let fits = SHOWN + self.text.len() <= MAX_LINE && self.room.take(bytes.len());
         self.taken += if fits { bytes.len() } else { 0 };
         fits
     }
 
-    /// The whole rest, for hyper to refuse.
+    /// Returns the buffered bytes, so that hyper can reject the line.
     pub(super) fn give_up(mut self) -> Vec<u8> {
         std::mem::take(&mut self.text)
     }
 
-    /// Cuts the query from what follows it in the line, which is returned, too.
+    /// Splits the tail into the query and the remainder of the line.
     pub(super) fn end(mut self) -> (LongQuery, Vec<u8>) {
         let end = self.text.iter().position(|byte| !byte.is_ascii_graphic()).unwrap_or(self.text.len());
         let after = self.text.split_off(end);
@@ -71,7 +71,7 @@ impl Drop for LineTail {
     }
 }
 
-/// What the address of a request lacks of its query.
+/// The part of a request's query that is missing from its URI.
 #[derive(Clone, Debug)]
 pub(super) struct LongQuery(Arc<LineTail>);
 
@@ -84,10 +84,10 @@ pub fn query(parts: &Parts) -> Cow<'_, str> {
     }
 }
 
-/// Whether the address has all of the query, for what goes on to others.
+/// Checks that the URI contains the whole query, as it must for a request that is forwarded.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::TooLarge`] when it has not.
+/// [`pinfold_base::Kind::TooLarge`] if it does not.
 pub fn must_be_whole(parts: &Parts) -> Result<()> {
     match parts.extensions.get::<LongQuery>() {
         Some(_) => Err(Error::too_large(format!(

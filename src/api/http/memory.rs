@@ -26,7 +26,7 @@ pub const ARCHIVE: usize = 768 << 10;
 /// One block at each step from the socket to the disk.
 const UPLOAD_BLOCKS: usize = 8;
 const UPLOAD: usize = UPLOAD_BLOCKS * (256 << 10);
-/// What the blocks of a CAR file are taken for: the largest that `ipfs add` makes.
+/// The assumed block size of a CAR file: the largest that `ipfs add` makes.
 const CAR_BLOCK: usize = 1 << 20;
 /// What the shortest transfer needs besides its content.
 const OVERHEAD: usize = 32 << 10;
@@ -38,8 +38,8 @@ const COPY: usize = 4 << 20;
 /// Long, because a user's own parallel transfers may be what they are waiting for.
 const USER_WAIT: Duration = Duration::from_secs(600);
 const VISITOR_WAIT: Duration = Duration::from_secs(30);
-/// After this wait of a user, visitors give way even if they are not stalled.
-const USER_PATIENCE: Duration = Duration::from_secs(10);
+/// Once a user has waited this long, visitors' transfers are cut off even if they are not stalled.
+const EVICT_VISITORS_AFTER: Duration = Duration::from_secs(10);
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("10");
 
 static WAITING_USERS: AtomicUsize = AtomicUsize::new(0);
@@ -54,17 +54,17 @@ impl Drop for WaitGuard {
     }
 }
 
-/// Whether somebody is waiting to whom a stalled client has to give way. A user never does to a visitor.
+/// Whether a stalled client must yield its memory to a waiting request. Users never yield to visitors.
 pub(super) fn must_give_way(is_visitor: bool) -> bool {
     WAITING_USERS.load(Ordering::Relaxed) > 0 || is_visitor && WAITING_VISITORS.load(Ordering::Relaxed) > 0
 }
 
 /// Whether the transfer of a visitor has to end, because it could keep a user waiting for hours.
 pub fn must_visitor_leave() -> bool {
-    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(USER_PATIENCE)
+    WAITING_USERS.load(Ordering::Relaxed) > 0 && BUDGET.do_visitors_delay_a_user(EVICT_VISITORS_AFTER)
 }
 
-/// Bytes for so many things of one size.
+/// `count * each`, saturating.
 pub fn times(count: u64, each: usize) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX).saturating_mul(each)
 }
@@ -94,7 +94,7 @@ pub fn for_rewind(files: u64) -> usize {
     times(files, PACKED_ENTRY)
 }
 
-/// A body of unknown length may have any.
+/// The declared length of the body, or `u64::MAX` if it is unknown.
 pub fn body_length(headers: &HeaderMap) -> u64 {
     headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok()).unwrap_or(u64::MAX)
 }
@@ -130,13 +130,13 @@ impl RequestMemory {
         self.0.share.lock().priority = Priority::Visitor;
     }
 
-    /// Makes the share this large, if that needs no waiting.
+    /// Resizes the reservation, if that is possible without waiting.
     pub fn try_reserve(&self, bytes: usize) -> bool {
         let share = &mut *self.0.share.lock();
         share.reservation.try_resize(share.priority, bytes)
     }
 
-    /// Makes the share this large. While it waits it has none, or requests could wait for each other.
+    /// Resizes the reservation. It is released before waiting, so that requests cannot deadlock.
     pub async fn reserve(&self, bytes: usize) -> Result<()> {
         if self.try_reserve(bytes) {
             return Ok(());
@@ -188,7 +188,8 @@ impl RequestMemory {
         }
     }
 
-    /// Counts a piece of the response until the client has taken it, which may be long after the body has ended.
+    /// Keeps a chunk of the response charged to the budget until it has been sent, which may be long after
+    /// the body stream has ended.
     pub(super) fn until_sent(&self, piece: Bytes) -> Bytes {
         if piece.len() <= OVERHEAD {
             return piece;

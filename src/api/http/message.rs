@@ -1,9 +1,9 @@
-//! The vocabulary between the server and the APIs it serves: requests, answers, and the trait of an API.
+//! The types shared by the server and its APIs: requests, responses, and the [`Service`] trait.
 //!
-//! A request's [`Body`] is a stream with a limit on silence, not on size: sizes are limited by whoever collects
-//! it ([`Body::collect`]) or by the disk behind it (uploads). A body that a handler leaves unread is drained for
-//! a short while in the background, because closing a socket with unread bytes makes the kernel throw away
-//! the very answer that says what was wrong.
+//! A request's [`Body`] is a stream with a limit on silence, not on size: sizes are limited by whoever
+//! collects it ([`Body::collect`]) or by the disk behind it (uploads). A body that a handler leaves unread is
+//! drained for a short while in the background, because closing a socket with unread bytes makes the kernel
+//! discard the error response.
 //!
 //! It must never: hold a whole upload in memory, or wait without a deadline for bytes that a client owes.
 
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 /// An unread request body is read and thrown away up to this many bytes after its request was answered.
 const DRAIN_BYTES: usize = 16 << 20;
-/// The same, in time.
+/// The time limit for draining it.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 
 pub type Request = hyper::Request<Body>;
@@ -36,7 +36,7 @@ pub type Response = hyper::Response<ResponseBody>;
 /// An HTTP API behind a [`Server`](super::server::Server).
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
-    /// What it is called in messages: `REST API`.
+    /// The API's name in messages, such as `REST API`.
     fn name(&self) -> &'static str;
     /// The log facility that gets one line per request.
     fn access_log(&self) -> &'static str;
@@ -50,8 +50,8 @@ pub trait Service: Send + Sync + 'static {
     fn failure(&self, error: &Error) -> Response;
 }
 
-/// Where a request came from; an extension of every [`Request`]. `None` on a Unix socket, and once the request is admitted,
-/// only on that of the peer's folder.
+/// Where a request came from; an extension of every [`Request`]. `None` on a Unix socket. After admission,
+/// `None` means specifically the socket in the peer's folder.
 #[derive(Clone, Copy, Debug)]
 pub struct RemoteAddress(pub Option<SocketAddr>);
 
@@ -96,7 +96,7 @@ pub struct Body {
     timer: Option<Timer>,
     expects_continue: bool,
     polled: bool,
-    /// It also fails when its sender's login ends.
+    /// Makes the body fail when its sender's login ends.
     pub(super) lease: Option<LoginLease>,
 }
 
@@ -116,7 +116,7 @@ impl Body {
     /// The whole body, if it is at most `limit` bytes.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::TooLarge`] beyond the limit; otherwise what the stream says.
+    /// [`pinfold_base::Kind::TooLarge`] beyond the limit, or the stream's own error.
     pub async fn collect(mut self, limit: usize) -> Result<Bytes> {
         let mut all = BytesMut::new();
         while let Some(data) = self.next().await {
@@ -141,7 +141,7 @@ impl Stream for Body {
         loop {
             let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
             if let Some(Err(error)) = this.lease.as_mut().map(|lease| lease.check(cx)) {
-                // Dropped like any unread body, so that the client gets to read why.
+                // Dropping the body drains it, so that the client can read the error response.
                 drop(std::mem::take(this));
                 return Poll::Ready(Some(Err(error)));
             }
@@ -156,7 +156,7 @@ impl Stream for Body {
                                 "the request body was cut off: {error}"
                             )))));
                         }
-                        // Trailers of a request say nothing to us.
+                        // Request trailers are ignored.
                         Some(Ok(frame)) => match frame.into_data() {
                             Ok(data) if !data.is_empty() => return Poll::Ready(Some(Ok(data))),
                             _ => {}
@@ -206,8 +206,8 @@ pub fn empty() -> ResponseBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
 
-/// A body from a stream of bytes, of `length` bytes when that is known. An error, or another length than
-/// promised, cuts the connection: the client must not take half a file for a whole one.
+/// A body from a stream of bytes, of `length` bytes when that is known. An error, or a length mismatch,
+/// closes the connection: the client must not mistake half a file for a whole one.
 pub fn streamed(
     stream: impl Stream<Item = Result<Bytes>> + Send + 'static,
     length: Option<u64>,

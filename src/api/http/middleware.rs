@@ -1,6 +1,6 @@
-//! What stands before the routes of the REST and the pinning service API: a request passes access control ([`AccessControl`]), then CORS,
-//! then the removal of trailing slashes, in that order, as in ipfs-cluster. What it may do, and which pages may ask it, says
-//! its route.
+//! Middleware for the REST and pinning service APIs: access control ([`AccessControl`]), then CORS, then the
+//! removal of trailing slashes, in the same order as in ipfs-cluster. The route determines which callers and
+//! origins are allowed.
 
 use super::access::AccessFile;
 use super::access_control::{AccessControl, RouteAccess};
@@ -33,9 +33,9 @@ pub struct Call {
     pub path: Vec<String>,
     pub query: Query,
     pub headers: HeaderMap,
-    /// Only the head of the answer is wanted.
+    /// Whether this is a HEAD request.
     pub head: bool,
-    /// Who asks; `None` without authentication.
+    /// `None` if the request is unauthenticated.
     pub caller: Option<Arc<Caller>>,
     pub principal: Principal,
     pub remote: RemoteAddress,
@@ -45,7 +45,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// The decoded words of its path and the values of its query.
+    /// The decoded path components and query values.
     pub fn words(&self) -> impl Iterator<Item = &str> {
         self.path.iter().map(String::as_str).chain(self.query.pairs().map(|(_, value)| value))
     }
@@ -59,27 +59,27 @@ impl Call {
         prefix::of(&self.headers)
     }
 
-    /// A word of the path, which its route says to be there.
-    pub fn word(&self, place: usize) -> &str {
-        self.path.get(place).map_or("", String::as_str)
+    /// The path component at this index, which the route's pattern guarantees to exist.
+    pub fn word(&self, index: usize) -> &str {
+        self.path.get(index).map_or("", String::as_str)
     }
 }
 
 /// An API with a table of routes.
 #[async_trait]
 pub trait RoutedApi: Send + Sync + Sized + 'static {
-    /// Whether a `*` in `cors_allowed_origins` was written for what this API has in common with ipfs-cluster's.
+    /// Whether a `*` in `cors_allowed_origins` applies to the routes that this API shares with ipfs-cluster.
     const HEEDS_STAR: bool;
 
     fn routes() -> &'static Routes<Self>;
     fn is_witness(&self) -> bool;
     /// Answers a call of this route.
     async fn respond(&self, route: &Route<Self>, call: Call) -> Result<Response>;
-    /// An error in the words of this API.
+    /// Renders an error in this API's format.
     fn failed(&self, status: StatusCode, error: &Error) -> Response;
 }
 
-/// The answer to an error under the status of its kind.
+/// The response to an error, with the status that belongs to its kind.
 pub fn failure(api: &impl RoutedApi, error: &Error) -> Response {
     let code = error.kind().http_status();
     api.failed(StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error)
@@ -95,14 +95,13 @@ pub fn json<T: Serialize + ?Sized>(status: StatusCode, value: &T) -> Result<Resp
 pub struct Middleware {
     access_control: AccessControl,
     cors: Cors,
-    /// For routes that only pages may ask which the configuration names.
+    /// For routes that only explicitly named origins may call.
     cors_of_named: Cors,
-    /// They go on every answer.
+    /// Added to every response.
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
 impl Middleware {
-    /// As a section of the configuration says.
     pub fn new(section: &str, config: &RestApiConfig, access_control: AccessControl) -> Result<Middleware> {
         let headers =
             config.headers.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
@@ -118,7 +117,7 @@ impl Middleware {
         Ok(Middleware { access_control, cors_of_named: cors.for_named_pages(), cors, headers })
     }
 
-    /// The same for whoever may open the peer's folder, whom nobody need ask.
+    /// The variant for the socket in the peer's folder, which requires no login.
     #[must_use]
     pub fn for_owner(&self) -> Middleware {
         let cors = Cors::default();
@@ -126,7 +125,7 @@ impl Middleware {
         Middleware { access_control, cors_of_named: cors.for_named_pages(), cors, headers: Vec::new() }
     }
 
-    /// Whether every web page that is open on this machine may read what ipfs-cluster's API has.
+    /// Whether any web page open on this machine may read the routes shared with ipfs-cluster.
     pub fn is_open(&self) -> bool {
         !self.access_control.asks() && self.cors.is_open()
     }
@@ -139,12 +138,12 @@ impl Middleware {
         &self.access_control
     }
 
-    /// Answers a request, by its route if it may come so far.
+    /// Runs the middleware, then the request's route if it is admitted.
     pub async fn serve<A: RoutedApi>(&self, mut request: Request, api: &A) -> Response {
-        let (method, asked) = (request.method().clone(), request.headers().clone());
+        let (method, request_headers) = (request.method().clone(), request.headers().clone());
         let path = components(request.uri());
         let words = path.as_ref().map_or(&[][..], |path| trimmed(path));
-        let route = A::routes().find(wanted(&method, &asked), words);
+        let route = A::routes().find(routing_method(&method, &request_headers), words);
         let redirect = match route.is_some_and(Route::takes_slash) {
             true => None,
             false => without_slash(&request),
@@ -156,25 +155,26 @@ impl Middleware {
             false => (&self.cors, ReadableBy::Allowed),
         };
         let who = route.map_or(RouteAccess::Owner, |route| route.who);
-        // Where it leads says who may go there.
+        // The redirect's target does the full access check.
         let who = if redirect.is_some() { who.min(RouteAccess::Guest) } else { who };
         let caller =
             match self.access_control.admit(&mut request, who, Some(&AllowedOrigins { cors, reads })).await {
                 Ok(caller) => caller,
                 Err(refusal) => {
-                    let mut response = self.dressed(api.failed(refusal.status, &refusal.error));
+                    let mut response =
+                        self.with_configured_headers(api.failed(refusal.status, &refusal.error));
                     if refusal.user.is_some() {
-                        cors.apply(&method, &asked, response.headers_mut());
+                        cors.apply(&method, &request_headers, response.headers_mut());
                     }
                     let is_drive = request.uri().path().split('/').nth(1) == Some("dav");
                     if is_drive { refusal.only_basic() } else { refusal }.dress(&mut response);
                     return response;
                 }
             };
-        if Cors::is_preflight(&method, &asked) {
+        if Cors::is_preflight(&method, &request_headers) {
             let mut response = Response::new(empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
-            *response.headers_mut() = cors.preflight(&asked);
+            *response.headers_mut() = cors.preflight(&request_headers);
             return response;
         }
         let memory = RequestMemory::of(request.extensions());
@@ -183,16 +183,17 @@ impl Middleware {
             (None, Ok(path)) => respond(api, route, path, request, caller.clone()).await,
             (None, Err(error)) => Err(error),
         };
-        let mut response = self.dressed(answer.unwrap_or_else(|error| match memory.was_refused() {
-            true => api.failed(StatusCode::SERVICE_UNAVAILABLE, &error),
-            false => failure(api, &error),
-        }));
-        cors.apply(&method, &asked, response.headers_mut());
+        let mut response =
+            self.with_configured_headers(answer.unwrap_or_else(|error| match memory.was_refused() {
+                true => api.failed(StatusCode::SERVICE_UNAVAILABLE, &error),
+                false => failure(api, &error),
+            }));
+        cors.apply(&method, &request_headers, response.headers_mut());
         Caller::bind(caller, response)
     }
 
-    /// Adds what every answer carries.
-    fn dressed(&self, mut response: Response) -> Response {
+    /// Adds the configured headers.
+    fn with_configured_headers(&self, mut response: Response) -> Response {
         for (name, value) in &self.headers {
             response.headers_mut().append(name, value.clone());
         }
@@ -210,8 +211,8 @@ impl Middleware {
     }
 }
 
-/// The method by which a request's route is found: of a preflight, that of the request that is to follow.
-fn wanted<'r>(method: &'r Method, headers: &'r HeaderMap) -> &'r str {
+/// The method used for routing. For a preflight, that is the method of the announced request.
+fn routing_method<'r>(method: &'r Method, headers: &'r HeaderMap) -> &'r str {
     match *method {
         // hyper leaves the body out of the answer.
         Method::HEAD => Method::GET.as_str(),
@@ -260,7 +261,7 @@ fn components(uri: &Uri) -> Result<Vec<String>> {
         .ok_or_else(|| Error::invalid(format!("the path {} is not valid percent-encoding", uri.path())))
 }
 
-/// The same without what slashes at the end make of it.
+/// Drops the empty components that trailing slashes produce.
 fn trimmed(path: &[String]) -> &[String] {
     let end = path.iter().rposition(|word| !word.is_empty()).unwrap_or(0);
     path.get(..=end).unwrap_or_default()

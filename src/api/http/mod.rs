@@ -1,17 +1,17 @@
-//! The HTTP/1.1 server below the APIs: hyper 1 on smol, with limits on connections, heads, bodies and time, and what every
-//! API asks before it answers: who is there, and which web page sent them.
+//! The HTTP/1.1 server below the APIs: hyper 1 on smol, with limits on connections, heads, bodies and time,
+//! and the authentication and origin checks that all APIs share.
 //!
 //! | file | keeps |
 //! |---|---|
 //! | `server`, `deadline_io`, `listen`, `socket_file`, `tls` | the server and its limits |
 //! | `encryption` | which connections use TLS, and with whose certificate |
-//! | `long_query` | queries too long for an address |
+//! | `long_query` | queries too long for hyper |
 //! | `memory`, `large_blocks` | a request's share of the memory budget |
-//! | `message` | requests, answers, the trait of an API |
+//! | `message` | requests, responses, the `Service` trait |
 //! | `access` | access logs in files |
 //! | `access_control` | who is let in, the same at every listener |
-//! | `auth`, `browsers`, `cors` | who may ask, under which names, and from which web pages |
-//! | `recheck` | responses that end with the right to them |
+//! | `auth`, `browsers`, `cors` | authentication, and `Host` and `Origin` checks |
+//! | `recheck` | aborting a response when access is revoked |
 //! | `local_user` | whether a program that connects runs as our own user |
 //! | `routes`, `middleware`, `query` | APIs whose routes are a table |
 //! | `prefix` | the path that a reverse proxy puts before ours |

@@ -1,4 +1,4 @@
-//! The path under which a reverse proxy shows an API, for the addresses in our answers.
+//! The path prefix under which a reverse proxy serves an API, needed for the URLs in our responses.
 
 use hyper::HeaderMap;
 use pinfold_base::error::{Error, Result};

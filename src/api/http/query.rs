@@ -21,7 +21,7 @@ impl Query {
             .map(|(name, value)| {
                 let text = |part: &str| decode(part, true).ok_or_else(|| bad(part));
                 let (name, value) = (text(name)?, text(value)?);
-                // A path may lead through names that are no text; nothing else is made of bytes.
+                // Only options that hold paths may contain bytes that are not UTF-8.
                 match raw::is_raw(&name)
                     || !["arg", "file", "into", "only"].contains(&name.as_str()) && raw::is_raw(&value)
                 {
@@ -33,8 +33,8 @@ impl Query {
             .map(Query)
     }
 
-    /// The same for a query that is mostly meant for a site's scripts: a pair with a malformed escape is left out, as in Go,
-    /// and bytes that are not UTF-8 are replaced.
+    /// Like `parse`, for a query that is mostly meant for a site's scripts: a pair with a malformed escape is
+    /// left out, as in Go, and bytes that are not UTF-8 are replaced.
     pub fn lenient(text: &str) -> Self {
         let decoded = |part: &str| Some(raw::shown(&decode(part, true)?));
         Query(escaped_pairs(text).filter_map(|(name, value)| decoded(name).zip(decoded(value))).collect())
@@ -65,7 +65,7 @@ impl Query {
         }
     }
 
-    /// `local=true`, which must be literally that to count.
+    /// Whether `local` is exactly `true`; other Go booleans do not count.
     pub fn local(&self) -> bool {
         self.get("local") == Some("true")
     }
@@ -95,8 +95,8 @@ fn invalid(name: &str) -> Error {
     Error::invalid(format!("parameter {name} invalid"))
 }
 
-/// Undoes percent-encoding; `plus_is_space` in query strings. `None` when an escape is malformed. Bytes that are no text
-/// come as [`raw`] has them.
+/// Undoes percent-encoding; `plus_is_space` in query strings. `None` when an escape is malformed. Bytes that
+/// are not UTF-8 are represented as described in [`raw`].
 pub fn decode(text: &str, plus_is_space: bool) -> Option<String> {
     percent::decode(text.as_bytes(), plus_is_space).map(|bytes| raw::text(&bytes))
 }

@@ -1,4 +1,4 @@
-//! Responses that break off when the right to them ends.
+//! Aborts a response when the caller loses access to its content.
 
 use super::{Response, ResponseBody};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// A check holds until the state changes, and at most this long, because links also expire.
 const VALID_FOR: Duration = Duration::from_secs(1);
-/// Searches of the tree may hold up a download for this long, and beyond that for one part in so many of its time.
+/// Tree searches may delay a download by this much, plus `1 / SEARCH_SHARE` of its elapsed time.
 const SEARCH_ALLOWANCE: Duration = Duration::from_secs(2);
 const SEARCH_SHARE: u32 = 10;
 
@@ -30,7 +30,7 @@ pub fn while_allowed(
     response.map(|inner| RecheckedBody { inner, check: Box::new(check), files, checked: None }.boxed_unsync())
 }
 
-/// Sends it only for as long as the caller may read the CIDs in these texts.
+/// Sends the body only for as long as the caller may read the CIDs in these texts.
 pub fn while_readable(response: Response, files: Files, texts: Vec<String>) -> Response {
     if !response.status().is_success() || *files.viewer() == Viewer::Board {
         return response;

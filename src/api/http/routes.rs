@@ -1,9 +1,8 @@
-//! The routes of an API as a table: which request is answered how, who may make it, and what
-//! `docs/reference/api.md` says about it.
+//! An API's route table: each route's handler, access level, and description for `docs/reference/api.md`.
 //!
-//! A path is written as people write it: `/pins/CID/recover`. A word in capitals stands for any, with what follows it
-//! (`/SCRIPT.js`), and `..` at the end for all that follows. One that ends with a slash may be asked with and without it; all
-//! others only without. The first row that fits counts.
+//! Patterns look like `/pins/CID/recover`. Capitals match any component, optionally with a fixed suffix
+//! (`/SCRIPT.js`), and a final `..` matches the rest of the path. A trailing slash is accepted only if the
+//! pattern has one, and is then optional. The first matching row wins.
 
 use super::access_control::RouteAccess;
 use super::middleware::Call;
@@ -12,8 +11,8 @@ use futures::future::BoxFuture;
 use pinfold_base::error::Result;
 use std::fmt::Write as _;
 
-/// Who else has a route: web pages for which `cors_allowed_origins` is `*` may ask what ipfs-cluster has, for whose API that was
-/// written.
+/// Whether ipfs-cluster has a route too. A `*` in `cors_allowed_origins` applies only to those it has, since
+/// the setting was written for its API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RouteOrigin {
     IpfsCluster,
@@ -36,7 +35,7 @@ pub struct Route<A: 'static> {
     pub who: RouteAccess,
     pub known: RouteOrigin,
     pub on: ServedBy,
-    /// A sentence.
+    /// The description in the API reference.
     pub about: &'static str,
     pub answer: for<'a> fn(&'a A, Call) -> BoxFuture<'a, Result<Response>>,
 }
@@ -65,11 +64,11 @@ macro_rules! routes {
 }
 pub(crate) use routes;
 
-/// A word of a path.
+/// A component of a path pattern.
 #[derive(Debug)]
 enum PathSegment {
     Is(&'static str),
-    /// Any that ends so.
+    /// Matches any component with this suffix.
     Ends(&'static str),
 }
 
@@ -84,7 +83,7 @@ impl PathSegment {
 
 struct PathPattern {
     words: Vec<PathSegment>,
-    /// Whether more may follow.
+    /// Whether further components may follow.
     is_open: bool,
 }
 
@@ -114,7 +113,7 @@ impl<A> Routes<A> {
         Routes(table.into_iter().map(|route| (PathPattern::parse(route.path), route)).collect())
     }
 
-    /// The route of a request, by the decoded words of its path.
+    /// Finds the route for a method and decoded path components.
     pub fn find(&self, method: &str, path: &[String]) -> Option<&Route<A>> {
         let fits = |(pattern, route): &&(PathPattern, Route<A>)| route.method == method && pattern.fits(path);
         self.0.iter().find(fits).map(|(_, route)| route)
@@ -124,7 +123,7 @@ impl<A> Routes<A> {
         self.0.iter().map(|(_, route)| route)
     }
 
-    /// The table as it stands in the documentation.
+    /// Renders the table for the API reference.
     pub fn documentation(&self) -> String {
         let mut page =
             String::from("| request | who | ipfs-cluster | on a witness | what |\n|---|---|---|---|---|\n");

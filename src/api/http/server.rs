@@ -1,13 +1,14 @@
 //! A generic HTTP/1.1 server: hyper 1 on smol, with every limit that hyper leaves to its user.
 //!
-//! One [`Server`] serves one [`Service`] on any number of sockets. What strangers can make it do is bounded:
-//! connections in all and per address ([`ServerLimits`]), heads in size and time, bodies and answers in
-//! silence, TLS handshakes in time. When all places are taken, the connection that has been idle longest makes
-//! room, else the one whose client has made us wait longest; only when every one is really busy is a newcomer told
-//! 503. Running out of file descriptors costs a pause,
-//! never the listener. A panic in a handler costs that request.
+//! One [`Server`] serves one [`Service`] on any number of sockets. Everything a client can consume is
+//! bounded: connections in total and per address ([`ServerLimits`]), the size and duration of request heads,
+//! stalls in bodies and responses, and the duration of TLS handshakes. At the connection limit, the
+//! longest-idle connection is evicted, or else the longest-stalled one; a new client gets a 503 only if all
+//! are busy. Running out of file descriptors pauses the listener but never ends it. A panic in a handler
+//! fails only that request.
 //!
-//! [`Server::close`] stops accepting at once, lets running requests finish until a deadline, then cuts.
+//! [`Server::close`] stops accepting at once, lets running requests finish until a deadline, then closes the
+//! remaining connections.
 //!
 //! It must never: start a thread, buffer a request or an answer whole, or know anything about pins.
 
@@ -41,50 +42,50 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// Most connections at once, all listeners together. Each costs about 20 kB while it is busy.
+/// Maximum number of connections across all of a server's sockets. Each costs about 20 kB while it is busy.
 pub const MAX_CONNECTIONS: usize = 512;
-/// Most connections from one address that is not this machine.
+/// Maximum number of connections from one non-loopback address.
 pub const MAX_PER_ADDRESS: usize = 128;
-/// Smallest limit on the size of a request head that is honoured, bytes.
+/// Lower bound for the configured size limit on request heads, in bytes.
 pub const MIN_HEADER_BYTES: usize = 4096;
 /// Go adds this to the configured limit; so do we, so that the same requests pass.
 const HEADER_SLOP: usize = 4096;
-/// Largest limit on the size of a request head, bytes.
+/// Upper bound for the configured size limit on request heads, in bytes.
 pub const MAX_HEADER_BYTES: usize = 1 << 20;
 /// Buffer of a connection in each direction while it moves bodies.
 const BUFFER: usize = 64 << 10;
 /// One TLS record. rustls by itself reads only 4 KiB with each system call.
 const TLS_READ_BUFFER: usize = 17 << 10;
-/// Longest request line, bytes: what an address may have, and the words around it. A name, metadata or hundreds of CIDs
-/// stand in it, so that it does not count as one of the headers.
+/// Maximum length of a request line: hyper's URI limit. It is not counted against the header limit, because
+/// it may carry a name, metadata or hundreds of CIDs.
 const REQUEST_LINE: usize = 64 << 10;
-/// Bytes of an address that the access log shows.
-const LOGGED: usize = 2 << 10;
+/// How many characters of a URI the access log shows.
+const MAX_LOGGED_URI: usize = 2 << 10;
 /// A request head must be complete this long after its first byte.
 pub const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection without a request is closed after this long.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest silence inside a request body. Long, because uploads are fed by slow disks and pipes.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Longest time a client may refuse to take any of its answer.
+/// How long a client may go without reading any of the response.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// A TLS handshake must be over after this long.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A client that lets its own request wait for this long makes room for a newcomer when all places are taken.
-const STALLED: Duration = Duration::from_secs(5);
+/// A connection that has stalled for this long may be evicted at the connection limit.
+const STALL_THRESHOLD: Duration = Duration::from_secs(5);
 /// A connection without a request is kept this long when the server closes, for a client that is just sending one.
 const LINGER: Duration = Duration::from_millis(100);
 /// Pause after a failed accept (typically: out of file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// At most one accept failure is logged in this time.
-const ACCEPT_LOG: Duration = Duration::from_secs(10);
-/// A refused newcomer's 503 must be taken in this time.
+const ACCEPT_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Time limit for sending the 503 to a refused connection.
 const REFUSE_TIME: Duration = Duration::from_millis(500);
 
-/// How much a server puts up with. Zero durations mean "the default", never "for ever".
+/// A server's limits. A zero duration means the default, never "unlimited".
 #[derive(Clone, Debug)]
 pub struct ServerLimits {
-    /// Connections in all.
+    /// Total connections.
     pub connections: usize,
     /// Connections per remote address; this machine's own addresses are exempt.
     pub per_address: usize,
@@ -98,7 +99,7 @@ pub struct ServerLimits {
     pub body_timeout: Duration,
     /// A client that does not read.
     pub write_timeout: Duration,
-    /// Whether queries may be too long for an address; the service reads them by
+    /// Whether to accept queries too long for hyper. The service reads them with
     /// [`query`](super::long_query::query).
     pub long_queries: bool,
 }
@@ -119,7 +120,6 @@ impl Default for ServerLimits {
 }
 
 impl ServerLimits {
-    /// Those that a section of the configuration sets.
     pub fn of(set: &HttpLimits) -> ServerLimits {
         ServerLimits {
             connections: set.max_connections as usize,
@@ -154,13 +154,13 @@ impl ServerLimits {
 
 #[derive(Clone, Default)]
 pub struct ServerConfig {
-    /// Multiaddresses (see [`super::listen`]); all of them must be had.
+    /// Multiaddresses (see [`super::listen`]); binding must succeed for all of them.
     pub listen: Vec<String>,
     pub tls: Option<Encryption>,
     pub limits: ServerLimits,
 }
 
-/// A running server; dropping it cuts everything at once, [`Server::close`] ends it politely.
+/// A running server. Dropping it aborts all connections; [`Server::close`] shuts it down gracefully.
 pub struct Server {
     shared: Arc<Shared>,
     accepting: Vec<smol::Task<()>>,
@@ -182,9 +182,9 @@ struct Shared {
     service: Arc<dyn Service>,
     limits: ServerLimits,
     tls: Option<Encryption>,
-    places: Mutex<ConnectionTable>,
-    /// For long queries, if they are taken.
-    room: Option<Arc<LineBudget>>,
+    slots: Mutex<ConnectionTable>,
+    /// `None` if long queries are not accepted.
+    line_budget: Option<Arc<LineBudget>>,
 }
 
 #[derive(Default)]
@@ -203,7 +203,7 @@ impl Server {
     /// Opens all sockets and starts serving.
     ///
     /// # Errors
-    /// A sentence that names the address that could not be had and why; nothing is left open then.
+    /// Names the address that could not be bound, and why. No socket is left open.
     pub async fn bind(config: ServerConfig, service: Arc<dyn Service>) -> Result<Server> {
         let mut listeners = Vec::new();
         for text in &config.listen {
@@ -230,13 +230,13 @@ impl Server {
     fn start(listeners: Vec<Listener>, config: ServerConfig, service: Arc<dyn Service>) -> Server {
         let (stop, stopped) = async_channel::bounded(1);
         let (alive, gone) = async_channel::bounded(1);
-        let room = config.limits.long_queries.then(LineBudget::new);
+        let line_budget = config.limits.long_queries.then(LineBudget::new);
         let shared = Arc::new(Shared {
             service,
-            room,
+            line_budget,
             limits: config.limits.or_defaults(),
             tls: config.tls,
-            places: Mutex::default(),
+            slots: Mutex::default(),
         });
         let addresses = listeners.iter().map(|l| (l.multiaddr(), l.local_addr())).collect();
         let accepting = listeners
@@ -264,14 +264,14 @@ impl Server {
     }
 
     pub fn connections(&self) -> usize {
-        self.shared.places.lock().taken.len()
+        self.shared.slots.lock().taken.len()
     }
 
-    /// Stops accepting, waits until running requests are answered and connections closed or `limit` has passed,
-    /// and cuts what is left.
+    /// Stops accepting, waits until running requests are answered and connections closed or `limit` has
+    /// passed, and aborts the rest.
     ///
-    /// What reached us before is served: connections that the kernel took and we had not, and requests on kept
-    /// connections, which learn from their answer that it is the last ([`LINGER`]).
+    /// Anything that arrived before is still served: connections in the kernel's backlog, and requests on
+    /// keep-alive connections ([`LINGER`]), whose responses carry `Connection: close`.
     pub async fn close(mut self, limit: Duration) {
         drop(self.stop.take());
         for task in self.accepting.drain(..) {
@@ -297,9 +297,9 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.accepting.clear();
-        // Tasks are dropped outside the lock: a connection's own end takes it too.
-        let places = std::mem::take(&mut self.shared.places.lock().taken);
-        drop(places);
+        // Tasks are dropped outside the lock: a connection task also takes it when it finishes.
+        let slots = std::mem::take(&mut self.shared.slots.lock().taken);
+        drop(slots);
     }
 }
 
@@ -324,17 +324,17 @@ async fn accept(
                 admit(&shared, socket, remote, stopped.clone(), alive);
             }
             Err(error) => {
-                if logged.is_none_or(|at| at.elapsed() > ACCEPT_LOG) {
+                if logged.is_none_or(|at| at.elapsed() > ACCEPT_LOG_INTERVAL) {
                     logged = Some(Instant::now());
                     log::warn!("{}: cannot accept a connection: {error}", shared.service.name());
                 }
                 // If descriptors ran out, an idle connection gives one back.
-                evict(&mut shared.places.lock(), |_| true, ConnectionState::idle_since);
+                evict(&mut shared.slots.lock(), |_| true, ConnectionState::idle_since);
                 runtime::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
-    // Whoever connected before the end is served: a closed listener would reset what it has not handed out.
+    // Drain the backlog: closing the listener would reset the connections in it.
     for _ in 0..BACKLOG {
         let waiting = listener.accept().now_or_never();
         let (Some(Ok((socket, remote))), Some(alive)) = (waiting, alive.upgrade()) else { return };
@@ -342,7 +342,7 @@ async fn accept(
     }
 }
 
-/// Gives a connection a place, or refuses it.
+/// Gives a connection a slot, or refuses it.
 fn admit(
     shared: &Arc<Shared>,
     socket: Socket,
@@ -351,64 +351,65 @@ fn admit(
     alive: async_channel::Sender<Infallible>,
 ) {
     let address = remote.map(|a| a.ip().to_canonical());
-    let mut places = shared.places.lock();
+    let mut slots = shared.slots.lock();
     let stranger = address.filter(|ip| !ip.is_loopback());
     let crowded = stranger.is_some_and(|ip| {
-        places.taken.values().filter(|p| p.remote == Some(ip)).count() >= shared.limits.per_address
+        slots.taken.values().filter(|p| p.remote == Some(ip)).count() >= shared.limits.per_address
     });
     let admitted = if crowded {
-        make_room(&mut places, |p| p.remote == address)
+        make_room(&mut slots, |p| p.remote == address)
     } else {
-        places.taken.len() < shared.limits.connections || make_room(&mut places, |_| true)
+        slots.taken.len() < shared.limits.connections || make_room(&mut slots, |_| true)
     };
     if !admitted {
-        drop(places);
+        drop(slots);
         runtime::spawn(refuse(socket, shared.clone())).detach();
         return;
     }
-    let id = places.next;
-    places.next += 1;
+    let id = slots.next;
+    slots.next += 1;
     let connection = Arc::new(ConnectionState::new());
     let (work, state) = (shared.clone(), connection.clone());
-    // Spawned under the lock: the task's own end looks for its place, which is there by then.
+    // Spawned under the lock, so that the slot exists before the task can try to remove it.
     let task = runtime::spawn(async move {
         let serving = serve(work.clone(), socket, remote, state, stopped);
         if AssertUnwindSafe(serving).catch_unwind().await.is_err() {
             log::error!("{}: a connection ended in a panic; this is a bug", work.service.name());
         }
-        let place = work.places.lock().taken.remove(&id);
-        if let Some(place) = place {
-            place.task.detach();
+        let slot = work.slots.lock().taken.remove(&id);
+        if let Some(slot) = slot {
+            slot.task.detach();
         }
         drop(alive);
     });
-    places.taken.insert(id, ConnectionSlot { remote: address, connection, task });
+    slots.taken.insert(id, ConnectionSlot { remote: address, connection, task });
 }
 
 /// Closes the connection among `which` that has been idle longest, else the one that has been stalled longest. False
 /// when there is none.
-fn make_room(places: &mut ConnectionTable, which: impl Fn(&ConnectionSlot) -> bool) -> bool {
-    let stalled = |c: &ConnectionState| c.stalled_since().filter(|since| since.elapsed() >= STALLED);
-    evict(places, &which, ConnectionState::idle_since) || evict(places, &which, stalled)
+fn make_room(slots: &mut ConnectionTable, which: impl Fn(&ConnectionSlot) -> bool) -> bool {
+    let stalled = |c: &ConnectionState| c.stalled_since().filter(|since| since.elapsed() >= STALL_THRESHOLD);
+    evict(slots, &which, ConnectionState::idle_since) || evict(slots, &which, stalled)
 }
 
 /// Closes the connection among `which` for which `since` is the longest ago. False when there is none.
 fn evict(
-    places: &mut ConnectionTable,
+    slots: &mut ConnectionTable,
     which: impl Fn(&ConnectionSlot) -> bool,
     since: impl Fn(&ConnectionState) -> Option<Instant>,
 ) -> bool {
-    let oldest = places
+    let oldest = slots
         .taken
         .iter()
         .filter(|(_, p)| which(p))
         .filter_map(|(id, p)| Some((since(&p.connection)?, *id)))
         .min();
     // Dropping the task cancels it.
-    oldest.is_some_and(|(_, id)| places.taken.remove(&id).is_some())
+    oldest.is_some_and(|(_, id)| slots.taken.remove(&id).is_some())
 }
 
-/// Tells a newcomer that there is no place, best effort. Not over TLS: a handshake is the costly part.
+/// Sends a best-effort 503 to a connection that got no slot. Skipped with TLS, as the handshake is the costly
+/// part.
 async fn refuse(socket: Socket, shared: Arc<Shared>) {
     if shared.tls.is_some() {
         return;
@@ -457,9 +458,10 @@ async fn serve(
             }
         }
     };
-    let patience =
+    let timeouts =
         Timeouts { head: limits.header_timeout, idle: limits.idle_timeout, write: limits.write_timeout };
-    let io = runtime::HyperIo(DeadlineIo::new(stream, connection.clone(), patience, shared.room.clone()));
+    let io =
+        runtime::HyperIo(DeadlineIo::new(stream, connection.clone(), timeouts, shared.line_budget.clone()));
     let head = limits.header_bytes + HEADER_SLOP;
     let entry =
         ConnectionService { shared: shared.clone(), connection, remote, encrypted, stopped: stopped.clone() };
@@ -475,7 +477,7 @@ async fn serve(
     let mut stopping = pin!(stopped.recv());
     let result = match select(serving.as_mut(), stopping.as_mut()).await {
         Either::Left((result, _)) => result,
-        // A request may be on its way here this very moment: it is answered, with the word that it is the last one.
+        // A request may be in transit right now. Wait briefly, and answer it with `Connection: close`.
         Either::Right(_) => match select(serving.as_mut(), pin!(runtime::sleep(LINGER))).await {
             Either::Left((result, _)) => result,
             Either::Right(_) => {
@@ -589,7 +591,7 @@ async fn answer(
     response.map(|inner| TrackedBody { inner, line, memory, _running: running })
 }
 
-/// An answer's body that knows when it ends: for the access log, and for who is idle.
+/// A response body that, when dropped, writes the access log line and marks the connection idle.
 struct TrackedBody {
     inner: ResponseBody,
     line: Option<AccessLine>,
@@ -652,7 +654,8 @@ impl AccessLine {
             user: None,
             at: Timestamp::now(),
             request: {
-                let address: String = without_keys(&request.uri().to_string()).chars().take(LOGGED).collect();
+                let address: String =
+                    without_keys(&request.uri().to_string()).chars().take(MAX_LOGGED_URI).collect();
                 format!("{} {address} {:?}", request.method(), request.version())
             },
             is_read: request.method().is_safe() || request.method() == "PROPFIND",
@@ -666,7 +669,7 @@ impl Drop for AccessLine {
     fn drop(&mut self) {
         let host = self.remote.map_or_else(|| "-".to_owned(), |a| a.ip().to_canonical().to_string());
         let user = self.user.as_deref().unwrap_or("-");
-        // A user's name is anything: it must not look like the rest of the line, or like the next one.
+        // User names are arbitrary, and must not be able to forge fields or lines of the log.
         let user: String = user.chars().map(|c| if c.is_control() || c == ' ' { '_' } else { c }).collect();
         let line = format!(
             "{host} - {user} [{}] \"{}\" {} {}",

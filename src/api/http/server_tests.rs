@@ -159,7 +159,7 @@ fn requests_are_answered_in_order_on_one_connection() {
 #[test]
 fn trailers_reach_clients_that_never_asked() {
     let (server, _) = start();
-    // Also on the second request of a connection, and behind a body.
+    // Also on the second request of a connection, and after a body.
     let first = "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc";
     for before in ["", first] {
         let text = play(&server, format!("{before}{}", get("/lines")).as_bytes());
@@ -240,7 +240,7 @@ fn heads_have_a_largest_size() {
     assert!(play(&server, with(9000).as_bytes()).starts_with("HTTP/1.1 431 "));
     let many = format!("GET / HTTP/1.1\r\nHost: x\r\n{}\r\n", "X: y\r\n".repeat(200));
     assert!(play(&server, many.as_bytes()).starts_with("HTTP/1.1 431 "));
-    // What is asked for may be long; an address has 65,534 bytes at most.
+    // The URI may be long, up to hyper's limit of 65,534 bytes.
     let asking =
         |n: usize| format!("GET /?a={} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", "a".repeat(n));
     assert!(play(&server, asking(60_000).as_bytes()).ends_with("hello"));
@@ -267,7 +267,7 @@ fn slow_heads_and_idle_connections_are_closed() {
     let began = Instant::now();
     assert_eq!(until_closed(&mut stream), "");
     assert!((short / 2..short * 20).contains(&began.elapsed()), "{:?}", began.elapsed());
-    // A head that drips is bounded as a whole, however lively it is.
+    // The deadline covers the whole head, even if bytes keep trickling in.
     let mut stream = connect(&server);
     let began = Instant::now();
     let dripped = (0..200).take_while(|_| {
@@ -503,7 +503,7 @@ fn running_out_of_descriptors_is_survived() {
     const CHILD: &str = "PINFOLD_TEST_FEW_DESCRIPTORS";
     let name = "api::server::tests::running_out_of_descriptors_is_survived";
     if std::env::var_os(CHILD).is_none() {
-        // The limit is the process's: a process of its own keeps the other tests out of it.
+        // The limit is per process, so run in a child to leave other tests unaffected.
         let test = std::env::current_exe().expect("this test");
         let out =
             std::process::Command::new(test).args([name, "--exact"]).env(CHILD, "1").output().expect("run");

@@ -29,7 +29,7 @@ pub fn is_stale(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// The cause and the fix, when a path cannot be listened on.
+/// The likely cause and fix for a failure to bind a Unix socket.
 pub fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::AddrInUse => {
@@ -62,7 +62,8 @@ impl SocketFile {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // Start scripts delete the socket of a daemon that is still ending, and the next one has the path by now.
+        // A start script may have deleted our socket during shutdown, and a new daemon may own the path by
+        // now.
         if identity(&self.path).is_ok_and(|found| found == self.identity) {
             let _ = fs::remove_file(&self.path);
         }

@@ -1,11 +1,12 @@
 //! Streamed answers: one JSON object per line, an error at the end as a trailer.
 //!
 //! The contract is ipfs-cluster's. Nothing to send and no error is 204. An error before the first line is an
-//! ordinary error answer. After the first line the status is spoken for: the body ends and the trailer
-//! `X-Stream-Error` says why; on success it is present and empty (except on `POST /add`, which then sends none).
+//! ordinary error answer. After the first line the status has been sent: the body ends and the trailer
+//! `X-Stream-Error` says why; on success it is present and empty (except on `POST /add`, which then sends
+//! none).
 //!
-//! Lines that are ready together leave together, up to [`CHUNK`] bytes; a line never waits for the next one.
-//! It must never hold more than one chunk, or one item, whatever the size of the list.
+//! Lines that are ready are batched, up to [`CHUNK`] bytes; a line never waits for the next one. It must
+//! never hold more than one chunk, or one item, whatever the size of the list.
 
 use super::{empty, Response};
 use bytes::Bytes;
@@ -23,12 +24,11 @@ use std::task::{Context, Poll};
 
 /// Lines are sent as soon as they fill this many bytes.
 const CHUNK: usize = 16 << 10;
-/// Longest error text that is put into a trailer, bytes; headers are no place for a novel.
+/// Maximum length of an error message in a trailer, in bytes.
 const MAX_ERROR: usize = 4096;
-/// The trailer's name.
 const STREAM_ERROR: HeaderName = HeaderName::from_static("x-stream-error");
 
-/// What a successful stream has to say at its end.
+/// How a successful stream ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnSuccess {
     /// An empty `X-Stream-Error`.
@@ -47,7 +47,7 @@ where
     written(stream, |buffer, item| json::append(buffer, &item), on_success).await
 }
 
-/// The same with another way to write items. Each must have a line at least.
+/// Like [`ndjson`], with a custom serialiser. It must write at least one line per item.
 pub async fn written<T: Send + 'static>(
     mut stream: BoxStream<'static, Result<T>>,
     append: fn(&mut Vec<u8>, T) -> Result<()>,
@@ -94,7 +94,7 @@ impl<T> Lines<T> {
             (None, OnSuccess::EmptyTrailer) => HeaderValue::from_static(""),
             (None, OnSuccess::NoTrailer) => return None,
         };
-        // Said once: the next poll is the end.
+        // Send the trailers only once; the next poll ends the body.
         self.on_success = OnSuccess::NoTrailer;
         Some(HeaderMap::from_iter([(STREAM_ERROR, value)]))
     }

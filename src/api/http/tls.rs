@@ -1,13 +1,12 @@
-//! TLS for the served APIs: rustls over futures, from two PEM files, followed when they change.
+//! TLS for the served APIs: rustls over futures, from two PEM files, reloaded when they change.
 //!
-//! TLS 1.2 and 1.3 only, HTTP/1.1 by ALPN. Certificates are renewed by programs that know nothing of us, so nobody has
-//! to tell us: at a handshake, and every [`LOOK_IDLE`] without one, the files' time, size and inode are compared with what
-//! was loaded (at most every [`LOOK_BUSY`]), and new ones serve from that handshake on. What runs goes on under the
-//! old ones. A pair that does not load leaves the old one serving, and is complained of once, when it has stayed
-//! bad for [`SETTLE`]: two files are never replaced in the same moment.
+//! TLS 1.2 and 1.3 only, HTTP/1.1 by ALPN. Programs that renew certificates do not notify us, so we poll the
+//! files' mtime, size and inode: on a handshake (at most every [`MIN_CHECK_INTERVAL`]), and every [`POLL_INTERVAL`]
+//! regardless. New files apply to new connections only. If they fail to load, the old pair stays in use. That
+//! is logged once, and only after [`SETTLE_TIME`], because the two files are never replaced at the same moment.
 //!
-//! A certificate that expired, is about to, or whose time has not come is told in the log, at start and daily. It is served
-//! all the same: a client that checks no certificates is better served than with silence.
+//! A certificate that has expired, is about to, or is not yet valid is reported in the log at startup and
+//! daily. It is still served, so that clients that skip verification keep working.
 //!
 //! It must never: log anything of a key, or stop serving because a file changed.
 
@@ -32,23 +31,23 @@ use std::time::{Duration, Instant};
 
 /// Largest certificate or key file that is read, bytes.
 const MAX_PEM: u64 = 1 << 20;
-/// Shortest time between two looks at the files, however many handshakes there are.
-const LOOK_BUSY: Duration = Duration::from_secs(1);
-/// Between two looks without any handshake.
-const LOOK_IDLE: Duration = Duration::from_secs(3600);
-/// How long new files may be bad before that is worth a word.
-const SETTLE: Duration = Duration::from_secs(2);
-/// How often the same trouble with the certificate's time is told, by the wall clock.
-const COMPLAIN: i64 = 24 * 3600;
+/// Shortest time between two checks of the files, however many handshakes there are.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval of the background check, which runs even without handshakes.
+const POLL_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long changed files may fail to load before a warning is logged.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// Wall-clock seconds between warnings about the certificate's validity period.
+const WARNING_INTERVAL_SECS: i64 = 24 * 3600;
 
-/// A certificate and its key, as two files. A clone is the same.
+/// A certificate and its key, as two files. Clones share their state.
 #[derive(Clone)]
 pub struct TlsFiles {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// What is served with it, for the log: `REST API`.
+    /// The API's name for the log, such as `REST API`.
     what: String,
     certificate: PathBuf,
     key: PathBuf,
@@ -57,11 +56,11 @@ struct Inner {
 
 struct State {
     serving: LoadedCertificate,
-    looked: Instant,
-    /// Files that do not load: what they looked like, since when, and whether that was told.
+    last_check: Instant,
+    /// Files that fail to load: their stamps, when they first failed, and whether that was logged.
     bad: Option<(FileStamps, Instant, bool)>,
-    /// When, by the wall clock, the certificate's time was complained of.
-    complained: Option<i64>,
+    /// Wall-clock time of the last warning about the validity period.
+    last_warning: Option<i64>,
 }
 
 #[derive(Clone)]
@@ -71,7 +70,7 @@ struct LoadedCertificate {
     validity: Validity,
 }
 
-/// What tells that a file is another one than before.
+/// Metadata for detecting that a file has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileStamp {
     modified: (i64, i64),
@@ -79,7 +78,7 @@ struct FileStamp {
     inode: (u64, u64),
 }
 
-/// Certificate and key. `None`: not there at this moment.
+/// Stamps of the certificate and the key; `None` for a missing file.
 type FileStamps = [Option<FileStamp>; 2];
 
 impl std::fmt::Debug for TlsFiles {
@@ -102,15 +101,14 @@ impl TlsFiles {
         }
     }
 
-    /// Loads the pair for `what` (`REST API`), complains of the certificate's time if there is reason to, and follows
-    /// the files from here on.
+    /// Loads the pair for the API named `what`, warns of problems, and starts watching the files.
     pub async fn open(what: &str, certificate: &Path, key: &Path) -> Result<TlsFiles> {
         let (what, certificate, key) = (what.to_owned(), certificate.to_owned(), key.to_owned());
         let tls = runtime::unblock(move || {
             let serving = load(&certificate, &key)?;
-            let state = State { serving, looked: Instant::now(), bad: None, complained: None };
+            let state = State { serving, last_check: Instant::now(), bad: None, last_warning: None };
             let inner = Inner { what, certificate, key, state: Mutex::new(state) };
-            inner.complain(Timestamp::now());
+            inner.warn_of_validity(Timestamp::now());
             inner.warn_of_readers();
             Ok::<_, Error>(TlsFiles { inner: Arc::new(inner) })
         })
@@ -119,37 +117,37 @@ impl TlsFiles {
         Ok(tls)
     }
 
-    /// What the next handshake is done with.
+    /// The acceptor for the next handshake, after checking the files if that is due.
     pub async fn acceptor(&self) -> TlsAcceptor {
-        let due = self.inner.state.lock().looked.elapsed() >= LOOK_BUSY;
+        let due = self.inner.state.lock().last_check.elapsed() >= MIN_CHECK_INTERVAL;
         if due {
             let inner = self.inner.clone();
-            runtime::unblock(move || inner.look()).await;
+            runtime::unblock(move || inner.reload_if_changed()).await;
         }
         TlsAcceptor::from(self.inner.state.lock().serving.config.clone())
     }
 }
 
-/// Looks at the files for as long as they are served.
+/// Polls the files for as long as they are in use.
 async fn follow(inner: Weak<Inner>) {
     loop {
-        runtime::sleep(LOOK_IDLE).await;
+        runtime::sleep(POLL_INTERVAL).await;
         let Some(inner) = inner.upgrade() else { return };
-        runtime::unblock(move || inner.look()).await;
+        runtime::unblock(move || inner.reload_if_changed()).await;
     }
 }
 
 impl Inner {
     /// Loads the files if they changed. Blocks.
-    fn look(&self) {
+    fn reload_if_changed(&self) {
         let stamps = [stamp(&self.certificate), stamp(&self.key)];
         {
             let mut state = self.state.lock();
-            state.looked = Instant::now();
+            state.last_check = Instant::now();
             if stamps == state.serving.stamps {
                 state.bad = None;
                 drop(state);
-                return self.complain(Timestamp::now());
+                return self.warn_of_validity(Timestamp::now());
             }
             if matches!(state.bad, Some((bad, _, true)) if bad == stamps) {
                 return;
@@ -159,11 +157,11 @@ impl Inner {
             Ok(loaded) => {
                 log::info!("{}: now using the changed certificate {}", self.what, self.certificate.display());
                 let mut state = self.state.lock();
-                (state.serving, state.bad, state.complained) = (loaded, None, None);
+                (state.serving, state.bad, state.last_warning) = (loaded, None, None);
             }
             Err(error) => self.keep_old(stamps, &error),
         }
-        self.complain(Timestamp::now());
+        self.warn_of_validity(Timestamp::now());
     }
 
     fn keep_old(&self, stamps: FileStamps, error: &Error) {
@@ -172,15 +170,15 @@ impl Inner {
             Some((bad, since, _)) if bad == stamps => since,
             _ => Instant::now(),
         };
-        let told = since.elapsed() >= SETTLE;
-        state.bad = Some((stamps, since, told));
+        let should_warn = since.elapsed() >= SETTLE_TIME;
+        state.bad = Some((stamps, since, should_warn));
         drop(state);
-        if told {
+        if should_warn {
             log::warn!("{}: cannot use the changed certificate, keeping the old one: {error}", self.what);
         }
     }
 
-    /// Says in words that other users can read the key.
+    /// Warns if other users can read the key.
     fn warn_of_readers(&self) {
         let key = self.key.display();
         if std::fs::metadata(&self.key).is_ok_and(|meta| meta.mode() & 0o077 != 0) {
@@ -191,14 +189,14 @@ impl Inner {
         }
     }
 
-    /// Says in words that the certificate's time is over, or nearly, or not yet; daily at most.
-    fn complain(&self, now: Timestamp) {
+    /// Warns, at most daily, if the certificate has expired, is about to, or is not yet valid.
+    fn warn_of_validity(&self, now: Timestamp) {
         let mut state = self.state.lock();
-        if state.complained.is_some_and(|at| (now.secs - at).abs() < COMPLAIN) {
+        if state.last_warning.is_some_and(|at| (now.secs - at).abs() < WARNING_INTERVAL_SECS) {
             return;
         }
         if let Some(complaint) = state.serving.validity.complaint(now) {
-            state.complained = Some(now.secs);
+            state.last_warning = Some(now.secs);
             drop(state);
             log::warn!("{}: the certificate {} {complaint}", self.what, self.certificate.display());
         }
@@ -214,18 +212,18 @@ fn stamp(path: &Path) -> Option<FileStamp> {
     })
 }
 
-/// When the certificate of a pair of files is good; the pair is checked as for serving.
+/// Loads a pair as the server would, and returns the certificate's validity period.
 pub fn inspect(certificate: &Path, key: &Path) -> Result<Validity> {
     load(certificate, key).map(|loaded| loaded.validity)
 }
 
-/// Reads a pair as a start does.
+/// Checks that a pair would load at startup.
 pub fn check(certificate: &Path, key: &Path) -> Result<()> {
     load(certificate, key).map(drop)
 }
 
 fn load(certificate: &Path, key: &Path) -> Result<LoadedCertificate> {
-    // Taken before reading: a file that changes meanwhile is looked at again.
+    // Stamp before reading, so that a concurrent change triggers another reload.
     let stamps = [stamp(certificate), stamp(key)];
     let read = || {
         let (chain, validity) = chain(certificate)?;
@@ -306,7 +304,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
         )));
     }
     let bytes = std::fs::read(path).map_err(|e| io(&e))?;
-    // As Windows saves text; what is no text has its own words.
+    // Accept the text encodings of Windows. Anything undecodable is left for the PEM parser to report.
     Ok(text::whole(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 

@@ -1,4 +1,4 @@
-//! What a request must be to be on a list.
+//! Filters for listings of pin requests.
 
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::login::composed;
@@ -8,27 +8,28 @@ use pinfold_state::tree::Viewer;
 use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
-/// A shorter text is in too many CIDs by chance.
+/// A shorter search text would match too many CIDs by chance.
 const MIN_PART_OF_CID: usize = 6;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameMatching {
-    /// Whether it need only be in the name somewhere.
+    /// Whether a substring matches.
     pub(crate) partial: bool,
-    /// Whether capital letters are like small ones.
+    /// Whether matching is case-insensitive.
     pub(crate) folded: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestFilter {
-    /// In small letters where capital ones are like them.
+    /// In lower case if matching is case-insensitive.
     pub(crate) name: Option<(String, NameMatching)>,
     pub(crate) meta: BTreeMap<String, String>,
     pub(crate) statuses: Vec<RequestStatus>,
     pub(crate) after: Option<Timestamp>,
-    /// Also lists the added entries that this viewer may see, so that no other viewer gets the same listing.
+    /// Also lists the added entries that this viewer may see. It is part of the cache key, so no other viewer
+    /// gets this listing.
     pub(crate) files_of: Option<Viewer>,
-    /// Whether the top-level files are listed along with it.
+    /// Whether the listing is shown together with the top-level files.
     pub(crate) beside_files: bool,
     /// Whether `name` may also be a part of the CID.
     pub(crate) searches_cids: bool,
@@ -37,7 +38,7 @@ pub(crate) struct RequestFilter {
 }
 
 impl RequestFilter {
-    /// Whether a request is wanted, as far as it says itself.
+    /// Whether a request's name, metadata and creation time match.
     pub(crate) fn takes(&self, name: &str, metadata: &BTreeMap<String, String>, created: Timestamp) -> bool {
         let is_named = self.name.as_ref().is_none_or(|(wanted, how)| {
             let folded = how.folded.then(|| composed(&name.to_lowercase()).into_owned());
@@ -53,7 +54,6 @@ impl RequestFilter {
             && self.after.is_none_or(|after| created > after)
     }
 
-    /// Whether requests of pins that stand so are wanted.
     pub(super) fn accepts_status(&self, request_status: RequestStatus) -> bool {
         self.statuses.contains(&request_status)
     }
@@ -67,7 +67,7 @@ impl RequestFilter {
             })
     }
 
-    /// When the wanted requests for a pin were made. Older versions of a name are on no list.
+    /// The creation times of a pin's matching requests. Older versions of a name are never listed.
     pub(super) fn of(&self, pin: &Pin, pins: &PinView) -> Vec<Timestamp> {
         if self.only_marked && pin.mark() != Some(true) {
             return Vec::new();

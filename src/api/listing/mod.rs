@@ -1,12 +1,14 @@
-//! All that is pinned, newest first: for the pinning service API each request by itself, for people each name.
+//! Listings of pins, newest first: one entry per request for the pinning service API, one per name for
+//! people.
 //!
-//! The state has pins in the order of their CIDs, and how they stand is asked of all boards in that order. So a listing walks
-//! over all of them once, and keeps of each request when it was made and where its pin is. Pages are cut out of that, also the
-//! next ones: a client that reads a million pins, ten at a time, costs one walk and not a hundred thousand. A listing without
-//! files needs no such walk while the other pins are few.
+//! Pins are stored, and their statuses collected from the boards, in CID order. So a listing scans all pins
+//! once and records each request's creation time and pin. All pages are served from that index: reading a
+//! million pins ten at a time costs one scan, not a hundred thousand. A listing that excludes files needs no
+//! scan as long as the other pins are few.
 //!
-//! Pages go on by time (`before`), and many clients know times to the millisecond only. So a page never ends within one, even
-//! if it gets longer than was wanted. Pins that were not asked for here have whole seconds; their CID decides about the rest.
+//! Paging is by time (`before`), and many clients have only millisecond precision. So a page never ends in
+//! the middle of a millisecond, even if it then exceeds the limit. Pins that did not come from a request have
+//! whole-second timestamps; the fraction is derived from their CID.
 
 mod filter;
 
@@ -26,17 +28,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a listing is kept for its next pages.
-const KEPT: Duration = Duration::from_secs(60);
-/// Listings that are kept: so many clients may read on at one time.
+const CACHE_TTL: Duration = Duration::from_secs(60);
+/// Maximum number of cached listings, and hence of clients that can page efficiently at once.
 const MAX_LISTINGS: usize = 4;
-/// Requests that all kept listings may have together, about 50 bytes each; the last one is kept whatever it has.
-const MAX_KEPT: usize = 1_000_000;
-/// A listing of a state that has not changed is used again for so many times as long as it took: boards that are polled have
-/// other things to do.
-const WORTH: u32 = 10;
-/// Nanoseconds that no page ends within.
+/// Maximum total entries in cached listings, about 50 bytes each. The newest listing is kept regardless of
+/// size.
+const MAX_CACHED_ENTRIES: usize = 1_000_000;
+/// While the state is unchanged, a listing is reused for this multiple of the time it took to build. That
+/// bounds the load from polling.
+const REUSE_FACTOR: u32 = 10;
+/// In nanoseconds.
 const MILLISECOND: i64 = 1_000_000;
-/// CIDs whose holders are asked at one time.
+/// Maximum number of concurrent status queries.
 const STATUSES_AT_ONCE: usize = 8;
 
 #[derive(Clone, Debug)]
@@ -44,7 +47,7 @@ pub(super) struct ListingQuery {
     /// Only requests for these; empty: for any.
     pub(super) cids: Vec<Cid>,
     pub(super) wanted: RequestFilter,
-    /// Where it begins: with the first that is older.
+    /// Only requests created before this time.
     pub(super) before: Option<Timestamp>,
     pub(super) limit: usize,
 }
@@ -73,7 +76,7 @@ struct Listing {
     keys: Vec<u8>,
     /// Newest first.
     entries: Vec<ListedRequest>,
-    /// The state that it is of.
+    /// The applied log index at which it was built.
     applied: u64,
     made: Instant,
     took: Duration,
@@ -86,7 +89,7 @@ pub(super) struct FoundPin {
 }
 
 pub(super) struct CountedPage {
-    /// How many there are from this page on.
+    /// The number of requests on this and all later pages.
     pub(super) count: usize,
     pub(super) found: Vec<FoundPin>,
     /// How many of the whole listing have each status.
@@ -125,7 +128,7 @@ impl Listing {
         self.took = self.made.elapsed();
     }
 
-    /// A page of the list, and how many there are from there on.
+    /// Returns the number of requests on this and all later pages, and the page.
     fn page(
         &self,
         pins: &PinView,
@@ -145,7 +148,7 @@ impl Listing {
                 let created = found.request.created.unix_nanos();
                 created.div_euclid(MILLISECOND) > entry.created.div_euclid(MILLISECOND)
             };
-            // The newest comes first: if it is not of another millisecond, none is.
+            // `found` is sorted newest first: if its first entry is in this millisecond, all are.
             if found.len() >= limit && found.first().is_some_and(is_newer) {
                 let whole = found.iter().rposition(is_newer);
                 found.truncate(whole.map_or(0, |last| last + 1));
@@ -172,11 +175,11 @@ impl Listing {
     }
 }
 
-/// The listings that clients read on in.
+/// A cache of the listings that clients are paging through.
 pub(super) struct Listings {
     cluster: Cluster,
     kept: Arc<Mutex<Vec<Arc<Listing>>>>,
-    /// One is made at a time.
+    /// Ensures that only one listing is built at a time.
     making: smol::lock::Mutex<()>,
 }
 
@@ -185,7 +188,7 @@ impl Listings {
         Listings { cluster, kept: Arc::default(), making: smol::lock::Mutex::new(()) }
     }
 
-    /// The page that is wanted, and how many requests there are from there on.
+    /// Returns the number of requests on this and all later pages, and the page.
     pub(super) async fn page(&self, pins: &PinView, part: ListingQuery) -> Result<(usize, Vec<FoundPin>)> {
         let listing = match part.cids.is_empty() {
             true => self.of_all(pins, &part, part.before.is_some()).await?,
@@ -195,7 +198,7 @@ impl Listings {
         runtime::unblock(move || listing.page(&pins, part.before, part.limit, None)).await
     }
 
-    /// A page for someone who watches it, so later pages are as fresh as the first. All statuses share one listing.
+    /// A page for a live view, where later pages are as fresh as the first. All statuses share one listing.
     pub(super) async fn counted_page(
         &self,
         pins: &PinView,
@@ -238,8 +241,8 @@ impl Listings {
         let applied = self.cluster.local().consensus().status().applied;
         let fits = |listing: &&Arc<Listing>| {
             let age = listing.made.elapsed();
-            let same = listing.applied == applied && age < listing.took.saturating_mul(WORTH);
-            listing.wanted == part.wanted && age < KEPT && (may_be_stale || same)
+            let same = listing.applied == applied && age < listing.took.saturating_mul(REUSE_FACTOR);
+            listing.wanted == part.wanted && age < CACHE_TTL && (may_be_stale || same)
         };
         if let Some(listing) = self.kept.lock().iter().rfind(fits) {
             return Ok(listing.clone());
@@ -276,15 +279,16 @@ impl Listings {
         kept.retain(|old| old.wanted != listing.wanted);
         kept.push(listing);
         while kept.len() > 1
-            && (kept.len() > MAX_LISTINGS || kept.iter().map(|l| l.entries.len()).sum::<usize>() > MAX_KEPT)
+            && (kept.len() > MAX_LISTINGS
+                || kept.iter().map(|l| l.entries.len()).sum::<usize>() > MAX_CACHED_ENTRIES)
         {
             kept.remove(0);
         }
         let kept = Arc::downgrade(&self.kept);
         runtime::spawn(async move {
-            runtime::sleep(KEPT).await;
+            runtime::sleep(CACHE_TTL).await;
             if let Some(kept) = kept.upgrade() {
-                kept.lock().retain(|listing| listing.made.elapsed() < KEPT);
+                kept.lock().retain(|listing| listing.made.elapsed() < CACHE_TTL);
             }
         })
         .detach();

@@ -1,8 +1,8 @@
-//! Figures for Prometheus (port 8888, `/metrics`): numbers only, no names, CIDs or addresses.
+//! Metrics for Prometheus (port 8888, `/metrics`): numbers only, no names, CIDs or addresses.
 //!
-//! A scrape is answered from memory, and must be: it comes every few seconds, and most when something is wrong. What needs a
-//! walk over all pins ([`PinStats`]) is measured beside it, as often as `reporting_interval` says, and never for more than a
-//! twentieth of the time.
+//! Scrapes must be answered from memory: they come every few seconds, and more often when something is wrong.
+//! Metrics that need a scan of all pins ([`PinStats`]) are computed in the background, at most once per
+//! `reporting_interval` and for at most a twentieth of the time.
 
 mod table;
 
@@ -34,10 +34,10 @@ use std::time::{Duration, Instant};
 use table::{ValueSource, TABLE};
 
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// How long a scrape waits for what is being measured, and for the IPFS node.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// What takes so long is done once in so many times as long at most.
-const REST: u32 = 20;
+/// How long a scrape waits for the first scan, and for the IPFS node.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
+/// After a scan, wait at least this multiple of its duration before the next.
+const PAUSE_FACTOR: u32 = 20;
 /// Rows of the tracker that are counted in one go.
 const ROWS: usize = 5_000;
 
@@ -59,7 +59,7 @@ struct Scrape {
     slow: Option<Arc<PinStats>>,
 }
 
-/// What the kernel says of this process.
+/// This process's statistics from `/proc`.
 #[derive(Clone, Copy)]
 struct ProcessStats {
     memory: u64,
@@ -67,21 +67,21 @@ struct ProcessStats {
     started: u64,
 }
 
-/// What takes a walk over all pins.
+/// Metrics that need a scan of all pins.
 struct PinStats {
     pin_errors: u64,
     held: u64,
     /// `None` on a witness.
     scrub: Option<ScrubStatus>,
-    /// Only where this peer leads: it is of the whole cluster.
+    /// Cluster-wide, so only the leader computes it.
     content: Option<ContentHealth>,
 }
 
-/// The last of these, and who waits for the next.
+/// The latest [`PinStats`], and a notification for when the next are ready.
 #[derive(Default)]
 struct PinStatsCache {
     known: Mutex<CacheState>,
-    news: Notify,
+    updated: Notify,
 }
 
 #[derive(Default)]
@@ -99,7 +99,6 @@ struct MetricsApi {
     measured: Arc<PinStatsCache>,
 }
 
-/// Starts to serve them.
 pub(super) async fn start(
     http: &HttpListener<'_>,
     config: &MetricsSection,
@@ -119,7 +118,7 @@ pub(super) async fn start(
 impl MetricsApi {
     async fn read(&self, ipfs: &dyn Ipfs) -> Scrape {
         let (slow, store) =
-            futures::join!(self.slow(), runtime::timeout(PATIENCE, "the IPFS node", ipfs.repo_stat()));
+            futures::join!(self.slow(), runtime::timeout(SCRAPE_TIMEOUT, "the IPFS node", ipfs.repo_stat()));
         let (queued, pinning) = self.cluster.local().under_way();
         Scrape {
             pins: self.cluster.local().count(),
@@ -138,7 +137,7 @@ impl MetricsApi {
         }
     }
 
-    /// What was measured last. Who comes when it is due sees to the next; the first is waited for a little.
+    /// Returns the latest statistics, and starts a scan if one is due. Waits briefly if there are none yet.
     async fn slow(&self) -> Option<Arc<PinStats>> {
         let (due, is_first) = {
             let mut known = self.measured.known.lock();
@@ -150,7 +149,7 @@ impl MetricsApi {
             runtime::spawn(measure(self.cluster.clone(), self.interval, self.measured.clone())).detach();
         }
         if is_first {
-            smol::future::or(self.measured.news.wait(), runtime::sleep(PATIENCE)).await;
+            smol::future::or(self.measured.updated.wait(), runtime::sleep(SCRAPE_TIMEOUT)).await;
         }
         self.measured.known.lock().last.clone()
     }
@@ -169,10 +168,10 @@ async fn measure(cluster: Cluster, interval: Duration, measured: Arc<PinStatsCac
         Ok(slow) => known.last = Some(Arc::new(slow)),
         Err(error) => log::warn!(target: "monitor", "cannot measure pins: {error}"),
     }
-    known.next = Some(Instant::now() + interval.max(began.elapsed() * REST));
+    known.next = Some(Instant::now() + interval.max(began.elapsed() * PAUSE_FACTOR));
     known.running = false;
     drop(known);
-    measured.news.notify();
+    measured.updated.notify();
 }
 
 impl PinStats {
@@ -204,7 +203,7 @@ impl PinStats {
 /// Memory, processor time and start of this process; `None` where `/proc` does not say.
 fn process() -> Option<ProcessStats> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The name before it may hold anything, brackets too.
+    // Split at the last `)`, since the process name may itself contain parentheses.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let field = |n: usize| fields.get(n - 3)?.parse::<u64>().ok();
     let ticks = rustix::param::clock_ticks_per_second().max(1);
@@ -221,13 +220,13 @@ fn process() -> Option<ProcessStats> {
 
 fn text(reading: &Scrape) -> String {
     let mut out = String::new();
-    // Memory takes all.
+    // Writing to a `String` cannot fail.
     for metric in TABLE {
         let name = metric.name;
         let value = match metric.source {
             ValueSource::Read(read) => read(reading).map(|value| format!("{name} {value}\n")),
             ValueSource::Counted(count) => Some(format!("{name} {}\n", count.get())),
-            ValueSource::Timed(timing) => Some(classes(name, timing)),
+            ValueSource::Timed(timing) => Some(histogram_lines(name, timing)),
             ValueSource::PerJob(read) => per_job(name, &reading.vitals.jobs, read),
             ValueSource::Version => Some(format!("{name}{{version=\"{}\"}} 1\n", pinfold_base::VERSION)),
         };
@@ -245,7 +244,7 @@ fn per_job(name: &str, jobs: &[BoardJob], read: fn(&BoardJob) -> Option<f64>) ->
     jobs.iter().filter_map(line).reduce(|all, line| all + &line)
 }
 
-fn classes(name: &str, timing: &Histogram) -> String {
+fn histogram_lines(name: &str, timing: &Histogram) -> String {
     let (counts, all) = timing.up_to();
     let mut out = String::new();
     for (limit, count) in Histogram::LIMITS.iter().zip(counts) {

@@ -1,14 +1,14 @@
-//! The table of all figures: what is served, and `docs/reference/metrics.md`, are made of it.
+//! The table of all metrics. Both the endpoint and `docs/reference/metrics.md` are generated from it.
 
 use super::Scrape;
 use pinfold_base::meter::{self, Counter, Histogram};
 use pinfold_cluster::{BoardJob, ScrubStatus};
 
-/// What Prometheus calls the kinds.
+/// Prometheus's metric types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetricType {
     Gauge,
-    /// Grows from the start of the process on.
+    /// Only ever increases.
     Counter,
     Histogram,
 }
@@ -23,16 +23,16 @@ impl MetricType {
     }
 }
 
-/// Where a figure comes from.
+/// Where a metric's value comes from.
 #[derive(Clone, Copy)]
 pub(super) enum ValueSource {
-    /// `None`: it is not known now, and left out.
+    /// `None` omits the metric from this scrape.
     Read(fn(&Scrape) -> Option<f64>),
     Counted(&'static Counter),
     Timed(&'static Histogram),
     /// One for each running job, with its `kind`.
     PerJob(fn(&BoardJob) -> Option<f64>),
-    /// 1, with the version beside it.
+    /// 1, with the version as a label.
     Version,
 }
 
@@ -76,7 +76,7 @@ fn scrub(reading: &Scrape) -> Option<&ScrubStatus> {
     reading.slow.as_ref()?.scrub.as_ref()
 }
 
-/// The first ones have the names of ipfs-cluster, and mean the same.
+/// The `ipfscluster_` metrics have the same names and meanings as in ipfs-cluster.
 pub(super) static TABLE: &[Metric] = &[
     gauge("ipfscluster_pins", "Pins in the cluster.", |r| number(r.pins)),
     gauge("ipfscluster_pins_pin_queued", "Pins waiting for this board to start fetching them.", |r| {
@@ -268,7 +268,7 @@ gauge("pinfold_backup_damaged_archives", "Damaged archives that the last good ba
     }),
 ];
 
-/// The table as it stands in the documentation.
+/// Renders the table for the documentation.
 #[must_use]
 pub fn documentation() -> String {
     let mut page = String::from("| metric | type | meaning |\n|---|---|---|\n");

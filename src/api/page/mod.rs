@@ -1,8 +1,8 @@
 //! The page that a browser gets at the address of the REST API. It is made of a few files, asks that API like any other
 //! client, and loads nothing from elsewhere.
 //!
-//! The page names its files below `assets/VERSION/`, where the version is a hash of them all. Browsers keep those for good, so a
-//! second visit asks only whether the page itself has changed.
+//! The page loads its files from `assets/VERSION/`, where the version is a hash of them all. Browsers keep
+//! those for good, so a second visit asks only whether the page itself has changed.
 
 use super::serving::conditions::judge;
 use super::serving::page::is_wanted;
@@ -19,12 +19,12 @@ pub const HTML: &str = "text/html; charset=utf-8";
 pub const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PNG: &str = "image/png";
 
-/// What the page may load, and who may show it: itself, and nobody.
+/// The page may load only its own resources, and may not be framed.
 const POLICY: &str =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self' blob:; \
     connect-src 'self'; frame-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const REVALIDATE: &str = "no-cache";
-const FOR_GOOD: &str = "public, max-age=31536000, immutable";
+const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = concat!(
@@ -72,7 +72,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     data_encoding::HEXLOWER.encode(&hash.finalize()[..6])
 });
 
-/// One of its files; the page itself only for who reads pages: programs get what they always got.
+/// Serves the page or one of its files. At `/`, clients that do not ask for HTML get a 404.
 pub(super) fn file(call: &Call) -> Result<Response> {
     match call.word(0) {
         "" if is_wanted(&call.headers) => {
@@ -89,7 +89,7 @@ pub(super) fn versioned(call: &Call) -> Result<Response> {
     if call.word(1) != *VERSION {
         return Err(Error::not_found("this board has another version of the page: load it again"));
     }
-    negotiated(&call.headers, kind, content, FOR_GOOD)
+    negotiated(&call.headers, kind, content, CACHE_FOREVER)
 }
 
 /// A file by its plain name. The card's set-up page and the pages behind links use those.

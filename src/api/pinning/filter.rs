@@ -1,7 +1,7 @@
-//! Which requests a client wants listed: the options of `GET /pins`.
+//! Parses the options of `GET /pins`.
 //!
-//! Where ipfs-cluster has a way of its own that does no harm, it is kept: unknown words are passed over as long as one is known,
-//! and a `limit` beyond the highest counts as that.
+//! ipfs-cluster's harmless quirks are kept: unknown statuses are ignored as long as one is known, and an
+//! excessive `limit` is clamped.
 
 use super::MAX_NAME;
 use crate::listing::{ListingQuery, NameMatching, RequestFilter};
@@ -12,18 +12,17 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::composed;
 use pinfold_cluster::RequestStatus;
 
-/// Results of a page, where the client does not say.
-const USUAL_LIMIT: usize = 10;
-/// Most results of a page.
+/// The default page size.
+const DEFAULT_LIMIT: usize = 10;
+/// The maximum page size.
 const MAX_LIMIT: usize = 1_000;
-/// Most CIDs of one question: each is asked of its holders.
+/// Maximum number of CIDs in one query; each costs a status request to its holders.
 const MAX_CIDS: usize = 100;
 
 fn bad(option: &str, why: impl std::fmt::Display) -> Error {
     Error::invalid(format!("error decoding '{option}' query param: {why}"))
 }
 
-/// Reads the options.
 pub(super) fn parse(query: &Query) -> Result<ListingQuery> {
     let time = |option: &str| {
         query.get(option).map(|text| Timestamp::parse(text).map_err(|e| bad(option, e))).transpose()
@@ -35,7 +34,7 @@ pub(super) fn parse(query: &Query) -> Result<ListingQuery> {
         return Err(bad("cid", format!("{} CIDs; at most {MAX_CIDS} are allowed at once", cids.len())));
     }
     let limit = match query.get("limit").map(str::parse::<u64>) {
-        None => USUAL_LIMIT,
+        None => DEFAULT_LIMIT,
         Some(Ok(0)) => return Err(bad("limit", "it must be at least 1")),
         Some(Ok(limit)) => usize::try_from(limit).unwrap_or(MAX_LIMIT).min(MAX_LIMIT),
         Some(Err(e)) => return Err(bad("limit", e)),
@@ -73,7 +72,7 @@ fn name(query: &Query) -> Result<Option<(String, NameMatching)>> {
     Ok(Some((name, comparison)))
 }
 
-/// A comma list. Without one, what is pinned.
+/// Parses the comma-separated `status` option, which defaults to `pinned`.
 fn statuses(query: &Query) -> Result<Vec<RequestStatus>> {
     let Some(text) = query.get("status") else { return Ok(vec![RequestStatus::Pinned]) };
     let names: Vec<&str> = text.split(',').map(str::trim).collect();

@@ -1,14 +1,15 @@
-//! The pinning service API (port 9097), version 1.0.0 of its specification: what `ipfs pin remote`, IPFS Desktop and other
-//! programs ask to keep something.
+//! The pinning service API (port 9097), version 1.0.0 of its specification: the API that `ipfs pin remote`,
+//! IPFS Desktop and other programs use to pin content.
 //!
 //! Every request has an id of its own, and a pin stays as long as one of them is left (see [`pinfold_state::RequestChange`]). What
 //! was pinned or added in another way is listed, too, under its CID as the id, as ipfs-cluster has it. Ordinary files are not.
 //!
 //! | file | what |
 //! |---|---|
-//! | `filter` | which requests are wanted; [`super::listing`] has them |
+//! | `filter` | parses the query for [`super::listing`] |
 //!
-//! It must never: make a client wait for content, or hold all pins in memory for longer than somebody reads on.
+//! It must never: make a client wait for content, or hold all pins in memory for longer than a client is
+//! paging through them.
 
 mod filter;
 
@@ -37,12 +38,12 @@ use std::sync::{Arc, LazyLock};
 
 /// Largest body of a request: a name, metadata and origins at their limits, written with escapes.
 const MAX_BODY: usize = 128 << 10;
-/// Longest name in letters, as the specification has it.
+/// Maximum length of a name in characters, per the specification.
 const MAX_NAME: usize = 255;
 /// Most addresses by which a client may reach the holders.
 const MAX_DELEGATES: usize = 20;
 
-/// The table of this API's routes. What `docs/reference/api.md` says of them is made of it.
+/// This API's routes. Their section of `docs/reference/api.md` is generated from this table.
 pub(super) static ROUTES: LazyLock<Routes<PinningApi>> = LazyLock::new(|| {
     routes! { PinningApi:
         GET "/pins" Reader IpfsCluster Holders "Pin requests, newest first, in pages.",
@@ -53,7 +54,7 @@ pub(super) static ROUTES: LazyLock<Routes<PinningApi>> = LazyLock::new(|| {
             |api, call| api.one(&call).await;
         POST "/pins/ID" Owner IpfsCluster Holders "Replaces a pin request.",
             |api, call| {
-                let instead_of = named(call.word(1))?;
+                let instead_of = parse_request_id(call.word(1))?;
                 api.add(call, Some(instead_of)).await
             };
         DELETE "/pins/ID" Owner IpfsCluster Holders "Removes a pin request; the pin goes with the last one.",
@@ -75,7 +76,6 @@ pub(super) struct PinningApi {
     listings: Listings,
 }
 
-/// Starts the API.
 pub(super) async fn start(
     http: &HttpListener<'_>,
     config: &RestApiConfig,
@@ -170,7 +170,11 @@ impl PinningApi {
     }
 
     async fn remove(&self, call: &Call) -> Result<Response> {
-        self.cluster.files().view(call.principal.clone()).end_request(named(call.word(1))?).await?;
+        self.cluster
+            .files()
+            .view(call.principal.clone())
+            .end_request(parse_request_id(call.word(1))?)
+            .await?;
         let mut response = Response::new(empty());
         *response.status_mut() = StatusCode::ACCEPTED;
         response.headers_mut().insert(CONTENT_TYPE, JSON);
@@ -182,7 +186,7 @@ impl PinningApi {
         let (cid, options) = PinBody::read(call.body).await?;
         let (pin, request) =
             self.cluster.files().view(call.principal).request(cid, &options, instead_of).await?;
-        // Whether it is there already, the client asks by the id.
+        // Always `queued`: the client polls the request id for the real status.
         middleware::json(
             StatusCode::ACCEPTED,
             &PinningApi::shown(&pins, &pin, request, RequestStatus::Queued, None),
@@ -190,9 +194,9 @@ impl PinningApi {
     }
 
     async fn one(&self, call: &Call) -> Result<Response> {
-        let (pins, which) = (self.pins(call)?, named(call.word(1))?);
+        let (pins, which) = (self.pins(call)?, parse_request_id(call.word(1))?);
         let reported = pins.status(&which.cid, false).await?;
-        // After the question: what the answer is about is the pin as it is now.
+        // Read the pin after the status query, so that the response shows its current state.
         let pin = pins.get(&which.cid).await?;
         let request = request_of(&pin, which.id, &pins).ok_or_else(|| Error::not_found("no such request"))?;
         let request_status = pins.replica_summary(&pin, &reported).status;
@@ -232,7 +236,7 @@ impl PinningApi {
     }
 }
 
-fn named(id: &str) -> Result<RequestId> {
+fn parse_request_id(id: &str) -> Result<RequestId> {
     id.parse::<RequestId>().context("error decoding requestID")
 }
 
@@ -267,7 +271,7 @@ impl Service for PinningApi {
 
 #[async_trait]
 impl RoutedApi for PinningApi {
-    /// ipfs-cluster serves it as well, but never did a pinfold that a configuration was written for.
+    /// ipfs-cluster has this API too, but a `*` in an existing pinfold configuration was never meant for it.
     const HEEDS_STAR: bool = false;
 
     fn routes() -> &'static Routes<PinningApi> {
@@ -283,14 +287,14 @@ impl RoutedApi for PinningApi {
         call.words().try_for_each(|word| files.check_named(word))?;
         let is_pin = call.word(0) == "pins";
         (route.answer)(self, call).await.map_err(|error| match error.kind() {
-            // Whatever is missing, a client of this API knows one word for it.
+            // Clients of this API expect this one message, whatever is missing.
             Kind::NotFound if is_pin => Error::not_found("pin not found"),
             _ => error,
         })
     }
 
     fn failed(&self, status: StatusCode, error: &Error) -> Response {
-        // In the REST API it is ipfs-cluster's 500.
+        // The REST API answers a conflict with 500, like ipfs-cluster.
         let status = if error.kind() == Kind::Conflict { StatusCode::CONFLICT } else { status };
         refused(status, error.message())
     }

@@ -1,7 +1,7 @@
-//! `add`: Kubo's options and lines around the one import that REST's `/add` uses.
+//! `add`: adapts Kubo's options and output to the importer that REST's `/add` uses.
 //!
-//! Kubo's names for options become ours; what this version cannot do, or what makes no sense in a cluster, is refused
-//! in words before a byte is read, for an option that is ignored gives another CID than the one that was asked for.
+//! Options that are unsupported or make no sense in a cluster are refused before the body is read, because
+//! ignoring one could yield a different CID than the client asked for.
 
 use super::{Proxy, ProxyBackend, ProxyCall};
 use crate::http::Response;
@@ -20,7 +20,7 @@ use serde::Serialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Options of Kubo's that are refused when they are given as anything but off, and why.
+/// Kubo options that are refused unless they are false, with the reason.
 const REFUSED: [(&str, &str); 2] = [
     ("nocopy", "the cluster copies the file to its peers, none of which has the original; omit it"),
     ("fscache", "a cluster has no filestore; omit it"),
@@ -63,7 +63,7 @@ fn is_zero<N: Default + PartialEq>(n: &N) -> bool {
     *n == N::default()
 }
 
-/// What was sent with each thing that lies in no folder, by name. Kubo says the same of all that is in it.
+/// The attributes sent with each top-level entry, by name. Kubo reports them for all its descendants too.
 type RootAttributes = Arc<Mutex<HashMap<String, SentAttributes>>>;
 
 fn note(roots: &RootAttributes, part: &Result<AddPart>) {
@@ -145,10 +145,10 @@ impl Proxy {
     }
 }
 
-/// A line as Kubo writes it: a file without a name is called by its CID.
+/// A line as Kubo writes it: a file without a name is named after its CID.
 fn as_kubo(line: AddedOutput, wrap: bool, roots: &RootAttributes) -> AddLine {
     let root = line.name.split('/').next().unwrap_or_default();
-    // Nothing follows a root's own line, and an upload may have many roots.
+    // A root's own line is its last, so drop its entry then: an upload may have many roots.
     let is_last = line.cid.is_some() && line.name == root;
     let sent = match is_last {
         true => roots.lock().remove(root),
@@ -173,7 +173,7 @@ fn options(query: &Query) -> Result<AddOptions> {
     if !query.flag("empty-dirs", true)? {
         return Err(Error::invalid("empty-dirs: empty folders are always included; omit it"));
     }
-    // What ipfs-cluster calls a mode is one of the pin.
+    // `mode` is the file mode here, but `add_options` would read it as ipfs-cluster's pin mode.
     let mut options = add_options(&query.without(&["mode"]))?;
     options.preserve = preserve(query)?;
     options.import.attributes = options.preserve != PreservedAttributes::default();
@@ -186,10 +186,10 @@ fn options(query: &Query) -> Result<AddOptions> {
     Ok(options)
 }
 
-/// Which modes and times are kept. One for all files goes before those that the client sends with each.
+/// Which modes and times are kept. An explicit `mode` or `mtime` overrides the per-file values.
 fn preserve(query: &Query) -> Result<PreservedAttributes> {
     let mode = query.get("mode").map(|text| {
-        // As Go reads a number: the ipfs command turns 0644 into 420.
+        // Decimal or octal, as in Go: the `ipfs` command sends 0644 as 420.
         let octal =
             text.strip_prefix("0o").or_else(|| text.strip_prefix('0')).filter(|rest| !rest.is_empty());
         octal.map_or_else(|| text.parse(), |digits| u32::from_str_radix(digits, 8)).map_err(|_| {
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(text(line("f", Some("Qm"), 0, 20), false), r#"{"Name":"f","Hash":"Qm","Size":"20"}"#);
         assert_eq!(text(line("", Some("Qm"), 0, 20), false), r#"{"Name":"Qm","Hash":"Qm","Size":"20"}"#);
         assert_eq!(text(line("", Some("Qm"), 0, 20), true), r#"{"Name":"","Hash":"Qm","Size":"20"}"#);
-        // Of a folder's files the folder's, as Kubo has it.
+        // As in Kubo, files in a folder report the folder's attributes.
         let begin = |path: &str, mode, mtime| {
             let attributes = Attributes { mode, mtime };
             note(&roots, &Ok(AddPart::Begin { path: path.into(), kind: PartKind::Directory, attributes }));

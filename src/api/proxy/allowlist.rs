@@ -1,11 +1,11 @@
 //! What the proxy passes on to the IPFS node, and for whom.
 //!
-//! A Kubo's own API is its owner's: whoever reaches it reads its keys, changes its configuration, or stops it. The proxy
-//! may be opened to other machines (a cluster above this one, programs that add content), and they get what such work
-//! needs: content, pins, and who the daemon is. The rest stays with the programs of this machine.
+//! Kubo's API gives full control: anyone who reaches it can read its keys, reconfigure it or stop it. The
+//! proxy may be opened to other machines (a parent cluster, programs that add content), so those get only
+//! what such work needs: content, pins and the daemon's identity. Everything else is for local clients only.
 
 //!
-//! Users who may only read get the calls that do. What is not in these lists is open to neither.
+//! Read-only users get only the calls that read. Anything unlisted is closed to both groups.
 
 use crate::http::RemoteAddress;
 use hyper::Method;
@@ -31,7 +31,7 @@ const READING: [&str; 18] = [
     "swarm/peers",
     "version",
 ];
-/// Commands of Kubo that other machines may ask, with all that is below them.
+/// Kubo commands that other machines may call, including their subcommands.
 const COMMANDS: [&str; 24] = [
     "add",
     "block",
@@ -59,16 +59,16 @@ const COMMANDS: [&str; 24] = [
     "version",
 ];
 
-/// Whether a request that is passed on may come from there.
+/// Whether this client's request may be forwarded.
 pub(super) fn may_ask(remote: Option<RemoteAddress>, path: &str) -> bool {
     let here = remote.and_then(|remote| remote.0).is_none_or(|at| at.ip().to_canonical().is_loopback());
     here || is_for_others(path)
 }
 
-/// Whether this is passed on for users who may only read, by the whole path as it came.
+/// Whether a read-only user's request may be forwarded. Commands must match the undecoded path exactly.
 pub(super) fn may_read(method: &Method, path: &str) -> bool {
     match path.strip_prefix("/api/v0/") {
-        // Kubo's own clients POST whatever they ask.
+        // Kubo's clients use POST even for reads.
         Some(command) => READING.contains(&command),
         None => {
             [Method::GET, Method::HEAD].contains(method)
@@ -88,7 +88,7 @@ fn is_for_others(path: &str) -> bool {
     };
     match path.strip_prefix("/api/v0/") {
         Some(command) => COMMANDS.iter().any(|known| below(command, known)),
-        // By its metrics a cluster above sees that the daemon was restarted.
+        // A parent cluster uses the metrics to detect that the daemon has restarted.
         None => path == "/debug/metrics/prometheus" || below(path, "/ipfs") || below(path, "/ipns"),
     }
 }

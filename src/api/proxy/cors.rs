@@ -1,16 +1,15 @@
-//! Web pages and the proxy: whose page may ask, and what it may read, is decided by the IPFS daemon.
+//! CORS for the proxy: the IPFS daemon decides which origins may call it and what they may read.
 //!
-//! An intercepted request never reaches the daemon, so its policy is asked for first: an `OPTIONS` with the
-//! page's origin tells whether the daemon would let it in, and what the answer must carry; one `POST` now and then
-//! tells the headers that the daemon puts on every answer (`extract_headers_path`, `extract_headers_ttl`). Programs
-//! that are no browser have no origin, so for them everything is remembered and costs nothing.
+//! An intercepted request never reaches the daemon, so we query its policy first. An `OPTIONS` with the
+//! page's origin tells whether the daemon would allow it, and with which headers. An occasional `POST` yields
+//! the headers that the daemon adds to every response (`extract_headers_path`, `extract_headers_ttl`).
+//! Non-browser clients have no origin, so for them both results are cached.
 //!
-//! ipfs-cluster stops there, and does what a foreign page asked for without letting it read the answer. Here a
-//! page that the daemon would turn away is turned away (403, as Kubo does), so that no page on the web can
-//! unpin what is kept here. A daemon that is down has no policy: programs are served, pages are not.
+//! ipfs-cluster stops there: it executes a foreign page's request and only hides the response. We refuse any
+//! origin that the daemon would refuse (403, as Kubo does), so that no web page can unpin content. While the
+//! daemon is down, programs are served and web pages are not.
 //!
-//! With the embedded node the policy is Kubo's default: pages that this machine served itself, at any name of loopback
-//! and at the port they are asking.
+//! With the embedded node the policy is Kubo's default: only loopback origins on the API's own port.
 
 use super::forward::Upstream;
 use crate::http::empty;
@@ -22,25 +21,25 @@ use pinfold_base::runtime;
 use std::time::{Duration, Instant};
 
 /// How long the daemon may take to tell its policy; the client waits meanwhile.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
 /// After a failure the daemon is not asked again for this long: a daemon that hangs must not cost every
-/// request [`ASK_TIMEOUT`].
-const ASK_AGAIN: Duration = Duration::from_secs(5);
-/// What Kubo lets pages read.
+/// request [`POLICY_TIMEOUT`].
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The response headers that Kubo exposes to pages.
 const EXPOSED: HeaderValue = HeaderValue::from_static("X-Stream-Output, X-Chunked-Output, X-Content-Length");
-/// What depends on the page.
+/// Headers that depend on the origin, and are copied from the daemon's preflight response.
 const FROM_PREFLIGHT: [HeaderName; 3] =
     [header::ACCESS_CONTROL_ALLOW_ORIGIN, header::VARY, header::ACCESS_CONTROL_ALLOW_CREDENTIALS];
 
-/// A page was turned away, or a web browser that hides which page it asks for.
+/// The origin is not allowed, or a browser did not reveal it.
 #[derive(Debug)]
 pub(super) struct TurnedAway;
 
-/// The page that asks: its origin, `None` for a program that is no browser.
+/// The origin of the requesting page; `None` for a non-browser client.
 ///
 /// # Errors
-/// [`TurnedAway`] for a browser that does not say: Kubo's rule, with `Sec-Fetch-Site` on top, by which today's
-/// browsers tell of an `<img>` or a link on a foreign page.
+/// [`TurnedAway`] for a browser that names no origin. This is Kubo's rule, plus a check of `Sec-Fetch-Site`,
+/// which reveals an `<img>` or a link on a foreign page.
 pub(super) fn page(request: &HeaderMap) -> Result<Option<String>, TurnedAway> {
     let text = |name: HeaderName| request.get(name).and_then(|v| v.to_str().ok()).filter(|v| !v.is_empty());
     if let Some(origin) = text(header::ORIGIN) {
@@ -63,14 +62,14 @@ pub(super) fn page(request: &HeaderMap) -> Result<Option<String>, TurnedAway> {
     }
 }
 
-/// Headers that were asked for, and when.
+/// Headers fetched from the daemon, with the time of the fetch.
 type CachedHeaders = Option<(Instant, Result<HeaderMap, ()>)>;
 
 /// The policy of a daemon behind the proxy.
 pub(super) struct FromKubo {
     /// `extract_headers_path`.
     path: Uri,
-    /// What is copied from its answer.
+    /// The headers to copy from the response at `path`.
     extra: Vec<HeaderName>,
     /// `extract_headers_ttl`; zero: for ever.
     ttl: Duration,
@@ -99,7 +98,7 @@ impl FromKubo {
         Ok(FromKubo { path, extra: names, ttl, extracted: Mutex::default(), no_page: Mutex::default() })
     }
 
-    /// What the answer to an intercepted request must carry.
+    /// The headers for the response to an intercepted request.
     ///
     /// # Errors
     /// [`TurnedAway`] when the daemon would not let this page in.
@@ -112,7 +111,7 @@ impl FromKubo {
         let mut headers = match page {
             None => self.remembered(&self.no_page, || preflight(kubo, path, None)).await,
             Some(_) => {
-                runtime::timeout(ASK_TIMEOUT, "the IPFS daemon", preflight(kubo, path, page)).await.ok()
+                runtime::timeout(POLICY_TIMEOUT, "the IPFS daemon", preflight(kubo, path, page)).await.ok()
             }
         }
         .unwrap_or_default();
@@ -133,13 +132,13 @@ impl FromKubo {
         if let Some((at, known)) = &*slot.lock() {
             let fresh = match known {
                 Ok(_) => self.ttl.is_zero() || at.elapsed() < self.ttl,
-                Err(()) => at.elapsed() < ASK_AGAIN,
+                Err(()) => at.elapsed() < RETRY_DELAY,
             };
             if fresh {
                 return known.clone().ok();
             }
         }
-        let asked = runtime::timeout(ASK_TIMEOUT, "the IPFS daemon", ask()).await.map_err(|error| {
+        let asked = runtime::timeout(POLICY_TIMEOUT, "the IPFS daemon", ask()).await.map_err(|error| {
             log::debug!("cannot read the daemon's headers: {error}");
         });
         *slot.lock() = Some((Instant::now(), asked.clone()));
@@ -152,7 +151,7 @@ impl FromKubo {
     }
 }
 
-/// Asks what the daemon would tell this page about this path.
+/// Sends the daemon a preflight for this origin and path.
 async fn preflight(kubo: &Upstream, path: &str, page: Option<&str>) -> Result<HeaderMap> {
     let bad = |e: &dyn std::fmt::Display| Error::invalid(format!("cannot request {path:?}: {e}"));
     let mut request = hyper::Request::new(empty());
@@ -195,7 +194,7 @@ pub(super) fn own(request: &HeaderMap, page: Option<&str>) -> Result<HeaderMap, 
     Ok(headers)
 }
 
-/// Whether a page comes from loopback, at the port that is being asked.
+/// Whether the origin is on loopback and has the same port as the request.
 fn is_local(page: &str, request: &HeaderMap) -> bool {
     let port_of = |authority: &hyper::http::uri::Authority| authority.port_u16();
     let asked = request.get(header::HOST).and_then(|v| v.to_str().ok()?.parse().ok());

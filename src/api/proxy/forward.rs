@@ -1,16 +1,13 @@
-//! What is not intercepted goes to the IPFS daemon as it came, and its answer comes back as it was given.
+//! Forwards requests that are not intercepted to the IPFS daemon, and relays its responses unchanged.
 //!
-//! Both directions are streams with back-pressure: a request's body is read as fast as the daemon takes it, an
-//! answer as fast as the client does, and nothing but one buffer per direction is ever held. The connection to the
-//! daemon belongs to one exchange at a time. Dropping the answer half-way (the client went) closes it, which
-//! is how the daemon learns that nobody waits any more; an upload that breaks off breaks off there too, so
-//! that half a file never passes for a whole one. An answer read to its end gives its connection back for the
-//! next.
+//! Both directions stream with back-pressure and hold one buffer each. A connection to the daemon serves one
+//! exchange at a time, and returns to the pool once the response has been read to its end. If the client
+//! disconnects, the connection is closed, which tells the daemon to stop. An aborted upload is aborted
+//! upstream too, so that a partial file is never mistaken for a whole one.
 //!
-//! Hop-by-hop headers are this connection's own affair and stay behind, with one exception: `Trailer`
-//! announces the `X-Stream-Error` that follows the body, and both are passed on. How long the daemon may think is
-//! the client's decision (`pubsub sub`, or `cat` of something nobody has yet, may take hours): there is no limit
-//! here but the client's own patience and the keep-alive of the connection.
+//! Hop-by-hop headers are removed, except `Trailer`: it announces the `X-Stream-Error` that follows the body,
+//! and both are relayed. There is no timeout beyond the client's own and the connection's keep-alive, because
+//! `pubsub sub`, or `cat` of something nobody has yet, may take hours.
 //!
 //! It must never: hold a body, send a request twice that may have been acted upon, or take the daemon's silence
 //! for an answer.
@@ -63,7 +60,7 @@ pub(super) struct Upstream {
 }
 
 impl Upstream {
-    /// The daemon at these addresses, and what it wants to hear from this peer itself.
+    /// `authorization` is used only for this peer's own requests.
     pub(super) fn new(dialer: Dialer, authorization: Option<HeaderValue>) -> Self {
         Upstream { dialer, idle: Arc::new(ConnectionPool::new(MAX_IDLE)), authorization }
     }
@@ -80,7 +77,7 @@ impl Upstream {
         }
     }
 
-    /// The same with a body that somebody looks at on its way.
+    /// Like `forward`, with a body stream that the caller can inspect on the way.
     pub(super) async fn forward_parts(
         &self,
         mut parts: Parts,
@@ -97,8 +94,8 @@ impl Upstream {
         self.ask(onward).await
     }
 
-    /// A question of this peer's own. What a client sends goes on with the client's credentials only, or whoever reaches
-    /// the proxy would have the daemon's.
+    /// Sends a request of this peer's own, with its credentials. Forwarded requests must never get those, or
+    /// anyone who reaches the proxy could use them.
     pub(super) async fn ask_for_us(&self, mut request: hyper::Request<ResponseBody>) -> Result<Response> {
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
@@ -106,7 +103,7 @@ impl Upstream {
         self.ask(request).await
     }
 
-    /// A call of this peer's own, for which everything stands in the address.
+    /// Sends a POST without a body, with this peer's credentials.
     pub(super) async fn post(&self, uri: impl TryInto<Uri, Error: Display>) -> Result<Response> {
         let mut request = hyper::Request::new(crate::http::empty());
         *request.method_mut() = hyper::Method::POST;
@@ -122,7 +119,7 @@ impl Upstream {
             address(&mut request, &kept.target)?;
             match kept.sender.try_send_request(request).await {
                 Ok(response) => return Ok(self.passed_back(response, kept)),
-                // The daemon closed it just now. Only a request that never left may go out again.
+                // The daemon has just closed the pooled connection. Retry only if the request was never sent.
                 Err(mut error) => match error.take_message() {
                     Some(unsent) => request = unsent,
                     None => return Err(broken(&kept.target, &path, error.error())),
@@ -159,7 +156,7 @@ fn origin_form(uri: &Uri) -> Result<Uri> {
     path.parse().map_err(|e| Error::invalid(format!("cannot forward the request's path {path:?}: {e}")))
 }
 
-/// Says whom the request is for.
+/// Sets the `Host` header.
 fn address(request: &mut hyper::Request<ResponseBody>, target: &DialTarget) -> Result<()> {
     let host = HeaderValue::from_str(&target.authority)
         .map_err(|e| Error::invalid(format!("{} cannot be a Host header: {e}", target.shown)))?;
@@ -167,7 +164,7 @@ fn address(request: &mut hyper::Request<ResponseBody>, target: &DialTarget) -> R
     Ok(())
 }
 
-/// Takes out what concerned only the connection a message came on.
+/// Removes the standard hop-by-hop headers, and those that `Connection` lists.
 fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let named: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)
@@ -175,7 +172,7 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
         .filter_map(|v| v.to_str().ok())
         .flat_map(|v| v.split(','))
         .filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok())
-        // What says how long the body is cannot be made to disappear by naming it.
+        // Listing `Content-Length` in `Connection` must not remove it.
         .filter(|name| *name != header::CONTENT_LENGTH)
         .collect();
     for name in named {
@@ -259,8 +256,8 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::mpsc;
 
-    /// A daemon that gives these answers, one after the other, over as many connections as it is asked for; and what
-    /// it was sent, head by head.
+    /// A fake daemon that sends these responses in order, over any number of connections. The receiver yields
+    /// each request head with the number of its connection.
     fn daemon(answers: Vec<&'static str>) -> (Upstream, mpsc::Receiver<(usize, String)>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
         let port = listener.local_addr().expect("address").port();
@@ -343,7 +340,7 @@ mod tests {
             assert_eq!(response.headers()[header::TRAILER], "X-Stream-Error");
             let body = response.into_body().collect().await.expect("body");
             assert_eq!(body.trailers().expect("trailers")["x-stream-error"], "late");
-            // Read to its end: used again. Dropped in the middle: not.
+            // A connection is reused only if its response was read to the end.
             drop(kubo.ask(request(&[])).await.expect("answered"));
             kubo.ask(request(&[])).await.expect("answered");
         });

@@ -1,10 +1,10 @@
 //! `dag/import` with a daemon behind the proxy: the daemon stores, the cluster pins the roots.
 //!
-//! The daemon is told not to pin (its own pins are not the cluster's), and then it does not name the roots either. So they
-//! are read from the archives' heads while these go by; nothing else of them is looked at. As with Kubo, a root is pinned
-//! only when all of it is there: the cluster would look for the rest for ever.
+//! The daemon is told not to pin, since its pins are not the cluster's, but then it does not report the
+//! roots. So we read them from the CAR headers as the upload streams through. As in Kubo, a root is pinned
+//! only if its DAG is complete; otherwise the cluster would search for the rest forever.
 //!
-//! It must never: hold an archive, or hold one up for longer than the daemon does.
+//! It must never buffer an archive, or slow the upload more than the daemon does.
 
 use super::forward::Upstream;
 use super::node::archive::{Line, Root, MAX_ROOTS};
@@ -26,10 +26,10 @@ use serde_json::Value;
 use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
 
-/// Pieces of the upload that the daemon may have before the heads were looked for in them.
+/// How many chunks of the upload the daemon may be ahead of the header parser.
 const PIECES_AHEAD: usize = 16;
-/// Most lines that a daemon says about an import, besides the roots: one, the totals.
-const MAX_WORDS: usize = 16;
+/// Maximum number of the daemon's output lines that are kept. It normally sends one, the totals.
+const MAX_DAEMON_LINES: usize = 16;
 
 impl Proxy {
     pub(super) async fn import(&self, call: ProxyCall) -> Result<Response> {
@@ -37,10 +37,10 @@ impl Proxy {
             return Ok(self.forward_to_node(call.into_request()?).await);
         };
         let pins = self.files(&call).pins()?;
-        let turn = pins.hold_collections()?;
+        let gc_guard = pins.hold_collections()?;
         let ProxyCall { mut parts, body, .. } = call;
         parts.uri = with_option(&parts.uri, "pin-roots", "false")?;
-        // The daemon's lines are read here.
+        // We parse the daemon's output, so it must be JSON.
         parts.uri = with_option(&parts.uri, "encoding", "json")?;
         let content_type = parts.headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok()).map(str::to_owned);
         let (copy, passing) = async_channel::bounded::<Bytes>(PIECES_AHEAD);
@@ -50,7 +50,7 @@ impl Proxy {
             let copy = copy.clone();
             async move {
                 if let Ok(piece) = &piece {
-                    // Whoever looked for heads may have seen enough.
+                    // The header parser may have finished already.
                     let _ = copy.send(piece.clone()).await;
                 }
                 piece
@@ -66,10 +66,10 @@ impl Proxy {
         let import = DagImport {
             upstream: Some((JsonLines::of(response.into_body()), roots)),
             roots: Vec::new(),
-            words: Vec::new(),
+            daemon_lines: Vec::new(),
             kubo: kubo.clone(),
             pins,
-            _turn: turn,
+            _gc_guard: gc_guard,
         };
         let lines = stream::try_unfold(import, |mut import| async move {
             Ok::<_, Error>(import.next().await?.map(|line| (line, import)))
@@ -78,36 +78,36 @@ impl Proxy {
     }
 }
 
-/// An import under way: first the daemon's answer, then root by root, then what the daemon said.
+/// A running import: reads the daemon's output, pins and reports each root, then relays that output.
 struct DagImport {
     upstream: Option<(JsonLines, smol::Task<Result<Vec<Cid>>>)>,
-    /// Both are taken from the end.
+    /// This and the next field are reversed, so that `pop` yields the next item.
     roots: Vec<Cid>,
-    words: Vec<Value>,
+    daemon_lines: Vec<Value>,
     kubo: Arc<Upstream>,
     pins: PinView,
-    /// Keeps what is to be pinned from collections until it is.
-    _turn: RwLockReadGuardArc<()>,
+    /// Holds off garbage collection until the roots are pinned.
+    _gc_guard: RwLockReadGuardArc<()>,
 }
 
 impl DagImport {
     async fn next(&mut self) -> Result<Option<Value>> {
         if let Some((mut lines, roots)) = self.upstream.take() {
             while let Some(line) = lines.next().await? {
-                if self.words.len() < MAX_WORDS {
-                    self.words.push(line);
+                if self.daemon_lines.len() < MAX_DAEMON_LINES {
+                    self.daemon_lines.push(line);
                 }
             }
             self.roots = roots.await?;
             self.roots.reverse();
-            self.words.reverse();
+            self.daemon_lines.reverse();
         }
         if let Some(root) = self.roots.pop() {
             let pinned = pin(&self.kubo, &self.pins, &root).await;
             let line = serde_json::to_value(Line::Root(Root::new(&root, pinned)));
             return line.map(Some).map_err(|e| Error::internal(format!("cannot report a root: {e}")));
         }
-        Ok(self.words.pop())
+        Ok(self.daemon_lines.pop())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Which pinned folder contains a block: what Kubo calls an indirect pin.
 //!
-//! Nothing records that, so the pinned DAGs are searched, as in Kubo: first what this board holds, then the rest on the other
-//! boards. An IPFS daemon is asked instead. It must never: read a leaf, wait for content that nobody has, or search for longer
-//! than a client is willing to wait.
+//! Nothing records that, so the pinned DAGs are searched, as in Kubo: first what this board holds, then the
+//! rest on the other boards. With an IPFS daemon as the backend, the daemon is asked instead. It must never:
+//! read a leaf, wait for content that nobody has, or search for longer than a client is willing to wait.
 
 use super::forward::Upstream;
 use super::put::JsonLines;
@@ -20,14 +20,14 @@ use pinfold_state::{Pin, PinMode};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest search.
-const SEARCH: Duration = Duration::from_secs(10);
+/// Time limit for the whole search.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for one block.
-const FETCH: Duration = Duration::from_secs(2);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// DAGs that are read from other boards at once.
 const AT_ONCE: usize = 16;
-/// Most parts of DAGs that are looked for on other boards.
-const MAX_AWAY: usize = 10_000;
+/// Maximum number of sub-DAGs to search on other boards.
+const MAX_REMOTE_PARTS: usize = 10_000;
 /// Most links that may wait to be followed.
 const MAX_WAITING: usize = 100_000;
 
@@ -41,7 +41,7 @@ impl Proxy {
         let search = async {
             match &self.origin {
                 ProxyBackend::Kubo(kubo, _) => {
-                    let root = told_by(kubo, cid).await?;
+                    let root = ask_daemon(kubo, cid).await?;
                     Ok(root.filter(|root| {
                         pins.find(root).is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
                     }))
@@ -56,12 +56,12 @@ impl Proxy {
                 },
             }
         };
-        runtime::timeout(SEARCH, &format!("searching the pinned folders for {cid}"), search).await
+        runtime::timeout(SEARCH_TIMEOUT, &format!("searching the pinned folders for {cid}"), search).await
     }
 }
 
-/// What an IPFS daemon says of its own pins.
-async fn told_by(kubo: &Upstream, cid: &Cid) -> Result<Option<Cid>> {
+/// Asks the IPFS daemon which of its own pins contains the block.
+async fn ask_daemon(kubo: &Upstream, cid: &Cid) -> Result<Option<Cid>> {
     let response = kubo.post(format!("/api/v0/pin/ls?arg={cid}&type=indirect&stream=true")).await?;
     if response.status() != StatusCode::OK {
         return Ok(None);
@@ -86,8 +86,8 @@ async fn find(
         if contains(&*here, pin.cid, wanted, &mut seen, &mut missing).await? {
             return Ok(Some(pin.cid));
         }
-        let room = MAX_AWAY - away.len();
-        away.extend(missing.into_iter().take(room).map(|part| (pin.cid, part)));
+        let capacity = MAX_REMOTE_PARTS - away.len();
+        away.extend(missing.into_iter().take(capacity).map(|part| (pin.cid, part)));
     }
     let search = |(root, part): (Cid, Cid)| {
         let blocks = anywhere.clone();
@@ -106,7 +106,7 @@ async fn find(
     Ok(None)
 }
 
-/// Whether a block lies below another one. Blocks that do not come are passed over, and named in `missing`.
+/// Whether `wanted` is a descendant of `root`. Unavailable blocks are skipped and added to `missing`.
 async fn contains(
     blocks: &dyn BlockGetter,
     root: Cid,
@@ -119,17 +119,17 @@ async fn contains(
         if !may_link(&cid) || !seen.insert(&cid).await? {
             continue;
         }
-        let Ok(block) = runtime::timeout(FETCH, "a block", blocks.get(&cid)).await else {
+        let Ok(block) = runtime::timeout(FETCH_TIMEOUT, "a block", blocks.get(&cid)).await else {
             missing.push(cid);
             continue;
         };
-        // What is damaged leads nowhere.
+        // A damaged block is treated as having no links.
         let links = links_of(&cid, &block).unwrap_or_default();
         if links.contains(wanted) {
             return Ok(true);
         }
-        let room = MAX_WAITING - waiting.len();
-        waiting.extend(links.into_iter().filter(may_link).take(room));
+        let capacity = MAX_WAITING - waiting.len();
+        waiting.extend(links.into_iter().filter(may_link).take(capacity));
     }
     Ok(false)
 }

@@ -1,10 +1,11 @@
 //! `pin/ls`: the shared list of pins in Kubo's two forms, at constant memory.
 //!
-//! Programs get what the cluster has decided to keep, as from ipfs-cluster's proxy. A cluster above this one (it
-//! says so in a header, see [`COMPOSITE`](pinfold_ipfs::kubo::COMPOSITE)) asks in order to compare, so it gets what *is*
-//! kept: a pin that failed here is not in its list, and it can see, say and repair that.
+//! Ordinary clients get the desired pins, as from ipfs-cluster's proxy. A parent cluster (identified by the
+//! [`COMPOSITE`](pinfold_ipfs::kubo::COMPOSITE) header) gets only the pins that are actually held, so that it
+//! can detect, report and repair those that failed here.
 //!
-//! Of something that is named, the list also says which pinned folder contains it ([`indirect`](super::indirect)).
+//! For a CID given as an argument, the list also says which pinned folder contains it
+//! ([`indirect`](super::indirect)).
 
 use super::paths::path;
 use super::{responses, Proxy, ProxyCall};
@@ -25,7 +26,7 @@ use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// Keys of one piece of the whole list.
+/// Maximum number of pins per chunk of the single-object response.
 const KEYS_TOGETHER: usize = 256;
 
 /// `type=`: which pins are listed.
@@ -33,7 +34,8 @@ const KEYS_TOGETHER: usize = 256;
 enum TypeFilter {
     All,
     Only(PinMode),
-    /// What a recursive pin reaches: told only of what is named, for nothing of that is in a cluster's list.
+    /// Blocks below a recursive pin. The cluster does not track them, so they are reported only when given as
+    /// arguments.
     Indirect,
 }
 
@@ -68,7 +70,7 @@ struct PinLine {
     key: PinEntry,
 }
 
-/// A pin in the other form.
+/// A pin in the single-object form.
 #[derive(Serialize)]
 struct PinEntry {
     #[serde(rename = "Type")]
@@ -98,7 +100,7 @@ impl ListOptions {
         PinLine { cid: pin.cid.to_string(), key: self.key(pin) }
     }
 
-    /// Of what a recursive pin reaches.
+    /// The line for a block that is pinned indirectly through `root`.
     fn below(self, cid: &Cid, root: &Cid) -> PinLine {
         let kind = format!("indirect through {root}").into();
         PinLine { cid: cid.to_string(), key: PinEntry { kind, name: self.names.then(String::new) } }
@@ -149,7 +151,7 @@ impl Proxy {
             true => self.cluster.network().resolve(&path(text)?).await?,
             false => content::cid(text)?,
         };
-        // Its last words are what clients go by.
+        // Clients match on "is not pinned".
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
         let pin = files.pins()?.find(&cid)?.filter(|pin| files.is_pinned(pin));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
@@ -167,7 +169,7 @@ impl Proxy {
     }
 }
 
-/// The pins that are kept, by the word of their holders.
+/// The pins that their holders report as held.
 async fn kept(pins: PinView) -> Result<BoxStream<'static, Result<Pin>>> {
     let statuses = pins.status_all(StatusFilter::ALL, false).await?;
     let kept = statuses.filter_map(move |info| {
@@ -196,11 +198,11 @@ async fn lines_of(lines: BoxStream<'static, Result<PinLine>>) -> Result<Response
     Ok(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
 }
 
-/// The whole list as one JSON object, written while it is read. An error on the way cuts the connection: there
-/// is no other way to say that an object is not all.
+/// The whole list as one JSON object, written while it is read. An error on the way cuts the connection:
+/// there is no other way to say that the object is incomplete.
 async fn whole(pins: BoxStream<'static, Result<Pin>>, show: ListOptions) -> Result<Response> {
     let mut pages = pins.ready_chunks(KEYS_TOGETHER);
-    // What fails at once still has its status.
+    // Read the first chunk before responding, so that an early error still gets an error status.
     let first = pages.next().await.map(|page| text_of(page, show, true)).transpose()?;
     let rest = pages.map(move |page| text_of(page, show, false));
     let open = stream::iter([Ok(Bytes::from_static(b"{\"Keys\":{")), Ok(first.unwrap_or_default())]);

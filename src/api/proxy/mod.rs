@@ -1,8 +1,8 @@
 //! The IPFS proxy (port 9095): looks like an IPFS daemon, pins in the cluster.
 //!
-//! A few of Kubo's calls are *intercepted* and become verbs of the cluster (the table below); every other
-//! request goes to the IPFS side of this peer: a daemon gets it as it came ([`forward`]), the embedded node answers
-//! it itself ([`node`]).
+//! A few of Kubo's calls are *intercepted* and become cluster operations (see the table). Every other request
+//! goes to this peer's IPFS backend: it is forwarded to a daemon ([`forward`]), or answered by the embedded
+//! node ([`node`]).
 //!
 //! | file | what |
 //! |---|---|
@@ -13,15 +13,16 @@
 //! | `put` | `block/put`, `dag/put` with `pin=true` |
 //! | `import` | `dag/import` into a daemon |
 //! | `transfers` | the memory and the rights of uploads and downloads |
-//! | `paths` | what clients name |
+//! | `paths` | parsing path arguments |
 //! | `forward` | everything else, to the daemon and back, streaming |
 //! | `node` | everything else, answered by the embedded node |
-//! | `allowlist` | what of that other machines may ask, and users who may only read |
+//! | `allowlist` | which of those calls other machines and read-only users may make |
 //! | `cors` | which web pages may ask, as the daemon says |
 //! | `responses` | Kubo's JSON and errors |
 //!
-//! Clients written for Kubo and for ipfs-cluster's proxy must not notice the difference: methods, shapes, status
-//! codes and messages are the recorded ones. When the daemon is down the proxy says so (502) and lives on.
+//! Clients written for Kubo and for ipfs-cluster's proxy must not notice the difference: methods, shapes,
+//! status codes and messages are the recorded ones. When the daemon is down the proxy says so (502) and keeps
+//! running.
 //!
 //! It must never: pin anywhere but through the cluster, hold an upload or a download, or let a page of the web
 //! do what the daemon would not let it do.
@@ -62,7 +63,7 @@ use pinfold_ipfs::kubo::dial::Dialer;
 use pinfold_ipfs::kubo::COMPOSITE;
 use std::sync::Arc;
 
-/// Who answers, on every intercepted request.
+/// The `Server` header of responses to intercepted requests.
 const AGENT: &str = concat!("ipfs-cluster/ipfsproxy/", env!("CARGO_PKG_VERSION"));
 
 /// Who answers what is not intercepted: an IPFS daemon, or the embedded node of this peer.
@@ -77,14 +78,13 @@ struct Proxy {
     access_control: AccessControl,
 }
 
-/// Starts the proxy.
 pub(super) async fn start(
     http: &HttpListener<'_>,
     config: &IpfsProxyConfig,
     backend: &Backend<'_>,
 ) -> Result<Server> {
     let (access_control, mut served) = backend.access_control("IPFS proxy", http).await?;
-    // `ipfs pin ls -q | xargs ipfs pin rm`
+    // For `ipfs pin ls -q | xargs ipfs pin rm`.
     served.limits.long_queries = true;
     let cluster = backend.cluster.clone();
     let beyond = config
@@ -101,7 +101,7 @@ pub(super) async fn start(
     }
     let origin = match &backend.config.ipfs {
         IpfsSection::Http(kubo) => {
-            // What it asks for when this peer itself wants to know something; clients bring their own.
+            // Used only for this peer's own requests to the daemon; clients send their own credentials.
             let authorization = authorization(&kubo.api_auth.0)?;
             let dialer = Dialer::new("node_multiaddress", &config.node_multiaddress, config.node_https)?;
             let (path, extra) = (&config.extract_headers_path, &config.extract_headers_extra);
@@ -134,8 +134,8 @@ enum InterceptedCall {
     DagImport,
 }
 
-/// What a request asks of the cluster, and the argument that is part of its path; `None` for what is not
-/// intercepted. Kubo's commands are POST; GET and PUT count as ipfs-cluster counts them.
+/// Identifies an intercepted call and the argument in its path; `None` for any other request. Kubo's commands
+/// use POST, but ipfs-cluster also accepts GET and PUT.
 fn verb(method: &Method, path: &str) -> Option<(InterceptedCall, Option<String>)> {
     if ![Method::POST, Method::GET, Method::PUT].contains(method) {
         return None;
@@ -165,10 +165,10 @@ fn verb(method: &Method, path: &str) -> Option<(InterceptedCall, Option<String>)
 struct ProxyCall {
     /// The argument in the path.
     argument: Option<String>,
-    /// Further ones, from the body.
+    /// Further arguments, from the body.
     piped: Vec<String>,
     query: Query,
-    /// A cluster above this one asks (see [`COMPOSITE`]).
+    /// Whether the client is a parent cluster (see [`COMPOSITE`]).
     composite: bool,
     parts: Parts,
     body: Body,
@@ -187,14 +187,14 @@ impl ProxyCall {
         self.argument.as_deref().into_iter().chain(self.query.all("arg")).chain(piped).collect()
     }
 
-    /// Reads those that are in the body: `ipfs pin ls -q | ipfs pin rm`.
+    /// Reads the arguments in the body: `ipfs pin ls -q | ipfs pin rm`.
     async fn take_piped(&mut self) -> Result<()> {
         let content_type = self.parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         self.piped = node::upload::piped(std::mem::take(&mut self.body), content_type).await?;
         Ok(())
     }
 
-    /// The request as it came, for the IPFS side.
+    /// Reassembles the request for the IPFS backend.
     fn into_request(self) -> Result<Request> {
         long_query::must_be_whole(&self.parts)?;
         Ok(Request::from_parts(self.parts, self.body))
@@ -202,8 +202,8 @@ impl ProxyCall {
 }
 
 impl Proxy {
-    /// Who may ask this.
-    fn asked_by(&self, request: &Request) -> RouteAccess {
+    /// The access level that a request requires.
+    fn required_access(&self, request: &Request) -> RouteAccess {
         let (method, path) = (request.method(), request.uri().path());
         let reads = match verb(method, path) {
             Some((verb, _)) => matches!(verb, InterceptedCall::PinLs | InterceptedCall::RepoStat),
@@ -218,7 +218,7 @@ impl Proxy {
         }
     }
 
-    /// Takes a request apart and decides who answers it.
+    /// Intercepts or forwards a request.
     async fn answer(&self, request: Request) -> Response {
         let verb = verb(request.method(), request.uri().path());
         // The embedded node pins what it imports in the cluster itself.
@@ -229,7 +229,7 @@ impl Proxy {
             return self.forward_to_node(request).await;
         };
         let (parts, body) = request.into_parts();
-        let headers = match self.courtesy(&parts.headers, parts.uri.path()).await {
+        let headers = match self.cors_headers(&parts.headers, parts.uri.path()).await {
             Ok(headers) => headers,
             Err(cors::TurnedAway) => return responses::plain(StatusCode::FORBIDDEN),
         };
@@ -238,7 +238,7 @@ impl Proxy {
             Err(error) => Err(error),
         };
         let mut response = done.unwrap_or_else(|error| responses::refuse(&error));
-        dress(response.headers_mut(), headers);
+        replace_headers(response.headers_mut(), headers);
         response.headers_mut().insert(SERVER, HeaderValue::from_static(AGENT));
         response
     }
@@ -290,8 +290,8 @@ impl Proxy {
         }
     }
 
-    /// Whether the page that asks may, and what its answer must carry.
-    async fn courtesy(&self, request: &HeaderMap, path: &str) -> Result<HeaderMap, cors::TurnedAway> {
+    /// Checks the request's origin, and returns the CORS headers for the response.
+    async fn cors_headers(&self, request: &HeaderMap, path: &str) -> Result<HeaderMap, cors::TurnedAway> {
         let page = cors::page(request)?;
         match &self.origin {
             ProxyBackend::Kubo(kubo, policy) => policy.headers(kubo, path, page.as_deref()).await,
@@ -299,7 +299,7 @@ impl Proxy {
         }
     }
 
-    /// What nobody intercepts.
+    /// Passes a request to the IPFS backend.
     async fn forward_to_node(&self, request: Request) -> Response {
         let remote = request.extensions().get::<RemoteAddress>().copied();
         match &self.origin {
@@ -316,7 +316,8 @@ impl Proxy {
         }
     }
 
-    /// The embedded node has no web server of its own to keep pages out and to answer preflights.
+    /// Answers with the embedded node. It has no HTTP server, so origin checks and preflights are handled
+    /// here.
     async fn answered_here(&self, addresses: &node::Addresses, request: Request) -> Response {
         let allowed =
             cors::page(request.headers()).and_then(|page| cors::own(request.headers(), page.as_deref()));
@@ -330,7 +331,7 @@ impl Proxy {
             }
             _ => node::answer(&self.cluster, addresses, request).await,
         };
-        dress(response.headers_mut(), headers);
+        replace_headers(response.headers_mut(), headers);
         response
     }
 }
@@ -350,8 +351,8 @@ fn refused(refusal: AuthError) -> Response {
     response
 }
 
-/// Puts headers on an answer, in the place of those that are there by the same names.
-fn dress(answer: &mut HeaderMap, headers: HeaderMap) {
+/// Sets headers on a response, replacing existing ones of the same name.
+fn replace_headers(answer: &mut HeaderMap, headers: HeaderMap) {
     for name in headers.keys() {
         answer.remove(name);
     }
@@ -375,14 +376,14 @@ impl Service for Proxy {
     }
 
     async fn call(&self, mut request: Request) -> Response {
-        // Which pages may ask is for the daemon to say, in `answer`.
-        let who = self.asked_by(&request);
+        // Origins are checked in `answer`, against the daemon's policy.
+        let who = self.required_access(&request);
         let caller = match self.access_control.admit(&mut request, who, None).await {
             Ok(caller) => caller,
             Err(refusal) => return refused(refusal),
         };
         if caller.is_some() || self.access_control.asks() {
-            // It was for us: the daemon has credentials of its own, if any.
+            // These credentials were meant for us; the daemon has its own, if any.
             request.headers_mut().remove(AUTHORIZATION);
         }
         let (parts, body) = request.into_parts();

@@ -1,20 +1,20 @@
-//! What a client names: CIDs and Kubo's paths, checked and refused in Kubo's words.
+//! Parses CID and path arguments, with Kubo's error messages.
 
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::{ContentPath, PathError};
 use pinfold_base::input::raw;
 
-/// A path of a client's: a bare CID, `/ipfs/…`, `/ipld/…`, `/ipns/…`, or whatever else names content.
+/// Parses a bare CID, `/ipfs/…`, `/ipld/…`, `/ipns/…`, or any other form of content path.
 pub(super) fn path(text: &str) -> Result<ContentPath> {
-    ContentPath::parse(text).map_err(|odd| {
-        // Without a slash Kubo does not even look for a CID.
-        let odd = if text.starts_with('/') { odd } else { PathError::Short };
+    ContentPath::parse(text).map_err(|cause| {
+        // Without a leading slash, Kubo reports any invalid path as too short.
+        let cause = if text.starts_with('/') { cause } else { PathError::Short };
         let shown: String = raw::shown(text).chars().take(256).collect();
-        Error::invalid(format!("invalid path \"{shown}\": {odd}"))
+        Error::invalid(format!("invalid path \"{shown}\": {cause}"))
     })
 }
 
-/// A path that pins are made of.
+/// Like [`path`], with the error prefix of the pin commands.
 pub(super) fn pin_path(text: &str) -> Result<ContentPath> {
     path(text).map_err(|e| Error::new(e.kind(), format!("Error parsing IPFS Path: {}", e.message())))
 }

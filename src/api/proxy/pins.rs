@@ -1,9 +1,9 @@
-//! `pin/add`, `pin/rm` and `pin/update` as verbs of the cluster.
+//! `pin/add`, `pin/rm` and `pin/update` as cluster operations.
 //!
-//! `pin/add` answers when the cluster has accepted the pin, as ipfs-cluster's proxy does: a majority has it durably,
-//! and the holders set to work. With `progress=true` it stays, tells how many blocks the holders have reached
-//! and ends when they have it, or with the reason why not; that is what Kubo does with or without it, and
-//! what clusters above this one rely on. All arguments are checked before the first is acted upon.
+//! Like ipfs-cluster's proxy, `pin/add` responds once a majority has stored the pin, before the holders have
+//! fetched it. With `progress=true` it reports their block counts until they have the content or fail. Kubo
+//! always waits like that, and parent clusters rely on it. All arguments are checked before any is acted
+//! upon.
 
 use super::paths::{path, pin_path};
 use super::{responses, Proxy, ProxyCall};
@@ -23,12 +23,12 @@ use std::future::Future;
 
 /// Most arguments of one request: what a body of 1 MiB holds.
 const MAX_ARGUMENTS: usize = 20_000;
-/// Changes of the list of pins that wait for a majority together.
+/// Maximum number of pin changes in flight.
 const AT_ONCE: usize = 64;
-/// Most pins whose progress one answer tells.
+/// Maximum number of pins in a request with `progress=true`.
 const MAX_FOLLOWED: usize = 1_000;
 
-/// `{"Pins":[…]}`, or how far it is.
+/// `{"Pins":[…]}`, or a progress report.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum PinOutput {
@@ -121,7 +121,8 @@ impl Proxy {
         let view = self.files(call).pins()?;
         view.pin(to, options).await?;
         if call.composite {
-            // A cluster above takes the answer for "it is there", as Kubo's is.
+            // A parent cluster takes success to mean that the content is stored, as with Kubo, so wait for
+            // that.
             let mode = view.get(&to).await?.mode;
             let mut followed = view.pin_and_follow(to, PinOptions { mode, ..PinOptions::default() }).await?;
             while let Some(step) = followed.next().await {
@@ -134,7 +135,7 @@ impl Proxy {
         responses::answer(&pins(&[from, to]))
     }
 
-    /// A recursive pin is not made direct by pinning; said in Kubo's words, by which clients know.
+    /// Refuses to turn a recursive pin into a direct one. Clients match on Kubo's message.
     async fn none_recursive(&self, view: &PinView, cids: &[Cid]) -> Result<()> {
         self.cluster.local().catch_up().await?;
         for cid in cids {
@@ -149,7 +150,7 @@ impl Proxy {
         Ok(())
     }
 
-    /// All at once before anything is done with the first.
+    /// Resolves all paths before any is acted upon.
     async fn resolved(&self, paths: &[ContentPath]) -> Result<Vec<Cid>> {
         let mut cids = Vec::new();
         for path in paths {
@@ -159,7 +160,7 @@ impl Proxy {
     }
 }
 
-/// Makes changes until one fails.
+/// Runs changes concurrently, stopping at the first failure.
 async fn together<T>(changes: Vec<impl Future<Output = Result<T>>>) -> Result<()> {
     stream::iter(changes).buffered(AT_ONCE).try_for_each(|_| std::future::ready(Ok(()))).await
 }
@@ -180,7 +181,7 @@ fn pins(cids: &[Cid]) -> PinOutput {
     PinOutput::Pins { pins: cids.iter().map(ToString::to_string).collect() }
 }
 
-/// One line per look at any of the pins, the sum of all, and at the end their names.
+/// Emits the total block count whenever a pin reports progress, and finally the list of CIDs.
 fn progress_lines(
     followed: Vec<BoxStream<'static, Result<u64>>>,
     cids: Vec<Cid>,
@@ -192,7 +193,7 @@ fn progress_lines(
         Ok(PinOutput::Progress { blocks: reached.iter().sum() })
     });
     let end = stream::once(async move { Ok(pins(&cids)) });
-    // After an error there is no end to tell.
+    // Stop after an error, so that no success line follows.
     let mut failed = false;
     let lines = steps.chain(end).take_while(move |line| {
         let go_on = !failed;

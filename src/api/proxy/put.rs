@@ -23,7 +23,7 @@ impl Proxy {
     pub(super) async fn put(&self, call: ProxyCall) -> Result<Response> {
         let files = self.files(&call);
         let pins = files.pins()?;
-        let kept = match &self.origin {
+        let gc_guard = match &self.origin {
             ProxyBackend::Embedded(_) => {
                 (files.ipfs_for(&[]).await?.embedded().map(|node| node.keep_what_is_put()), None)
             }
@@ -35,12 +35,12 @@ impl Proxy {
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
-        let lines = pinned(pins, kept, response.into_body());
+        let lines = pinned(pins, gc_guard, response.into_body());
         Ok(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
     }
 }
 
-/// The same request with this option instead of what it has by that name.
+/// The URI with this query option set, replacing any existing value.
 pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
     let named = |option: &&str| option.split('=').next() == Some(name);
     let options = uri.query().unwrap_or("").split('&').filter(|o| !o.is_empty() && !named(o));
@@ -50,17 +50,21 @@ pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
     text.parse().map_err(|e| Error::invalid(format!("{text:?} is not a valid request: {e}")))
 }
 
-/// The lines of an answer, each given on when what it names is pinned; until then `kept` keeps it.
-fn pinned(pins: PinView, kept: impl Send + 'static, body: ResponseBody) -> BoxStream<'static, Result<Value>> {
+/// Relays each response line once its CID is pinned. Meanwhile, `gc_guard` holds off garbage collection.
+fn pinned(
+    pins: PinView,
+    gc_guard: impl Send + 'static,
+    body: ResponseBody,
+) -> BoxStream<'static, Result<Value>> {
     let reader = JsonLines::of(body);
-    stream::unfold(Some((reader, pins, kept)), |state| async move {
-        let (mut reader, pins, kept) = state?;
+    stream::unfold(Some((reader, pins, gc_guard)), |state| async move {
+        let (mut reader, pins, gc_guard) = state?;
         let line = match reader.next().await {
             Ok(None) => return None,
             Ok(Some(line)) => pin_named(&pins, line).await,
             Err(error) => Err(error),
         };
-        let next = line.is_ok().then_some((reader, pins, kept));
+        let next = line.is_ok().then_some((reader, pins, gc_guard));
         Some((line, next))
     })
     .boxed()
@@ -85,7 +89,7 @@ impl JsonLines {
         JsonLines { body: Some(body), buffer: BytesMut::new() }
     }
 
-    /// The next value; `None` at the good end.
+    /// The next value; `None` when the body has ended without an error.
     pub(super) async fn next(&mut self) -> Result<Option<Value>> {
         loop {
             if let Some(end) = self.buffer.iter().position(|b| *b == b'\n') {

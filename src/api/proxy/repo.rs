@@ -9,7 +9,7 @@ use pinfold_base::error::Result;
 use pinfold_ipfs::RepoFacts;
 use serde::Serialize;
 
-/// What Kubo says of one repository: sizes and blocks are those of all peers together, path and version those of the
+/// Kubo's `repo/stat` output. Sizes and blocks are those of all peers together, path and version those of the
 /// peer that is asked.
 #[derive(Serialize)]
 struct Stat {

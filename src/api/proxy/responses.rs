@@ -1,4 +1,5 @@
-//! Answers in Kubo's words: errors, and JSON without a line end, as ipfs-cluster's proxy writes it.
+//! Responses in Kubo's format: errors, and JSON without a trailing newline, as ipfs-cluster's proxy writes
+//! it.
 
 use crate::http::{full, Response};
 use hyper::header::{HeaderValue, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
@@ -30,7 +31,7 @@ pub(super) fn answer<T: Serialize + ?Sized>(value: &T) -> Result<Response> {
     Ok(response)
 }
 
-/// An error as Kubo says it. Nearly all of them are 500: that is what Kubo and ipfs-cluster answer, and what
+/// An error in Kubo's format. Nearly all of them are 500: that is what Kubo and ipfs-cluster answer, and what
 /// their clients expect.
 pub(super) fn refuse(error: &Error) -> Response {
     let status = match error.kind() {
@@ -43,13 +44,13 @@ pub(super) fn refuse(error: &Error) -> Response {
 
 pub(super) fn refuse_with(status: StatusCode, message: &str) -> Response {
     let words = KuboError { message, code: 0, kind: "error" };
-    // A sentence is always JSON; were it not, the status would still say that something is wrong.
+    // Serialising a string cannot fail; if it did, the status would still signal the error.
     let mut response = answer(&words).unwrap_or_else(|_| Response::new(full("")));
     *response.status_mut() = status;
     response
 }
 
-/// A few words of plain text, as Kubo's own server refuses.
+/// A plain-text error like those of Kubo's HTTP server.
 pub(super) fn plain(status: StatusCode) -> Response {
     let reason = status.canonical_reason().unwrap_or("Error");
     let mut response = Response::new(full(format!("{} - {reason}\n", status.as_u16())));
@@ -60,7 +61,7 @@ pub(super) fn plain(status: StatusCode) -> Response {
     response
 }
 
-/// Marks a streamed answer as JSON. No line at all is still 200 here: Kubo knows no 204.
+/// Marks a streamed response as JSON. An empty stream is still a 200, since Kubo does not use 204.
 pub(super) fn streamed(mut response: Response) -> Response {
     *response.status_mut() = StatusCode::OK;
     response.headers_mut().insert(CONTENT_TYPE, JSON);

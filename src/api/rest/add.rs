@@ -1,8 +1,7 @@
-//! `POST /add`: the options of an upload, and its answer. The IPFS proxy's `add` is this one in other words.
+//! `POST /add`: an upload's options and response. The IPFS proxy's `add` builds on this.
 //!
-//! ipfs-cluster answers 200 before it knows anything and puts every error into a trailer. Here an error that comes
-//! before the first line has its status: scripts that look at it are right, those that look at the trailer
-//! still see the later ones.
+//! ipfs-cluster sends 200 up front and reports every error in a trailer. Here, an error before the first line
+//! gets a proper status; only later ones go into the trailer.
 
 use super::{as_json, client_release, Rest, RestCall};
 use crate::http::stream::{ndjson, OnSuccess};
@@ -25,9 +24,9 @@ use pinfold_state::PinMode;
 use serde::Serialize;
 use std::sync::{Arc, OnceLock};
 
-/// Bytes of a block that becomes a part of its CID, where a client does not say how many.
-const INLINE: usize = 32;
-/// Most lines of an answer that is asked for in one piece (`stream-channels=false`).
+/// The default `inline-limit`, in bytes.
+const DEFAULT_INLINE_LIMIT: usize = 32;
+/// Maximum number of lines in a buffered response (`stream-channels=false`).
 const MAX_BUFFERED_LINES: usize = 100_000;
 /// The header that names a block that a CAR archive has left missing.
 const INCOMPLETE: &str = "x-pinfold-incomplete";
@@ -55,8 +54,8 @@ pub(crate) struct WarningHeaders {
 }
 
 impl WarningHeaders {
-    /// Lets the upload be a CAR archive that lacks blocks, unless the client wants that refused. Every release of
-    /// `pinfold add` does, though not all say so.
+    /// Accepts CAR archives with missing blocks unless `partial=false`. That is the default for
+    /// `pinfold add`, because not all of its releases send the option.
     pub(crate) fn allow_partial(
         &self,
         options: &mut AddOptions,
@@ -101,7 +100,7 @@ pub(crate) fn upload(
 /// The answer to an upload: a line per object while it is added, or all of them in one piece at the end.
 ///
 /// # Errors
-/// What went wrong before the first line, and with one piece anything.
+/// An error before the first line or, if the response is not streamed, any error.
 pub(crate) async fn reply<T>(added: BoxStream<'static, Result<T>>, streamed: bool) -> Result<Response>
 where
     T: Serialize + Send + 'static,
@@ -114,7 +113,7 @@ where
     } else {
         Box::pin(in_one_piece(added)).await?
     };
-    no_keeping(response.headers_mut());
+    disable_cache_and_keep_alive(response.headers_mut());
     Ok(response)
 }
 
@@ -140,14 +139,14 @@ async fn in_one_piece<T: Serialize>(mut added: BoxStream<'static, Result<T>>) ->
 }
 
 /// ipfs-cluster closes the connection after an upload; clients written for it expect that.
-fn no_keeping(headers: &mut HeaderMap) {
+fn disable_cache_and_keep_alive(headers: &mut HeaderMap) {
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
 /// The options of `POST /add`. What this version cannot do is refused before a byte is read.
 pub fn add_options(query: &Query) -> Result<AddOptions> {
-    // Whoever uploads has decided what is hidden.
+    // Only validated: the client has already chosen which files to send.
     query.flag("hidden", false)?;
     let archive = match query.get("format") {
         None | Some("unixfs") => false,
@@ -163,7 +162,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
     if archive && wrap {
         return Err(Error::invalid("cannot wrap a CAR file upload"));
     }
-    // Folders need no asking: the parts of an upload say what they are.
+    // Only validated: each part says whether it is a folder.
     query.flag("recursive", false)?;
     let mut pin = query.pin_options()?;
     (pin.mode, pin.pin_update) = (PinMode::Recursive, None);
@@ -174,7 +173,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
         ));
     }
     let import = import_settings(query)?;
-    // What does not go together is refused at once; what the IPFS daemon adds to it is known later.
+    // Reject conflicting options now, although the IPFS daemon's defaults are known only later.
     import.clone().settle()?;
     Ok(AddOptions {
         pin,
@@ -195,7 +194,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
     })
 }
 
-/// How files are to become blocks, as far as the client says it.
+/// The import settings that the client has specified.
 fn import_settings(query: &Query) -> Result<ImportSettings> {
     let given = |name: &str| query.get(name).map(|_| query.flag(name, false)).transpose();
     let layout = match query.get("layout") {
@@ -218,7 +217,7 @@ fn import_settings(query: &Query) -> Result<ImportSettings> {
         version => version.map(i64::unsigned_abs),
     };
     let inline = match query.flag("inline", false)? {
-        true => Some(query.number::<usize>("inline-limit")?.unwrap_or(INLINE)),
+        true => Some(query.number::<usize>("inline-limit")?.unwrap_or(DEFAULT_INLINE_LIMIT)),
         false => None,
     };
     Ok(ImportSettings {

@@ -1,4 +1,4 @@
-//! `/alerts`: where the cluster's alerts go, and trying that out.
+//! `/alerts`: configuring and testing alert delivery.
 
 use super::{form, no_content, Rest, RestCall};
 use crate::http::Response;

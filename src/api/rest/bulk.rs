@@ -5,7 +5,7 @@
 //! slowed down and never buffered. The query has the options of `POST /pins/CID`, for the lines that are a CID alone. The
 //! answer is one object, [`pinfold_cluster::ImportSummary`].
 //!
-//! Clients of the pinning service API that were given the wrong port post their requests here, too: they are told.
+//! Clients of the pinning service API that were given the wrong port also post here, and get an explanation.
 //!
 //! A list that is cut off ends with an error, and its last, incomplete line is never taken for a whole one.
 
@@ -24,14 +24,15 @@ use std::collections::BTreeMap;
 
 /// Largest body that may be a request for the pinning service API.
 const MAX_REQUEST: usize = 128 << 10;
-/// What curl calls a body unless it is told otherwise.
+/// curl's default `Content-Type`.
 const FORM: &str = "application/x-www-form-urlencoded";
 const WITH_CURL: &str = "curl takes out the line breaks with -d: use --data-binary @FILE";
 const ANOTHER_API: &str =
     "this is the cluster's REST API, but the request is for the pinning service API: point your client at that \
      address (port 9097, unless api.pinsvcapi.http_listen_multiaddress says otherwise)";
 
-/// What to do with a list. Each has a path of its own, because an older peer would ignore an option, and pin.
+/// What to do with a list. Each mode has its own route, because an older peer would ignore a query option and
+/// pin anyway.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ListMode {
     Pin,
@@ -81,8 +82,8 @@ impl Rest {
     }
 }
 
-/// Whether this is what a client of the pinning service API sends. A single pin of a list may look like it, but nobody would
-/// show a token of that API for it.
+/// Whether the body is a request for the pinning service API. A list with one pin can look the same, so this
+/// also requires credentials or a `meta` field.
 fn is_request(body: &[u8], authorized: bool) -> bool {
     let fields: BTreeMap<String, IgnoredAny> = serde_json::from_slice(body).unwrap_or_default();
     let of_request = |name: &str| ["cid", "name", "origins", "meta"].contains(&name);
@@ -91,7 +92,7 @@ fn is_request(body: &[u8], authorized: bool) -> bool {
         && (authorized || fields.contains_key("meta"))
 }
 
-/// What a list names; an error at the end if that is nothing, unless it `may_be_empty`.
+/// Parses a list's entries. An empty list ends in an error unless `may_be_empty`.
 fn entries(
     body: impl Stream<Item = Result<Bytes>> + Unpin + Send,
     form: bool,
@@ -105,9 +106,9 @@ fn entries(
 struct ListBody<B> {
     body: B,
     list: PinListReader,
-    /// It may have come by `curl -d`.
+    /// Whether the body may have been sent with `curl -d`, which strips line breaks.
     form: bool,
-    /// Nothing was in it so far but notes.
+    /// Whether only notes have been seen so far. Always false if an empty list is allowed.
     is_empty: bool,
     done: bool,
 }

@@ -7,9 +7,9 @@
 //! | anything with `format=tar` or `format=zip` | an archive, made while it is sent |
 //! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone, and with `salvage=true` without those that no board has |
 //!
-//! `as=NAME` labels a file as what its name says, for a page that shows it, and `download=true` makes a browser save it so.
-//! `X-Pinfold-Kind` says `file`, `directory` or `symlink`. Content comes from strangers: it is never
-//! labelled as anything a browser would run. It must never: write, pin, or hold a file in memory.
+//! `as=NAME` labels a file as what its name says, for a page that shows it, and `download=true` makes a
+//! browser save it so. `X-Pinfold-Kind` says `file`, `directory` or `symlink`. Content is untrusted, so it is
+//! never labelled as anything a browser would run. It must never: write, pin, or hold a file in memory.
 
 use super::{switch, Rest, RestCall};
 use crate::http::middleware::RoutedApi as _;
@@ -97,7 +97,7 @@ impl Rest {
         }
     }
 
-    /// What nobody gave in time is no fault of this peer, and another attempt may help.
+    /// Turns a fetch timeout into a 504: it is not this peer's fault, and a retry may succeed.
     pub(super) fn unread(&self, error: Error) -> Result<Response> {
         match error.kind() {
             Kind::Timeout => Ok(self.failed(StatusCode::GATEWAY_TIMEOUT, &error)),
@@ -105,7 +105,7 @@ impl Rest {
         }
     }
 
-    /// What is at a path, in the form that the query says.
+    /// Serves the content at a path in the requested format.
     pub(super) async fn content_at(
         &self,
         call: &RestCall,
@@ -154,7 +154,7 @@ impl Rest {
         if let Some(name) = call.query.get("as") {
             let way = if switch(call, "download")? { "attachment" } else { "inline" };
             response.headers_mut().insert(header::CONTENT_DISPOSITION, disposition(way, name));
-            // Whatever a browser would run it gets as mere bytes.
+            // Types that a browser would execute are served as plain bytes.
             if let Some(media) = media::by_name(name.as_bytes()).filter(|media| !media::is_active(media)) {
                 response = labelled(response, &media);
             }
@@ -167,7 +167,7 @@ impl Rest {
     }
 }
 
-/// Marks an answer as what it is, whatever a browser thinks of it.
+/// Sets the content type and disables sniffing.
 pub(super) fn labelled(mut response: Response, media: &str) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_str(media).unwrap_or(BYTES));
@@ -179,7 +179,7 @@ async fn file(call: &RestCall, blocks: Arc<BlockReader>, entry: &DirEntry) -> Re
     let tag = format!("\"{}\"", entry.cid);
     let range = match wanted(&call.headers, &tag, entry.size) {
         Ok(range) => range,
-        // What is not understood means everything.
+        // A malformed range gets the whole file.
         Err(ConditionOutcome::Malformed) => None,
         Err(instead) => return Ok(instead.response(&tag, "")),
     };
@@ -188,7 +188,8 @@ async fn file(call: &RestCall, blocks: Arc<BlockReader>, entry: &DirEntry) -> Re
     Ok(response)
 }
 
-/// What the one thing in an archive is called: as the archive that is being saved, or as it is in its folder.
+/// The name of an archive's top-level entry: the archive's name without its suffix, or else the last path
+/// component.
 fn archived_name(archive: Option<&str>, suffix: &str, path: &ContentPath) -> BString {
     let name = archive.and_then(|name| name.strip_suffix(suffix)).map(raw::bytes);
     let is_name = |name: &BString| {
@@ -216,8 +217,8 @@ fn listing(entry: DirEntry, entries: BoxStream<'static, Result<DirEntry>>) -> Re
     with_entries(&head, entries.map(|entry| entry.map(ListedEntry::from)).boxed())
 }
 
-/// One JSON object with a last field `entries`, written while they are read. An error after its beginning cuts the
-/// connection, because half a JSON text is no listing.
+/// One JSON object with a last field `entries`, written while they are read. An error after its beginning
+/// cuts the connection, so that a partial listing cannot pass for a complete one.
 pub(super) fn with_entries<T: Serialize + 'static>(
     head: &impl Serialize,
     entries: BoxStream<'static, Result<T>>,

@@ -15,7 +15,7 @@ use pinfold_cluster::AddOptions;
 use pinfold_state::tree::{EntrySetting, Folder, FolderForm, ReplicationFactors};
 use serde::{Deserialize, Deserializer};
 
-/// The body of `POST /files/PATH`: where it comes from.
+/// The body of `POST /files/PATH`: the source of a move or copy.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Source {
@@ -44,7 +44,7 @@ pub(super) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> 
     T::deserialize(from).map(Some)
 }
 
-fn taken(call: &RestCall, default: OnConflict) -> Result<OnConflict> {
+fn on_conflict(call: &RestCall, default: OnConflict) -> Result<OnConflict> {
     match call.query.get("taken") {
         None => Ok(default),
         Some("refuse") => Ok(OnConflict::Refuse),
@@ -77,7 +77,7 @@ impl Rest {
             Some(form(&mut call, r#"{"move":"PATH"} or {"copy":"PATH"}"#).await?)
         };
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
-        let target = || files.target(&path, taken(&call, OnConflict::Refuse)?);
+        let target = || files.target(&path, on_conflict(&call, OnConflict::Refuse)?);
         let found = |path: &str| files.get(&TreePath::parse(path)?);
         let made = match source {
             Some(Source::Move(from)) => {
@@ -130,17 +130,18 @@ impl Rest {
         if !settings.is_empty() || quota.is_none() {
             notes = files.set(&files.get(&path)?, settings).await?;
         }
-        // Its owner may have given it away, and an admin need not see a folder to set its quota.
-        let Some(trail) = files.find(&path)? else { return Ok(no_content()) };
-        answer(&FileStat { notes, ..stat(&files, &trail).await? })
+        // The caller may not be able to see the entry: an owner may just have given it away, and an admin can
+        // set a quota without access.
+        let Some(node_path) = files.find(&path)? else { return Ok(no_content()) };
+        answer(&FileStat { notes, ..stat(&files, &node_path).await? })
     }
 
     pub(super) async fn remove_file(&self, call: &RestCall) -> Result<Response> {
         let files = self.editing(call).await?;
-        let trail = files.get(&call.tree_path()?)?;
-        files.trash(&trail).await?;
-        let id = format!("{:016x}", trail.node.id);
-        answer(&serde_json::json!({ "id": id, "cid": trail.node.cid().map(|cid| cid.to_string()) }))
+        let node_path = files.get(&call.tree_path()?)?;
+        files.trash(&node_path).await?;
+        let id = format!("{:016x}", node_path.node.id);
+        answer(&serde_json::json!({ "id": id, "cid": node_path.node.cid().map(|cid| cid.to_string()) }))
     }
 
     pub(super) async fn put_preview(&self, mut call: RestCall) -> Result<Response> {
@@ -156,8 +157,9 @@ impl Rest {
         Box::pin(files.set_preview(&file, &picture)).await.map(|()| no_content())
     }
 
-    /// Decides where an upload goes. `into=FOLDER` demands the tree. `tree=true` and `replace=NAME` use it where they can, and
-    /// otherwise make a named pin: for a name that no file can have, and for `tree=true` also one in a folder that is missing.
+    /// Decides where an upload goes. `into=FOLDER` requires the file tree. `tree=true` and `replace=NAME`
+    /// prefer it, but fall back to a named pin if the name is not valid for a file or, for `tree=true`, if
+    /// its folder does not exist.
     pub(super) async fn direct_upload(&self, call: &RestCall, options: &mut AddOptions) -> Result<()> {
         let (into, merge) = (call.query.get("into"), switch(call, "merge")?);
         self.files(call).check_upload(options)?;
@@ -187,7 +189,7 @@ impl Rest {
         let is_named = !names.is_empty();
         path.0.extend(names);
         let whole = path.clone();
-        let mut current = files.find(&whole)?.map(|trail| trail.node.expected());
+        let mut current = files.find(&whole)?.map(|node_path| node_path.node.expected());
         let own = path.0.pop_if(|_| is_named);
         let takes_name = options.replace.is_some() && current.is_none();
         if is_demanded {
@@ -196,20 +198,20 @@ impl Rest {
             files.make_folders(&path, FolderForm::default()).await?;
             files.target_in(&path, OnConflict::Refuse)?;
             Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
-            current = files.find(&whole)?.map(|trail| trail.node.expected());
+            current = files.find(&whole)?.map(|node_path| node_path.node.expected());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
             || takes_name && files.pins()?.holder_of(name).await?.is_some()
         {
             return Ok(());
         }
-        let taken = if options.replace.is_some() {
+        let on_conflict = if options.replace.is_some() {
             OnConflict::Expect(current)
         } else {
-            taken(call, OnConflict::KeepBoth)?
+            on_conflict(call, OnConflict::KeepBoth)?
         };
         options.into = Some((
             call.principal.clone(),
-            WriteTarget { name: own, merge, ..files.target_in(&path, taken)? },
+            WriteTarget { name: own, merge, ..files.target_in(&path, on_conflict)? },
         ));
         Ok(())
     }

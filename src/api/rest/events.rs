@@ -1,8 +1,8 @@
-//! `GET /events`: what happens to pins, and what people are told, as it happens.
+//! `GET /events`: a live stream of pin changes and notices.
 //!
-//! It is a stream as browsers' `EventSource` reads it, or lines of JSON. The id of an event is the place of its change in the
-//! log, which is the same on all boards, and a mark of the cluster; `Last-Event-ID` or `?after=` goes on behind it. Notices have
-//! no id: they are no part of the log, and `ready`, which comes first, says what is wrong at present.
+//! The format is server-sent events or JSON lines. An event's id consists of its position in the log, which
+//! is the same on all boards, and a tag for the cluster; `Last-Event-ID` or `?after=` resumes after it.
+//! Notices are not in the log and have no id; the initial `ready` event lists the current ones.
 
 use super::{switch, Rest, RestCall};
 use crate::http::Response;
@@ -20,11 +20,11 @@ use serde::Serialize;
 use serde_json::{json, Value};
 use std::time::Duration;
 
-/// After so much silence a sign of life is sent, by which both ends learn that a connection is dead.
+/// After this much silence a heartbeat is sent, so that both ends can detect a dead connection.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-/// Where `EventSource` says what it heard last.
+/// Sent by `EventSource` when it reconnects.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// A proxy that collects answers before it hands them on would make events late; nginx listens to this.
+/// Tells nginx not to buffer the response, which would delay events.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 const LINES: &str = "application/x-ndjson";
 
@@ -40,11 +40,11 @@ enum EventFormat {
 struct PinData<'a> {
     cid: String,
     name: &'a str,
-    /// The names of those that are to hold it, or were.
+    /// The names of the boards that it is, or was, allocated to.
     boards: Vec<String>,
     /// Their peer ids; empty when it is on all boards.
     allocations: Vec<String>,
-    /// Whether it was removed because its time was over.
+    /// Whether it was removed because it expired.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     expired: bool,
 }
@@ -54,27 +54,27 @@ impl Rest {
         let form = EventFormat::of(call)?;
         let mark = mark(self.cluster.local().consensus().status().cluster_id);
         let subscription = self.cluster.events().subscribe(start(call, &mark)?).await?;
-        let teller = EventWriter {
+        let writer = EventWriter {
             cluster: self.cluster.clone(),
             files: self.files(call),
             of_files: switch(call, "files")?,
             form,
             mark,
         };
-        let hello = teller.hello(&subscription);
-        let rest = stream::unfold((subscription, teller), |(mut subscription, teller)| async move {
+        let ready_event = writer.ready_event(&subscription);
+        let rest = stream::unfold((subscription, writer), |(mut subscription, writer)| async move {
             let heartbeat = async {
                 runtime::sleep(HEARTBEAT).await;
                 Some(Vec::new())
             };
-            let heard = smol::future::or(subscription.next(), heartbeat).await?;
-            let text = match heard.is_empty() {
-                true => teller.form.heartbeat().to_owned(),
-                false => teller.tell(&heard),
+            let batch = smol::future::or(subscription.next(), heartbeat).await?;
+            let text = match batch.is_empty() {
+                true => writer.form.heartbeat().to_owned(),
+                false => writer.render(&batch),
             };
-            Some((text, (subscription, teller)))
+            Some((text, (subscription, writer)))
         });
-        let all = futures::StreamExt::chain(stream::iter([hello]), rest);
+        let all = futures::StreamExt::chain(stream::iter([ready_event]), rest);
         let frames = futures::StreamExt::map(all, |text| Ok(Frame::data(Bytes::from(text))));
         let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
         let kind = if form == EventFormat::Lines { LINES } else { "text/event-stream" };
@@ -126,12 +126,13 @@ impl EventFormat {
     }
 }
 
-/// Another cluster has other entries in its log.
+/// The cluster's tag in event ids. Log positions mean nothing in another cluster.
 fn mark(cluster: u64) -> String {
     format!("{:08x}", cluster >> 32)
 }
 
-/// Where to begin. A browser comes back with the header while its address stays as it was: the header counts.
+/// Where the subscription starts. The header overrides `after`, because a browser reconnects with its
+/// original URL.
 fn start(call: &RestCall, mark: &str) -> Result<SubscriptionStart> {
     if let Some(id) = call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
         // An error would keep a browser from ever trying again.
@@ -145,7 +146,8 @@ fn start(call: &RestCall, mark: &str) -> Result<SubscriptionStart> {
     }
 }
 
-/// What an id stands for: `ENTRY.MARK.STEP`, or only the beginning of it, which is behind the whole entry.
+/// Parses `ENTRY.MARK.STEP`. Trailing parts are optional; without a step, the position is after the whole
+/// entry.
 fn read_id(id: &str, mark: &str) -> Option<SubscriptionStart> {
     let number =
         |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten();
@@ -185,8 +187,8 @@ impl EventWriter {
         serde_json::from_str(&self.files.redacted(&notice.to_string())).unwrap_or_default()
     }
 
-    /// The first event: who tells, and what is wrong at present.
-    fn hello(&self, subscription: &Subscription) -> String {
+    /// The `ready` event, with this board's name and the current notices.
+    fn ready_event(&self, subscription: &Subscription) -> String {
         let mut out = String::new();
         let members = self.cluster.local().consensus().members();
         let me = members.iter().find(|member| member.peer_id == self.cluster.local().me()).map(label);
@@ -197,9 +199,9 @@ impl EventWriter {
         out
     }
 
-    fn tell(&self, heard: &[ClusterEvent]) -> String {
+    fn render(&self, batch: &[ClusterEvent]) -> String {
         let (members, mut out) = (self.cluster.local().consensus().members(), String::new());
-        for event in heard {
+        for event in batch {
             match event {
                 ClusterEvent::Change(place, StateEvent::File(file)) => {
                     if self.of_files && self.files.hears(file) {
@@ -208,7 +210,8 @@ impl EventWriter {
                 }
                 ClusterEvent::Change(..) | ClusterEvent::Notice(_) if self.files.principal().is_limited() => {
                 }
-                // The entries of a pin may have gone, or be yet to come. One with a name was added for all to see.
+                // Hide only unnamed pins. A named one was added for all to see, even if its entries are
+                // already gone or do not exist yet.
                 ClusterEvent::Change(_, event)
                     if event.pin().is_some_and(|pin| pin.name.is_empty() && !self.files.shows(pin)) => {}
                 ClusterEvent::Change(place, event) => {
@@ -231,7 +234,7 @@ impl EventWriter {
     }
 }
 
-/// What people call a board.
+/// A board's name, or its peer id if it has none.
 fn label(member: &Member) -> String {
     match member.name.as_str() {
         "" => member.peer_id.to_string(),
@@ -239,7 +242,7 @@ fn label(member: &Member) -> String {
     }
 }
 
-/// The name of a change, and what it changed.
+/// The event name and data for a pin change.
 fn change(event: &StateEvent, members: &[Member]) -> Option<(&'static str, Value)> {
     let name = match event {
         StateEvent::Pinned(_) => "put",

@@ -58,7 +58,7 @@ struct SortedEntry {
 }
 
 impl RestCall {
-    /// What follows the first word of the path.
+    /// The URL path after its first component.
     pub(super) fn tree_path(&self) -> Result<TreePath> {
         TreePath::of(self.path.iter().skip(1))
     }
@@ -79,24 +79,25 @@ fn info(name: String, entry: &Entry) -> FileInfo {
     }
 }
 
-pub(super) async fn stat(files: &Files, trail: &NodePath) -> Result<FileStat> {
-    let info = info(trail.node.name.clone(), &files.with_visible_totals(trail.node.clone()).await?.entry);
+pub(super) async fn stat(files: &Files, node_path: &NodePath) -> Result<FileStat> {
+    let info =
+        info(node_path.node.name.clone(), &files.with_visible_totals(node_path.node.clone()).await?.entry);
     Ok(FileStat {
         info,
-        path: trail.path(),
-        copies: files.copies(trail).0,
-        min: trail.min_boards(),
-        keep: Some(files.keep(trail).as_secs()),
-        history: Some(trail.node.terms.history).filter(|bytes| *bytes > 0),
-        free: trail.node.is_folder().then(|| files.free_space(trail)).flatten(),
-        public: files.is_marked(trail)?,
-        writable: files.may_write(trail)?,
+        path: node_path.path(),
+        copies: files.copies(node_path).0,
+        min: node_path.min_boards(),
+        keep: Some(files.keep(node_path).as_secs()),
+        history: Some(node_path.node.terms.history).filter(|bytes| *bytes > 0),
+        free: node_path.node.is_folder().then(|| files.free_space(node_path)).flatten(),
+        public: files.is_marked(node_path)?,
+        writable: files.may_write(node_path)?,
         stored: None,
         notes: Vec::new(),
     })
 }
 
-/// What people see in a folder, or find below it.
+/// A folder's visible entries or, with `search`, the matches at any depth.
 pub(super) fn shown(
     files: &Files,
     folder: &Node,
@@ -109,12 +110,12 @@ pub(super) fn shown(
     all.try_filter(move |(_, node)| ready(is_wanted(node))).boxed()
 }
 
-/// What a Mac has written for its own use is only for the network drive.
+/// macOS metadata files are listed only on the network drive.
 fn is_listed(node: &Node) -> bool {
     node.is_folder() || !is_clutter(&node.name)
 }
 
-/// What is below a folder, as far as the values of `only` select it.
+/// The entries below a folder, restricted to the values of `only` if there are any.
 fn selected(files: &Files, folder: &Node, call: &RestCall) -> BoxStream<'static, Result<(String, Node)>> {
     let only: HashSet<String> = call.query.all("only").map(str::to_owned).collect();
     let is_chosen = move |path: &str| {
@@ -151,35 +152,37 @@ impl Rest {
             })?;
             return self.download(call, &files, &version).await;
         }
-        let trail = files.get(&call.tree_path()?)?;
-        let format = call.query.get("format").or(trail.node.is_folder().then_some("json"));
+        let node_path = files.get(&call.tree_path()?)?;
+        let format = call.query.get("format").or(node_path.node.is_folder().then_some("json"));
         if !matches!(format, Some("json" | "stat")) {
-            return self.download(call, &files, &trail.node).await;
+            return self.download(call, &files, &node_path.node).await;
         }
-        let mut stat = stat(&files, &trail).await?;
+        let mut stat = stat(&files, &node_path).await?;
         if switch(call, "cid")? {
-            stat.info.cid = files.content(&trail.node).await?.cid.to_string();
+            stat.info.cid = files.content(&node_path.node).await?.cid.to_string();
         }
         if switch(call, "copies")? {
-            let summary = files.replica_summary(&trail.node).await?;
+            let summary = files.replica_summary(&node_path.node).await?;
             stat.stored = Some((summary.copies, summary.wanted));
         }
         if format == Some("stat") {
             return answer(&stat);
         }
-        let entries = match trail.node.is_folder() {
-            true => shown(&files, &trail.node, call.query.get("search")),
-            false => stream::iter([Ok((trail.node.name.clone(), trail.node.clone()))]).boxed(),
+        let entries = match node_path.node.is_folder() {
+            true => shown(&files, &node_path.node, call.query.get("search")),
+            false => stream::iter([Ok((node_path.node.name.clone(), node_path.node.clone()))]).boxed(),
         };
         if let Some(request) = PageRequest::of(&call.query)? {
             call.memory.reserve(memory::DOWNLOAD + request.memory()).await?;
-            return sorted_listing(files, &trail.node, stat, request.select(entries).await?);
+            return sorted_listing(files, &node_path.node, stat, request.select(entries).await?);
         }
         call.memory.reserve(memory::DOWNLOAD).await?;
         let entries = entries.map_ok(|(name, node)| info(name, &node));
         let mut response =
             with_entries(&stat, entries.take(call.query.number("limit")?.unwrap_or(usize::MAX)).boxed())?;
-        response.headers_mut().insert(KIND, HeaderValue::from_static(kind_name(entries::kind(&trail.node))));
+        response
+            .headers_mut()
+            .insert(KIND, HeaderValue::from_static(kind_name(entries::kind(&node_path.node))));
         Ok(response)
     }
 
@@ -233,13 +236,13 @@ impl Rest {
                     Some(supplied) => preview::send_unchanged(picture.blocks, supplied.0).await?,
                     None => Box::pin(picture.preview()).await?,
                 };
-                // The page puts the content's CID into the address.
-                let kept = if call.query.get("of").is_some() {
+                // With `of`, the URL contains the content's CID, so the response can be cached.
+                let cache_control = if call.query.get("of").is_some() {
                     "private, max-age=86400"
                 } else {
                     "private, no-cache"
                 };
-                response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(kept));
+                response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(cache_control));
                 return Ok(response);
             }
             Some(other) => {

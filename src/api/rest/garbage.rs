@@ -28,7 +28,7 @@ impl Rest {
 #[derive(Default)]
 struct GcReport {
     out: Vec<u8>,
-    /// Whose list of keys is open.
+    /// The peer whose list of keys is being written.
     peer: Option<PeerId>,
     has_keys: bool,
     error: Option<Error>,
@@ -53,7 +53,7 @@ impl GcReport {
         Ok(())
     }
 
-    /// Whether there was one.
+    /// Closes the current peer's object, and returns whether one was open.
     fn close_peer(&mut self) -> Result<bool> {
         match (self.peer.take(), self.error.take()) {
             (None, _) => return Ok(false),

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use std::time::Duration;
 
 /// How long a link lasts by default.
-const LIFE: Duration = Duration::from_secs(7 * 24 * 3_600);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -31,7 +31,8 @@ struct NewLink {
 }
 
 impl NewLink {
-    /// What restricts a link is only taken from a body. Addresses are logged, and an older board would ignore it in the query.
+    /// Restrictions are accepted only in the body: URLs are logged, and an older board would silently ignore
+    /// them in the query.
     async fn of(call: &mut RestCall) -> Result<NewLink> {
         let text = |name: &str| call.query.get(name).map(str::to_owned);
         if let Some(name) = ["until", "password", "upload"].into_iter().find(|name| text(name).is_some()) {
@@ -52,7 +53,7 @@ impl NewLink {
 
     fn life(&self) -> Result<Duration> {
         match (&self.life, self.until) {
-            (None, None) => Ok(LIFE),
+            (None, None) => Ok(DEFAULT_LIFETIME),
             (Some(life), None) => duration(life).context("for"),
             (None, Some(until)) => u64::try_from(until.secs.saturating_sub(Timestamp::now().secs))
                 .map(Duration::from_secs)

@@ -1,5 +1,5 @@
-//! `/machine`: on a card image, what only root can do to the board. `pinfold-card` does it; the peer checks who asks, and
-//! passes the request on through the socket that `$PINFOLD_MACHINE` names.
+//! `/machine`: operations on a card image that need root. The peer authorises the request and forwards it to
+//! `pinfold-card`, through the socket that `$PINFOLD_MACHINE` names.
 
 use super::{as_json, Rest, RestCall};
 use crate::http::endpoint::{Address, Endpoint};
@@ -14,7 +14,7 @@ pub const MAX_PACKAGE: usize = 32 << 20;
 
 impl Rest {
     pub(super) async fn change_machine(&self, call: RestCall) -> Result<Response> {
-        // Beforehand, since the board may restart.
+        // Audit first, since the board may restart.
         if std::env::var_os(SOCKET).is_some() {
             self.audit(&call, &format!("asked a card to {:?}", call.word(1))).await;
         }

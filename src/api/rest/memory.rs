@@ -1,4 +1,5 @@
-//! The memory that a route needs, as far as its request tells. Routes that depend on what they find reserve by themselves.
+//! Estimates a route's memory from the request alone. Routes whose needs depend on the content make their own
+//! reservations.
 
 use super::{backup, manifest, RestCall, MAX_PACKAGE};
 use crate::http::memory::{body_length, for_add, for_upload, times, ARCHIVE, DOWNLOAD};
@@ -22,7 +23,7 @@ pub(super) fn needed(method: &str, call: &RestCall) -> usize {
         ("POST", "restore", "tree") | ("POST", "tree", _) => for_upload(length) + whole_body(RESTORED_TREE),
         ("POST", "restore", "accounts") => 2 * whole_body(backup::MAX_ACCOUNTS),
         ("POST", "pins" | "restore", _) | ("PUT", "dav" | "previews", _) => for_upload(length),
-        // As text, and parsed.
+        // The body is held both as text and parsed.
         ("PATCH", "manifest", _) => 3 * whole_body(manifest::MAX_BODY),
         ("POST", "machine", _) => whole_body(MAX_PACKAGE),
         ("POST", "peers", _) if call.word(2) == "machine" => whole_body(MAX_PACKAGE),

@@ -3,8 +3,8 @@
 //! A request comes through [`Middleware`] and is answered as the table of [`routes`] says. Handlers take a [`RestCall`], check what
 //! it says, ask [`Cluster`], and give an answer or an [`Error`], which becomes `{"code":…,"message":…}`.
 //!
-//! It must never: answer a request half, do something for a request it then calls invalid, or decide
-//! anything that is [`Cluster`]'s to decide.
+//! It must never: send a partial answer, act on a request that it then rejects as invalid, or decide anything
+//! that is [`Cluster`]'s to decide.
 
 pub mod add;
 mod alerts;
@@ -66,7 +66,7 @@ use pinfold_cluster::{Cluster, Overview, ProblemKind};
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
 
-/// Who answers, on `GET /health` and where a page needs to know.
+/// Identifies the responding peer, on `GET /health` and wherever the page needs it.
 pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 
 /// Largest body with a name and a password, bytes.
@@ -84,7 +84,6 @@ pub struct Rest {
 }
 
 impl Rest {
-    /// The API over a cluster peer.
     pub(super) fn new(
         cluster: Cluster,
         middleware: Middleware,
@@ -110,7 +109,7 @@ impl Rest {
         let read_only = self.middleware.access_control().is_read_only(call.caller.as_deref());
         let mut overview =
             self.cluster.health().overview_with(&call.principal, switch(call, "history")?).await?;
-        // Command lines before 0.12 refuse an answer with a concern that they do not know.
+        // Clients before 0.12 reject a response with a `ProblemKind` that they do not know.
         if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
             let is_new = |concern| {
                 matches!(
@@ -136,12 +135,13 @@ impl Rest {
         answer(&Overview { read_only, ..overview })
     }
 
-    /// That it is alive, and who it is: a client may want to know before it sends a password.
+    /// The liveness check. It includes the peer id, which a client may want to check before sending a
+    /// password.
     fn health(&self) -> Response {
         self.signed(no_content())
     }
 
-    /// Adds which board has answered.
+    /// Adds the `X-Peer-Id` header.
     fn signed(&self, mut response: Response) -> Response {
         if let Ok(id) = HeaderValue::from_str(&self.cluster.local().me().to_string()) {
             response.headers_mut().insert(PEER_ID, id);
@@ -165,7 +165,8 @@ impl Service for Rest {
     }
 
     async fn call(&self, request: Request) -> Response {
-        // A browser looks the name up again only for a new connection.
+        // Once this board has yielded the cluster's name, close connections made to it: a browser resolves
+        // the name again only for a new connection.
         let sends_away = self.cluster.naming().has_yielded() && self.is_at_shared_address(request.headers());
         let mut response = self.middleware.serve(request, self).await;
         if sends_away {
@@ -217,7 +218,7 @@ impl RoutedApi for Rest {
     }
 }
 
-/// A switch of the query; absent is off.
+/// A boolean query option that defaults to false.
 fn switch(call: &RestCall, name: &str) -> Result<bool> {
     match call.query.get(name) {
         None => Ok(false),
@@ -227,7 +228,8 @@ fn switch(call: &RestCall, name: &str) -> Result<bool> {
     }
 }
 
-/// The JSON body of a request, which should look like `example`. The parser's own message might quote a password.
+/// The JSON body of a request, which should look like `example`. The parser's error is dropped, as it might
+/// quote a password.
 async fn form<T: DeserializeOwned>(call: &mut RestCall, example: &str) -> Result<T> {
     let body = std::mem::take(&mut call.body).collect(MAX_FORM).await?;
     serde_json::from_slice(&body)
@@ -238,7 +240,6 @@ fn answer<T: Serialize + ?Sized>(value: &T) -> Result<Response> {
     middleware::json(StatusCode::OK, value)
 }
 
-/// Done, and nothing to say.
 fn no_content() -> Response {
     let mut response = Response::new(empty());
     *response.status_mut() = StatusCode::NO_CONTENT;

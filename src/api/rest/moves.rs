@@ -1,7 +1,7 @@
 //! Routes that move copies between peers: drain, rebalance. pinfold's own, ipfs-cluster has none.
 //!
-//! Both answer with a line of progress at least every second, the last one with `"done":true`. Hanging up stops a
-//! rebalance; a peer that is drained stays drained and goes on being emptied.
+//! Both answer with a line of progress at least every second, the last one with `"done":true`. Hanging up
+//! stops a rebalance; a drain continues.
 
 use super::{as_json, switch, Rest, RestCall};
 use crate::http::stream::{ndjson, OnSuccess};

@@ -1,11 +1,11 @@
-//! Content by its names. pinfold's own, ipfs-cluster has none.
+//! Looking up content by name; a pinfold extension.
 //!
 //! | route | answer |
 //! |---|---|
 //! | `GET /names` | what is kept, newest first: `search` (part of a name), `limit`, `before` as in the pinning service API |
 //! | `GET /names/WORD` | what the word may mean: a name, a path below one, the beginning of a CID |
 //!
-//! Names are not unique. All that fit equally well are told, and whoever asks decides.
+//! Names are not unique, so all equally good matches are returned and the client chooses.
 
 use super::files::shown;
 use super::{answer, switch, Rest, RestCall};
@@ -21,29 +21,29 @@ use pinfold_state::tree::Node;
 use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
-/// Results of a page, where nobody says, and at most.
+/// The default and the maximum page size.
 pub(super) const LIMITS: [usize; 2] = [100, 1_000];
-/// Most meanings of a word that are told.
-const MAX_MEANT: usize = 20;
-/// A beginning of a CID says something from so many letters on: the first ones are the same for nearly all.
-const MIN_BEGINNING: usize = 10;
+/// Maximum number of matches returned for a word.
+const MAX_MATCHES: usize = 20;
+/// Minimum length of a CID prefix. The first characters are the same in nearly all CIDs.
+const MIN_CID_PREFIX: usize = 10;
 /// Pins that are looked at in one go.
 const PAGE: usize = 5_000;
-/// Files whose holders are asked at one time.
+/// Maximum number of concurrent status queries.
 const AT_ONCE: usize = 16;
 
 /// How well a name fits a word; better ones are greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum MatchQuality {
-    /// The CID begins so; a path may follow.
+    /// The word is a prefix of the CID, optionally followed by a path.
     Beginning,
-    /// The word leads into it; the longer the name, the better.
+    /// The word is a path below the name; the longer the name, the better.
     Inside(usize),
     /// It is the name, or the CID.
     Whole,
 }
 
-/// How a pin fits under one of its names, if it does.
+/// How well a word matches a pin with this name and CID, if at all.
 fn fit(word: &str, name: &str, cid: &str) -> Option<MatchQuality> {
     if (!name.is_empty() && word == name) || word == cid {
         return Some(MatchQuality::Whole);
@@ -52,11 +52,11 @@ fn fit(word: &str, name: &str, cid: &str) -> Option<MatchQuality> {
         return Some(MatchQuality::Inside(name.len()));
     }
     let beginning = word.split('/').next().unwrap_or_default();
-    (beginning.len() >= MIN_BEGINNING && cid.starts_with(beginning)).then_some(MatchQuality::Beginning)
+    (beginning.len() >= MIN_CID_PREFIX && cid.starts_with(beginning)).then_some(MatchQuality::Beginning)
 }
 
-/// What a pin may be meant by, best first.
-fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(MatchQuality, NameMatch)> {
+/// The best match for a word among a pin's names and its CID.
+fn best_match(word: &str, pin: &Pin, is_named: bool) -> Option<(MatchQuality, NameMatch)> {
     let cid = pin.cid.to_string();
     // A pin that only the tree needs goes by its CID alone.
     let unnamed = String::new();
@@ -74,15 +74,15 @@ fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(MatchQuality, Name
 impl Rest {
     pub(super) async fn meant(&self, call: &RestCall) -> Result<Response> {
         let word = call.path.get(1..).unwrap_or_default().join("/");
-        // The answer is a CID, which is of no use to them, and may be that of a folder above a token's own.
+        // Limited callers cannot use a CID, and it might belong to a folder above their token's scope.
         if call.principal.is_limited() {
             return answer::<[NameMatch]>(&[]);
         }
         let mut meant = Vec::from_iter(self.meant_file(call).await?);
-        let (looked, pins, is_free) = (word.clone(), self.pins(call)?, meant.is_empty());
+        let (search_word, pins, is_free) = (word.clone(), self.pins(call)?, meant.is_empty());
         // A name that no entry has falls back to the added entry with this pin name.
         let fit = move |pin: &Pin| {
-            meanings(&looked, pin, is_free && pin.name == looked && pins.is_listed_entry(pin))
+            best_match(&search_word, pin, is_free && pin.name == search_word && pins.is_listed_entry(pin))
         };
         let fits = fit.clone();
         let mut pages = self.pins(call)?.pages(
@@ -96,7 +96,8 @@ impl Rest {
                 if fit > best {
                     (best, meant) = (fit, Vec::new());
                 }
-                if fit == best && meant.len() < MAX_MEANT && meant.iter().all(|known| known.cid != one.cid) {
+                if fit == best && meant.len() < MAX_MATCHES && meant.iter().all(|known| known.cid != one.cid)
+                {
                     meant.push(one);
                 }
             }
@@ -110,10 +111,10 @@ impl Rest {
         if path.0.is_empty() || !self.cluster.local().has_tree() {
             return Ok(None);
         }
-        let Some(trail) = files.find(&path)? else { return Ok(None) };
-        let is_exact = trail.path() == path.to_string();
-        let whole = trail.nodes().enumerate().find(|(_, node)| is_exact && node.content.is_some());
-        let (depth, node) = whole.unwrap_or((path.0.len(), &trail.node));
+        let Some(node_path) = files.find(&path)? else { return Ok(None) };
+        let is_exact = node_path.path() == path.to_string();
+        let whole = node_path.nodes().enumerate().find(|(_, node)| is_exact && node.content.is_some());
+        let (depth, node) = whole.unwrap_or((path.0.len(), &node_path.node));
         let (name, cid) =
             (TreePath(path.0[..depth].to_vec()).to_string(), files.content(node).await?.cid.to_string());
         Ok(Some(NameMatch { name, cid, created: Timestamp::from_unix_nanos(node.created) }))
@@ -208,7 +209,8 @@ pub(super) fn named(
     }
 }
 
-/// One page from two. It ends where the first of them is cut off, so that the next page misses nothing.
+/// Merges two pages. The result ends where the first truncated one does, so that the next page misses
+/// nothing.
 fn merged(pages: [NamedPage; 2], limit: usize) -> NamedPage {
     let cut = pages.iter().filter(|page| page.count > page.results.len());
     let end = cut.filter_map(|page| page.results.last()).map(|last| last.created).max();

@@ -19,7 +19,7 @@ use pinfold_tracker::StatusFilter;
 
 /// Statuses asked for at once by `GET /pins?cids=…`.
 const STATUSES_AT_ONCE: usize = 8;
-/// Pins whose lines are made together: what a slow reader of a listing keeps in memory, twice.
+/// Pins serialised per batch. A slow reader keeps two batches in memory.
 const PINS_TOGETHER: usize = 250;
 
 fn unpin_answer((pin, unpinned): (Pin, Option<UnpinOutcome>)) -> Result<Response> {
@@ -60,7 +60,7 @@ impl Rest {
         unpin_answer(self.files(call).unpin(cid, call.query.get("entry")).await?)
     }
 
-    /// Has a path of its own, because an older peer would ignore an option, and remove the entries.
+    /// A separate route, because an older peer would ignore a query option and remove the entries.
     pub(super) async fn unpin_plain(&self, call: &RestCall) -> Result<Response> {
         unpin_answer(self.files(call).unpin_sparing_entries(decode_cid(call.word(1))?).await?)
     }
@@ -131,7 +131,8 @@ impl Rest {
                     let (pins, lagging) = (pins.clone(), lagging.clone());
                     async move {
                         let mut info = pins.status(&cid, local).await?;
-                        // What such a board has pinned may be the direct pin that a recursive one has replaced.
+                        // A lagging board may be reporting a direct pin that a recursive one has since
+                        // replaced.
                         for (peer, on) in &mut info.peer_map {
                             if on.status == TrackerStatus::Pinned && lagging.iter().any(|id| **id == **peer) {
                                 on.status = TrackerStatus::PinQueued;
@@ -184,8 +185,8 @@ fn ipfs_path(call: &RestCall) -> Result<ContentPath> {
     Ok(ContentPath { root, names: names.iter().map(|name| raw::bytes(name)).collect() })
 }
 
-/// A new pin as its POST answers it: with the hints that were given, which are stored nowhere, and, when it
-/// copied another pin, as that one is stored.
+/// The response to pinning. It echoes the allocation hints, which are not stored. With `pin-update`, it shows
+/// the pin as stored.
 fn posted(pin: &Pin, options: &PinOptions, call: &RestCall) -> PinJson {
     let mut json = if options.pin_update.is_some() { pin.to_json() } else { pin.to_posted_json() };
     if call.query.get("user-allocations").is_some() && options.pin_update.is_none() {

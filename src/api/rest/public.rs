@@ -26,11 +26,11 @@ struct Publication {
 impl Rest {
     pub(super) async fn switch_public(&self, mut call: RestCall) -> Result<Response> {
         let Switch { scope } = form(&mut call, r#"{"scope":"off"}, or with "marked" or "all""#).await?;
-        let (cluster, (tell, told)) = (self.cluster.clone(), oneshot::channel());
+        let (cluster, (sender, receiver)) = (self.cluster.clone(), oneshot::channel());
         // A client that hangs up must not leave the board half switched.
-        runtime::spawn(async move { drop(tell.send(cluster.publishing().switch_public(scope).await)) })
+        runtime::spawn(async move { drop(sender.send(cluster.publishing().switch_public(scope).await)) })
             .detach();
-        let status = told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+        let status = receiver.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
         let action = match scope {
             PublicScope::Off => "made a board private",
             PublicScope::Marked => "made a board public, for marked content",

@@ -31,10 +31,10 @@ struct NewAddress {
 
 impl Rest {
     pub(super) async fn reload_listeners(&self) -> Result<Response> {
-        let (listeners, (tell, told)) = (self.listeners()?, oneshot::channel());
+        let (listeners, (sender, receiver)) = (self.listeners()?, oneshot::channel());
         // A client that hangs up must not leave the listeners half changed.
-        runtime::spawn(async move { tell.send(listeners.reload().await) }).detach();
-        told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+        runtime::spawn(async move { sender.send(listeners.reload().await) }).detach();
+        receiver.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
         self.cluster.naming().until_named().await;
         answer(&self.listeners()?.reachable())
     }
@@ -87,8 +87,8 @@ impl Rest {
         host.is_some_and(|host| self.cluster.naming().is_shared(without_port(host)))
     }
 
-    /// Serves a request that is about one board, without the `/peers/ID` that it may begin with, unless it is or may be meant
-    /// for another board.
+    /// Serves a request about a specific board, after stripping any `/peers/ID` prefix. Refuses it if it is,
+    /// or may be, meant for another board.
     pub(super) async fn on_this_board<F: Future<Output = Result<Response>>>(
         &self,
         mut call: RestCall,

@@ -1,4 +1,4 @@
-//! Ways back: Removed, rewinding a folder, and the tree of a backup.
+//! Undoing changes: Removed, rewinding a folder, and importing the tree of a backup.
 
 use super::content::kind_name;
 use super::editing::placement;
@@ -31,7 +31,7 @@ fn id(text: &str) -> Result<u64> {
         .map_err(|_| Error::invalid(format!("{text:?} is not the id of something removed")))
 }
 
-/// Blocks.
+/// Adds the actions that the caller may take on each item. Does blocking I/O.
 fn with_actions(files: &Files, mut page: RemovedPage) -> Result<RemovedPage> {
     for item in &mut page.results {
         item.can = Some(files.actions(id(&item.id)?)?);
@@ -55,7 +55,8 @@ impl Rest {
         while let Some(RemovedItem { origin, node, until, is_unpinned, remnant }) = all.try_next().await? {
             page.count += 1;
             page.size = page.size.saturating_add(if is_unpinned { 0 } else { node.size });
-            // Inside a removed folder, a file still names whoever wrote it.
+            // Only top-level items record who removed them; inside a removed folder, `placed` is still the
+            // writer.
             let remover =
                 node.terms.placed.filter(|_| node.folder == REMOVED).and_then(|by| names.get(&by.actor));
             let item = RemovedFile {
@@ -71,7 +72,7 @@ impl Rest {
                 path: origin.path,
                 can: None,
             };
-            // A folder is listed by name.
+            // A folder's entries stay in name order; otherwise the newest come first.
             if call.query.get("in").is_some() {
                 newest.push_back(item);
             } else {

@@ -19,7 +19,8 @@ struct Confirmation {
 }
 
 impl Rest {
-    /// Returns the board that was named. A browser that was left signed in is not enough for this.
+    /// Checks the caller's password again, since a browser may have been left signed in. Returns the named
+    /// board.
     async fn confirmed(&self, call: &mut RestCall) -> Result<String> {
         let Confirmation { board, password } = form(call, r#"{"board": "attic", "password": "…"}"#).await?;
         let Some(caller) = &call.caller else { return Ok(board) };

@@ -1,6 +1,6 @@
-//! Which right each download of this API depends on.
+//! Ties each download to the permission that it depends on.
 
-use super::shared::over;
+use super::shared::invalid_link;
 use super::{Rest, RestCall};
 use crate::http::recheck::{while_allowed, while_readable};
 use crate::http::routes::Route;
@@ -17,8 +17,9 @@ impl Rest {
         match (route.method, call.word(0)) {
             ("GET", "shared") => {
                 let (service, word) = (self.cluster.files().clone(), call.word(1).to_owned());
-                let visit =
-                    move || service.visit(service.link_id(&word)?.ok_or_else(over)?)?.ok_or_else(over);
+                let visit = move || {
+                    service.visit(service.link_id(&word)?.ok_or_else(invalid_link)?)?.ok_or_else(invalid_link)
+                };
                 let mut grant = match (visit(), TreePath::of(call.path.iter().skip(2))) {
                     (Ok(LinkAccess::View(shared)), Ok(path)) => Some(shared.read_grant(&path, is_archive)?),
                     _ => None,
@@ -33,7 +34,7 @@ impl Rest {
                 Ok(while_readable((route.answer)(self, call).await?, files, vec![root]))
             }
             ("GET" | "PROPFIND", "files" | "dav" | "manifest") => {
-                // Each route refuses a bad path in its own words.
+                // Let the route report the bad path in its own format.
                 let Ok(path) = call.tree_path() else { return (route.answer)(self, call).await };
                 let is_recursive = is_archive
                     || call.query.get("search").is_some()

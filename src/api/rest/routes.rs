@@ -1,4 +1,4 @@
-//! The table of this API's routes. What `docs/reference/api.md` says of them is made of it.
+//! This API's routes. Their section of `docs/reference/api.md` is generated from this table.
 
 use super::bulk::ListMode;
 use super::{answer, machine, no_content, Rest};
@@ -292,7 +292,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.files_at_risk(&call).await;
         GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
             |api, _| answer(&api.cluster.health().consensus_health());
-        // Like the log, an error may name private content.
+        // Not for readers: like the log, an error may name private content.
         GET "/health/public" Owner Pinfold Holders "Tests this public board's bootstrap nodes, routers and gateways.",
             |api, _| answer(&api.cluster.network().probe_public().await);
         GET "/health/workers" Socket Pinfold AllPeers "This peer's background jobs, each with its status and last error.",

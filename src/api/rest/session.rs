@@ -1,4 +1,5 @@
-//! `/session`: signing in and out on the page. Signing in needs no majority, so the page is there on bad days too.
+//! `/session`: signing in and out on the page. Signing in needs no majority, so the page works during an
+//! outage too.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
 use crate::http::access_control::RouteAccess;
@@ -12,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How long a session lasts, and how long with "stay signed in".
-const BRIEF: Duration = Duration::from_secs(24 * 3_600);
-const LASTING: Duration = Duration::from_secs(90 * 24 * 3_600);
+const SHORT_SESSION: Duration = Duration::from_secs(24 * 3_600);
+const LONG_SESSION: Duration = Duration::from_secs(90 * 24 * 3_600);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,10 +77,10 @@ impl Rest {
                 return Ok(response);
             }
         };
-        let session = caller.begin_session(if stay { LASTING } else { BRIEF })?;
+        let session = caller.begin_session(if stay { LONG_SESSION } else { SHORT_SESSION })?;
         let mut response = no_content();
         response.extensions_mut().insert(LoggedUser(caller.name()));
-        with_cookie(response, &call, &session, stay.then_some(LASTING))
+        with_cookie(response, &call, &session, stay.then_some(LONG_SESSION))
     }
 
     pub(super) async fn sign_out(&self, call: &RestCall) -> Result<Response> {

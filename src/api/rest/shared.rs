@@ -1,8 +1,8 @@
-//! `GET /shared/WORD[/path]`: what somebody sees who has a link, and nothing else. No login is asked for.
+//! `GET /shared/WORD[/path]`: serves the content of a share link, without a login.
 //!
-//! A folder is a page with its entries, a file is itself; `format=zip` or `tar` is a folder as archive, `download=true` saves a file.
-//! What there is to say instead is a page, too, for a browser. It must never: follow a path out of what the link shows, say
-//! whether there is anything else, or run what strangers wrote.
+//! A folder is served as a page of its entries, or as an archive with `format=zip` or `tar`; `download=true`
+//! saves a file. Browsers get errors as pages too. It must never: follow a path outside the shared content,
+//! reveal whether anything else exists, or let untrusted content run.
 
 use super::files::shown;
 use super::sorting::push_name;
@@ -29,8 +29,8 @@ use pinfold_base::spill::Sorter;
 use pinfold_cluster::files::{LinkAccess, PictureOwner};
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 
-/// A page of names needs its style and the viewer, a picture or a film only itself: the page in which a browser shows it is
-/// bound by this, too.
+/// Listings need their style and the viewer. The policy also governs the page that a browser generates around
+/// a picture or a video, so it must allow those.
 const POLICY: &str =
     "default-src 'none'; script-src 'self'; style-src 'unsafe-inline'; img-src 'self' data:; media-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
@@ -53,25 +53,25 @@ impl Rest {
             Err(error) => self.unread(error)?,
             Ok(response) => response,
         };
-        Ok(dressed(response))
+        Ok(with_link_headers(response))
     }
 
     async fn linked(&self, call: RestCall) -> Result<Response> {
         let word = call.word(1);
-        let id = self.cluster.files().link_id(word)?.ok_or_else(over)?;
+        let id = self.cluster.files().link_id(word)?.ok_or_else(invalid_link)?;
         if let Some(refusal) = self.locked(id, &call).await? {
             return Ok(refusal);
         }
         let inside = call.path.get(2..).unwrap_or_default();
         if inside.iter().any(|name| ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0'])) {
-            return Err(over());
+            return Err(invalid_link());
         }
         let prefix = call.prefix()?;
         let (link, blocks) = match self.cluster.files().visit(id)? {
             Some(LinkAccess::Upload(folder)) if inside.is_empty() => return upload_page(&call, &folder),
-            Some(LinkAccess::Upload(_)) | None => return Err(over()),
+            Some(LinkAccess::Upload(_)) | None => return Err(invalid_link()),
             Some(LinkAccess::View(top)) => {
-                let node = top.find(&TreePath::of(inside)?)?.ok_or_else(over)?;
+                let node = top.find(&TreePath::of(inside)?)?.ok_or_else(invalid_link)?;
                 if !node.is_folder() || call.query.get("format").is_some() {
                     return self.download(&call, &top.files, &node).await;
                 }
@@ -140,8 +140,8 @@ impl Rest {
     }
 }
 
-/// The same words for all reasons, so that nobody learns from them what there is.
-pub(super) fn over() -> Error {
+/// One error for every cause, so that it reveals nothing about what exists.
+pub(super) fn invalid_link() -> Error {
     Error::not_found("this link is invalid or has expired")
 }
 
@@ -152,10 +152,10 @@ pub(super) fn page(html: String) -> Response {
 }
 
 /// Adds the headers of every answer to a link's visitor.
-pub(super) fn dressed(mut response: Response) -> Response {
+pub(super) fn with_link_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-    // It may be revoked.
+    // The link may be revoked at any time.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     headers.entry(REFERRER_POLICY).or_insert(HeaderValue::from_static("no-referrer"));
     response
@@ -164,16 +164,17 @@ pub(super) fn dressed(mut response: Response) -> Response {
 /// Lists a folder from its start each time it is called.
 type Lister = Box<dyn Fn() -> BoxStream<'static, Result<DirEntry>> + Send>;
 
-/// The page of a folder: the way to it from what the link shows, and its entries.
+/// A folder's page: breadcrumbs from the link's root, then the entries.
 fn folder(prefix: &str, word: &str, title: &str, inside: &[BString], list: Lister) -> Response {
-    let (mut here, mut name, mut way) = (format!("{prefix}/shared/{word}"), title.to_owned(), String::new());
+    let (mut here, mut name, mut breadcrumbs) =
+        (format!("{prefix}/shared/{word}"), title.to_owned(), String::new());
     for next in inside {
-        way.push_str(&format!("<a href=\"{here}\">{}</a> / ", escape(&name)));
+        breadcrumbs.push_str(&format!("<a href=\"{here}\">{}</a> / ", escape(&name)));
         here.push_str(&format!("/{}", percent::encode(next)));
         name = next.to_string();
     }
     let head = format!(
-        "{}<header><h1>{way}{}</h1><a class=\"button\" href=\"{here}?format=zip&amp;names=portable\">Download all</a></header>\n<main><ul class=\"tiles\">\n",
+        "{}<header><h1>{breadcrumbs}{}</h1><a class=\"button\" href=\"{here}?format=zip&amp;names=portable\">Download all</a></header>\n<main><ul class=\"tiles\">\n",
         begin(&name),
         escape(&name)
     );

@@ -76,7 +76,7 @@ impl PageRequest {
         self.limit * ENTRY
     }
 
-    /// No key is the beginning of another, so inverting their bytes reverses their order.
+    /// No key is a prefix of another, so inverting their bytes reverses their order.
     fn key(&self, entry: &Entry) -> Vec<u8> {
         let mut key = vec![u8::from(!entry.is_folder())];
         match self.column {

@@ -1,8 +1,8 @@
 //! The token of an invitation, as `pinfold invite` prints it, for the page: `POST /invitations?token=true`.
 //!
-//! With a token a board learns the cluster's secret. So it is given to who has a password of this API, and where none is
-//! asked for to programs of the peer's own user, who may read the secret anyway. It stands in the answer only: addresses get
-//! into logs.
+//! A token lets a board learn the cluster secret. So it is shown only to callers with a password or, where no
+//! login is required, to programs of the peer's own user, who can read the secret anyway. It appears only in
+//! the response body, because URLs are logged.
 
 use super::{switch, Rest, RestCall};
 use crate::http::access_control::is_peers_user;
@@ -15,7 +15,7 @@ use pinfold_state as state;
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde::Serialize;
 
-/// Light modules around a QR code, by its standard.
+/// The quiet zone that the QR standard requires, in modules.
 const MARGIN: i32 = 4;
 
 /// An invitation, and what a new board needs.
@@ -25,7 +25,8 @@ pub(super) struct IssuedInvitation {
     invitation: InvitationInfo,
     /// What `pinfold join` asks for.
     token: String,
-    /// The line that lets a new board join; it gives the token by a pipe, as every user of a machine sees its command lines.
+    /// The command for the new board. It pipes the token in, because every user of a machine can see command
+    /// lines.
     command: String,
     /// That line as a QR code, in SVG; `null` where it is too long for one.
     qr: Option<String>,
@@ -33,7 +34,7 @@ pub(super) struct IssuedInvitation {
     opens_page: bool,
 }
 
-/// Whom a board with a token finds.
+/// The peers that an invited board should contact.
 pub(super) struct ContactPeers {
     cluster_name: String,
     peers: Vec<Multiaddr>,
@@ -41,7 +42,7 @@ pub(super) struct ContactPeers {
 }
 
 impl Rest {
-    /// Where boards can come to, if a token may be shown to who asks.
+    /// Checks that the caller may see a token, and returns the peers to list in it.
     pub(super) async fn may_show_token(&self, call: &RestCall) -> Result<ContactPeers> {
         if call.caller.as_ref().is_some_and(|caller| caller.is_named_token()) {
             return Err(Error::forbidden("an invited board would outlast this token: use a password"));
@@ -56,7 +57,7 @@ impl Rest {
         let others = id.cluster_peers_addresses.unwrap_or_default();
         let all = id.addresses.iter().flatten().chain(&others).filter_map(|address| address.parse().ok());
         let peers: Vec<Multiaddr> = all.take(MAX_INVITE_PEERS).collect();
-        // Boards that have neighbours on loopback are several on one machine, and mean it.
+        // If there are other members, loopback addresses are deliberate: several peers run on one machine.
         if others.is_empty() && peers.iter().all(reach::is_local) {
             return Err(Error::conflict(here(
                 "this board only listens on its own machine, so no other board could reach it: run `pinfold open` on \
@@ -93,7 +94,7 @@ impl Rest {
     }
 }
 
-/// A text as a QR code in SVG, dark on light whatever the page is.
+/// A text as a QR code in SVG, dark on light regardless of the page's theme.
 fn picture(text: &str) -> Option<String> {
     let code = QrCode::encode_text(text, QrCodeEcc::Low).ok()?;
     let size = code.size();

@@ -1,6 +1,6 @@
-//! Routes about who may come in: invitations, and the cluster's secret. pinfold's own, ipfs-cluster has none.
+//! Routes for invitations and the cluster secret; a pinfold extension.
 //!
-//! No answer has the secret, and only one has anything that a board could come with: see `token`.
+//! No response contains the secret, and only one contains a credential for joining: see `token`.
 
 use super::{answer, no_content, switch, Rest, RestCall};
 use crate::http::Response;
@@ -10,15 +10,15 @@ use pinfold_cluster::parse_zone;
 use pinfold_state::topology::BoardPlace;
 use std::time::Duration;
 
-/// How long an invitation is open, unless it is said.
-const LIFE: Duration = Duration::from_secs(24 * 3_600);
+/// An invitation's default lifetime.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(24 * 3_600);
 
 impl Rest {
     pub(super) async fn invite(&self, call: &RestCall) -> Result<Response> {
         let boards = call.query.get("boards").map_or(Ok(1), |text| {
             text.parse().map_err(|_| Error::invalid(format!("boards={text} is not a number of boards")))
         });
-        let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"));
+        let life = call.query.get("for").map_or(Ok(DEFAULT_LIFETIME), |text| duration(text).context("for"));
         let (boards, life, witness) = (boards?, life?, switch(call, "witness")?);
         let zone = call.query.get("zone").map(parse_zone).transpose()?.unwrap_or_default();
         let place = BoardPlace { zone, no_vote: switch(call, "no-vote")? };
@@ -27,7 +27,7 @@ impl Rest {
                 &self.cluster.membership().invite(&call.principal, boards, life, witness, &place).await?,
             );
         }
-        // Before there is an invitation that nobody could use.
+        // Check first, to avoid creating an invitation that nobody could use.
         let hosts = self.may_show_token(call).await?;
         answer(&self.with_token(
             self.cluster.membership().invite(&call.principal, boards, life, witness, &place).await?,

@@ -1,18 +1,19 @@
-//! `/uploads`: uploads that go on after a break, in the words of the tus protocol 1.0.0.
+//! `/uploads`: resumable uploads, using the tus protocol 1.0.0.
 //!
 //! | | |
 //! |---|---|
 //! | `POST /uploads` | begins one of `Upload-Length` bytes, with the query of `POST /add`; `Location` names it |
-//! | `PATCH /uploads/ID` | the next piece, from `Upload-Offset` on; at another offset than the reached one 409, which tells it |
-//! | `HEAD /uploads/ID` | how far it has come; a piece that is still on its way ends |
-//! | `GET /uploads/ID` | what `POST /add` answers, as often as it is asked for; 202 while that is not known yet |
-//! | `DELETE /uploads/ID` | ends it |
+//! | `PATCH /uploads/ID` | sends a piece at `Upload-Offset`; a wrong offset gets 409 and the right one |
+//! | `HEAD /uploads/ID` | returns the offset, interrupting any piece in flight |
+//! | `GET /uploads/ID` | returns the result of `POST /add`, repeatably; 202 until it is ready |
+//! | `DELETE /uploads/ID` | cancels it |
 //!
 //! An upload is one file, which `Upload-Metadata` may name. With the `Content-Type` of a form it is the body of a `POST /add`,
 //! which may hold many.
 //!
-//! A piece goes straight into the import that `POST /add` runs, which waits for the next one ([`incoming`]): nothing of an
-//! upload is kept beside it. A piece that broke off counts as far as it came.
+//! Each piece streams straight into the import that `POST /add` uses, which then waits for the next
+//! ([`incoming`]); nothing is staged separately. If a piece is interrupted, the bytes that arrived still
+//! count.
 
 mod answer;
 mod incoming;
@@ -49,22 +50,23 @@ const UPLOAD_LENGTH: HeaderName = HeaderName::from_static("upload-length");
 const UPLOAD_OFFSET: HeaderName = HeaderName::from_static("upload-offset");
 const UPLOAD_METADATA: HeaderName = HeaderName::from_static("upload-metadata");
 const METHOD_OVERRIDE: HeaderName = HeaderName::from_static("x-http-method-override");
-/// How many lines of a long answer are gone.
+/// How many lines were dropped from the start of a long response.
 const OMITTED: HeaderName = HeaderName::from_static("x-omitted-lines");
 const PIECE: &str = "application/offset+octet-stream";
-/// How long a request for the answer waits for it: less than proxies do.
+/// How long a GET waits for the result; shorter than usual proxy timeouts.
 const ANSWER_WAIT: Duration = Duration::from_secs(25);
 
 impl Rest {
-    /// Answers whatever is asked about uploads.
+    /// Handles all `/uploads` routes.
     pub(super) async fn uploads(&self, method: &str, call: RestCall) -> Result<Response> {
         let id = call.path.get(1).filter(|id| !id.is_empty()).cloned();
-        let spoken = call.headers.get(TUS_RESUMABLE).is_none_or(|version| version == VERSION);
-        let meant = text(&call.headers, &METHOD_OVERRIDE).filter(|_| method == "POST" && id.is_some());
-        let method = if call.head { "HEAD" } else { meant.unwrap_or(method) }.to_owned();
+        let is_supported_version = call.headers.get(TUS_RESUMABLE).is_none_or(|version| version == VERSION);
+        let method_override =
+            text(&call.headers, &METHOD_OVERRIDE).filter(|_| method == "POST" && id.is_some());
+        let method = if call.head { "HEAD" } else { method_override.unwrap_or(method) }.to_owned();
         let answered = match (method.as_str(), id) {
             ("OPTIONS", _) => Ok(abilities()),
-            _ if !spoken => Ok(self.other_version()),
+            _ if !is_supported_version => Ok(self.other_version()),
             (_, None) => self.begin_upload(call).await,
             ("PATCH", Some(id)) => self.take_piece(&id, call).await,
             ("DELETE", Some(id)) => self.uploads.end(&id).map(|()| no_content()),
@@ -90,14 +92,14 @@ impl Rest {
         if length > MAX_SIZE {
             return Err(Error::too_large(format!("an upload can have at most {MAX_SIZE} bytes: split it")));
         }
-        let Some(place) = self.uploads.place() else {
+        let Some(slot) = self.uploads.slot() else {
             let full = "too many uploads in progress: try again in a moment";
             return Ok(self.not_now(&Error::unavailable(full)));
         };
-        // The import keeps its buffers between the pieces, and so this reservation.
+        // The import keeps its buffers between pieces, so it must keep this reservation too.
         let share = call.memory.clone();
         share.reserve(memory::for_upload(length)).await?;
-        let (import, pieces) = incoming::way(length);
+        let (import, pieces) = incoming::channel(length);
         let parts = match is_form {
             true => upload(&call.headers, pieces)?,
             false => {
@@ -110,7 +112,8 @@ impl Rest {
         };
         let adding = async {
             self.direct_upload(&call, &mut options).await?;
-            // The length of a form is more than that of its files.
+            // A form's length includes its framing, so only a bare file is checked against the quota up
+            // front.
             if let Some((_, target)) = options.into.as_ref().filter(|_| !is_form) {
                 self.files(&call).quota_budget(target)?.take(length)?;
             }
@@ -123,10 +126,10 @@ impl Rest {
             }
             Err(error) => return Err(error),
         };
-        let id = self.uploads.begin(place, Upload::new(length, streamed, import), added)?;
+        let id = self.uploads.begin(slot, Upload::new(length, streamed, import), added)?;
         let mut response = no_content();
         *response.status_mut() = StatusCode::CREATED;
-        // Relative, so that it is right behind a proxy that puts a path in front, too.
+        // Relative, so that it also works behind a proxy that adds a path prefix.
         let folder = if call.path.len() > 1 { "" } else { "uploads/" };
         let location = HeaderValue::try_from(format!("{folder}{id}"));
         response.headers_mut().insert(LOCATION, location.map_err(|e| Error::internal(e.to_string()))?);
@@ -196,7 +199,7 @@ impl Rest {
         Ok(response)
     }
 
-    /// Nothing is wrong with the request: it may be tried again.
+    /// A 503 that tells the client to retry.
     fn not_now(&self, error: &Error) -> Response {
         let mut response = self.failed(StatusCode::SERVICE_UNAVAILABLE, error);
         response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("5"));
@@ -242,16 +245,16 @@ fn file_name(headers: &HeaderMap) -> Result<BString> {
     cleaned(percent::encode(&name).as_bytes())
 }
 
-/// An upload of one file that comes by itself.
+/// Wraps a bare file as the parts of an upload.
 fn one_file(path: BString, content: UploadBody) -> BoxStream<'static, Result<AddPart>> {
     let begin = AddPart::Begin { path, kind: PartKind::File, attributes: Attributes::default() };
     stream::once(std::future::ready(Ok(begin))).chain(content.map_ok(AddPart::Data)).boxed()
 }
 
-/// A header that has to be there, and a number.
+/// Parses a required numeric header.
 fn number(headers: &HeaderMap, name: &HeaderName) -> Result<u64> {
     let text = text(headers, name);
-    // A sign would be understood, too.
+    // `parse` alone would accept a leading `+`.
     let digits = text.filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
     digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| {
         Error::invalid(format!("the header {name} must be a number of bytes, not \"{}\"", text.unwrap_or("")))

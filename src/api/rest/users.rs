@@ -1,4 +1,4 @@
-//! `/users`, `/tokens` and `/audit`. Passwords travel in the body, because addresses are logged.
+//! `/users`, `/tokens` and `/audit`. Passwords travel in the body, because URLs are logged.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
 use crate::http::access_control::RouteAccess;

@@ -2,9 +2,9 @@
 //!
 //! | route | answer |
 //! |---|---|
-//! | `GET /versions/NAME` | what has the name and what had it before, newest first |
-//! | `POST /versions/NAME?cid=CID` | gives the name back to that version |
-//! | `DELETE /versions/NAME?cid=CID` | gives up that older version |
+//! | `GET /versions/NAME` | the current and earlier versions, newest first |
+//! | `POST /versions/NAME?cid=CID` | restores that version |
+//! | `DELETE /versions/NAME?cid=CID` | drops that older version |
 
 use super::{answer, no_content, Rest, RestCall};
 use crate::http::Response;
@@ -20,7 +20,7 @@ fn needed<'c>(call: &'c RestCall, name: &str) -> Result<&'c str> {
     call.query.get(name).ok_or_else(|| Error::invalid(format!("parameter {name} is missing")))
 }
 
-/// For those who do not see the versions of named pins.
+/// The error for limited callers, who cannot see the versions of named pins.
 fn no_version(name: &str) -> Error {
     Error::not_found(format!("there is no such version of {name:?}: check the path"))
 }

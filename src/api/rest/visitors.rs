@@ -1,6 +1,6 @@
 //! What the visitor of a share link can send: its password, and files for an upload link.
 
-use super::shared::{dressed, over, page};
+use super::shared::{invalid_link, page, with_link_headers};
 use super::{answer, no_content, Rest, RestCall, MAX_FORM};
 use crate::http::auth::credentials::{cookies, PresentedCredentials};
 use crate::http::auth::{same, AuthError};
@@ -29,7 +29,7 @@ fn cookie_value(hash: &str) -> String {
         .encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes()), COOKIE.as_bytes()).as_ref())
 }
 
-/// The address of a link, or of what the first `words` of the request's path name in it.
+/// The URL path made of the request's first `words` components.
 fn address(call: &RestCall, words: usize) -> Result<String> {
     let words = call.path.iter().take(words).map(|word| format!("/{}", percent::encode(word.as_bytes())));
     Ok(format!("{}{}", call.prefix()?, words.collect::<String>()))
@@ -42,7 +42,7 @@ pub(super) fn how_to_upload() -> Error {
 }
 
 impl Rest {
-    /// The answer instead of the link's content, if it has a password and the request lacks it.
+    /// Returns a password prompt if the link has a password and the request lacks it.
     pub(super) async fn locked(&self, link: u64, call: &RestCall) -> Result<Option<Response>> {
         let Some(hash) = self.cluster.files().link_password(link)? else { return Ok(None) };
         if cookies(&call.headers).any(|(name, value)| name == COOKIE && same(&cookie_value(&hash), value)) {
@@ -80,7 +80,7 @@ begin(title)
 
     /// `POST /shared/WORD`
     pub(super) async fn unlock_link(&self, mut call: RestCall) -> Result<Response> {
-        let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(over)?;
+        let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(invalid_link)?;
         let is_form = call
             .header("content-type")
             .is_none_or(|media| media.starts_with("application/x-www-form-urlencoded"));
@@ -106,7 +106,7 @@ begin(title)
                 } else {
                     "Try again in a moment."
                 };
-                return Ok(dressed(self.ask_for_password(&call, refusal, problem)));
+                return Ok(with_link_headers(self.ask_for_password(&call, refusal, problem)));
             }
             let secure = if call.https { "; Secure" } else { "" };
             let cookie = format!(
@@ -116,16 +116,18 @@ begin(title)
             );
             response.headers_mut().insert(SET_COOKIE, header(cookie)?);
         }
-        Ok(dressed(response))
+        Ok(with_link_headers(response))
     }
 
     /// `PUT /shared/WORD/NAME`
     pub(super) async fn upload_to_link(&self, call: RestCall) -> Result<Response> {
-        let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(over)?;
+        let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(invalid_link)?;
         if let Some(refusal) = self.locked(link, &call).await? {
-            return Ok(dressed(refusal));
+            return Ok(with_link_headers(refusal));
         }
-        let Some(LinkAccess::Upload(folder)) = self.cluster.files().visit(link)? else { return Err(over()) };
+        let Some(LinkAccess::Upload(folder)) = self.cluster.files().visit(link)? else {
+            return Err(invalid_link());
+        };
         let Some(length) = call.header("content-length").and_then(|length| length.parse().ok()) else {
             return Ok(self.failed(
                 StatusCode::LENGTH_REQUIRED,

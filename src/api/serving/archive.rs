@@ -31,7 +31,7 @@ pub(super) fn pieces(writer: impl ArchiveWriter) -> BoxStream<'static, Result<By
         };
         writer.break_off();
         let last = has_begun.then(|| Ok(std::mem::take(writer.output()).freeze()));
-        // The server sends what it has buffered while it waits for the body, but not after an error.
+        // Yield first: the server flushes its buffer while the body is pending, but not after an error.
         let error = stream::once(async {
             smol::future::yield_now().await;
             Err(error)

@@ -1,8 +1,8 @@
 //! The blocks that an answer is made of, from whatever IPFS node this peer has.
 //!
-//! Until the answer begins, each block must come within the limit of the listener, unless a disk may be spinning up, so that
-//! what nobody has is an error that says so.
-//! Once it is under way there is more patience: a slow line needs it for all that is fetched ahead.
+//! Before the response starts, each block must arrive within the listener's time limit (unless a disk may be
+//! spinning up), so that unavailable content yields a clear error. Afterwards the limit is longer, because
+//! read-ahead competes for a slow link.
 
 use crate::http::memory::RequestMemory;
 use crate::http::middleware::Call;
@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 /// Longest wait for each block until an answer of the REST API begins.
 pub(crate) const FIRST_BLOCKS: Duration = Duration::from_secs(10);
 /// How much longer a block may take when a part of the answer has been sent.
-const UNDER_WAY: Duration = Duration::from_secs(120);
+const MID_RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often an answer that skips lost content checks whether a block is lost.
 const LOST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -50,11 +50,11 @@ impl BlockReader {
         Arc::new(BlockReader { from, limit, is_under_way, skips_lost, has_lost, memory: memory.clone() })
     }
 
-    /// `skip-lost=true` is for a client that goes on without what is lost. The first such block takes the usual limit, in
-    /// which a board may reconnect. The others are given up at once, since a board that is off may take thousands of files
-    /// with it.
+    /// With `skip-lost=true`, the client continues past lost content. The first lost block gets the usual
+    /// time limit, so that a board can reconnect. Later ones fail at once, since one offline board may
+    /// account for thousands of files.
     pub(crate) fn skip_lost_if_asked(&self, call: &Call, is_folder: bool) -> Result<()> {
-        // In an archive of one file there is nothing to go on with.
+        // Skipping is pointless in an archive of a single file.
         let has_use = is_folder || call.query.get("format").is_none();
         self.skips_lost.store(call.query.flag("skip-lost", false)? && has_use, Ordering::Relaxed);
         Ok(())
@@ -81,8 +81,8 @@ impl BlockReader {
         Ok(BlockReader::of(files.reader(entry)?, FIRST_BLOCKS, memory))
     }
 
-    /// Waits for the first piece of an answer: until it is there, a missing block is an error and not an answer that breaks
-    /// off.
+    /// Waits for the first chunk, so that a block missing at the start yields an error status instead of a
+    /// truncated response.
     pub(crate) async fn begin<T: Send + 'static>(
         &self,
         mut pieces: BoxStream<'static, Result<T>>,
@@ -108,7 +108,7 @@ impl BlockReader {
 
     async fn get_unless_overdue(&self, cid: &Cid) -> Option<Result<Bytes>> {
         let mut asking = self.from.get(cid);
-        for limit in [self.limit, UNDER_WAY] {
+        for limit in [self.limit, MID_RESPONSE_TIMEOUT] {
             let late = async {
                 slow_disk::until_overdue(&*self.from, cid, limit).await;
                 None
@@ -165,7 +165,7 @@ mod tests {
             let cid = cid_of(1, RAW, b"x");
             let started = Instant::now();
             assert_eq!(blocks.get(&cid).await.expect_err("too late").kind(), Kind::Timeout);
-            testkit::assert_in_time!(started.elapsed() < UNDER_WAY);
+            testkit::assert_in_time!(started.elapsed() < MID_RESPONSE_TIMEOUT);
             let sent = blocks.begin(stream::iter([Ok(1), Ok(2)]).boxed()).await.expect("a piece");
             assert_eq!(sent.map(|piece| piece.expect("a piece")).collect::<Vec<_>>().await, [1, 2]);
             assert_eq!(&blocks.get(&cid).await.expect("in time")[..], b"x");

@@ -1,4 +1,4 @@
-//! Blocks as a CAR: those that prove the path, then as much of what it leads to as is wanted, depth first.
+//! CAR responses: the blocks that prove the path, then the requested part of the DAG, depth first.
 
 use super::blocks::{BlockReader, FIRST_BLOCKS};
 use super::form::{CarOptions, DagScope};
@@ -14,14 +14,14 @@ use pinfold_ipfs::unixfs::{hash, may_link, BlockGetter, Node};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The archive of a block, piece by piece, with the blocks in front that prove the way to it.
+/// Streams the archive for `cid`, starting with the `proof` blocks.
 pub(crate) async fn archive(
     blocks: Arc<BlockReader>,
     cid: Cid,
     proof: &[Cid],
     options: &CarOptions,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
-    // Asked for before anything is sent: what nobody has is an error, not half an archive.
+    // Fetch the block first, so that a missing one yields an error instead of a truncated archive.
     let last = blocks.get(&cid).await?;
     let mut visited = VisitedSet::default();
     let mut before = Vec::new();
@@ -61,7 +61,7 @@ pub(crate) async fn salvage(
     Ok(encode(&[pin], blocks.begin(found.boxed()).await?))
 }
 
-/// An archive without roots, with those of some blocks that a board has, in their order.
+/// An archive without roots that contains the given blocks in order, skipping those that no board has.
 pub(crate) async fn selection(
     blocks: Arc<BlockReader>,
     cids: Vec<Cid>,
@@ -113,7 +113,7 @@ fn encode(
     blocks: BoxStream<'static, Result<(Cid, Bytes)>>,
 ) -> BoxStream<'static, Result<Bytes>> {
     let sections = blocks.map_ok(|(cid, block)| {
-        // What a CID carries in itself is no block.
+        // Inline CIDs get no section.
         let there = hash::inline_content(&cid).is_none();
         let pieces = there.then(|| [Bytes::from(car::section_head(&cid, block.len())), block]);
         stream::iter(pieces.into_iter().flatten().map(Ok))
@@ -141,15 +141,15 @@ fn span(node: &Option<Node>, bytes: Option<(i64, Option<i64>)>) -> Range<u64> {
     }
 }
 
-/// Where a block lies in the thing that is sent.
+/// A block's position within the entity being sent.
 enum Position {
-    /// It begins at so many bytes of the file, of which these are wanted; so does the thing itself.
+    /// The block's offset in the file, and the requested byte range. Also used for the entity's root.
     Piece(u64, Range<u64>),
     /// It is a shard of the folder.
     Shard,
 }
 
-/// One file or folder under way.
+/// A walk over one file or folder, for `dag-scope=entity`.
 struct Entity {
     blocks: Arc<dyn BlockGetter>,
     waiting: Vec<(Cid, Position)>,
@@ -172,7 +172,7 @@ impl Entity {
                 continue;
             }
             let block = self.blocks.get(&cid).await?;
-            // What is no file system is sent by itself, without what it links to.
+            // A non-UnixFS block is sent without its children.
             if let Ok(node) = Node::read(&cid, block.clone()) {
                 self.below(node, place)?;
             }
@@ -181,7 +181,7 @@ impl Entity {
         Ok(None)
     }
 
-    /// What of a node's links belongs to the same thing.
+    /// Queues the links that belong to the same entity.
     fn below(&mut self, node: Node, place: Position) -> Result<()> {
         let mut below = Vec::new();
         match (node, place) {

@@ -2,7 +2,7 @@
 
 use super::media;
 
-/// What media types tell poorly.
+/// Categories that are hard to derive from the media type.
 const BY_EXTENSION: [(&str, &[&str]); 6] = [
     ("pdf", &["pdf"]),
     ("document", &["doc", "docx", "epub", "odt", "pages", "rtf"]),

@@ -1,5 +1,5 @@
-//! How a client that has a copy, or a part of one, asks for no more than it lacks: `If-Match`, `If-None-Match`, their
-//! counterparts with dates, `If-Range` and `Range`, as in RFC 9110. Of several ranges the first that exists is sent.
+//! Conditional and range requests (RFC 9110): `If-Match`, `If-None-Match`, their date counterparts,
+//! `If-Range` and `Range`. Of several ranges, only the first satisfiable one is sent.
 
 use crate::http::{empty, Response};
 use hyper::header::{self as names, HeaderMap, HeaderName, HeaderValue};
@@ -14,15 +14,15 @@ pub(crate) enum ConditionOutcome {
     Unchanged,
     /// The client wants another version of it.
     Changed,
-    /// The range begins behind its end; it has so many bytes.
+    /// The range starts past the end of the content, whose size is given.
     Beyond(u64),
-    /// What `Range` says is no range of bytes.
+    /// `Range` is not a valid byte range.
     Malformed,
 }
 
 impl ConditionOutcome {
-    /// The answer without a text.
-    pub(crate) fn response(self, tag: &str, kept: &str) -> Response {
+    /// The corresponding response, without a body.
+    pub(crate) fn response(self, tag: &str, cache_control: &str) -> Response {
         let mut response = Response::new(empty());
         *response.status_mut() = match self {
             ConditionOutcome::Unchanged => StatusCode::NOT_MODIFIED,
@@ -30,13 +30,15 @@ impl ConditionOutcome {
             ConditionOutcome::Beyond(_) => StatusCode::RANGE_NOT_SATISFIABLE,
             ConditionOutcome::Malformed => StatusCode::BAD_REQUEST,
         };
-        let mut say = |name: HeaderName, text: &str| {
+        let mut set_header = |name: HeaderName, text: &str| {
             response.headers_mut().extend(HeaderValue::from_str(text).ok().map(|value| (name, value)));
         };
-        say(names::ETAG, tag);
+        set_header(names::ETAG, tag);
         match self {
-            ConditionOutcome::Unchanged if !kept.is_empty() => say(names::CACHE_CONTROL, kept),
-            ConditionOutcome::Beyond(size) => say(names::CONTENT_RANGE, &format!("bytes */{size}")),
+            ConditionOutcome::Unchanged if !cache_control.is_empty() => {
+                set_header(names::CACHE_CONTROL, cache_control)
+            }
+            ConditionOutcome::Beyond(size) => set_header(names::CONTENT_RANGE, &format!("bytes */{size}")),
             _ => {}
         }
         response
@@ -47,7 +49,7 @@ fn bare(tag: &str) -> &str {
     tag.trim_start_matches("W/").trim_matches('"')
 }
 
-/// Whether to send what is known by these tags.
+/// Evaluates `If-Match` and `If-None-Match` against the content's ETags.
 pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), ConditionOutcome> {
     // `None` when the header is not there.
     let names_it = |header: HeaderName, same: fn(&str, &str) -> bool| {
@@ -67,7 +69,7 @@ pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), ConditionO
     }
 }
 
-/// Which of its bytes to send of something with this tag and size; `None` is all.
+/// Evaluates the conditions and returns the byte range to send; `None` means everything.
 pub(crate) fn wanted(
     headers: &HeaderMap,
     tag: &str,
@@ -77,7 +79,7 @@ pub(crate) fn wanted(
     range(headers, size, headers.get(names::IF_RANGE).is_none_or(|known| known == tag))
 }
 
-/// The same for something with a modification time, in nanoseconds since 1970. A tag overrules a date.
+/// Like [`wanted`], with a modification time in nanoseconds since 1970. ETags take precedence over dates.
 pub(crate) fn wanted_at(
     headers: &HeaderMap,
     tag: &str,
@@ -118,7 +120,7 @@ fn range(
     is_same_version: bool,
 ) -> Result<Option<Range<u64>>, ConditionOutcome> {
     let Some(value) = headers.get(names::RANGE) else { return Ok(None) };
-    // Some clients ask for a range of whatever they get: of nothing there is none.
+    // Some clients always send `Range`, so ignore it for an empty file.
     if size == 0 || !is_same_version {
         return Ok(None);
     }
@@ -134,7 +136,7 @@ fn range(
     Err(refusal)
 }
 
-/// Empty if it lies behind the end.
+/// Parses one range. The result is empty if it starts past the end.
 fn one_range(text: &str, size: u64) -> Result<Range<u64>, ConditionOutcome> {
     let (first, last) = text.split_once('-').ok_or(ConditionOutcome::Malformed)?;
     let number = |text: &str| {

@@ -38,7 +38,7 @@ pub(crate) fn target(entry: &Entry) -> Option<&str> {
     }
 }
 
-/// An entry as a listing of UnixFS has it, with the tree's mode and time.
+/// Converts a tree entry to a UnixFS directory entry, with the tree's mode and time.
 pub(crate) fn listed(name: &str, entry: &Entry) -> DirEntry {
     DirEntry {
         name: raw::bytes(name),
@@ -50,7 +50,7 @@ pub(crate) fn listed(name: &str, entry: &Entry) -> DirEntry {
     }
 }
 
-/// Bytes of a download. That of a symbolic link is its target.
+/// The length of a download. A symbolic link's content is its target.
 pub(crate) fn length(entry: &Entry) -> u64 {
     target(entry).map_or(entry.size, |target| raw::bytes(target).len() as u64)
 }

@@ -1,4 +1,4 @@
-//! A file's bytes, or those that are wanted, at the pace of the client.
+//! Streams a file, or a range of it, at the client's pace.
 
 use super::blocks::BlockReader;
 use super::{gathered, media};
@@ -18,8 +18,8 @@ use std::time::Duration;
 
 /// Blocks that all downloads together may have fetched ahead of their clients.
 const AHEAD: usize = 32;
-/// How long a client that wants a later part waits for the beginning, which only tells what the file is.
-const GUESS: Duration = Duration::from_millis(250);
+/// How long a range request waits for the start of the file, which is needed only to sniff its type.
+const SNIFF_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Files that are being sent now.
 static DOWNLOADS: AtomicUsize = AtomicUsize::new(0);
@@ -39,7 +39,7 @@ fn part(body: ResponseBody, range: Option<Range<u64>>, size: u64) -> Response {
     let headers = response.headers_mut();
     headers.insert(names::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     if size == 0 {
-        // The server tells all other lengths by itself, also when only the head is wanted.
+        // The server sets every other `Content-Length` itself, even for HEAD.
         headers.insert(names::CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
     if let Some(range) = range {
@@ -50,7 +50,7 @@ fn part(body: ResponseBody, range: Option<Range<u64>>, size: u64) -> Response {
     response
 }
 
-/// The answer with bytes that are at hand, or a range of them.
+/// A response with bytes that are already in memory, or a range of them.
 pub(crate) fn bytes(data: Bytes, range: Option<Range<u64>>) -> Response {
     let size = data.len() as u64;
     let wanted = range.as_ref().map(|range| data.slice(range.start as usize..range.end as usize));
@@ -64,7 +64,7 @@ pub(crate) struct ServedFile {
 }
 
 impl ServedFile {
-    /// The answer with its bytes, or a range of them; for a `head` only their number.
+    /// Sends the file or a range of it; with `head`, only the headers.
     pub(crate) async fn send(&self, range: Option<Range<u64>>, head: bool) -> Result<Response> {
         let wanted = range.clone().unwrap_or(0..self.size);
         let length = wanted.end - wanted.start;
@@ -75,7 +75,7 @@ impl ServedFile {
         Ok(part(body, range, self.size))
     }
 
-    /// The more are sent at once, the fewer blocks wait for each client: it may be a slow one.
+    /// Read-ahead shrinks as the number of downloads grows, since a slow client keeps those blocks in memory.
     async fn download(&self, range: Range<u64>) -> Result<BoxStream<'static, Result<Bytes>>> {
         let others = DOWNLOADS.fetch_add(1, Ordering::Relaxed);
         let download = DownloadGuard;
@@ -90,14 +90,14 @@ impl ServedFile {
             .boxed())
     }
 
-    /// Its media type, as its first bytes tell.
+    /// Sniffs the media type from the first bytes.
     pub(crate) async fn media(&self, range: Option<&Range<u64>>) -> Result<String> {
         let beginning = async {
             let head = Some(0..media::HEAD);
             gathered(unixfs::cat_ahead(self.blocks.clone(), self.cid, head, 1).await?).await
         };
         let beginning = match range {
-            Some(range) if range.start > 0 => match runtime::timeout(GUESS, "", beginning).await {
+            Some(range) if range.start > 0 => match runtime::timeout(SNIFF_TIMEOUT, "", beginning).await {
                 Ok(beginning) => beginning,
                 Err(_) => return Ok(media::UNKNOWN.into()),
             },

@@ -1,4 +1,4 @@
-//! In which form content is wanted: `?format=` and `Accept`, and the options of a CAR.
+//! Format negotiation: `?format=` and `Accept`, and the options of a CAR.
 
 use crate::query::Query;
 use hyper::header::{HeaderMap, ACCEPT};
@@ -19,11 +19,11 @@ pub(crate) enum ResponseFormat {
     Cbor,
     /// The signed record of a name.
     IpnsRecord,
-    /// One that IPFS may have, and nobody here knows.
+    /// An IPFS or IPLD media type that we do not support.
     Unknown,
 }
 
-/// By their names in `format=` and in `Accept`.
+/// Each format with its `format=` name and its media type.
 const FORMS: [(ResponseFormat, &str, &str); 8] = [
     (ResponseFormat::Raw, "raw", "application/vnd.ipld.raw"),
     (ResponseFormat::Car, "car", "application/vnd.ipld.car"),
@@ -46,21 +46,21 @@ impl ResponseFormat {
     }
 }
 
-/// What a request says of the form of its answer.
+/// The response format that a request asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FormatRequest {
     /// The form, if it is not the content's own.
     pub(crate) form: Option<ResponseFormat>,
-    /// The query that says what `Accept` said; `None` when the address says it itself.
+    /// The query for `Content-Location`; `None` unless the format was chosen by `Accept`.
     pub(crate) location: Option<String>,
-    /// A browser asks, to show it.
+    /// Whether the client accepts `text/html`.
     pub(crate) html: bool,
     /// Parameters of the media type.
     car: Vec<(String, String)>,
 }
 
 impl FormatRequest {
-    /// Reads it. The address counts before the header.
+    /// `format=` takes precedence over `Accept`.
     pub(crate) fn of(query: &Query, headers: &HeaderMap) -> FormatRequest {
         let accept = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let media: Vec<&str> = accept.flat_map(|value| value.split(',')).map(str::trim).collect();
@@ -91,7 +91,7 @@ impl FormatRequest {
     }
 }
 
-/// The query of the address that gives the same answer to everybody.
+/// The query that yields the same response without an `Accept` header.
 fn location(query: &Query, form: ResponseFormat, car: &[(String, String)]) -> String {
     let mut pairs: Vec<_> = query.pairs().filter(|(name, _)| *name != "format").collect();
     pairs.push(("format", form.name()));
@@ -103,7 +103,7 @@ fn location(query: &Query, form: ResponseFormat, car: &[(String, String)]) -> St
     pairs.collect::<Vec<_>>().join("&")
 }
 
-/// How much of what a path leads to.
+/// The `dag-scope` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DagScope {
     All,
@@ -118,12 +118,11 @@ pub(crate) struct CarOptions {
     pub(crate) scope: DagScope,
     /// Which bytes of a file; negative numbers count from its end, `None` is its end.
     pub(crate) bytes: Option<(i64, Option<i64>)>,
-    /// Whether a block comes as often as something links to it.
+    /// Whether a block is repeated for each link to it (`dups=y`).
     pub(crate) repeats: bool,
 }
 
 impl CarOptions {
-    /// Reads them.
     pub(crate) fn of(query: &Query, requested: &FormatRequest) -> Result<CarOptions> {
         const CAR: &str = "application/vnd.ipld.car";
         let bad = |what: &str| Error::invalid(format!("unsupported {CAR} {what}"));
@@ -148,7 +147,7 @@ impl CarOptions {
         Ok(CarOptions { scope, bytes: bytes.transpose()?, repeats })
     }
 
-    /// The media type that says what was done.
+    /// The response's media type, including the parameters in effect.
     pub(crate) fn media(&self) -> String {
         format!(
             "application/vnd.ipld.car; version=1; order=dfs; dups={}",

@@ -1,10 +1,10 @@
-//! Text of strangers in pages that are made here.
+//! Escaping untrusted text for generated pages.
 
 use pinfold_base::log::steers;
 use std::fmt::Write as _;
 
-/// Text as it may stand in a page, between tags and in attributes. Line breaks, marks that turn the order of letters and the
-/// like are shown as what they are.
+/// Escapes text for HTML content and attributes. Control characters such as line breaks and bidirectional
+/// marks become visible escapes.
 pub(crate) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {

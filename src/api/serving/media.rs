@@ -1,12 +1,12 @@
-//! What a file is: by its name, else by its first bytes.
+//! Detects a file's media type from its name, or else from its first bytes.
 
 use bstr::ByteSlice as _;
 
-/// So many first bytes tell what a file without a telling name is.
+/// How many bytes are read for sniffing.
 pub(super) const HEAD: u64 = 3072;
-/// Of what cannot be told.
+/// The fallback media type.
 pub(crate) const UNKNOWN: &str = "application/octet-stream";
-/// Marks in front of a text, and the encodings that they stand for.
+/// Byte order marks and their encodings.
 const MARKS: [(&[u8], &str); 2] = [(b"\xff\xfe", "utf-16le"), (b"\xfe\xff", "utf-16be")];
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Registered types of extensions for which `mime_guess` has obsolete or invented ones.
@@ -25,7 +25,7 @@ const FIRST_WORDS: [(&str, &str); 4] = [
     ("#EXTM3U", "application/vnd.apple.mpegurl"),
 ];
 
-/// The media type that a name tells.
+/// The media type for a name's extension.
 pub(crate) fn by_name(name: &[u8]) -> Option<String> {
     let extension = name.rsplit_once_str(".")?.1.to_str().ok()?.to_ascii_lowercase();
     let registered = REGISTERED.iter().find(|(known, _)| *known == extension).map(|(_, media)| *media);
@@ -35,7 +35,7 @@ pub(crate) fn by_name(name: &[u8]) -> Option<String> {
     (!content_decides).then(|| labelled(media))
 }
 
-/// The media type that its beginning tells; `whole` when there is nothing behind it.
+/// Sniffs the media type from the start of a file. `whole` means that `head` is the entire file.
 pub(super) fn by_content(head: &[u8], whole: bool) -> String {
     if let Some((_, encoding)) = MARKS.iter().find(|(mark, _)| head.starts_with(mark)) {
         return format!("text/plain; charset={encoding}");
@@ -65,7 +65,7 @@ pub(super) fn by_content(head: &[u8], whole: bool) -> String {
         Ok(_) => labelled("text/plain"),
         // The last character may have been cut.
         Err(error) if !whole && error.error_len().is_none() => labelled("text/plain"),
-        // What was written on an old Windows, or on a Unix before UTF-8.
+        // Probably a legacy Windows or Unix encoding.
         Err(_) => "text/plain; charset=windows-1252".into(),
     }
 }
@@ -76,7 +76,8 @@ fn begins_with_word(head: &[u8], word: &str) -> bool {
     })
 }
 
-/// What a file of MPEG-4's family is by its brand, of which new ones come every year: a film, unless it says otherwise.
+/// The media type of an MPEG-4 container, by its brand. New brands appear every year, so unknown ones count
+/// as video.
 fn film(head: &[u8]) -> Option<&'static str> {
     let brand = head.strip_prefix(&[0]).and_then(|head| head.get(3..)?.strip_prefix(b"ftyp")?.get(..4))?;
     Some(match brand {
@@ -88,7 +89,7 @@ fn film(head: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Whether the first element is `svg`, behind a declaration, comments and a document type.
+/// Whether the first element is `svg`, after any declaration, comments and doctype.
 fn is_svg(head: &[u8]) -> bool {
     let mut rest = head.trim_ascii_start();
     loop {
@@ -105,7 +106,7 @@ fn is_svg(head: &[u8]) -> bool {
     name.and_then(|rest| rest.first()).is_some_and(|next| next.is_ascii_whitespace() || b">/".contains(next))
 }
 
-/// Whether it is an object or a list of JSON, as far as one sees.
+/// Whether the text is a JSON object or array or, unless `whole`, the start of one.
 fn is_json(text: &str, whole: bool) -> bool {
     if !text.trim_ascii_start().starts_with(['{', '[']) {
         return false;
@@ -116,7 +117,7 @@ fn is_json(text: &str, whole: bool) -> bool {
     }
 }
 
-/// Text with its encoding, but for pages: they say theirs.
+/// Adds a charset to text types, except HTML, which declares its own.
 fn labelled(media: &str) -> String {
     match media {
         "text/html" => media.into(),
@@ -125,7 +126,7 @@ fn labelled(media: &str) -> String {
     }
 }
 
-/// Whether a browser runs what is in it.
+/// Whether a browser would run scripts in content of this type.
 pub(crate) fn is_active(media: &str) -> bool {
     let media = media.split(';').next().unwrap_or("").trim();
     media == "text/html" || media == "image/svg+xml" || media.ends_with("/xml") || media.ends_with("+xml")

@@ -7,13 +7,13 @@
 //! | `file` | a file's bytes, all or some |
 //! | `entries`, `preview` | entries of the file tree; small pictures of photos |
 //! | `media`, `category`, `name` | what a file is, and what a download is called |
-//! | `form` | the form in which content is wanted |
+//! | `form` | format negotiation |
 //! | `car`, `tar`, `zip`, `archive`, `walk` | archives, and the walk through a DAG that makes them |
 //! | `page`, `markup` | pages made here: folders and messages |
 //!
-//! The REST API and the gateway differ in paths, in the words of their errors and in who may ask; whatever is the same for
-//! both is here, and knows neither. Content comes from strangers, and clients may be slow. It must never: write, wait for
-//! minutes for what nobody has, or hold a file or a folder in memory.
+//! The REST API and the gateway differ in paths, error messages and access rules. What they share is here,
+//! and depends on neither. Content is untrusted, and clients may be slow. This code must never write, wait
+//! minutes for content that nobody has, or hold a whole file or folder in memory.
 
 mod archive;
 pub(super) mod blocks;
@@ -53,7 +53,7 @@ pub(super) fn together<P: AsRef<[u8]> + Send + 'static>(
     pieces.ready_chunks(TOGETHER).map(joined).boxed()
 }
 
-/// All of a short content.
+/// Collects a short stream into one buffer.
 pub(super) async fn gathered(mut pieces: BoxStream<'static, Result<Bytes>>) -> Result<Bytes> {
     let mut all = BytesMut::new();
     while let Some(piece) = pieces.next().await {

@@ -1,11 +1,11 @@
-//! What a download is called.
+//! File names for downloads.
 
 use crate::query::Query;
 use hyper::header::HeaderValue;
 use pinfold_base::input::percent;
 
-/// The header for a name, and whether it is for saving (`attachment`) or for showing (`inline`). Old clients get a plain
-/// form of the name, without letters and quotes that they would misread.
+/// Builds `Content-Disposition`; `kind` is `attachment` or `inline`. It includes an ASCII-only fallback name
+/// for old clients.
 pub(crate) fn disposition(kind: &str, name: &str) -> HeaderValue {
     let plain = |c: char| if (' '..='~').contains(&c) && !"\"\\".contains(c) { c } else { '_' };
     let (plain, exact): (String, _) = (name.chars().map(plain).collect(), percent::encode(name.as_bytes()));

@@ -1,7 +1,6 @@
-//! Pages that are made here, for people who have no more than an address: folders, and what there is to say instead.
+//! Server-rendered pages for visitors: folder listings and messages.
 //!
-//! Names are written by strangers: they stand escaped in text and in addresses, and never run. All look like the
-//! page of the boards, whose colours they share.
+//! Names are untrusted, and are always escaped in text and URLs. The pages share the main page's colours.
 
 use super::category::category;
 use super::markup::escape;
@@ -18,13 +17,13 @@ const STYLE: &str = concat!(
 );
 pub(crate) const END: &str = "</body></html>\n";
 
-/// Whether the client is a browser that shows what it gets to somebody.
+/// Whether the client asks for HTML.
 pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     let kinds = headers.get_all(ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
     kinds.flat_map(|kinds| kinds.split(',')).any(|kind| kind.trim().starts_with("text/html"))
 }
 
-/// A page up to what it shows.
+/// The start of a page, up to and including `<body>`.
 pub(crate) fn begin(title: &str) -> String {
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" \
@@ -35,15 +34,15 @@ pub(crate) fn begin(title: &str) -> String {
     )
 }
 
-/// A page that says one thing.
+/// A page with a single message.
 pub(crate) fn message(title: &str, text: &str) -> String {
     let begin = begin(title);
     let (title, text) = (escape(title), escape(text));
     format!("{begin}<main class=\"message\"><h1>{title}</h1><p>{text}</p></main>{END}")
 }
 
-/// An entry of a folder. `address` is percent-encoded, and `about` is markup.
-pub(crate) fn tile(address: &str, name: &BStr, is_folder: bool, about: &str) -> String {
+/// An entry of a folder. `address` is percent-encoded, and `details` is markup.
+pub(crate) fn tile(address: &str, name: &BStr, is_folder: bool, details: &str) -> String {
     let name = name.to_string();
     let category = category(&name).filter(|_| !is_folder);
     let picture = match category {
@@ -56,6 +55,6 @@ pub(crate) fn tile(address: &str, name: &BStr, is_folder: bool, about: &str) -> 
     let (kind, name) = (if is_folder { "folder" } else { "file" }, escape(&name));
     format!(
         "<li class=\"{kind}\"{category}><div><span class=\"face\">{picture}</span><a href=\"{address}\">{name}</a></div>\
-         <small>{about}</small></li>\n"
+         <small>{details}</small></li>\n"
     )
 }

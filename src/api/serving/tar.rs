@@ -1,10 +1,10 @@
 //! A folder as a tar archive, made while it is sent.
 //!
-//! Depth first, in stored order, with one open listing per level of nesting and no file in memory. Names come out of
-//! content that strangers made, so each is checked before it goes into an archive that somebody unpacks: it may lead to
-//! another place in the folder, as `../b` does, but not out of it. So do sizes: what a folder says of a raw block in it is a hint, so such a
-//! block, which is never large, is read before its header is written. What was kept without a time gets the one that was
-//! given; with zero the same content gives the same archive.
+//! Depth first, in stored order, with one open listing per level and no file in memory. Names are untrusted
+//! and are checked: `../b` may lead elsewhere within the archive's root, but not out of it. Sizes are
+//! untrusted too: a folder's size for a raw block is only a hint, so the block, which is never large, is read
+//! before its header is written. Entries without an mtime get a given default; with zero, archives are
+//! reproducible.
 
 use super::archive::{pieces, ArchiveWriter, GATHER};
 use crate::query::Query;
@@ -25,13 +25,13 @@ use tar::{EntryType, Header};
 
 /// Deepest nesting that is followed.
 const MAX_DEPTH: usize = 256;
-/// Tar's unit.
+/// The tar block size.
 const BLOCK: usize = 512;
 /// Longest name that fits a header.
 const SHORT: usize = 100;
 /// Longest reason for a lost entry, in characters.
 const MAX_REASON: usize = 500;
-/// The member that an archive breaks off in, unless that happens within a file.
+/// The name of the truncated member that marks an aborted archive, unless it aborts within a file.
 const INCOMPLETE: &[u8] = b"INCOMPLETE-ARCHIVE";
 
 /// Where the content comes from.
@@ -119,12 +119,12 @@ pub(crate) struct TarWriter {
     content: Option<OpenFile>,
     ended: bool,
     extensions: TarExtensions,
-    /// Modification time of what has none, seconds since 1970.
+    /// The mtime for entries that have none, in seconds since 1970.
     time: u64,
 }
 
 impl TarWriter {
-    /// An archive of one thing, which is called `name` in it; what has no time was changed at `time`.
+    /// An archive of `entry` under `name`. `time` is the default mtime.
     pub(crate) fn new(source: Arc<dyn ArchiveSource>, name: BString, time: u64, entry: DirEntry) -> Self {
         let root = Some((name, entry, None));
         TarWriter {
@@ -155,7 +155,7 @@ impl TarWriter {
         pieces(self)
     }
 
-    /// Begins the next entry of the innermost folder, or closes that.
+    /// Begins the next entry of the innermost folder, or closes the folder at its end.
     async fn next_entry(&mut self) -> Result<()> {
         let Some(folder) = self.levels.last_mut() else { return Ok(()) };
         let (name, entry) = match folder.entries.next().await {
@@ -194,7 +194,8 @@ impl TarWriter {
                 let bytes = self.source.cat(&entry.cid).await?;
                 let mut file =
                     OpenFile { path: path.clone(), size: entry.size, left: entry.size, bytes, lost: None };
-                // Before the header, so that a file that is lost altogether need not be filled with zeros.
+                // Read before writing the header, so that a file that is lost altogether need not be filled
+                // with zeros.
                 let first = file.read().await?.unwrap_or_default();
                 self.entry_header(path, &entry, Some(entry.size));
                 self.out.extend_from_slice(&first);
@@ -254,7 +255,7 @@ impl TarWriter {
         self.out.resize(self.out.len() + over.next_multiple_of(BLOCK) - over, 0);
     }
 
-    /// `size` is what follows; `None` for a file whose content is omitted.
+    /// `size` is the length of the content that follows; `None` for a file whose content is omitted.
     fn entry_header(&mut self, path: &[u8], entry: &DirEntry, size: Option<u64>) {
         if self.extensions.pax {
             self.pax(entry, size.is_none());
@@ -303,7 +304,7 @@ impl TarWriter {
         self.pad(text.len() as u64);
     }
 
-    /// GNU's way to say a name that does not fit: as the content of an entry in front.
+    /// Writes GNU's long-name extension: a preceding entry whose content is the name.
     fn long(&mut self, kind: EntryType, name: &[u8]) {
         self.block(b"././@LongLink", kind, Attributes::default(), name.len() as u64 + 1, b"");
         self.out.extend_from_slice(name);
@@ -324,7 +325,7 @@ impl TarWriter {
         });
         header.set_uid(0);
         header.set_gid(0);
-        // Tar knows no time before 1970.
+        // Tar cannot represent times before 1970.
         header.set_mtime(about.mtime.and_then(|(seconds, _)| seconds.try_into().ok()).unwrap_or(self.time));
         let put = |field: &mut [u8; SHORT], text: &[u8]| {
             let n = text.len().min(SHORT);
@@ -373,7 +374,7 @@ impl ArchiveWriter for TarWriter {
     }
 }
 
-/// Whether an error costs only the entry that it is about, unlike a node that is down or a right that has ended.
+/// Whether an error affects only one entry, as opposed to a node that is down or revoked access.
 fn is_about_content(error: &Error) -> bool {
     matches!(error.kind(), Kind::Timeout | Kind::NotFound | Kind::Corrupt | Kind::Invalid)
 }
@@ -396,7 +397,7 @@ pub(super) fn check_nesting(path: &BStr, depth: usize) -> Result<()> {
     Ok(())
 }
 
-/// Where an entry comes in the archive. A name like `../b` leads where it says, as in Kubo's archives.
+/// An entry's path in the archive. Names like `../b` are resolved, as in Kubo's archives.
 pub(super) fn placed(folder: &BStr, name: &BStr) -> Result<BString> {
     let mut path: Vec<&[u8]> = folder.split_str("/").collect();
     let last = name.rsplit_str("/").next().unwrap_or_default();
@@ -413,7 +414,7 @@ pub(super) fn placed(folder: &BStr, name: &BStr) -> Result<BString> {
                 path.pop();
             }
             b".." => {
-                // Kubo's words.
+                // Kubo's message.
                 return Err(Error::invalid(
                     "relative UnixFS paths outside the root are not allowed, use CAR instead",
                 ));

@@ -1,7 +1,8 @@
-//! A DAG block by block, depth first, in the order of its links: what an export writes and a count counts.
+//! Walks a DAG depth first, in link order, for exports and statistics.
 //!
-//! Each block once, unless repeats are wanted. The next few are fetched while one is looked at, which is what makes it fast over a network; how many
-//! is limited over the whole walk, because a malicious DAG could otherwise make every level hold some.
+//! Each block is yielded once unless repeats are requested. The next few are prefetched to hide network
+//! latency. That limit applies to the whole walk, because a malicious DAG could otherwise make every level
+//! hold prefetched blocks.
 
 use bytes::Bytes;
 use cid::Cid;
@@ -15,9 +16,9 @@ use std::sync::Arc;
 
 /// Blocks fetched ahead, over the whole walk.
 const AHEAD: usize = 16;
-/// What a block is taken to need until it has arrived, in bytes.
+/// Bytes reserved for a block until its real size is known.
 const USUAL_BLOCK: usize = 256 << 10;
-/// Most links that may wait: several of the widest nodes, one below the other.
+/// Maximum number of queued links: enough for several levels of the widest nodes.
 pub(crate) const MAX_WAITING: usize = 500_000;
 /// Bytes of memory for each of them.
 const WAITING_LINK: usize = 80;
@@ -44,7 +45,7 @@ impl PendingBlock {
 pub(crate) struct VisitedSet(FingerprintSet);
 
 impl VisitedSet {
-    /// Marks a CID; whether it was new.
+    /// Marks a CID as visited, and returns whether it was new.
     pub(crate) async fn insert(&mut self, cid: &Cid) -> Result<bool> {
         if self.0.count() >= MAX_VISITED {
             return Err(Error::too_large(format!("the DAG has more than {MAX_VISITED} blocks")));

@@ -1,4 +1,4 @@
-//! Someone who has logged in, and for how long that holds.
+//! An authenticated caller, and whether their login is still valid.
 //!
 //! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a [`LoginLease`].
 
@@ -25,8 +25,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// How often a stream that has nothing to say checks its caller.
-const RECHECK: Duration = Duration::from_secs(1);
+/// How often an idle stream rechecks its caller's login.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Caller {
     pub(super) proof: LoginProof,
@@ -69,7 +69,8 @@ impl Caller {
         }
     }
 
-    /// Their rights as the roster has them now. `readers` are those of service.json.
+    /// The caller's current rights according to the roster. `readers` are the read-only users of
+    /// service.json.
     pub(in crate::http) fn principal(&self, readers: &super::ReadOnly) -> Result<Principal> {
         let roster = self.logins.accounts.roster()?;
         let user = self.acts_for();
@@ -111,7 +112,7 @@ impl Caller {
         Some((claims.session()?.id, claims.expires?))
     }
 
-    /// Refuses a read-only user or token. `readers` are those of service.json.
+    /// Refuses a read-only user or token. `readers` are the read-only users of service.json.
     pub(in crate::http) fn may_write(&self, readers: &super::ReadOnly) -> Result<()> {
         let (what, name, read_only) = match (&self.proof, self.user()) {
             (LoginProof::Named(token), _) => ("token", &token.name, token.read_only),
@@ -124,7 +125,7 @@ impl Caller {
         }
     }
 
-    /// Whether what they logged in with is still valid.
+    /// Whether the caller's credentials are still valid.
     pub(super) fn is_current(&self) -> Result<bool> {
         let accounts = &self.logins.accounts;
         if let LoginProof::Named(token) = &self.proof {
@@ -170,7 +171,7 @@ impl Caller {
         session: Option<Session>,
     ) -> Result<String> {
         let stamp = RevocationStamp { generation: account.generation(), run: self.logins.run, session };
-        // Tokens of service.json's users are those of ipfs-cluster, byte for byte.
+        // Tokens for users of service.json are byte-identical to ipfs-cluster's.
         let stamp = (account.user.is_some() || session.is_some()).then_some(stamp);
         let claims = TokenPayload { user: account.name.clone(), expires, stamp };
         token::issue(&claims, &account.password, self.logins.secret().as_ref())
@@ -203,7 +204,7 @@ impl LoginLease {
 
     /// Fails once the login has ended, and has the task woken for the next check.
     pub(in crate::http) fn check(&mut self, cx: &mut Context<'_>) -> Result<()> {
-        while self.timer.get_or_insert_with(|| Timer::after(RECHECK)).poll_unpin(cx).is_ready() {
+        while self.timer.get_or_insert_with(|| Timer::after(RECHECK_INTERVAL)).poll_unpin(cx).is_ready() {
             self.timer = None;
         }
         self.caller.is_current()?.then_some(()).ok_or_else(ended)
@@ -213,7 +214,8 @@ impl LoginLease {
 struct LeasedBody {
     inner: ResponseBody,
     lease: LoginLease,
-    /// What is ready at once is sent unchecked: it may be the answer to signing out.
+    /// Whether the body has been polled. A first frame that is ready immediately is sent unchecked, as it may
+    /// be the response to signing out.
     begun: bool,
 }
 

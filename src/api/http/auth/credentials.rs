@@ -1,4 +1,4 @@
-//! What a request presents, before any of it is checked: its `Authorization` header, or the cookie of a session.
+//! A request's unverified credentials: its `Authorization` header or session cookie.
 
 use crate::http::browsers::is_from_own_page;
 use data_encoding::BASE64;
@@ -6,7 +6,7 @@ use hyper::header::{HeaderMap, AUTHORIZATION, COOKIE, HOST};
 use pinfold_cluster::accounts::tokens::is_token;
 use std::time::Duration;
 
-/// Browsers let only this very host set a cookie with this prefix, and only over TLS.
+/// Browsers let only this exact host set a cookie with this prefix, and only over TLS.
 const HOST_ONLY: &str = "__Host-";
 
 pub enum PresentedCredentials {
@@ -29,7 +29,7 @@ impl PresentedCredentials {
             ("bearer", token) if is_token(token) => PresentedCredentials::Named(token.to_owned()),
             ("bearer", token) => PresentedCredentials::Signed(token.to_owned()),
             ("basic", encoded) => match pair(encoded) {
-                // For clients that know nothing but passwords.
+                // A token in place of the password, for clients that support only basic authentication.
                 Some((_, token)) if is_token(&token) => PresentedCredentials::Named(token),
                 Some((name, password)) => PresentedCredentials::Password { name, password },
                 None => PresentedCredentials::Unreadable,
@@ -38,8 +38,8 @@ impl PresentedCredentials {
         })
     }
 
-    /// `SameSite` does not tell ports apart, and the gateway on the next port runs anybody's scripts. So the cookie counts only
-    /// when no other origin is behind the request, whatever CORS allows.
+    /// `SameSite` does not tell ports apart, and the gateway on the next port runs anybody's scripts. So the
+    /// cookie is accepted only if no other origin initiated the request, whatever CORS allows.
     pub fn session(headers: &HeaderMap) -> Option<PresentedCredentials> {
         let ours =
             cookies(headers).filter(|(name, _)| name.trim_start_matches(HOST_ONLY) == cookie_name(headers));

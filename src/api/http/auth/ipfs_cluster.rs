@@ -1,6 +1,6 @@
-//! Logins as ipfs-cluster has them: the users of an API's `basic_auth_credentials`, and the tokens of `POST /token`.
+//! ipfs-cluster's logins: the users of an API's `basic_auth_credentials`, and the tokens of `POST /token`.
 //!
-//! They end in a [`Caller`] like any other login, so no route needs to know about them.
+//! They yield a [`Caller`] like any other login, so no route needs to know about them.
 
 use super::caller::LoginProof;
 use super::{Account, Caller};
@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(super) struct ConfiguredUsers(BTreeMap<String, Password>);
 
 impl ConfiguredUsers {
-    /// `users` have their passwords as service.json has them.
+    /// `users` maps names to plain or hashed passwords, as written in service.json.
     pub(super) fn parse(users: BTreeMap<String, String>) -> Result<Self> {
         let parsed = users.into_iter().map(|(user, text)| {
             let password =
@@ -37,7 +37,7 @@ impl ConfiguredUsers {
 }
 
 impl Caller {
-    /// The answer to `POST /token`. It ends after `life`, and no later than what the caller came with.
+    /// Issues a token for `POST /token`. It expires after `life`, and no later than the caller's own token.
     pub fn token(&self, life: Option<Duration>) -> Result<String> {
         let (account, limit) = match &self.proof {
             LoginProof::Password(account) => (account, None),

@@ -1,8 +1,8 @@
 //! Who may talk to an API: the cluster's users and named tokens, and the users of the API's own section of service.json.
 //!
-//! A request presents [`credentials`], and becomes a [`Caller`] if they hold. Passwords are compared in constant time, behind a
-//! [`throttle`] that strangers cannot overrun. Sessions and the tokens of `POST /token` are JWTs ([`token`]) that a change of the
-//! password revokes.
+//! A request with valid [`credentials`] yields a [`Caller`]. Passwords are compared in constant time, behind
+//! a flood-resistant [`throttle`]. Sessions and the tokens of `POST /token` are JWTs ([`token`]), which a
+//! password change revokes.
 //!
 //! It must never: log a password or a token, or let an empty user or password match.
 
@@ -46,16 +46,16 @@ const BASIC: &str = "Basic realm=\"Restricted IPFS Cluster API\"";
 const BEARER: &str = "Bearer realm=\"Restricted IPFS Cluster API\"";
 /// Challenge after a wrong token.
 const BAD_TOKEN: &str = "Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"";
-/// How long a token waits for a board that has just started to hear from a majority.
-const CONFIRMATION: Duration = Duration::from_secs(3);
+/// How long a token check waits for a newly started board to reach a majority.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Why a request is not let in, and what goes with the answer.
+/// Why a request was refused, with the details for the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthError {
     pub error: Error,
     /// The status to answer with: 401, 403, 429 when too many passwords are being checked, or 503 when this board cannot tell.
     pub status: StatusCode,
-    /// Who is refused, if he has proved that.
+    /// The refused user, if authenticated.
     pub user: Option<String>,
     /// Values for `WWW-Authenticate`, in order.
     pub challenges: Vec<HeaderValue>,
@@ -71,7 +71,7 @@ impl AuthError {
         }
     }
 
-    /// Puts what goes with it on an answer.
+    /// Adds the error's headers to a response, and the user for the access log.
     pub fn dress(self, response: &mut Response) {
         if self.status == StatusCode::TOO_MANY_REQUESTS {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -84,7 +84,7 @@ impl AuthError {
         }
     }
 
-    /// For a request that presents nothing.
+    /// For a request without credentials.
     pub fn anonymous() -> Self {
         AuthError::new("unauthorized: no auth provided", &[BEARER, BASIC])
     }
@@ -98,14 +98,14 @@ impl AuthError {
         AuthError::new("unauthorized: access denied", &[BASIC])
     }
 
-    /// The same without the challenge that makes a browser ask for a password.
+    /// Removes the challenge that makes a browser ask for a password.
     #[must_use]
     pub fn without_prompt(mut self) -> Self {
         self.challenges.retain(|challenge| challenge != BASIC);
         self
     }
 
-    /// The same with only the Basic challenge, if it has any. Many WebDAV clients give up at one that they do not know.
+    /// Replaces any challenges with Basic alone. Many WebDAV clients give up on a scheme they do not know.
     #[must_use]
     pub fn only_basic(mut self) -> Self {
         if !self.challenges.is_empty() {
@@ -135,10 +135,11 @@ impl From<Error> for AuthError {
     }
 }
 
-/// What all APIs of a peer share, so that guessing at five ports is no faster than at one.
+/// Login state shared by all APIs of a peer, so that guessing passwords on five ports is no faster than on
+/// one.
 pub struct LoginState {
     accounts: Arc<Accounts>,
-    /// The cluster's: its secret has a part in the tokens of hashed passwords.
+    /// The cluster's keys. Its secret goes into the token key of users with hashed passwords.
     keys: HostKeys,
     throttle: LoginThrottle,
     /// Random for each start.
@@ -168,7 +169,7 @@ impl LoginState {
 
     /// A stolen board can sign tokens with the keys that it has, and this board may have missed its removal.
     async fn trust_keys(&self) -> Result<()> {
-        smol::future::or(self.keys.until_confirmed(), runtime::sleep(CONFIRMATION)).await;
+        smol::future::or(self.keys.until_confirmed(), runtime::sleep(CONFIRMATION_TIMEOUT)).await;
         self.keys.is_confirmed().then_some(()).ok_or_else(|| {
             Error::unavailable("this board has not reached a majority since it started, so it cannot check older tokens: use a password")
         })
@@ -189,7 +190,7 @@ impl Account {
         self.user.as_ref().map_or(0, |user| user.generation)
     }
 
-    /// What the throttle remembers it by: a changed password is another account.
+    /// The account's key in the throttle's cache. It changes with the password.
     fn id(&self) -> String {
         let password = match &self.password {
             Password::Plain(plain) => plain.as_bytes(),
@@ -206,7 +207,7 @@ pub struct Auth {
 }
 
 impl Auth {
-    /// `users` have their passwords as the configuration has them.
+    /// `users` maps names to plain or hashed passwords, as written in service.json.
     pub fn new(users: BTreeMap<String, String>, logins: Arc<LoginState>) -> Result<Self> {
         Ok(Auth { configured: ConfiguredUsers::parse(users)?, logins })
     }
@@ -229,19 +230,19 @@ impl Auth {
         }
     }
 
-    /// Who has presented this. Failures are logged and counted.
+    /// Verifies credentials. Failures are logged and counted.
     pub async fn check(
         &self,
         presented: &PresentedCredentials,
         remote: RemoteAddress,
     ) -> Result<Caller, AuthError> {
         let (checked, name) = match presented {
-            // Some clients try this before they ask their user.
+            // Some clients try empty credentials before they prompt their user.
             PresentedCredentials::Password { name, password } if name.is_empty() || password.is_empty() => {
                 return Err(AuthError::denied())
             }
             PresentedCredentials::Unreadable => return Err(AuthError::denied()),
-            // A session that has ended is no attack.
+            // An expired session does not count as a failed login.
             PresentedCredentials::Session(token) => return Ok(self.signed(token, true).await?),
             PresentedCredentials::Password { name, password } => {
                 (self.password(name, password, remote).await, Some(name.as_str()))
@@ -266,7 +267,7 @@ impl Auth {
         Caller { proof, logins: self.logins.clone() }
     }
 
-    /// A name may stand both in service.json and in the roster, with different passwords.
+    /// A name may appear both in service.json and in the roster, with different passwords.
     fn accounts(&self, name: &str) -> Result<Vec<Account>> {
         let mut found = Vec::from_iter(self.configured.account(name));
         if let Some(user) = self.logins.accounts.roster()?.users.get(&fold(name)) {
@@ -297,7 +298,7 @@ impl Auth {
                 .await;
             let caller = self.caller(LoginProof::Password(account));
             match verdict {
-                // The user may have been removed while this stood in line.
+                // The user may have been removed while the check was queued.
                 ThrottleVerdict::Right if caller.is_current()? => return Ok(caller),
                 ThrottleVerdict::Right | ThrottleVerdict::Wrong => {}
                 ThrottleVerdict::Busy => return Err(AuthError::busy()),
@@ -352,7 +353,7 @@ impl Auth {
             let caller = self.caller(LoginProof::Signed(account.clone(), claims, secret));
             return if is_in_place && caller.is_current()? { Ok(caller) } else { Err(invalid()) };
         }
-        // Until 0.5 the hash alone signed.
+        // Releases up to 0.5 signed tokens with the hash alone.
         Err(match accounts.iter().any(|account| token::check(token, &account.password, None).is_some()) {
             true => Error::unauthorized("unauthorized: this token was made by a pinfold before 0.6; ask for a new one with POST /token"),
             false => invalid(),
@@ -376,7 +377,7 @@ fn verifier(password: Password) -> impl FnOnce(&str) -> bool {
     }
 }
 
-/// Equality in a time that depends on neither text, only on the length of what was sent.
+/// Compares two secrets without leaking their contents through timing.
 pub(crate) fn same(known: &str, given: &str) -> bool {
     same_bytes(&Sha256::digest(known), &Sha256::digest(given))
 }
@@ -473,7 +474,7 @@ mod tests {
         for bad in ["", "a.b.c", "..", "eyJhbGciOiJub25lIn0.eyJpc3MiOiJhbm4ifQ."] {
             assert_eq!(check(&auth(), &format!("Bearer {bad}")), invalid, "{bad}");
         }
-        // A token of a user without password could be made by anybody.
+        // Anybody could forge a token for a user without a password.
         assert_eq!(token_of(&auth(), "empty"), None, "no password");
         assert_eq!(token_of(&auth(), "bob"), None, "unknown user");
     }

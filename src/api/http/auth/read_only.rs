@@ -1,4 +1,4 @@
-//! Users who may read and change nothing (`read_only_users`). What is open to them, each call says itself
+//! Read-only users (`read_only_users`). Each route declares whether they may call it
 //! ([`RouteAccess`](crate::http::access_control::RouteAccess)).
 
 use pinfold_base::error::{Error, Result};
@@ -6,24 +6,24 @@ use pinfold_config::RestApiConfig;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The names of such users, each with the section that has it.
+/// Maps each read-only user to the configuration section that lists them.
 #[derive(Clone, Debug, Default)]
 pub struct ReadOnly(Arc<BTreeMap<String, &'static str>>);
 
 impl ReadOnly {
-    /// Those of the REST API. They are readers on every other API, too, that knows them.
+    /// The REST API's read-only users. They are read-only in every other API too.
     pub fn of(api: Option<&RestApiConfig>) -> ReadOnly {
         ReadOnly::default().and("api.restapi", api.map_or(&[], |api| &api.read_only_users))
     }
 
-    /// With those of a further section.
+    /// Adds the read-only users of another section.
     pub(crate) fn and(&self, section: &'static str, users: &[String]) -> ReadOnly {
         let mut all = BTreeMap::clone(&self.0);
         all.extend(users.iter().map(|user| (user.clone(), section)));
         ReadOnly(Arc::new(all))
     }
 
-    /// Refuses these users, and lets everybody else pass.
+    /// Fails if `user` is read-only.
     pub(crate) fn judge(&self, user: &str) -> Result<()> {
         let Some(section) = self.0.get(user) else { return Ok(()) };
         Err(Error::new(

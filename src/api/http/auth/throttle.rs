@@ -1,13 +1,13 @@
-//! The login throttle: how fast strangers can try passwords, and how much work they can make us do by it.
+//! The login throttle limits how fast passwords can be guessed, and how much CPU time guessing can use.
 //!
-//! Checking a hashed password takes half a second of a core, on purpose; comparing a plain one takes nothing, so that a
-//! machine could try thousands in a second. Both stand in one line, one check at a time, and a wrong password keeps the
-//! throttle closed for as long again as it took, [`PAUSE`] at least.
+//! Checking a hashed password deliberately takes half a second of a core; comparing a plain one is so cheap
+//! that a client could try thousands per second. Both kinds share one queue and are checked one at a time. A
+//! wrong password pauses the queue for as long as its check took, and at least [`PAUSE`].
 //!
-//! The line is fair by address: each that waits has its turn before another has two. When there is no room for one more
-//! address, the newcomer takes the place of the one that has been wrong most often. So a flood of guesses delays whoever
-//! knows his password, and never shuts him out. Whoever was right once is known by a keyed digest of what he sent and
-//! passes without a check, however long the line is; the digests live in memory only, under a key that is made at start.
+//! Addresses are served round-robin. When the queue is full, a new address evicts the one with the most
+//! failures, if it has fewer itself. So a flood of guesses delays legitimate users but does not lock them
+//! out. Credentials that were correct once are cached as a keyed digest and bypass the queue. The digests
+//! exist only in memory, under a key generated at startup.
 //!
 //! Requests with the same credentials from one address share a check.
 //!
@@ -25,25 +25,24 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Checks of one address that may stand in line.
+/// Maximum number of queued checks per address.
 pub(super) const PER_ADDRESS: usize = 16;
-/// Addresses that may stand in line.
+/// Maximum number of addresses in the queue.
 const MAX_ADDRESSES: usize = 32;
-/// The throttle stays closed at least so long after a wrong password.
+/// Minimum pause after a wrong password.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Addresses of which it is remembered how often they were wrong.
-const REMEMBERED: usize = 1_024;
+/// Maximum number of per-address failure counts, and of cached logins.
+const MAX_REMEMBERED: usize = 1_024;
 
-/// What came of asking the throttle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ThrottleVerdict {
     Right,
     Wrong,
-    /// The line is full; nothing was checked.
+    /// The queue is full; nothing was checked.
     Busy,
 }
 
-/// Who asks: an address, in IPv6 its network, all of which one machine may have; `None` on a Unix socket.
+/// A client's IPv4 address or IPv6 /64, since one machine may own a whole /64; `None` on a Unix socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ClientNetwork(Option<IpAddr>);
 
@@ -56,19 +55,19 @@ impl ClientNetwork {
     }
 }
 
-/// A password to look at. Dropped without an answer, it was not.
+/// A queued password check. If it is dropped unanswered, the requester gets `Busy`.
 struct PasswordCheck {
     is_right: Box<dyn FnOnce() -> bool + Send>,
-    tell: oneshot::Sender<bool>,
+    reply: oneshot::Sender<bool>,
 }
 
 #[derive(Default)]
 struct CheckQueue {
-    /// By address, the next one first.
+    /// Checks grouped by address; the front address is served next.
     waiting: VecDeque<(ClientNetwork, VecDeque<PasswordCheck>)>,
     wrong: HashMap<ClientNetwork, u32>,
-    /// Somebody works through it.
-    served: bool,
+    /// Whether a task is draining the queue.
+    is_draining: bool,
 }
 
 impl CheckQueue {
@@ -76,7 +75,7 @@ impl CheckQueue {
         self.wrong.get(source).copied().unwrap_or(0)
     }
 
-    /// Takes a check, or drops it where there is no room.
+    /// Queues a check, or drops it if the queue is full.
     fn add(&mut self, source: ClientNetwork, check: PasswordCheck) {
         if let Some((_, checks)) = self.waiting.iter_mut().find(|(known, _)| *known == source) {
             if checks.len() < PER_ADDRESS {
@@ -104,12 +103,12 @@ impl CheckQueue {
         Some((source, check))
     }
 
-    fn judged(&mut self, source: ClientNetwork, right: bool) {
+    fn record_result(&mut self, source: ClientNetwork, right: bool) {
         if right {
             self.wrong.remove(&source);
             return;
         }
-        while self.wrong.len() >= REMEMBERED {
+        while self.wrong.len() >= MAX_REMEMBERED {
             self.wrong.retain(|_, times| {
                 *times /= 2;
                 *times > 0
@@ -124,23 +123,22 @@ type Outcome = oneshot::Receiver<bool>;
 pub(super) struct LoginThrottle {
     /// The checks that somebody waits for, by a digest of address and credentials.
     pending: Mutex<HashMap<[u8; 32], WeakShared<Outcome>>>,
-    /// Of whom we know that he was right. One digest per user and password, [`REMEMBERED`] at most.
+    /// Digests of credentials that were correct: one per user and password, [`MAX_REMEMBERED`] at most.
     known: Mutex<BTreeMap<String, [u8; 32]>>,
     key: hmac::Key,
-    line: Arc<Mutex<CheckQueue>>,
+    queue: Arc<Mutex<CheckQueue>>,
 }
 
 impl LoginThrottle {
-    /// A throttle that knows nobody yet.
     pub(super) fn new() -> pinfold_base::Result<LoginThrottle> {
         let key: [u8; 32] = random::bytes()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
-        Ok(LoginThrottle { pending: Mutex::default(), known: Mutex::default(), key, line: Arc::default() })
+        Ok(LoginThrottle { pending: Mutex::default(), known: Mutex::default(), key, queue: Arc::default() })
     }
 
-    /// Whether `given` is the password of `user`, which `is_right` knows. Without `user` the answer is never "right": the
-    /// check is only made so that an unknown user takes as long as a known one. For the same reason, checks are shared by
-    /// the `name` that was typed.
+    /// Checks with `is_right` whether `given` is the password of `user`. Without `user` the verdict is never
+    /// `Right`: the check runs only so that an unknown user takes as long as a known one. For the same
+    /// reason, shared checks are keyed by the `name` that was typed.
     pub(super) async fn ask(
         &self,
         source: ClientNetwork,
@@ -155,11 +153,11 @@ impl LoginThrottle {
         }
         let password = given.to_owned();
         let key = self.digest(&format!("{source:?} {name:?} {user:?}"), given);
-        let told = self.join_or_queue(key, source, Box::new(move || is_right(&password)));
-        match (told.await, user) {
+        let outcome = self.join_or_queue(key, source, Box::new(move || is_right(&password)));
+        match (outcome.await, user) {
             (Ok(true), Some(user)) => {
                 let mut known = self.known.lock();
-                if known.len() >= REMEMBERED {
+                if known.len() >= MAX_REMEMBERED {
                     known.clear();
                 }
                 known.insert(user.to_owned(), digest);
@@ -178,22 +176,22 @@ impl LoginThrottle {
     ) -> Shared<Outcome> {
         let mut pending = self.pending.lock();
         pending.retain(|_, check| check.upgrade().is_some());
-        if let Some(told) = pending.get(&key).and_then(WeakShared::upgrade) {
-            return told;
+        if let Some(outcome) = pending.get(&key).and_then(WeakShared::upgrade) {
+            return outcome;
         }
-        let (tell, told) = oneshot::channel();
-        let told = told.shared();
-        pending.extend(told.downgrade().map(|check| (key, check)));
-        let mut line = self.line.lock();
-        line.add(source, PasswordCheck { is_right, tell });
-        if !std::mem::replace(&mut line.served, true) {
+        let (reply, outcome) = oneshot::channel();
+        let outcome = outcome.shared();
+        pending.extend(outcome.downgrade().map(|check| (key, check)));
+        let mut queue = self.queue.lock();
+        queue.add(source, PasswordCheck { is_right, reply });
+        if !std::mem::replace(&mut queue.is_draining, true) {
             // Detached, so that each check runs to its end whether or not its client still waits.
-            runtime::spawn(serve(self.line.clone())).detach();
+            runtime::spawn(serve(self.queue.clone())).detach();
         }
-        told
+        outcome
     }
 
-    /// Whether this was right before.
+    /// Whether these credentials are cached as correct.
     pub(super) fn remembers(&self, user: &str, given: &str) -> bool {
         self.knows(user, &self.digest(user, given))
     }
@@ -214,21 +212,21 @@ impl LoginThrottle {
     }
 }
 
-/// Works through the line to its end.
-async fn serve(line: Arc<Mutex<CheckQueue>>) {
+/// Drains the queue.
+async fn serve(queue: Arc<Mutex<CheckQueue>>) {
     loop {
         let next = {
-            let mut line = line.lock();
-            let next = line.next();
-            line.served = next.is_some();
+            let mut queue = queue.lock();
+            let next = queue.next();
+            queue.is_draining = next.is_some();
             next
         };
-        let Some((source, PasswordCheck { is_right, tell })) = next else { return };
+        let Some((source, PasswordCheck { is_right, reply })) = next else { return };
         let began = Instant::now();
         let right = runtime::unblock(is_right).await;
         let took = began.elapsed();
-        line.lock().judged(source, right);
-        let _ = tell.send(right);
+        queue.lock().record_result(source, right);
+        let _ = reply.send(right);
         if !right {
             runtime::sleep(took.max(PAUSE)).await;
         }
@@ -249,11 +247,11 @@ mod tests {
         given == "secret"
     }
 
-    /// Puts checks into the line whose clients have hung up.
+    /// Queues checks whose clients have hung up.
     fn crowd(throttle: &LoginThrottle, source: ClientNetwork, count: usize) {
         for _ in 0..count {
-            let check = PasswordCheck { is_right: Box::new(|| false), tell: oneshot::channel().0 };
-            throttle.line.lock().add(source, check);
+            let check = PasswordCheck { is_right: Box::new(|| false), reply: oneshot::channel().0 };
+            throttle.queue.lock().add(source, check);
         }
     }
 
@@ -266,12 +264,12 @@ mod tests {
                 throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await,
                 ThrottleVerdict::Right
             );
-            // Who served the line may still be on the way home.
-            while throttle.line.lock().served {
+            // The task that drained the queue may not have exited yet.
+            while throttle.queue.lock().is_draining {
                 runtime::sleep(std::time::Duration::from_millis(1)).await;
             }
-            // Nobody serves the line from here on, and ann does not stand in it.
-            throttle.line.lock().served = true;
+            // From here on nothing drains the queue, so ann can pass only by bypassing it.
+            throttle.queue.lock().is_draining = true;
             crowd(&throttle, HERE, PER_ADDRESS);
             assert_eq!(
                 throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await,
@@ -296,10 +294,10 @@ mod tests {
         let throttle = LoginThrottle::new().expect("a throttle");
         crowd(&throttle, at(1), 3 * PER_ADDRESS);
         crowd(&throttle, at(2), 1);
-        let mut line = throttle.line.lock();
-        assert_eq!(line.waiting[0].1.len(), PER_ADDRESS, "those beyond are sent away");
+        let mut queue = throttle.queue.lock();
+        assert_eq!(queue.waiting[0].1.len(), PER_ADDRESS, "those beyond are sent away");
         let turns: Vec<ClientNetwork> =
-            (0..4).filter_map(|_| line.next()).map(|(source, _)| source).collect();
+            (0..4).filter_map(|_| queue.next()).map(|(source, _)| source).collect();
         assert_eq!(turns, [at(1), at(2), at(1), at(1)]);
     }
 
@@ -317,15 +315,15 @@ mod tests {
             );
             let throttle = LoginThrottle::new().expect("a throttle");
             for n in 0..MAX_ADDRESSES as u8 {
-                throttle.line.lock().judged(at(n), false);
+                throttle.queue.lock().record_result(at(n), false);
                 crowd(&throttle, at(n), 1);
             }
-            throttle.line.lock().judged(at(7), false);
-            throttle.line.lock().served = true;
-            let (tell, _told) = oneshot::channel();
-            throttle.line.lock().add(at(200), PasswordCheck { is_right: Box::new(|| true), tell });
-            let line = throttle.line.lock();
-            let waits = |source| line.waiting.iter().any(|(known, _)| *known == source);
+            throttle.queue.lock().record_result(at(7), false);
+            throttle.queue.lock().is_draining = true;
+            let (reply, _outcome) = oneshot::channel();
+            throttle.queue.lock().add(at(200), PasswordCheck { is_right: Box::new(|| true), reply });
+            let queue = throttle.queue.lock();
+            let waits = |source| queue.waiting.iter().any(|(known, _)| *known == source);
             assert!(waits(at(200)) && !waits(at(7)) && waits(at(8)));
         });
     }
@@ -341,7 +339,7 @@ mod tests {
     #[test]
     fn requests_with_the_same_credentials_share_one_check() {
         let throttle = LoginThrottle::new().expect("a throttle");
-        throttle.line.lock().served = true;
+        throttle.queue.lock().is_draining = true;
         let logins = [
             ("ann", Some("ann"), "secret"),
             ("ann", Some("ann"), "wrong"),
@@ -354,8 +352,8 @@ mod tests {
             .map(|(name, user, given)| throttle.ask(HERE, name, user, given, is_secret));
         let mut asked: Vec<_> = asked.map(Box::pin).collect();
         assert!(asked.iter_mut().all(|request| request.now_or_never().is_none()), "none is refused");
-        assert_eq!(throttle.line.lock().waiting[0].1.len(), logins.len());
-        runtime::block_on(serve(throttle.line.clone()));
+        assert_eq!(throttle.queue.lock().waiting[0].1.len(), logins.len());
+        runtime::block_on(serve(throttle.queue.clone()));
         let verdicts: Vec<_> = asked.into_iter().map(runtime::block_on).collect();
         assert_eq!(
             verdicts,

@@ -1,12 +1,12 @@
-//! Bearer tokens: JWTs that a user's password signs.
+//! Bearer tokens: JWTs signed with a key derived from the user's password.
 //!
-//! A token names its user (`iss`) and is signed with a key that follows from the password as it stands in the
-//! configuration: a plain password is the key itself, as in ipfs-cluster; of a hashed one the key is derived from the
-//! hash and the cluster's secret, so that who has seen the hash can sign nothing. A changed password, the change from a
-//! plain to a hashed one, and with hashed ones a changed secret, revoke every token of that user. A token may carry its
-//! end (`exp`). Sessions of the page, and tokens of the cluster's users, also carry a [`RevocationStamp`].
+//! A token names its user (`iss`) and may have an expiry (`exp`). A plain password is the signing key itself,
+//! as in ipfs-cluster. For a hashed one, the key is derived from the hash and the cluster secret, so the hash
+//! alone cannot sign. All of a user's tokens are revoked by changing the password, by switching from a plain
+//! to a hashed one, or, if it is hashed, by changing the secret. Sessions of the page and tokens of the
+//! cluster's users also carry a [`RevocationStamp`].
 //!
-//! It must never: take a token without signature, or one of a user without password.
+//! It must never accept an unsigned token, or one for a user without a password.
 
 use data_encoding::BASE64URL_NOPAD;
 use pinfold_base::clock::Timestamp;
@@ -16,7 +16,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Longest token that is looked at, bytes.
+/// Maximum token length in bytes.
 const MAX_TOKEN: usize = 8192;
 /// Separates the tokens' key from every other use of the hash.
 const PURPOSE: &[u8] = b"pinfold: key of the bearer tokens of this password";
@@ -32,10 +32,10 @@ pub struct TokenPayload {
     pub stamp: Option<RevocationStamp>,
 }
 
-/// What lets a token be revoked while its password stays.
+/// Allows revoking a token without changing the password.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevocationStamp {
-    /// That of the user.
+    /// The user's generation when the token was issued.
     pub generation: u64,
     /// Identifies the process that issued it.
     pub run: u64,
@@ -45,7 +45,7 @@ pub struct RevocationStamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     pub id: u64,
-    /// How often its user had signed out everywhere when it began.
+    /// How many times the user had signed out everywhere when the session began.
     pub epoch: u64,
 }
 
@@ -59,7 +59,7 @@ impl TokenPayload {
     }
 }
 
-/// The key that a password stands for in a cluster with this secret; `None` for an empty one, with which anybody could sign.
+/// Derives the signing key; `None` for an empty password, with which anybody could sign.
 fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) -> Option<hmac::Key> {
     match password {
         Password::Plain(text) if text.is_empty() => None,
@@ -72,7 +72,7 @@ fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) ->
     }
 }
 
-/// `None` when nothing can sign it.
+/// Signs a token; `None` if the password is empty.
 pub fn issue(claims: &TokenPayload, password: &Password, secret: Option<&Key>) -> Option<String> {
     let header = BASE64URL_NOPAD.encode(br#"{"alg":"HS256","typ":"JWT"}"#);
     let signed = format!("{header}.{}", BASE64URL_NOPAD.encode(&serde_json::to_vec(claims).ok()?));
@@ -88,13 +88,13 @@ fn json(part: &str) -> Option<Value> {
     serde_json::from_slice(&decode(part)?).ok()
 }
 
-/// Whose token this claims to be. That proves nothing.
+/// The user that a token names, unverified.
 pub(super) fn issuer(token: &str) -> Option<String> {
     let claims = json(token.split('.').nth(1).filter(|_| token.len() <= MAX_TOKEN)?)?;
     claims.get("iss")?.as_str().filter(|user| !user.is_empty()).map(str::to_owned)
 }
 
-/// What a token proves, given the password of its [`issuer`].
+/// Verifies a token against the password of its [`issuer`], and returns its payload.
 pub(super) fn check(token: &str, password: &Password, secret: Option<&Key>) -> Option<TokenPayload> {
     let user = issuer(token)?;
     let (signed, signature) = token.rsplit_once('.')?;

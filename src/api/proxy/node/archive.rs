@@ -1,8 +1,8 @@
 //! `dag/export` and `dag/import`: DAGs as CAR archives, streaming both ways.
 //!
-//! An import stores what comes in batches, durably, each block checked; then, as Kubo pins the roots, the cluster does. A
-//! root whose DAG did not come whole is not pinned, because the cluster would look for the rest for ever; the line for
-//! that root says what is missing.
+//! An import verifies each block and stores them durably in batches. The cluster then pins the roots, as Kubo
+//! would. A root with an incomplete DAG is not pinned, because the cluster would search for the rest forever;
+//! its output line says what is missing.
 
 use super::call::{Form, NodeCall};
 use super::dag::Slash;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// Bytes of blocks that are made durable together.
 const BATCH_BYTES: usize = 4 << 20;
-/// Blocks of the same.
+/// Maximum number of blocks in a batch.
 const BATCH_BLOCKS: usize = 1_024;
 /// Most roots that one import pins.
 pub(in crate::proxy) const MAX_ROOTS: usize = 10_000;
@@ -35,7 +35,7 @@ pub(super) async fn export(node: &Node, call: &NodeCall) -> Result<Reply> {
         return Err(Error::invalid(format!("cannot export {}: it is incomplete", call.args[0])));
     }
     let root = found.cid;
-    // Asked for before anything is sent: a root that nobody has is an error, not half an archive.
+    // Fetch the root first, so that a missing one yields an error instead of a truncated archive.
     blocks.get(&root).await?;
     let head = stream::iter([Ok(Bytes::from(car::header(&[root])))]);
     let sections = stream::try_unfold(BlockWalk::new(blocks, root), |mut walk| async move {
@@ -52,7 +52,7 @@ pub(super) async fn export(node: &Node, call: &NodeCall) -> Result<Reply> {
     Ok(Reply::Stream(head.chain(sections).boxed(), "application/vnd.ipld.car", None))
 }
 
-/// What became of a root.
+/// The outcome of pinning a root.
 #[derive(Serialize)]
 pub(in crate::proxy) struct Root {
     #[serde(rename = "Cid")]
@@ -93,7 +93,7 @@ struct DagImport {
     totals: bool,
     roots: Vec<Cid>,
     stats: Stats,
-    /// Keeps what is to be pinned from collections until it is.
+    /// Protects the imported blocks from garbage collection until they are pinned.
     _lease: Option<Lease>,
 }
 
@@ -106,7 +106,7 @@ impl DagImport {
             if !self.pin {
                 self.roots.clear();
             }
-            // Taken from the end.
+            // Reversed, so that `pop` yields them in order.
             self.roots.reverse();
         }
         if let Some(root) = self.roots.pop() {

@@ -1,7 +1,8 @@
 //! `block/get`, `block/stat`, `block/put`, `block/rm`: single blocks.
 //!
-//! A block that was put is durable before it is told. Nothing pins it: that is the cluster's, and the proxy does it when
-//! `pin=true` asks for it. Only what this node can check later is taken: sha2-256, sha2-512 and identity, whole digests.
+//! A block is durable before `block/put` reports it. It is not pinned here; with `pin=true`, the proxy pins
+//! it in the cluster. Only hashes that this node can verify are accepted: untruncated sha2-256 and sha2-512,
+//! and identity.
 
 use super::call::{CidWriter, Form, NodeCall};
 use super::path;
@@ -19,9 +20,10 @@ use pinfold_ipfs::Block;
 use ring::digest;
 use serde::Serialize;
 
-/// Blocks of one form that are being made durable at once: they share a flush, and memory for the largest of them.
-const PUTTING: usize = 8;
-/// Kubo's words for a block that cannot travel.
+/// How many blocks of a form are stored concurrently. They share a flush, and each may be of the maximum
+/// size.
+const CONCURRENT_PUTS: usize = 8;
+/// Kubo's message for a block too large to exchange with other peers.
 pub(super) const TOO_BIG: &str = "produced block is over 2MiB: big blocks can't be exchanged with other peers. consider using UnixFS for automatic chunking of bigger files, or pass --allow-big-block to override";
 
 pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
@@ -52,7 +54,7 @@ pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
     Reply::either(call.text, &stat, || format!("Key: {}\nSize: {}\n", stat.key, stat.size))
 }
 
-/// How a CID is made of some bytes.
+/// The parameters for computing a CID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CidFormat {
     version: u8,
@@ -132,7 +134,7 @@ pub(super) fn codec(name: &str) -> Result<u64> {
     })
 }
 
-/// A hash function by its name; `unknown` is what to say of a name that is none.
+/// Looks up a hash function by name. `unknown` is the error message for an unrecognised one.
 pub(super) fn hash_code(name: &str, unknown: &str) -> Result<u64> {
     const OTHERS: [&str; 20] = [
         "sha1",
@@ -169,7 +171,7 @@ pub(super) fn hash_code(name: &str, unknown: &str) -> Result<u64> {
     }
 }
 
-/// `block/put`: each file of the form a block.
+/// `block/put`: stores each file of the form as a block.
 pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     let format = CidFormat::of(call)?;
     let cids = call.cid_writer()?;
@@ -192,11 +194,11 @@ pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
                 Ok(BlockStat { key: cids.write(&cid), size })
             }
         })
-        .buffered(PUTTING);
+        .buffered(CONCURRENT_PUTS);
     Ok(Reply::lines(call.text, put, |stat: &BlockStat| format!("{}\n", stat.key)))
 }
 
-/// Too big for IPFS, whoever allows it.
+/// The error for an oversized block, which is refused even with `--allow-big-block`.
 pub(super) fn too_big(allowed: bool) -> Error {
     if !allowed {
         return Error::too_large(TOO_BIG);
@@ -224,9 +226,9 @@ pub(super) async fn rm(node: &Node, call: &NodeCall) -> Result<Reply> {
     for path in &call.args {
         wanted.push(path::block(&*blocks, path).await?);
     }
-    let lines = embedded.remove_blocks(wanted).await?.into_iter().map(move |(cid, fate)| RemovedBlock {
+    let lines = embedded.remove_blocks(wanted).await?.into_iter().map(move |(cid, outcome)| RemovedBlock {
         hash: cids.write(&cid),
-        error: complaint(&cid, fate, force, &cids),
+        error: removal_error(&cid, outcome, force, &cids),
     });
     // A quiet removal tells only what went wrong.
     let lines: Vec<_> = lines.filter(|line| !quiet || line.error.is_some()).map(Ok).collect();
@@ -236,8 +238,8 @@ pub(super) async fn rm(node: &Node, call: &NodeCall) -> Result<Reply> {
     }))
 }
 
-fn complaint(cid: &Cid, fate: RemovalOutcome, force: bool, cids: &CidWriter) -> Option<String> {
-    Some(match fate {
+fn removal_error(cid: &Cid, outcome: RemovalOutcome, force: bool, cids: &CidWriter) -> Option<String> {
+    Some(match outcome {
         RemovalOutcome::Removed => return None,
         RemovalOutcome::Absent if force => return None,
         RemovalOutcome::Absent => format!("ipld: could not find {cid}"),

@@ -1,9 +1,8 @@
-//! A request taken apart the way go-ipfs-cmds does it: the command from the path, arguments from the rest of the path
-//! and from `arg=`, options from the query, files from a form.
+//! Parses a request as go-ipfs-cmds does: the command from the path, arguments from the rest of the path and
+//! from `arg=`, options from the query, files from a form.
 //!
-//! Queries are read as leniently as Go reads them (a malformed pair does not exist, an unknown option means nothing),
-//! values as strictly (`stream=x` is an error). What is missing or malformed is refused before anything is done, with
-//! Kubo's plain-text 400.
+//! As in Go, malformed pairs and unknown options are ignored, but values are checked strictly (`stream=x` is
+//! an error). Missing arguments and invalid values are refused up front with Kubo's plain-text 400.
 
 #[cfg(feature = "testing")]
 #[path = "../../../../tests/fuzz/targets/node_calls.rs"]
@@ -26,22 +25,22 @@ use pinfold_base::input::value::{boolean, duration};
 use std::time::{Duration, Instant};
 
 const PREFIX: &str = "/api/v0/";
-/// Most options and arguments of one request: what a query of 1 MiB names.
+/// Maximum number of options and arguments: about as many CIDs as fit in a 1 MiB query.
 const MAX_PAIRS: usize = 20_000;
-/// Longest deadline that is kept track of; beyond it there is none.
+/// Longer timeouts are treated as no timeout.
 const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// A checked request.
 pub(super) struct NodeCall {
     pub(super) command: &'static Command,
-    /// Its arguments, as many as the table asks for at least.
+    /// At least as many as the command table requires.
     pub(super) args: Vec<String>,
     options: Vec<(&'static str, String)>,
-    /// Read from this disk only.
+    /// Read only locally stored blocks.
     pub(super) offline: bool,
-    /// `encoding=text`: words for a terminal.
+    /// `encoding=text`: human-readable output.
     pub(super) text: bool,
-    /// When the client's patience ends.
+    /// From the client's `timeout` option.
     pub(super) deadline: Deadline,
     pub(super) memory: RequestMemory,
 }
@@ -53,7 +52,7 @@ pub(super) struct Form {
 }
 
 impl NodeCall {
-    /// Takes a request apart, or answers it.
+    /// Parses a request, or returns the error response.
     pub(super) async fn parse(request: Request) -> Result<(NodeCall, Form), Box<Response>> {
         let (parts, body) = request.into_parts();
         let Some(path) = parts.uri.path().strip_prefix(PREFIX) else {
@@ -142,7 +141,7 @@ impl NodeCall {
         self.option(name).map_or(default, |value| value.is_empty() || boolean(value) == Some(true))
     }
 
-    /// A number; checked when the request was taken apart.
+    /// A numeric option, which was validated during parsing.
     pub(super) fn number(&self, name: &str) -> Option<i64> {
         self.option(name).and_then(|value| value.parse().ok())
     }
@@ -211,7 +210,7 @@ pub(super) struct CidWriter {
 }
 
 impl CidWriter {
-    /// The form in which another CID was written: whoever writes version 1 reads version 1.
+    /// A writer that uses the same CID version and base as `text`, the written form of `cid`.
     pub(super) fn like(cid: &Cid, text: &str) -> CidWriter {
         let base = text.chars().next().and_then(|c| Base::from_code(c).ok());
         let upgrade = cid.version() == Version::V1;

@@ -21,20 +21,20 @@ use std::fmt::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Entries of folders that one answer in one piece may hold; they are sorted, so they are held.
+/// Maximum number of entries in a non-streamed listing, which is sorted in memory.
 const MAX_ENTRIES: usize = 200_000;
-/// Entries whose blocks are looked at together.
+/// How many entries' blocks are read concurrently.
 const LIST_AHEAD: usize = 16;
 
 /// One file, or a part of it, of a `cat`.
 struct FileRange {
     cid: Cid,
     range: Range<u64>,
-    /// What a symbolic link says; its content.
+    /// A symbolic link's target, which is served as its content.
     target: Option<BString>,
 }
 
-/// What a UnixFS reader says of a block that is none.
+/// Loads a UnixFS node, with Kubo's error for other codecs.
 async fn load(blocks: &dyn BlockGetter, cid: &Cid) -> Result<unixfs::Node> {
     if ![DAG_PB, RAW].contains(&cid.codec()) {
         return Err(Error::invalid("unknown node type"));
@@ -42,7 +42,7 @@ async fn load(blocks: &dyn BlockGetter, cid: &Cid) -> Result<unixfs::Node> {
     unixfs::Node::load(blocks, cid).await
 }
 
-/// `cat`: files one behind the other, or the part of that which `offset` and `length` name.
+/// `cat`: the concatenated files, or the range of them that `offset` and `length` select.
 pub(super) async fn cat(node: &Node, call: &NodeCall) -> Result<Reply> {
     let negative = |what: &str| Error::invalid(format!("cannot specify negative {what}"));
     let skip = u64::try_from(call.number("offset").unwrap_or(0)).map_err(|_| negative("offset"))?;
@@ -99,14 +99,14 @@ fn compression(call: &NodeCall) -> Result<Option<u32>> {
     if !call.flag("compress", false) {
         return Ok(None);
     }
-    match call.number("compression-level").unwrap_or(gzip::USUAL) {
+    match call.number("compression-level").unwrap_or(gzip::DEFAULT_LEVEL) {
         level @ 1..=9 => Ok(Some(level as u32)),
         _ => Err(Error::invalid("compression level must be between 1 and 9")),
     }
 }
 
-/// `get`: a tar archive, which the command line unpacks. With `compress`, a compressed archive or, unless `archive` is wished,
-/// a compressed file.
+/// `get`: a tar archive, which the command line unpacks. With `compress`, a compressed archive or, unless
+/// `archive` is set, a compressed file.
 pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
     let level = compression(call)?;
     let path = Path::parse(&call.args[0])?;
@@ -137,7 +137,7 @@ pub(super) async fn get(node: &Node, call: &NodeCall) -> Result<Reply> {
     })
 }
 
-/// What the blocks below a folder say that they hold, with the folder's own: what clients show progress by.
+/// A folder's cumulative size according to its links. Clients use it to show progress.
 async fn whole_size(blocks: &dyn BlockGetter, cid: &Cid) -> Result<u64> {
     let block = blocks.get(cid).await?;
     Ok(PbNode::decode(&block)?.cumulative_size(&block))
@@ -152,7 +152,7 @@ struct LsLink {
     hash: String,
     #[serde(rename = "Size")]
     size: u64,
-    /// UnixFS's number for what it is.
+    /// The UnixFS type code.
     #[serde(rename = "Type")]
     kind: u8,
     #[serde(rename = "Target")]
@@ -177,18 +177,18 @@ struct LsOutput {
     objects: Vec<LsObject>,
 }
 
-/// UnixFS's numbers.
+/// UnixFS type codes.
 const DIRECTORY: u8 = 1;
 const FILE: u8 = 2;
 const SYMLINK: u8 = 4;
-/// Go's zero time, for what was kept without one.
+/// Go's zero time, for entries without an mtime.
 const NO_TIME: &str = "0001-01-01T00:00:00Z";
 
 pub(super) async fn ls(node: &Node, call: &NodeCall) -> Result<Reply> {
     let blocks = call.memory.counting(node.embedded()?.reader(call.offline));
     let cids = call.cid_writer()?;
-    let look = call.flag("resolve-type", true) || call.flag("size", true);
-    // All paths before any listing: a wrong one is an error of the whole call.
+    let with_details = call.flag("resolve-type", true) || call.flag("size", true);
+    // Resolve all paths first, so that a bad one fails the whole call.
     let mut roots = Vec::new();
     for path in &call.args {
         let found = resolve(&*blocks, path).await?;
@@ -202,7 +202,7 @@ pub(super) async fn ls(node: &Node, call: &NodeCall) -> Result<Reply> {
                 let blocks = blocks.clone();
                 async move {
                     let hash = cids.write(&link.cid);
-                    line(&*blocks, link, hash, look).await
+                    line(&*blocks, link, hash, with_details).await
                 }
             });
             Ok::<_, Error>(lines.try_buffered(LIST_AHEAD))
@@ -256,7 +256,7 @@ async fn listed(blocks: Arc<dyn BlockGetter>, cid: Cid) -> Result<BoxStream<'sta
         .boxed())
 }
 
-async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, look: bool) -> Result<LsLink> {
+async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, with_details: bool) -> Result<LsLink> {
     let mut line = LsLink {
         name: link.name.to_string(),
         hash,
@@ -266,7 +266,7 @@ async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, look: bool) 
         mode: 0,
         mtime: NO_TIME.to_owned(),
     };
-    if !look {
+    if !with_details {
         return Ok(line);
     }
     match unixfs::describe(blocks, link).await {
@@ -287,7 +287,7 @@ async fn line(blocks: &dyn BlockGetter, link: PbLink, hash: String, look: bool) 
             }
             line.target = entry.target.unwrap_or_default().to_string();
         }
-        // A link to something that is no file is still a link.
+        // Links to non-UnixFS blocks are still listed.
         Err(error) if matches!(error.kind(), Kind::Invalid | Kind::Corrupt) => {}
         Err(error) => return Err(error),
     }

@@ -19,7 +19,7 @@ use pinfold_ipfs::Block;
 use serde::Serialize;
 use std::sync::Arc;
 
-/// Longest text of a value that becomes a block: JSON is longer than what it says.
+/// Maximum size of an input value. JSON is longer than the block that it encodes to.
 const MAX_INPUT: usize = 4 * MAX_BLOCK;
 
 /// A CID as IPLD writes it.
@@ -64,7 +64,7 @@ struct PutOutput {
     cid: Slash,
 }
 
-/// `dag/put`: each file of the form a value.
+/// `dag/put`: stores each file of the form as a value.
 pub(super) fn put(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
     let input = codec_option(call, "input-codec", "dag-json")?;
     let store = codec_option(call, "store-codec", "dag-cbor")?;
@@ -126,7 +126,7 @@ fn is_zero(n: &u64) -> bool {
     *n == 0
 }
 
-/// What is known so far; the last one has everything.
+/// A progress report or, at the end, the final totals.
 #[derive(Serialize)]
 struct StatSummary {
     #[serde(rename = "UniqueBlocks", skip_serializing_if = "is_zero")]
@@ -192,7 +192,7 @@ impl StatWalk {
 
     fn summary(&self) -> StatSummary {
         let sum: u64 = self.dags.iter().map(|dag| dag.size).sum();
-        // Kubo's ratio has the precision of 32 bits, and is written with no more.
+        // Kubo computes and prints the ratio as a 32-bit float.
         let ratio = if self.total > 0 { (sum as f32 / self.total as f32).to_string() } else { "1".into() };
         StatSummary {
             unique: self.unique,
@@ -233,17 +233,17 @@ pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
         all: VisitedSet::default(),
         unique: 0,
         total: 0,
-        // Text is for the end.
+        // Text output has only the final summary.
         progress: call.flag("progress", true) && !call.text,
         ended: false,
     };
     let lines = stream::try_unfold(count, |mut count| async move {
         Ok::<_, Error>(count.next().await?.map(|summary| (summary, count)))
     });
-    Ok(Reply::lines(call.text, lines, words))
+    Ok(Reply::lines(call.text, lines, to_text))
 }
 
-fn words(summary: &StatSummary) -> String {
+fn to_text(summary: &StatSummary) -> String {
     let width = summary.dags.iter().map(|dag| dag.cid.len()).max().unwrap_or(0);
     let mut out = format!("\n{:<width$}\t{:<15}\t{}\n", "CID", "Blocks", "Size");
     for dag in &summary.dags {

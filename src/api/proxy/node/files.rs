@@ -13,7 +13,7 @@ use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{unixfs, NodeKind};
 use serde::Serialize;
 
-/// Go's marks of a folder and of a symbolic link in a mode.
+/// Go's file mode bits for a directory and a symbolic link.
 const FOLDER: u32 = 1 << 31;
 const LINK: u32 = 1 << 27;
 
@@ -47,7 +47,8 @@ struct Locality {
 }
 
 impl Locality {
-    /// Looks for the DAGs behind these links. What is missing of `whole` bytes counts with the size that its link tells.
+    /// Walks the local part of the DAGs behind these links. The size recorded in each link to a missing block
+    /// is subtracted from `whole`.
     async fn find(here: &dyn BlockGetter, links: Vec<PbLink>, whole: u64) -> Result<Locality> {
         let (mut waiting, mut visited, mut missing) = (links, VisitedSet::default(), 0_u64);
         let mut local = true;

@@ -9,10 +9,10 @@ use pinfold_base::error::{Context, Error};
 use pinfold_base::runtime;
 use std::io::Write;
 
-/// The level that Kubo takes unless told.
-pub(super) const USUAL: i64 = 6;
+/// Kubo's default compression level.
+pub(super) const DEFAULT_LEVEL: i64 = 6;
 
-/// The same bytes as a gzip file. Off the executor: a small board needs milliseconds for each piece.
+/// Compresses a stream with gzip, off the executor: a small board needs milliseconds for each piece.
 pub(super) fn compressed(pieces: ByteStream, level: u32) -> ByteStream {
     let encoder = GzEncoder::new(Vec::new(), Compression::new(level));
     let compressed = stream::try_unfold(Some((pieces, encoder)), |state| async move {

@@ -1,4 +1,5 @@
-//! Who the node is, what it can do and how much it holds: `version`, `id`, `commands`, `config`, `key/list`, `repo/…`.
+//! The node's identity, capabilities and storage: `version`, `id`, `commands`, `config`, `key/list`,
+//! `repo/…`.
 
 use super::call::{base_of, NodeCall};
 use super::reply::Reply;
@@ -19,7 +20,8 @@ use std::collections::BTreeMap;
 const PROTOCOLS: [&str; 4] =
     [pinfold_ipfs::embedded::bitswap::PROTOCOL, "/ipfs/id/1.0.0", "/ipfs/id/push/1.0.0", "/ipfs/ping/1.0.0"];
 
-/// `version`. Clients decide by it what they may ask, so it is the version of the API; what answers is in `Commit`.
+/// `version`. Clients use it to detect features, so it reports the emulated Kubo version; pinfold's own is in
+/// `Commit`.
 pub(super) fn version(call: &NodeCall) -> Result<Reply> {
     let system = format!("{}/{}", go_arch(), std::env::consts::OS);
     let commit = concat!("pinfold-", env!("CARGO_PKG_VERSION"));
@@ -65,7 +67,7 @@ struct IdOutput {
     protocols: Option<Vec<String>>,
 }
 
-/// The public key inside of a peer id: the short ones are there whole.
+/// The public key embedded in a peer id; empty if the id contains only a hash of it.
 fn key_of(peer: &PeerId) -> String {
     let hash = peer.as_ref();
     if hash.code() == pinfold_ipfs::unixfs::hash::IDENTITY {
@@ -199,7 +201,7 @@ pub(super) fn commands(call: &NodeCall) -> Result<Reply> {
     })
 }
 
-/// The configuration as Kubo's would look: what clients read in it.
+/// The subset of Kubo's configuration that clients read.
 async fn settings(node: &Node) -> Result<Value> {
     let embedded = node.embedded()?;
     let host = embedded.host();
@@ -218,7 +220,7 @@ async fn settings(node: &Node) -> Result<Value> {
     }))
 }
 
-/// Addresses as Kubo's configuration has them: one stands by itself.
+/// Addresses as in Kubo's configuration, where a single one is not wrapped in an array.
 fn listed(addresses: &[Multiaddr]) -> Value {
     match addresses {
         [] => Value::Null,
@@ -241,7 +243,7 @@ pub(super) async fn config_show(node: &Node) -> Result<Reply> {
     Reply::json(&settings(node).await?)
 }
 
-/// `config`: one value of it.
+/// `config`: reads one configuration value.
 pub(super) async fn config(node: &Node, call: &NodeCall) -> Result<Reply> {
     let [key, rest @ ..] = call.args.as_slice() else {
         return Err(Error::invalid("argument \"key\" is required"));

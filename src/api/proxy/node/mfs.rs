@@ -1,4 +1,4 @@
-//! `ipfs files` on the cluster's file tree, with Kubo's CIDs, and its words where programs look for them.
+//! `ipfs files` on the cluster's file tree, with Kubo's CIDs, and its messages where programs match on them.
 //!
 //! Every change is committed before it is answered, so `flush` only computes a CID. What is replaced or removed can be restored.
 
@@ -138,7 +138,7 @@ impl MfsCall<'_> {
     }
 
     /// Makes sure that the folder of a path exists.
-    async fn reach(&self, path: &TreePath) -> Result<()> {
+    async fn ensure_parent(&self, path: &TreePath) -> Result<()> {
         let (folder, _) = path.split()?;
         match self.call.flag("parents", false) {
             true => self.files.make_folders(&folder, self.form()?).await,
@@ -196,7 +196,7 @@ impl MfsCall<'_> {
             None if self.call.flag("parents", false) => {
                 return self.files.make_folders(path, self.form()?).await
             }
-            None => self.reach(path).await?,
+            None => self.ensure_parent(path).await?,
         }
         let folder = Folder { form: self.form()?, ..Folder::default() };
         self.files.make_folder(&self.files.target(path, OnConflict::Refuse)?, folder).await.map(drop)
@@ -212,14 +212,15 @@ impl MfsCall<'_> {
 
     async fn cp(&self, from: &str, to: &str) -> Result<()> {
         let path = MfsCall::destination(from, to)?;
-        let unread = |error: Error| error.context(format!("cp: cannot get node from path {from}"));
-        let unput = |error: Error| error.context(format!("cp: cannot put node in path /{path}"));
-        let cid = content(&*self.node.embedded()?.reader(self.call.offline), from).await.map_err(unread)?;
-        let source = cid.is_none().then(|| find(self.files, from)).transpose().map_err(unread)?;
-        self.reach(&path).await.map_err(unput)?;
+        let source_error = |error: Error| error.context(format!("cp: cannot get node from path {from}"));
+        let target_error = |error: Error| error.context(format!("cp: cannot put node in path /{path}"));
+        let cid =
+            content(&*self.node.embedded()?.reader(self.call.offline), from).await.map_err(source_error)?;
+        let source = cid.is_none().then(|| find(self.files, from)).transpose().map_err(source_error)?;
+        self.ensure_parent(&path).await.map_err(target_error)?;
         let there = self.files.find(&path)?.map(|there| there.node);
         if there.as_ref().is_some_and(|there| there.is_folder() || !self.call.flag("force", false)) {
-            return Err(unput(Error::conflict("directory already has entry by that name")));
+            return Err(target_error(Error::conflict("directory already has entry by that name")));
         }
         let target = self.files.target(&path, OnConflict::Expect(there.map(|there| there.expected())))?;
         match source {
@@ -229,13 +230,13 @@ impl MfsCall<'_> {
     }
 
     async fn mv(&self, from: &str, to: &str) -> Result<()> {
-        let (source, mut path, mut taken) =
+        let (source, mut path, mut on_conflict) =
             (find(self.files, from)?, MfsCall::destination(from, to)?, OnConflict::Replace);
         if self.files.find(&path)?.is_some_and(|there| there.node.is_folder()) {
-            (path, taken) = (path.join(Name::new(&source.node.name)?), OnConflict::Refuse);
+            (path, on_conflict) = (path.join(Name::new(&source.node.name)?), OnConflict::Refuse);
         }
-        self.reach(&path).await?;
-        self.files.rename(source, &self.files.target(&path, taken)?).await.map(drop)
+        self.ensure_parent(&path).await?;
+        self.files.rename(source, &self.files.target(&path, on_conflict)?).await.map(drop)
     }
 
     async fn rm(&self) -> Result<()> {
@@ -264,7 +265,7 @@ impl MfsCall<'_> {
                 "writing at an offset is not supported yet: write the whole file, with --truncate",
             ));
         }
-        self.reach(path).await?;
+        self.ensure_parent(path).await?;
         let old = match self.files.find(path)?.map(|old| old.node) {
             None if !self.call.flag("create", false) => return Err(missing()),
             Some(old) if old.is_folder() => return Err(Error::invalid(format!("/{path} was not a file"))),
@@ -275,7 +276,7 @@ impl MfsCall<'_> {
             .and_then(|old| old.cid())
             .map_or(self.form()?.cid_v1, |cid| cid.version() == Version::V1);
         let raw_leaves = self.call.flag("raw-leaves", cid_v1);
-        // Without --truncate, what lies behind the new bytes stays.
+        // Without `--truncate`, the old content after the new bytes is kept.
         let kept = old.filter(|_| !self.call.flag("truncate", false));
         let target = self.files.target(
             path,

@@ -1,11 +1,11 @@
-//! What the embedded node answers itself: Kubo's RPC calls that no cluster verb stands behind, so that the real `ipfs`
-//! command and the clients written for it work against a pinfold without Kubo.
+//! Kubo's RPC calls that are not cluster operations, answered by the embedded node so that the `ipfs` command
+//! and other Kubo clients work without Kubo.
 //!
 //! | file | what |
 //! |---|---|
-//! | `table` | the calls there are: arguments, options, and the sentence for those that are refused |
-//! | `call` | a request taken apart, checked against its line of the table |
-//! | `reply` | Kubo's shapes of an answer: one object, lines, bytes, and errors before and after the first byte |
+//! | `table` | all commands: arguments, options, and the messages for unsupported ones |
+//! | `call` | parsing a request and checking it against the table |
+//! | `reply` | Kubo's response formats: one object, lines, bytes, and early and late errors |
 //! | `path` | from a path to a block |
 //! | `content`, `gzip` | cat, get, ls |
 //! | `block`, `upload` | block/…; the parts of a form, one at a time |
@@ -13,11 +13,11 @@
 //! | `files`, `mfs` | files/stat; the other calls of `ipfs files`, on the file tree |
 //! | `object` | object/patch/…, object/diff |
 //! | `names` | name/…, key/…, routing/get and put |
-//! | `info`, `swarm` | who and how much; with whom |
+//! | `info`, `swarm` | identity and storage; connections |
 //!
-//! Texts, statuses and headers are those of Kubo 0.42, recorded (`golden/kubo.json`) and tried against the real one.
-//! Where Kubo accepts what this node cannot keep (hashes that it cannot check, blocks that cannot travel) or does what it
-//! does not do (pubsub, raw DHT queries), the answer is an error of one sentence in Kubo's form, never a silent no.
+//! Texts, statuses and headers are those of Kubo 0.42, recorded (`golden/kubo.json`) and tested against the
+//! real one. Anything that Kubo supports and this node does not (unverifiable hashes, oversized blocks,
+//! pubsub, raw DHT queries) gets a one-sentence error in Kubo's format, and is never silently ignored.
 //!
 //! It must never: pin or unpin (that is the cluster's), hold a file, an archive or a DAG in memory, wait without the
 //! client's deadline or the node's own, or panic on anything a client sends.
@@ -54,7 +54,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use table::CommandAction;
 
-/// The Kubo whose conduct this is: what `version` says, because clients decide by it what they may ask.
+/// The Kubo version that is emulated. `version` reports it, because clients use it to detect features.
 const KUBO_VERSION: &str = "0.42.0";
 /// The version of its repository, for the same reason.
 pub(super) const REPO_VERSION: &str = "18";
@@ -66,7 +66,7 @@ pub(super) struct Addresses {
     pub(super) gateway: Vec<Multiaddr>,
 }
 
-/// The node, for one call whose arguments its caller may name.
+/// The node as seen by one call, whose caller has been authorised for its arguments.
 struct Node {
     cluster: Cluster,
     tree: Files,
@@ -110,7 +110,7 @@ async fn dispatch(
             *path = names::resolved(cluster, path, false).await?;
         }
     }
-    // Some may have come in the body.
+    // Check access again, since some arguments may have come in the body.
     let ipfs = tree.ipfs_for(&call.args).await?;
     let node = &Node { cluster: cluster.clone(), tree, ipfs, addresses: addresses.clone() };
     match call.command.does {
@@ -158,7 +158,7 @@ async fn dispatch(
     }
 }
 
-/// Seconds since 1970 by this board's clock, for what only people look at.
+/// Seconds since 1970 by this board's clock, for display only.
 fn now() -> u64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |d| d.as_secs())
 }

@@ -19,8 +19,8 @@ use pinfold_state::public::{PublicChange, PublishedName, OWN_KEY};
 use serde_json::{json, Value};
 use std::time::Duration;
 
-/// Kubo's defaults.
-const RESOLVING: Duration = Duration::from_secs(60);
+/// Kubo's default timeout for resolving a name.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The kind of routing event that carries a value.
 const VALUE_EVENT: u8 = 5;
 
@@ -75,7 +75,7 @@ pub(super) async fn answer(verb: NameCommand, node: &Node, call: &NodeCall, form
         NameCommand::List | NameCommand::Resolve | NameCommand::GetRecord => None,
     };
     if let Some(action) = action {
-        // What is published may be a private CID.
+        // Log the key instead of the argument, which may be a private CID.
         let name = if verb == NameCommand::Publish {
             call.option("key").unwrap_or(OWN_KEY).to_owned()
         } else {
@@ -197,7 +197,7 @@ impl NameCall<'_> {
             ttl: span("ttl", PublishingService::NAME_TTL)?,
         };
         if call.flag("resolve", true) {
-            runtime::timeout(RESOLVING, &value, cluster.network().resolve(&path)).await?;
+            runtime::timeout(RESOLVE_TIMEOUT, &value, cluster.network().resolve(&path)).await?;
         }
         let id = self.id(&cluster
             .publishing()

@@ -1,7 +1,7 @@
 //! From a path to a block: `/ipfs/<cid>/folder/file`, `<cid>/a/0/b` through dag-cbor, or both mixed.
 //!
-//! The errors are Kubo's word for word, because tools look at them: what is no path, what a folder lacks (`no link named
-//! …`), where no further step is possible (`func called on wrong kind: …`).
+//! The errors match Kubo's word for word, because tools parse them: an invalid path, a missing entry
+//! (`no link named …`), or a step into a leaf (`func called on wrong kind: …`).
 
 use super::call::{CidWriter, NodeCall};
 use super::reply::Reply;
@@ -37,7 +37,7 @@ pub(super) struct PathTarget {
     pub(super) namespace: &'static str,
     /// The last block.
     pub(super) cid: Cid,
-    /// What of the path lies inside of that block.
+    /// The remaining segments, which point inside that block.
     pub(super) rest: Vec<String>,
 }
 
@@ -50,7 +50,7 @@ impl Path {
         }
         let short = || bad("path does not have enough components");
         if !text.starts_with('/') {
-            // A CID, perhaps with a path behind it, or another way to write one; whatever else is no path at all.
+            // Must be a CID with an optional path, or a URL form of one.
             return Path::parse(&format!("/ipfs/{text}"))
                 .ok()
                 .or_else(|| Path::copied(text))
@@ -75,7 +75,7 @@ impl Path {
         Ok(Path { namespace, root, segments: segments.map(str::to_owned).collect() })
     }
 
-    /// A path as people copy it: `ipfs://…`, the address of a gateway.
+    /// Parses an `ipfs://` URI or a gateway URL.
     fn copied(text: &str) -> Option<Path> {
         let path = ContentPath::parse(text).ok()?;
         let namespace = if matches!(path.root, ContentRoot::Ipld(_)) { "ipld" } else { "ipfs" };
@@ -86,7 +86,7 @@ impl Path {
         })
     }
 
-    /// The last name in it: what a download is called.
+    /// The last component, used as the name of a download.
     pub(super) fn name(&self) -> BString {
         self.segments.last().map_or_else(|| self.root.to_string().into(), |name| raw::bytes(name))
     }
@@ -122,10 +122,10 @@ fn no_link(segment: &str, under: &Cid) -> Error {
     Error::not_found(format!("no link named {segment:?} under {under}"))
 }
 
-/// One step through a file system.
+/// Resolves one segment in a dag-pb or raw block.
 async fn entry(blocks: &dyn BlockGetter, cid: &Cid, block: Bytes, rest: &[String]) -> Result<Cid> {
     let Some(name) = rest.first() else { return Ok(*cid) };
-    // The last step is tried on the thing itself, the ones before only through links: so Kubo's words differ.
+    // Kubo looks up the last segment in the node itself and earlier ones in its links, so its errors differ.
     let dead_end = |kind: &str| {
         match rest {
         [_] => Error::invalid(format!(
@@ -141,7 +141,7 @@ async fn entry(blocks: &dyn BlockGetter, cid: &Cid, block: Bytes, rest: &[String
         Ok(Node::Raw(_)) => Err(dead_end("bytes")),
         Ok(Node::File(..)) => Err(dead_end("data.Bytes")),
         Ok(Node::Symlink(_)) => Err(no_link(name, cid)),
-        // dag-pb that is no file system: its links by their names.
+        // dag-pb that is not UnixFS: follow the link by name.
         Err(_) => {
             let node = PbNode::decode(&block).map_err(|e| e.context(format!("block {cid}")))?;
             let link = node.links.into_iter().find(|link| link.name == raw::bytes(name));
@@ -151,9 +151,9 @@ async fn entry(blocks: &dyn BlockGetter, cid: &Cid, block: Bytes, rest: &[String
 }
 
 enum PathStep {
-    /// A link after so many segments.
+    /// A link, and the number of segments consumed.
     Link(Cid, usize),
-    /// The path ends inside.
+    /// The path ends inside the block.
     Ends,
 }
 
@@ -184,7 +184,7 @@ pub(super) async fn value(blocks: &dyn BlockGetter, found: &PathTarget) -> Resul
     Ok(value)
 }
 
-/// Follows a path that must lead to a block, not into one.
+/// Resolves a path to its last block, ignoring any segments that point inside it.
 pub(super) async fn block(blocks: &dyn BlockGetter, path: &str) -> Result<Cid> {
     resolve(blocks, path).await.map(|found| found.cid)
 }

@@ -27,7 +27,7 @@ struct Ref {
     error: String,
 }
 
-/// A link on its way to be told.
+/// A link that has yet to be reported.
 struct Edge {
     from: Cid,
     name: String,
@@ -40,7 +40,7 @@ struct Refs {
     blocks: Arc<dyn BlockGetter>,
     cids: CidWriter,
     format: String,
-    /// How deep; negative is everywhere.
+    /// Negative means unlimited.
     max_depth: i64,
     unique: bool,
     seen: FingerprintSet,
@@ -59,7 +59,7 @@ impl Refs {
         }
         match self.step().await {
             Ok(text) => Ok(text.map(|text| Ref { text, error: String::new() })),
-            // Told in a line, as Kubo does: what came before stands.
+            // Report the error as an output line, as Kubo does; earlier lines remain valid.
             Err(error) => {
                 self.failed = true;
                 Ok(Some(Ref { text: String::new(), error: error.message().to_owned() }))
@@ -74,8 +74,8 @@ impl Refs {
                 self.open(root, 1).await?;
                 continue;
             };
-            let (deeper, told) = self.visit(&edge).await?;
-            let text = told.then(|| self.text(&edge));
+            let (deeper, is_reported) = self.visit(&edge).await?;
+            let text = is_reported.then(|| self.text(&edge));
             if deeper {
                 self.open(edge.to, edge.depth + 1).await?;
             }
@@ -85,7 +85,7 @@ impl Refs {
         }
     }
 
-    /// Whether to go on below a link, and whether to tell it.
+    /// Returns whether to descend into a link, and whether to report it.
     async fn visit(&mut self, edge: &Edge) -> Result<(bool, bool)> {
         if self.max_depth >= 0 && edge.depth > self.max_depth {
             return Ok((false, false));
@@ -103,7 +103,7 @@ impl Refs {
         if self.max_depth < 0 {
             return Ok((is_new, is_new));
         }
-        // From higher up, more of what is below it is within the limit.
+        // Descend once per depth: from a shallower position, more of the subtree is within the limit.
         Ok((deeper && self.followed.insert((edge.to, edge.depth)).await?, is_new))
     }
 
@@ -117,7 +117,7 @@ impl Refs {
             .replace("<linkname>", &edge.name)
     }
 
-    /// Makes the links of a block wait.
+    /// Queues the links of a block.
     async fn open(&mut self, cid: Cid, depth: i64) -> Result<()> {
         let block = self.blocks.get(&cid).await?;
         let links: Vec<(String, Cid)> = if cid.codec() == DAG_PB {
@@ -171,10 +171,10 @@ pub(super) async fn refs(node: &Node, call: &NodeCall) -> Result<Reply> {
     let lines = stream::try_unfold(refs, |mut refs| async move {
         Ok::<_, Error>(refs.next().await?.map(|line| (line, refs)))
     });
-    Ok(Reply::lines(call.text, lines, words))
+    Ok(Reply::lines(call.text, lines, to_text))
 }
 
-fn words(line: &Ref) -> String {
+fn to_text(line: &Ref) -> String {
     match line.error.as_str() {
         "" => format!("{}\n", line.text),
         error => format!("{error}\n"),
@@ -185,5 +185,5 @@ pub(super) async fn local(node: &Node, call: &NodeCall) -> Result<Reply> {
     let cids = call.cid_writer()?;
     let blocks = node.embedded()?.blocks_here().await?;
     let lines = blocks.map_ok(move |cid| Ref { text: cids.write(&cid), error: String::new() }).boxed();
-    Ok(Reply::lines(call.text, lines, words))
+    Ok(Reply::lines(call.text, lines, to_text))
 }

@@ -1,12 +1,12 @@
-//! Kubo's shapes of an answer.
+//! Kubo's response formats.
 //!
 //! One object (`application/json`, the body a chunk and a newline), lines (`X-Chunked-Output: 1`) or bytes
 //! (`X-Stream-Output: 1`, with `X-Content-Length` where it is known). An error before the first byte is status 500 and
 //! `{"Message":…,"Code":0,"Type":"error"}`; a later one ends the body with the trailer `X-Stream-Error`. What a client
 //! got wrong is plain text, 400, 404 or 405.
 //!
-//! Lines that are ready together leave together, up to [`GATHER`] bytes. A stream holds nothing else, and what feeds it is
-//! asked only when the client reads: that is the back-pressure.
+//! Lines that are ready are batched, up to [`BATCH_BYTES`] bytes. Nothing else is buffered, and the source is
+//! polled only as the client reads, which provides back-pressure.
 
 use super::Deadline;
 use crate::http::stream::header_text;
@@ -31,10 +31,9 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 /// Small pieces are gathered up to this many bytes before they are sent.
-const GATHER: usize = 16 << 10;
-/// The trailer's name.
+const BATCH_BYTES: usize = 16 << 10;
 const STREAM_ERROR: HeaderName = HeaderName::from_static("x-stream-error");
-/// What every answer to a call is labelled with.
+/// The `Server` header.
 const AGENT: &str = concat!("pinfold/", env!("CARGO_PKG_VERSION"));
 /// What Kubo says when the client's `timeout` is over.
 const DEADLINE: &str = "context deadline exceeded";
@@ -59,10 +58,10 @@ impl Reply {
     pub(super) fn either<T: Serialize + ?Sized>(
         text: bool,
         value: &T,
-        words: impl FnOnce() -> String,
+        to_text: impl FnOnce() -> String,
     ) -> Result<Reply> {
         if text {
-            return Ok(Reply::Whole(words().into()));
+            return Ok(Reply::Whole(to_text().into()));
         }
         Reply::json(value)
     }
@@ -71,18 +70,18 @@ impl Reply {
         Reply::Lines(stream::empty().boxed())
     }
 
-    /// Lines from a stream of objects; `words` makes text of one when the client asked for that.
+    /// Lines from a stream of objects; `to_text` formats an object as text if the client asked for that.
     pub(super) fn lines<T: Serialize + Send + 'static>(
         text: bool,
         objects: impl futures::Stream<Item = Result<T>> + Send + 'static,
-        words: impl Fn(&T) -> String + Send + 'static,
+        to_text: impl Fn(&T) -> String + Send + 'static,
     ) -> Reply {
         Reply::Lines(
             objects
                 .map(move |object| {
                     let object = object?;
                     if text {
-                        return Ok(words(&object).into());
+                        return Ok(to_text(&object).into());
                     }
                     json::to_vec(&object).map(Bytes::from)
                 })
@@ -90,7 +89,7 @@ impl Reply {
         )
     }
 
-    /// The answer, once its first byte (or its end, or its failure) is there.
+    /// Builds the response once the stream has yielded its first chunk, ended or failed.
     pub(super) async fn response(self, text: bool, deadline: Deadline) -> Response {
         let media = if text { "text/plain" } else { "application/json" };
         let (pieces, media, length, mark) = match self {
@@ -98,7 +97,7 @@ impl Reply {
             Reply::Lines(pieces) => (pieces, media, None, Some("x-chunked-output")),
             Reply::Stream(pieces, media, length) => (pieces, media, length, Some("x-stream-output")),
         };
-        // Fused: an empty stream is asked once for the first byte and once more by the body.
+        // Fused: an empty stream is polled once for the first byte and once more by the body.
         let mut pieces = until(deadline, pieces).fuse().boxed();
         let first = match pieces.next().await {
             Some(Err(error)) => return failure(&error),
@@ -109,7 +108,7 @@ impl Reply {
             TrailerBody { pieces: Some(pieces), ready: first.into(), error: None }.boxed_unsync(),
         );
         let headers = response.headers_mut();
-        dress(headers, HeaderValue::from_static(media));
+        add_common_headers(headers, HeaderValue::from_static(media));
         if let Some(mark) = mark {
             headers.insert(HeaderName::from_static(mark), HeaderValue::from_static("1"));
         }
@@ -120,18 +119,17 @@ impl Reply {
     }
 }
 
-/// What every answer to a call carries.
-fn dress(headers: &mut HeaderMap, media: HeaderValue) {
+fn add_common_headers(headers: &mut HeaderMap, media: HeaderValue) {
     headers.insert(CONTENT_TYPE, media);
     headers.insert(SERVER, HeaderValue::from_static(AGENT));
     headers.insert(TRAILER, HeaderValue::from_static("X-Stream-Error"));
 }
 
-/// A call that failed before its first byte.
+/// The response to a call that failed before its first byte.
 pub(super) fn failure(error: &Error) -> Response {
     let mut response = responses::refuse_with(StatusCode::INTERNAL_SERVER_ERROR, error.message());
-    dress(response.headers_mut(), HeaderValue::from_static("application/json"));
-    // Kubo ends the object with a newline, ipfs-cluster's own words do not.
+    add_common_headers(response.headers_mut(), HeaderValue::from_static("application/json"));
+    // Kubo ends the object with a newline; ipfs-cluster does not.
     response.map(|body| {
         body.map_frame(|frame| frame.map_data(|data| [&data[..], b"\n"].concat().into())).boxed_unsync()
     })
@@ -150,7 +148,7 @@ pub(super) fn not_found() -> Response {
     plain(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-/// Only POST calls.
+/// The response to any method but POST.
 pub(super) fn not_allowed() -> Response {
     let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "405 - Method Not Allowed");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static("OPTIONS, POST"));
@@ -202,14 +200,14 @@ impl hyper::body::Body for TrailerBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>>>> {
         let this = self.get_mut();
         while let Some(pieces) = &mut this.pieces {
-            if this.ready.len() >= GATHER {
+            if this.ready.len() >= BATCH_BYTES {
                 break;
             }
             match pieces.as_mut().poll_next(cx) {
                 Poll::Pending if this.ready.is_empty() => return Poll::Pending,
                 Poll::Pending => break,
-                // A large piece goes as it is.
-                Poll::Ready(Some(Ok(piece))) if this.ready.is_empty() && piece.len() >= GATHER => {
+                // Send a large chunk without copying it.
+                Poll::Ready(Some(Ok(piece))) if this.ready.is_empty() && piece.len() >= BATCH_BYTES => {
                     return Poll::Ready(Some(Ok(Frame::data(piece))));
                 }
                 Poll::Ready(Some(Ok(piece))) => this.ready.extend_from_slice(&piece),

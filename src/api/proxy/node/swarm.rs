@@ -1,4 +1,4 @@
-//! With whom the node is connected, and what it exchanged: `swarm/…`, `stats/bw`, `bitswap/…`.
+//! The node's connections and traffic: `swarm/…`, `stats/bw`, `bitswap/…`.
 
 use super::call::NodeCall;
 use super::reply::Reply;
@@ -18,10 +18,10 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// `stats/bw --poll` asks this often when it is not said.
-const POLL: Duration = Duration::from_secs(1);
-/// And no more often than this.
-const MIN_POLL: Duration = Duration::from_millis(100);
+/// The default interval of `stats/bw --poll`.
+const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest interval that a client may choose.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Most addresses that one call connects to.
 const MAX_CONNECTS: usize = 64;
 
@@ -51,7 +51,7 @@ struct Peer {
     identify: Identify,
 }
 
-/// `swarm/peers`. Nobody is `null`, not an empty list: so Kubo says it.
+/// `swarm/peers`. As in Kubo, no peers yields `null`, not an empty list.
 pub(super) fn peers(node: &Node, call: &NodeCall) -> Result<Reply> {
     let embedded = node.embedded()?;
     let public_node = node.cluster.network().public_node();
@@ -71,7 +71,7 @@ pub(super) fn peers(node: &Node, call: &NodeCall) -> Result<Reply> {
             Some(Peer {
                 address: info.address.map(|a| a.to_string()).unwrap_or_default(),
                 peer: peer.to_string(),
-                // Kubo's numbers: 1 for who dialled us, 2 for whom we dialled.
+                // Kubo's codes: 1 is inbound, 2 is outbound.
                 direction: direction.then_some(if info.outgoing { 2 } else { 1 }),
                 identify: Identify { id, public_key: "", addresses, agent, protocols },
             })
@@ -93,7 +93,7 @@ pub(super) fn peers(node: &Node, call: &NodeCall) -> Result<Reply> {
     })
 }
 
-/// A multiaddress; Kubo's words for what is none.
+/// Parses a multiaddress, with Kubo's error messages.
 fn address(text: &str) -> Result<Multiaddr> {
     let bad = |why: &str| Error::invalid(format!("failed to parse multiaddr {text:?}: {why}"));
     if !text.starts_with('/') {
@@ -121,7 +121,7 @@ impl Strings {
     }
 }
 
-/// All arguments as addresses with peers, before anything is done.
+/// Parses all arguments up front, so that a bad one fails the call before it has any effect.
 fn addresses(call: &NodeCall) -> Result<Vec<(PeerId, Multiaddr)>> {
     if call.args.len() > MAX_CONNECTS {
         return Err(Error::too_large(format!(
@@ -149,7 +149,7 @@ pub(super) async fn connect(node: &Node, call: &NodeCall) -> Result<Reply> {
                 (Err(_), Ok(public_node)) => public_node.connect(address).await,
                 (inside, _) => inside.map(drop),
             },
-            // Only the peer's name: its addresses are known or not.
+            // Only a peer id was given, so rely on addresses that are already known.
             None => host.connect(peer, Vec::new()).await,
         };
         done.map_err(|e| failed(e.message()))?;
@@ -171,7 +171,7 @@ pub(super) fn disconnect(node: &Node, call: &NodeCall) -> Result<Reply> {
     Strings { strings: addresses(call)?.into_iter().map(done).collect() }.reply(call.text)
 }
 
-/// `swarm/addrs`: where the peers are that the node knows.
+/// `swarm/addrs`: the addresses of this node and its connected peers.
 pub(super) fn addrs(node: &Node, call: &NodeCall) -> Result<Reply> {
     let embedded = node.embedded()?;
     let host = embedded.host();
@@ -217,7 +217,7 @@ impl From<Traffic> for Bandwidth {
     }
 }
 
-/// `stats/bw`: all traffic of the node; once, or again and again until the client has enough.
+/// `stats/bw`: the node's total traffic, once or, with `poll`, until the client disconnects.
 pub(super) fn bandwidth(node: &Node, call: &NodeCall) -> Result<Reply> {
     for option in ["peer", "proto"] {
         if let Some(value) = call.option(option).filter(|value| !value.is_empty()) {
@@ -234,9 +234,9 @@ pub(super) fn bandwidth(node: &Node, call: &NodeCall) -> Result<Reply> {
         Some(text) => {
             duration(text).map_err(|_| Error::invalid(format!("time: invalid duration {text:?}")))?
         }
-        None => POLL,
+        None => DEFAULT_POLL_INTERVAL,
     };
-    let poll = call.flag("poll", false).then(|| interval.max(MIN_POLL));
+    let poll = call.flag("poll", false).then(|| interval.max(MIN_POLL_INTERVAL));
     let embedded = node.embedded()?;
     let lines = stream::try_unfold(Some((embedded, false)), move |state| async move {
         let Some((embedded, told)) = state else { return Ok(None) };
@@ -260,7 +260,7 @@ pub(super) fn bandwidth(node: &Node, call: &NodeCall) -> Result<Reply> {
 pub(super) fn bitswap_stat(node: &Node, call: &NodeCall) -> Result<Reply> {
     let embedded = node.embedded()?;
     let stats = embedded.bitswap().stats();
-    let wants = slashes(node)?;
+    let wants = wantlist_links(node)?;
     let peers: Vec<String> = embedded.host().connected().iter().map(ToString::to_string).collect();
     let answer = json!({
         "Wantlist": wants, "Peers": peers,
@@ -287,20 +287,20 @@ pub(super) fn bitswap_stat(node: &Node, call: &NodeCall) -> Result<Reply> {
     })
 }
 
-fn slashes(node: &Node) -> Result<Vec<serde_json::Value>> {
+fn wantlist_links(node: &Node) -> Result<Vec<serde_json::Value>> {
     let mut wants = node.embedded()?.bitswap().wantlist();
     wants.sort();
     Ok(wants.iter().map(|cid| json!({ "/": cid.to_string() })).collect())
 }
 
-/// `bitswap/wantlist`: of this node.
+/// `bitswap/wantlist`, for this node only.
 pub(super) fn wantlist(node: &Node, call: &NodeCall) -> Result<Reply> {
     if let Some(text) = call.option("peer").filter(|text| !text.is_empty()) {
         if parse_peer_id(text)? != node.embedded()?.host().peer_id() {
             return Err(Error::invalid("only this node's own want list is available: omit peer"));
         }
     }
-    let wants = slashes(node)?;
+    let wants = wantlist_links(node)?;
     Reply::either(call.text, &json!({ "Keys": wants }), || {
         wants.iter().filter_map(|w| w["/"].as_str()).map(|cid| format!("{cid}\n")).collect()
     })

@@ -1,15 +1,16 @@
-//! The calls of Kubo's RPC API that this node knows: one line each, with arguments and options. `commands` lists them,
-//! [`super::call`] checks requests against them, and what is refused is refused here, with its sentence.
+//! The calls of Kubo's RPC API that this node knows: one line each, with arguments and options. `commands`
+//! lists them, [`super::call`] checks requests against them, and unsupported ones have their error message
+//! here.
 //!
-//! Calls that are not here do not exist (404, as Kubo answers what it does not know). The intercepted ones (pin/…, add,
-//! repo/gc) are here too, so that `commands` tells all that the proxy answers; they never arrive.
+//! Unlisted calls get a 404, as from Kubo. The intercepted ones (pin/…, add, repo/gc) never reach the node,
+//! but are listed so that `commands` shows everything that the proxy answers.
 
-/// What a call comes down to.
+/// How a call is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommandAction {
-    /// An error with this sentence.
+    /// Fails with this message.
     Refuse(&'static str),
-    /// Nothing: the name of a group of calls.
+    /// A command group, which does nothing itself.
     List,
     Cat,
     Get,
@@ -54,7 +55,7 @@ pub(super) enum CommandAction {
 }
 
 impl CommandAction {
-    /// How many of its first arguments are paths to content, and so may begin with a name.
+    /// How many of its first arguments are paths to content, and so may begin with an IPNS name.
     pub(super) fn content_paths(self) -> usize {
         use CommandAction::*;
         match self {
@@ -99,7 +100,7 @@ pub(super) struct Command {
 }
 
 impl Command {
-    /// Whether arguments may come in the body instead: where one has to be there, and no file is expected.
+    /// Whether arguments may come in the body: true if the call requires one and takes no file.
     pub(super) fn can_be_piped(&self) -> bool {
         let needed = self.args.iter().any(|arg| matches!(arg, Arg::One(_) | Arg::Many(_)));
         needed && !self.args.iter().any(|arg| matches!(arg, Arg::File(_)))
@@ -135,7 +136,7 @@ const CHCID: CommandAction = CommandAction::Refuse(
 );
 const PARENTS: Opt = (&["parents", "p"], Bool);
 const CID_VERSION: Opt = (&["cid-version", "cid-ver"], Int);
-/// What the `ipfs` command does by itself, and what only a node in a public network has.
+/// For calls that the `ipfs` command handles locally, or that only a public-network node supports.
 const ELSEWHERE: CommandAction = CommandAction::Refuse(
     "this call is not offered by the embedded IPFS node: use a Kubo daemon (ipfs_connector.ipfshttp)",
 );
@@ -181,7 +182,7 @@ const CLUSTERS: CommandAction = CommandAction::Refuse("the cluster itself answer
 
 const CID_OPTIONS: &[Opt] = &[(&["progress", "p"], Bool)];
 
-/// All of them, a group before its members.
+/// All commands, each group before its members.
 pub(super) const COMMANDS: &[Command] = &[
     call(
         "add",
@@ -611,14 +612,14 @@ pub(super) const COMMANDS: &[Command] = &[
     ),
 ];
 
-/// The call with the longest path that begins `components`, and how many of them it is.
+/// Finds the command whose path is the longest prefix of `components`, and the length of that prefix.
 pub(super) fn find(components: &[&str]) -> Option<(&'static Command, usize)> {
-    /// No call has more.
+    /// The number of components in the longest command path.
     const DEEPEST: usize = 4;
     (1..=components.len().min(DEEPEST)).rev().find_map(|n| {
         let path = components[..n].join("/");
         let found = COMMANDS.iter().find(|command| command.path == path)?;
-        // A group takes no arguments: what follows its name would be a call of it, which there is not.
+        // A group takes no arguments, so anything after its name is an unknown subcommand.
         (found.does != CommandAction::List || n == components.len()).then_some((found, n))
     })
 }

@@ -13,8 +13,8 @@ use pinfold_cluster::{AddPart, PartKind};
 /// Most bytes of arguments in a body: those of some 17,000 CIDs.
 const MAX_ARGUMENTS: usize = 1 << 20;
 
-/// The arguments of a call that come in its body, a line each: so the `ipfs` command sends what is piped into it, all but
-/// the first.
+/// Reads arguments from the body, one per line. The `ipfs` command sends all piped arguments but the first
+/// this way.
 pub(in crate::proxy) async fn piped(
     body: impl Stream<Item = Result<Bytes>> + Send + Unpin + 'static,
     content_type: Option<&str>,
@@ -37,7 +37,7 @@ pub(in crate::proxy) async fn piped(
 
 pub(in crate::proxy) struct Files {
     parts: BoxStream<'static, Result<AddPart>>,
-    /// The head of the next part was read while the one before was.
+    /// Whether the next part's header was already consumed while reading the previous part.
     begun: bool,
 }
 
@@ -46,13 +46,13 @@ impl Files {
         Files::read(form.body, form.content_type.as_deref())
     }
 
-    /// The same with the bytes of a form, wherever they come from.
+    /// Like `open`, for any byte stream.
     pub(in crate::proxy) fn read(
         body: impl Stream<Item = Result<Bytes>> + Send + Unpin + 'static,
         content_type: Option<&str>,
     ) -> Result<Files> {
         let boundary = boundary(content_type)?;
-        // Asked again after its end, by whoever looks for another file: fused.
+        // Fused, because `next` may poll the stream again after it has ended.
         Ok(Files { parts: parts(body, &boundary).fuse().boxed(), begun: false })
     }
 
@@ -68,13 +68,13 @@ impl Files {
                 Some(AddPart::Begin { path, .. }) => {
                     return Err(Error::invalid(format!("\"{path}\" is a folder or a link: send files")));
                 }
-                // What nobody wanted of the file before.
+                // Skip the unread rest of the previous file.
                 Some(AddPart::Data(_)) => {}
             }
         }
     }
 
-    /// More of the present file; `None` at its end.
+    /// The next chunk of the current file; `None` at its end.
     async fn data(&mut self) -> Result<Option<Bytes>> {
         if self.begun {
             return Ok(None);
@@ -92,7 +92,7 @@ impl Files {
         }
     }
 
-    /// The present file whole; `None` when it is longer than `limit`.
+    /// Reads the whole current file; `None` if it is longer than `limit`.
     pub(super) async fn whole(&mut self, limit: usize) -> Result<Option<Bytes>> {
         let mut all = BytesMut::new();
         while let Some(data) = self.data().await? {
@@ -104,7 +104,7 @@ impl Files {
         Ok(Some(all.freeze()))
     }
 
-    /// The present file as it comes.
+    /// Streams the current file.
     pub(in crate::proxy) fn stream(&mut self) -> impl Stream<Item = Result<Bytes>> + Send + Unpin + '_ {
         stream::unfold(Some(self), |files| async move {
             let files = files?;

@@ -1,4 +1,4 @@
-//! What an import has answered, for a client that may have lost it.
+//! Buffers an import's output, so that a client can fetch it again.
 
 use futures::stream::{self, BoxStream};
 use futures::StreamExt as _;
@@ -6,12 +6,12 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{json, AddedOutput};
 use std::collections::VecDeque;
 
-/// Longest answer that is kept, bytes of JSON. Of a longer one the last lines are: those of what was pinned come last.
+/// Maximum bytes of JSON that are kept. Earlier lines are dropped first, since the pinned roots come last.
 const MAX_ANSWER: usize = 1 << 20;
 
 #[derive(Default)]
 pub(super) struct BufferedResponse {
-    /// As JSON, which takes a fraction of the room.
+    /// Stored as JSON, which takes much less memory.
     lines: VecDeque<Box<[u8]>>,
     bytes: usize,
     omitted: u64,
@@ -19,7 +19,7 @@ pub(super) struct BufferedResponse {
 }
 
 impl BufferedResponse {
-    /// All that an import says, once it is over.
+    /// Collects an import's output until it ends.
     pub(super) async fn of(mut added: BoxStream<'static, Result<AddedOutput>>) -> BufferedResponse {
         let mut answer = BufferedResponse::default();
         while let Some(line) = added.next().await {
@@ -58,12 +58,12 @@ impl BufferedResponse {
         self.bytes
     }
 
-    /// How many lines were too many.
+    /// How many lines were dropped.
     pub(super) fn omitted(&self) -> u64 {
         self.omitted
     }
 
-    /// Why there is no whole answer.
+    /// Why the import failed, if it did.
     pub(super) fn error(&self) -> Option<&Error> {
         self.error.as_ref()
     }

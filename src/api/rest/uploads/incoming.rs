@@ -1,7 +1,7 @@
-//! One upload between its pieces: an import that waits, how far it has come, and at last its answer.
+//! The state of one resumable upload: the waiting import, the offset, and eventually the result.
 //!
-//! One request at a time feeds the import. A newer one takes its place at once: the older may hang on a connection that is
-//! dead, which this side is the last to learn.
+//! One request at a time feeds the import. A newer request preempts an older one, which may be stuck on a
+//! dead connection that the server has not noticed yet.
 
 use super::answer::BufferedResponse;
 use bytes::Bytes;
@@ -17,30 +17,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// What a connection has read at once, so many times, may wait for the import.
+/// How many chunks may be queued for the import.
 const READS_AHEAD: usize = 4;
-/// How often it is looked whether an import that is at work still is.
-const AT_WORK: Duration = Duration::from_secs(10);
+/// How often a busy upload is checked for having become idle.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How a piece ended.
 pub(super) enum ChunkOutcome {
     Whole,
-    /// It does not begin where the upload goes on.
+    /// The piece does not start at the current offset.
     Elsewhere,
-    /// Another request goes on.
+    /// Another request interrupted it.
     GaveWay,
-    /// The rest did not come.
+    /// The request body failed.
     Broken(Error),
 }
 
 pub(super) struct Upload {
     length: u64,
     streamed: bool,
-    /// What the import has been given.
+    /// Bytes handed to the import so far.
     offset: AtomicU64,
-    /// The way to the import, for one at a time; `None` when it needs no more.
+    /// The import's input, locked by the request that feeds it; `None` once no more is needed.
     import: smol::lock::Mutex<Option<async_channel::Sender<Bytes>>>,
-    /// Dropped, it ends the piece that is being taken.
+    /// Dropping this interrupts the piece in flight.
     turn: Mutex<Option<async_channel::Sender<Infallible>>>,
     pub(super) heard: Mutex<Instant>,
     answer: OnceCell<BufferedResponse>,
@@ -53,7 +53,7 @@ impl Upload {
             length,
             streamed,
             offset: AtomicU64::new(0),
-            // Of an empty file there is nothing to come.
+            // An empty file has no pieces.
             import: smol::lock::Mutex::new((length > 0).then_some(import)),
             turn: Mutex::default(),
             heard: Mutex::new(Instant::now()),
@@ -73,18 +73,18 @@ impl Upload {
         self.offset.load(Ordering::Acquire)
     }
 
-    /// Ends the piece that is being taken.
+    /// Interrupts the piece in flight.
     pub(super) fn interrupt(&self) {
         drop(self.turn.lock().take());
     }
 
-    /// The same, and waits until the offset stays what it is.
+    /// Interrupts the piece in flight, and waits until the offset is stable.
     pub(super) async fn settle(&self) {
         self.interrupt();
         drop(self.import.lock().await);
     }
 
-    /// Gives a piece to the import, as far as it comes. `announced` is its length, as far as that is known.
+    /// Streams a piece into the import. `announced` is its declared length, or 0 if that is unknown.
     ///
     /// # Errors
     /// It is longer than what is left, or the import has failed.
@@ -94,7 +94,7 @@ impl Upload {
         announced: u64,
         mut piece: impl Stream<Item = Result<Bytes>> + Unpin,
     ) -> Result<ChunkOutcome> {
-        let (turn, over) = async_channel::bounded(1);
+        let (turn, interrupted) = async_channel::bounded(1);
         drop(self.turn.lock().replace(turn));
         let mut import = self.import.lock().await;
         if from != self.offset() {
@@ -102,7 +102,9 @@ impl Upload {
         }
         self.fits(announced)?;
         loop {
-            let Some(data) = unless(&over, piece.next()).await else { return Ok(ChunkOutcome::GaveWay) };
+            let Some(data) = unless(&interrupted, piece.next()).await else {
+                return Ok(ChunkOutcome::GaveWay);
+            };
             let data = match data {
                 None => return Ok(ChunkOutcome::Whole),
                 Some(Err(error)) => return Ok(ChunkOutcome::Broken(error)),
@@ -110,8 +112,8 @@ impl Upload {
             };
             let count = data.len() as u64;
             self.fits(count)?;
-            if let Some(way) = &*import {
-                let Some(sent) = unless(&over, way.send(data)).await else {
+            if let Some(channel) = &*import {
+                let Some(sent) = unless(&interrupted, channel.send(data)).await else {
                     return Ok(ChunkOutcome::GaveWay);
                 };
                 if sent.is_err() {
@@ -119,15 +121,16 @@ impl Upload {
                 }
             }
             if import.is_none() {
-                // It is over: it has failed, or what still comes lies behind the end of the form.
-                let Some(answer) = unless(&over, self.answered()).await else {
+                // The import has ended: either it failed, or this data comes after the end of the form.
+                let Some(answer) = unless(&interrupted, self.answered()).await else {
                     return Ok(ChunkOutcome::GaveWay);
                 };
                 if let Some(error) = answer.error() {
                     return Err(error.clone());
                 }
             }
-            // Nothing is waited for between the import's having it and this: a request may end at any wait.
+            // There must be no await between a successful send and this update, or cancellation could lose
+            // the count.
             if self.offset.fetch_add(count, Ordering::AcqRel) + count == self.length {
                 *import = None;
             }
@@ -135,7 +138,7 @@ impl Upload {
         }
     }
 
-    /// Whether so many bytes more are not too many.
+    /// Checks that `count` more bytes fit within the declared length.
     fn fits(&self, count: u64) -> Result<()> {
         let left = self.length - self.offset();
         if count <= left {
@@ -147,7 +150,7 @@ impl Upload {
         )))
     }
 
-    /// What the import has answered. When all content has come it is waited for, but not longer than `limit`.
+    /// The import's result. If all content has arrived, waits up to `limit` for it.
     pub(super) async fn answer(&self, limit: Duration) -> Option<&BufferedResponse> {
         if self.offset() < self.length {
             return self.answer.get();
@@ -159,13 +162,13 @@ impl Upload {
         smol::future::or(async { Some(self.answered().await) }, late).await
     }
 
-    /// The same however long it takes.
+    /// Waits for the import's result without a time limit.
     pub(super) async fn answered(&self) -> &BufferedResponse {
         self.answer.wait().await
     }
 
     pub(super) fn close(&self, answer: BufferedResponse) {
-        // Who ends an upload may come before its import does.
+        // Cancellation may race with the import's result; the first one wins.
         let _ = self.answer.set_blocking(answer);
         self.heard();
     }
@@ -174,7 +177,7 @@ impl Upload {
         *self.heard.lock() = Instant::now();
     }
 
-    /// Whether nobody has been at it for so long, although it waits for somebody.
+    /// Whether the upload is waiting for its client, and has not heard from it for `limit`.
     pub(super) fn is_silent(&self, limit: Duration) -> bool {
         let waits = || {
             let import = self.import.try_lock();
@@ -186,23 +189,26 @@ impl Upload {
     pub(super) async fn until_silent(&self, limit: Duration) {
         while !self.is_silent(limit) {
             let left = limit.saturating_sub(self.heard.lock().elapsed());
-            // At work it is not silent, however long that takes.
-            Timer::after(left.max(AT_WORK.min(limit))).await;
+            // A busy upload never counts as silent, so keep polling.
+            Timer::after(left.max(BUSY_POLL_INTERVAL.min(limit))).await;
         }
     }
 }
 
-/// What a future gives, or `None` as soon as it is over.
-async fn unless<T>(over: &async_channel::Receiver<Infallible>, work: impl Future<Output = T>) -> Option<T> {
-    let over = async {
-        let _ = over.recv().await;
+/// Runs `work`, or returns `None` as soon as `interrupted` is closed.
+async fn unless<T>(
+    interrupted: &async_channel::Receiver<Infallible>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let interrupted = async {
+        let _ = interrupted.recv().await;
         None
     };
-    smol::future::or(over, async { Some(work.await) }).await
+    smol::future::or(interrupted, async { Some(work.await) }).await
 }
 
-/// The way into an import of so many bytes, and what it reads.
-pub(super) fn way(length: u64) -> (async_channel::Sender<Bytes>, UploadBody) {
+/// Creates the channel that feeds an import of `length` bytes.
+pub(super) fn channel(length: u64) -> (async_channel::Sender<Bytes>, UploadBody) {
     let (import, pieces) = async_channel::bounded(READS_AHEAD);
     (import, UploadBody { pieces: Box::pin(pieces), left: length })
 }
@@ -223,7 +229,7 @@ impl Stream for UploadBody {
                 self.left = self.left.saturating_sub(data.len() as u64);
                 Some(Ok(data))
             }
-            // The end of a form is not the end of its upload: what came before must not pass for the whole.
+            // Closed before the declared length: a truncated upload must not pass for a complete one.
             None if self.left > 0 => {
                 let left = std::mem::take(&mut self.left);
                 Some(Err(Error::cancelled(format!("the upload was ended {left} bytes early"))))

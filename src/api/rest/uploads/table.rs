@@ -1,5 +1,5 @@
-//! Which uploads there are, under which names, and for how long. One that nobody asks about ends, and then is what one of
-//! `POST /add` is whose client has gone: garbage.
+//! The table of resumable uploads. An idle upload expires, and its blocks become garbage like those of an
+//! aborted `POST /add`.
 
 use super::answer::BufferedResponse;
 use super::incoming::Upload;
@@ -15,50 +15,50 @@ use std::time::Duration;
 
 /// Most imports at once that wait for pieces. Each holds back a batch of blocks.
 const MAX_OPEN: usize = 8;
-/// An upload that has been silent for this long makes room for another one when all places are taken.
-const STALLED: Duration = Duration::from_secs(60);
+/// An upload that has been silent for this long may be evicted when all slots are taken.
+const STALL_THRESHOLD: Duration = Duration::from_secs(60);
 /// Most answers that are kept; the oldest goes first.
 const MAX_ANSWERS: usize = 16;
 
-/// The uploads of one peer, whichever way they come.
+/// A peer's uploads, shared by all its listeners.
 #[derive(Clone)]
 pub(crate) struct Uploads(Arc<UploadTable>);
 
 struct UploadTable {
-    places: Mutex<HashMap<String, UploadSlot>>,
+    slots: Mutex<HashMap<String, UploadSlot>>,
     open: Arc<Semaphore>,
-    patience: Duration,
+    idle_timeout: Duration,
 }
 
 struct UploadSlot {
     upload: Arc<Upload>,
-    /// Until the import is over.
+    /// Held until the import ends.
     open: Option<SemaphoreGuardArc>,
-    /// Takes the import's answer, and ends the upload in time.
+    /// Collects the import's result, and expires the upload.
     task: smol::Task<()>,
 }
 
 impl Uploads {
-    /// `patience`: how long an upload waits for its next piece, and an answer for being asked for.
-    pub(crate) fn new(patience: Duration) -> Uploads {
+    /// `idle_timeout` is how long an upload waits for its next piece, and a result for being fetched.
+    pub(crate) fn new(idle_timeout: Duration) -> Uploads {
         Uploads(Arc::new(UploadTable {
-            places: Mutex::default(),
+            slots: Mutex::default(),
             open: Arc::new(Semaphore::new(MAX_OPEN)),
-            patience,
+            idle_timeout,
         }))
     }
 
-    /// Room for one more; `None` when all that are open are at work.
-    pub(super) fn place(&self) -> Option<SemaphoreGuardArc> {
+    /// Acquires a slot, evicting a stalled upload if necessary; `None` if all are active.
+    pub(super) fn slot(&self) -> Option<SemaphoreGuardArc> {
         self.0.open.try_acquire_arc().or_else(|| {
             let stalled =
-                self.0.forget_oldest(|place| place.open.is_some() && place.upload.is_silent(STALLED));
+                self.0.forget_oldest(|slot| slot.open.is_some() && slot.upload.is_silent(STALL_THRESHOLD));
             drop(stalled?);
             self.0.open.try_acquire_arc()
         })
     }
 
-    /// Gives an upload its name.
+    /// Registers an upload and returns its id.
     pub(super) fn begin(
         &self,
         open: SemaphoreGuardArc,
@@ -66,25 +66,25 @@ impl Uploads {
         added: BoxStream<'static, Result<AddedOutput>>,
     ) -> Result<String> {
         let mut random = [0; 16];
-        // Whoever knows the name may go on with the upload.
+        // The id must be unguessable: anyone who knows it may continue the upload.
         getrandom::fill(&mut random).map_err(|e| Error::io(format!("cannot get random numbers: {e}")))?;
         let (id, upload) = (data_encoding::HEXLOWER.encode(&random), Arc::new(upload));
-        // Begun under the lock: it finds its place when it ends.
-        let mut places = self.0.places.lock();
-        let task = runtime::spawn(attend(
+        // Spawned under the lock, so that the slot exists before the task looks for it.
+        let mut slots = self.0.slots.lock();
+        let task = runtime::spawn(supervise(
             Arc::downgrade(&self.0),
             id.clone(),
             upload.clone(),
             added,
-            self.0.patience,
+            self.0.idle_timeout,
         ));
-        places.insert(id.clone(), UploadSlot { upload, open: Some(open), task });
+        slots.insert(id.clone(), UploadSlot { upload, open: Some(open), task });
         Ok(id)
     }
 
-    /// The upload of this name.
+    /// Looks up an upload and resets its idle timer.
     pub(super) fn find(&self, id: &str) -> Result<Arc<Upload>> {
-        let found = self.0.places.lock().get(id).map(|place| place.upload.clone());
+        let found = self.0.slots.lock().get(id).map(|slot| slot.upload.clone());
         let upload = found.ok_or_else(unknown)?;
         upload.heard();
         Ok(upload)
@@ -92,9 +92,9 @@ impl Uploads {
 
     /// Ends an upload. What is not pinned yet is garbage.
     pub(super) fn end(&self, id: &str) -> Result<()> {
-        let place = self.0.places.lock().remove(id).ok_or_else(unknown)?;
-        place.upload.interrupt();
-        place.upload.close(BufferedResponse::failed(unknown()));
+        let slot = self.0.slots.lock().remove(id).ok_or_else(unknown)?;
+        slot.upload.interrupt();
+        slot.upload.close(BufferedResponse::failed(unknown()));
         Ok(())
     }
 }
@@ -106,37 +106,37 @@ fn unknown() -> Error {
 impl UploadTable {
     /// Takes out the upload among `which` that has been silent longest.
     fn forget_oldest(&self, which: impl Fn(&UploadSlot) -> bool) -> Option<UploadSlot> {
-        let mut places = self.places.lock();
-        let heard = |(id, place): (&String, &UploadSlot)| (*place.upload.heard.lock(), id.clone());
-        let (_, id) = places.iter().filter(|(_, place)| which(place)).map(heard).min()?;
-        places.remove(&id)
+        let mut slots = self.slots.lock();
+        let heard = |(id, slot): (&String, &UploadSlot)| (*slot.upload.heard.lock(), id.clone());
+        let (_, id) = slots.iter().filter(|(_, slot)| which(slot)).map(heard).min()?;
+        slots.remove(&id)
     }
 
-    /// The import is over: its place is free, and its answer one of those that wait.
+    /// Releases a finished import's permit, and evicts the oldest result if there are too many.
     fn answered(&self, id: &str) {
         let (open, answers) = {
-            let mut places = self.places.lock();
-            let open = places.get_mut(id).and_then(|place| place.open.take());
-            (open, places.values().filter(|place| place.open.is_none()).count())
+            let mut slots = self.slots.lock();
+            let open = slots.get_mut(id).and_then(|slot| slot.open.take());
+            (open, slots.values().filter(|slot| slot.open.is_none()).count())
         };
         drop(open);
         if answers > MAX_ANSWERS {
-            drop(self.forget_oldest(|place| place.open.is_none()));
+            drop(self.forget_oldest(|slot| slot.open.is_none()));
         }
     }
 }
 
-/// Takes an import's answer, and forgets the upload when nobody has asked about it for long.
-async fn attend(
+/// Collects an import's result, and removes the upload once it has been idle for too long.
+async fn supervise(
     table: Weak<UploadTable>,
     id: String,
     upload: Arc<Upload>,
     added: BoxStream<'static, Result<AddedOutput>>,
-    patience: Duration,
+    idle_timeout: Duration,
 ) {
     let over = async { Some(BufferedResponse::of(added).await) };
     let silent = async {
-        upload.until_silent(patience).await;
+        upload.until_silent(idle_timeout).await;
         None
     };
     if let Some(answer) = smol::future::or(over, silent).await {
@@ -144,40 +144,40 @@ async fn attend(
         if let Some(table) = table.upgrade() {
             table.answered(&id);
         }
-        upload.until_silent(patience).await;
+        upload.until_silent(idle_timeout).await;
     }
-    let place = table.upgrade().and_then(|table| table.places.lock().remove(&id));
-    if let Some(place) = place {
-        log::debug!(target: "adder", "an upload was discarded after {patience:?} without data");
-        place.task.detach();
+    let slot = table.upgrade().and_then(|table| table.slots.lock().remove(&id));
+    if let Some(slot) = slot {
+        log::debug!(target: "adder", "an upload was discarded after {idle_timeout:?} without data");
+        slot.task.detach();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::incoming::way;
+    use super::super::incoming::channel;
     use super::*;
     use futures::{stream, StreamExt as _};
 
-    const PATIENCE: Duration = Duration::from_secs(3600);
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
     fn begin(
         uploads: &Uploads,
-        place: SemaphoreGuardArc,
+        slot: SemaphoreGuardArc,
         added: BoxStream<'static, Result<AddedOutput>>,
     ) -> String {
         // Nobody reads the pieces here.
-        let (import, _) = way(7);
-        uploads.begin(place, Upload::new(7, true, import), added).expect("a name")
+        let (import, _) = channel(7);
+        uploads.begin(slot, Upload::new(7, true, import), added).expect("a name")
     }
 
     #[test]
     fn who_has_been_silent_longest_makes_room() {
-        let uploads = Uploads::new(PATIENCE);
-        let one = || uploads.place().map(|place| begin(&uploads, place, stream::pending().boxed()));
+        let uploads = Uploads::new(IDLE_TIMEOUT);
+        let one = || uploads.slot().map(|slot| begin(&uploads, slot, stream::pending().boxed()));
         let ids: Vec<_> = (0..MAX_OPEN).map(|_| one().expect("room")).collect();
         assert_eq!(one(), None, "all are at work");
-        for (id, silent) in [(&ids[2], STALLED), (&ids[5], 2 * STALLED)] {
+        for (id, silent) in [(&ids[2], STALL_THRESHOLD), (&ids[5], 2 * STALL_THRESHOLD)] {
             let upload = uploads.find(id).expect("it is there");
             *upload.heard.lock() -= silent;
         }
@@ -190,20 +190,20 @@ mod tests {
 
     #[test]
     fn only_the_newest_answers_are_kept() {
-        let uploads = Uploads::new(PATIENCE);
+        let uploads = Uploads::new(IDLE_TIMEOUT);
         let ids: Vec<_> = (0..MAX_ANSWERS + 3)
             .map(|_| {
-                let id = begin(&uploads, uploads.place().expect("room"), stream::empty().boxed());
+                let id = begin(&uploads, uploads.slot().expect("room"), stream::empty().boxed());
                 let upload = uploads.find(&id).expect("it is there");
                 runtime::block_on(upload.answered());
-                // Its place is free a moment after its answer is there.
-                while uploads.0.places.lock().get(&id).is_some_and(|place| place.open.is_some()) {
+                // The permit is released shortly after the result is set.
+                while uploads.0.slots.lock().get(&id).is_some_and(|slot| slot.open.is_some()) {
                     std::thread::yield_now();
                 }
                 id
             })
             .collect();
-        let kept = |id: &String| uploads.0.places.lock().contains_key(id);
+        let kept = |id: &String| uploads.0.slots.lock().contains_key(id);
         while ids.iter().filter(|id| kept(id)).count() > MAX_ANSWERS {
             std::thread::yield_now();
         }

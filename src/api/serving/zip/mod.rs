@@ -1,4 +1,4 @@
-//! A folder as a ZIP archive: no smaller than its files, made while it is sent, and of a length that is known before.
+//! Streams a folder as an uncompressed ZIP archive whose length is known in advance.
 //!
 //! | file | what |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | `plan` | the list of members, fixed before the first byte |
 //! | `records` | the format's headers |
 //!
-//! It must never: send another length than it has announced, or hold a file in memory. See decision 44.
+//! It must never: send a different length than announced, or hold a file in memory. See decision 44.
 
 mod names;
 mod plan;
@@ -47,7 +47,7 @@ struct ZipWriter {
     stage: ZipStage,
     cursor: Cursor,
     open: Option<OpenMember>,
-    /// Of the members that were written. The central directory repeats them.
+    /// Checksums of the members written so far, for the central directory.
     checksums: Vec<u32>,
     out: BytesMut,
 }
@@ -80,7 +80,8 @@ impl ArchiveWriter for ZipWriter {
         &mut self.out
     }
 
-    /// Content is only read after its member's header, and a member is not whole without its descriptor.
+    /// Nothing to do: content is read only after a member's header, so the output already ends inside a
+    /// member.
     fn break_off(&mut self) {}
 
     async fn fill(&mut self) -> Result<()> {

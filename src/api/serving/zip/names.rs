@@ -1,4 +1,4 @@
-//! What members are called. Bytes that must not be in a name are percent-encoded, and different names stay different.
+//! Member names. Bytes that must not be in a name are percent-encoded, and different names stay different.
 
 use bstr::{BString, ByteSlice as _};
 

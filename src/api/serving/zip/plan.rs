@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Most bytes of one plan.
 const MAX_PLAN: usize = 32 << 20;
-/// What a member usually takes of that.
+/// The typical size of a member in a plan, in bytes.
 const USUAL_MEMBER: usize = 70;
 /// Plans grow by this many bytes, so that none is ever copied.
 const CHUNK: usize = 32 << 10;
@@ -26,7 +26,7 @@ pub(super) struct ZipMember {
     pub(super) index: usize,
     /// Where its local header begins.
     pub(super) offset: u64,
-    /// That of a folder ends with a slash.
+    /// A folder's path ends with a slash.
     pub(super) path: BString,
     pub(super) kind: NodeKind,
     pub(super) size: u64,
@@ -100,7 +100,7 @@ fn internal(error: impl std::fmt::Display) -> Error {
     Error::internal(format!("listing the members of an archive: {error}"))
 }
 
-/// Lengths are measured on the records themselves, so that the two cannot disagree.
+/// Measures records by writing them, so that the announced length cannot differ from the output.
 fn written(write: impl FnOnce(&mut BytesMut)) -> u64 {
     let mut out = BytesMut::with_capacity(256);
     write(&mut out);
@@ -108,7 +108,8 @@ fn written(write: impl FnOnce(&mut BytesMut)) -> u64 {
 }
 
 impl ZipPlan {
-    /// Has `list` fill a plan of about `expected` members. One that outgrows the budget is dropped, waits for more, and starts over.
+    /// Has `list` fill a plan of about `expected` members. If it outgrows the budget, drops it, waits for
+    /// more memory, and starts over.
     pub(crate) async fn build<F>(call: &Call, expected: u64, list: impl Fn(ZipPlan) -> F) -> Result<ZipPlan>
     where
         F: Future<Output = Result<ZipPlan>>,

@@ -142,7 +142,7 @@ pub(super) fn end(out: &mut BytesMut, count: u64, offset: u64, length: u64) {
     let short_count = u16::try_from(count).unwrap_or(u16::MAX);
     if short_count == u16::MAX || offset.max(length) >= IN_ZIP64 {
         out.put_slice(b"PK\x06\x06");
-        // The rest of this record.
+        // The length of the rest of this record.
         out.put_u64_le(44);
         out.put_u16_le(MADE_ON_UNIX);
         out.put_u16_le(VERSION_ZIP64);
