@@ -1,9 +1,9 @@
-//! How a peer's two stores become a member's, and how they agree again after a power cut.
+//! Initialises a member's log and state, and reconciles them after a power cut.
 //!
-//! A founder writes what a snapshot at entry 1 would have left: itself as the only voter, or the members that a
-//! founding set agreed on (see `founding`), the same on each of them. So no log of this cluster ever begins at
-//! nothing, and whoever joins gets a snapshot. A joiner only notes the cluster's id and
-//! waits to be called. Every step can be cut by a power failure and done again.
+//! A founder writes the equivalent of a snapshot at entry 1. It contains either the founder as the only
+//! voter, or the members that a founding set agreed on (see `founding`), identically on each of them. No log
+//! therefore reaches back to an empty state, and every joiner gets a snapshot. A joiner only records the
+//! cluster id and waits for the leader to contact it. Every step can be repeated after a power cut.
 
 use super::StartMode;
 use libp2p::PeerId;
@@ -14,11 +14,11 @@ use pinfold_state::{version, Applied, Member, RaftRole, StateMachine};
 use raft::eraftpb::ConfState;
 use std::sync::Arc;
 
-/// The mark that a founder starts from.
+/// The log position that a founder starts from.
 const FOUNDED: Applied = Applied { index: 1, term: 1 };
 
-/// Makes the stores ready for [`super::driver::Driver::open`]; returns the cluster id. `random` is the id of a
-/// cluster that is founded.
+/// Prepares the stores for [`super::driver::Driver::open`] and returns the cluster id. `random` becomes that
+/// id if this peer founds a cluster alone.
 pub fn prepare(
     start: &StartMode,
     peer_id: PeerId,
@@ -44,7 +44,7 @@ pub fn prepare(
                 version: pinfold_base::VERSION.to_owned(),
                 witness: false,
             };
-            // There is nobody who could speak less.
+            // No other member could require an older cluster version.
             found(&[us], version::SPOKEN, log, state)?;
             log.set_cluster_id(random.max(1))?;
         }
@@ -57,7 +57,7 @@ pub fn prepare(
             log.set_cluster_id(*cluster_id)?;
         }
         StartMode::Join { cluster_id } if incarnation.cluster_id == 0 => {
-            fresh(log, state)?;
+            check_fresh(log, state)?;
             if *cluster_id == 0 {
                 return Err(Error::invalid("the cluster to join has the invalid id 0"));
             }
@@ -75,7 +75,7 @@ pub fn prepare(
             ))))
         }
     }
-    agree(log, &**state)?;
+    reconcile(log, &**state)?;
     Ok(log.incarnation().cluster_id)
 }
 
@@ -89,7 +89,7 @@ fn found(members: &[Member], version: u16, log: &dyn LogStore, state: &Arc<dyn S
     let conf =
         ConfState { voters: ids(RaftRole::Voter), learners: ids(RaftRole::Learner), ..ConfState::default() };
     if state.applied().index == 0 {
-        fresh(log, state)?;
+        check_fresh(log, state)?;
         StateMachine::open(state.clone())?.found(FOUNDED, members, &conf, version)?;
         state.flush()?;
     } else if state.applied() != FOUNDED || StateMachine::open(state.clone())?.conf_state() != conf {
@@ -98,7 +98,7 @@ fn found(members: &[Member], version: u16, log: &dyn LogStore, state: &Arc<dyn S
     Ok(())
 }
 
-fn fresh(log: &dyn LogStore, state: &Arc<dyn StateStore>) -> Result<()> {
+fn check_fresh(log: &dyn LogStore, state: &Arc<dyn StateStore>) -> Result<()> {
     if state.applied().index > 0 || log.last_index() > 0 {
         return Err(not_fresh());
     }
@@ -112,12 +112,14 @@ fn not_fresh() -> Error {
     )
 }
 
-/// Whether a log goes on where a state ends, or ends there. It does not in one case only: a snapshot (or the founding)
-/// was installed and the power went before the log forgot what it replaced. That log may end before the snapshot; or it
-/// is as long, with a tail of entries that never were committed where the snapshot has what was.
+/// Whether the log contains the state's last applied entry, or starts right after it.
+///
+/// This is false only if the power failed after a snapshot (or the founding state) was installed, but before
+/// the log was reset. Such a log either ends before the snapshot, or has an uncommitted tail that conflicts
+/// with it.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Corrupt`] when the two contradict each other, which no power cut does; the store's.
+/// [`pinfold_base::Kind::Corrupt`] for a contradiction that no power cut can cause, or the store's error.
 pub fn goes_on(log: &dyn LogStore, applied: Applied) -> Result<bool> {
     if applied.index + 1 < log.first_index() {
         return Err(Error::corrupt(here(format!(
@@ -128,7 +130,7 @@ pub fn goes_on(log: &dyn LogStore, applied: Applied) -> Result<bool> {
         ))));
     }
     let term = match log.term(applied.index) {
-        // A damaged entry, of which it is known that it was committed: there is but one of this index.
+        // The entry is damaged, but it was committed, so it must be the one that the state applied.
         Err(error) if error.kind() == Kind::Corrupt && log.hard_state()?.commit >= applied.index => {
             return Ok(true);
         }
@@ -146,8 +148,8 @@ pub fn goes_on(log: &dyn LogStore, applied: Applied) -> Result<bool> {
     Ok(term == applied.term)
 }
 
-/// Completes what a power cut left of the installation of a snapshot (see [`goes_on`]): the log is told now.
-fn agree(log: &mut dyn LogStore, state: &dyn StateStore) -> Result<()> {
+/// Finishes an interrupted snapshot installation (see [`goes_on`]) by resetting the log.
+fn reconcile(log: &mut dyn LogStore, state: &dyn StateStore) -> Result<()> {
     let applied = state.applied();
     if goes_on(log, applied)? {
         let (commit, last) = (log.hard_state()?.commit, log.last_index());
@@ -172,7 +174,7 @@ mod tests {
     use pinfold_state::store::memory::{MemoryLog, MemoryState};
     use raft::eraftpb::{Entry, HardState};
 
-    /// A log of these (index, term) with this commit index.
+    /// A log with these `(index, term)` entries and this commit index.
     fn log(entries: &[(u64, u64)], commit: u64) -> MemoryLog {
         let mut log = MemoryLog::new(7);
         let entries =
@@ -184,7 +186,7 @@ mod tests {
         log
     }
 
-    /// A state as a snapshot up to there leaves it.
+    /// The state after installing a snapshot at `applied`.
     fn state(applied: Applied) -> MemoryState {
         let state = MemoryState::new();
         let sink = state.begin_install().expect("a sink");
@@ -196,12 +198,13 @@ mod tests {
 
     #[test]
     fn a_log_that_a_snapshot_has_replaced_is_forgotten() {
-        // Shorter than the snapshot; as long; longer; of the same term, which is a log that goes on.
+        // The log is shorter than the snapshot, as long, or longer. In the last two cases the terms match, so
+        // it is kept.
         for (index, term, forgotten) in
             [(9, 4, true), (5, 4, true), (4, 4, true), (4, 3, false), (3, 2, false)]
         {
             let (mut log, applied) = (log(&TAIL, 3), Applied { index, term });
-            agree(&mut log, &state(applied)).expect("agreed");
+            reconcile(&mut log, &state(applied)).expect("agreed");
             let hard = log.hard_state().expect("hard state");
             if forgotten {
                 assert_eq!((log.first_index(), log.last_index()), (index + 1, index), "{applied:?}");
@@ -217,9 +220,9 @@ mod tests {
     fn what_no_power_cut_leaves_is_damage() {
         let mut gap = log(&TAIL, 5);
         gap.truncate(3).expect("truncated");
-        // A gap; another term at the truncation mark, and at a committed entry.
+        // A gap, a different term at the truncation point, and a different term at a committed entry.
         for (index, term) in [(2, 1), (3, 4), (5, 4)] {
-            let error = agree(&mut gap, &state(Applied { index, term })).expect_err("damage");
+            let error = reconcile(&mut gap, &state(Applied { index, term })).expect_err("damage");
             assert_eq!(error.kind(), Kind::Corrupt, "{error}");
         }
         assert_eq!((gap.first_index(), gap.last_index()), (4, 5), "nothing was thrown away");

@@ -1,21 +1,22 @@
-//! The driver: raft-rs, the log, the state machine and the waiters, moved by inputs and nothing else.
+//! The driver: owns raft-rs, the log, the state machine and the waiters, and reacts only to its inputs.
 //!
-//! A [`Driver`] has no clock, no thread, no socket and no randomness but its seed. It is fed [`Input`]s (a tick, a
-//! frame, a proposal …), then [`Driver::turn`] does everything that follows from them and hands what must leave
-//! to the [`DriverOutput`]. `raft_loop.rs` drives it in the daemon, `pinfold_sim` in the simulator: the same code.
+//! A [`Driver`] has no clock, thread or socket, and no randomness except its seed. It is fed [`Input`]s (a
+//! tick, a frame, a proposal …), then [`Driver::turn`] processes them and passes the results to the
+//! [`DriverOutput`]. The same code runs in the daemon (`raft_loop.rs`) and in the simulator (`pinfold_sim`).
 //!
-//! The order of a turn is the heart of the matter (see [`Driver::turn`]): a leader's messages leave before its
-//! own disk is asked, because the followers' disks may work at the same time; a follower's answers leave only
-//! when what they promise is durable; commands are applied after all messages have left; and the state is
-//! flushed rarely, by somebody else, because the log can rebuild it. That this peer is there promises nothing, and is
-//! said for the driver while it waits for the disk (see [`super::presence`]).
+//! The order within a turn matters. A leader sends its messages before writing its own log, so that the
+//! followers write in parallel. A follower replies only once what it acknowledges is durable. Commands are
+//! applied after all messages have been sent. The state is flushed rarely, by another task, because the log
+//! can rebuild it. Bare heartbeats do not depend on the disk, so they are sent on the driver's behalf while
+//! it is blocked (see [`super::presence`]).
 //!
-//! Its parts: this file turns and ticks; `messages` hears and speaks, `unknown_peers` says whom it hears, `commands` proposes
-//! and applies, `members` plans changes of membership, `leader_state` is what a leader owes the others, `candidacy` what follows
-//! from its death, `idle_state` whether it may quiesce.
+//! This file handles turns and ticks. `messages` sends and receives, `unknown_peers` authenticates unknown
+//! senders, `commands` proposes and applies, `members` changes the membership, `leader_state` has the
+//! leader's extra duties, `candidacy` starts early elections, and `idle_state` decides whether the cluster
+//! may quiesce.
 //!
-//! Any error that comes out of here is the end of this peer's consensus. It must never be caught and
-//! continued: the memory's idea of the disk is no longer sure.
+//! Every error from the driver is fatal to consensus on this peer. Never continue after one: the in-memory
+//! state may no longer match the disk.
 
 mod bugs;
 mod candidacy;
@@ -55,13 +56,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use unknown_peers::UnknownPeers;
 
-/// Entries applied since the last flush of the state that ask for the next one.
+/// The state is flushed once this many entries have been applied since the last flush.
 pub const FLUSH_ENTRIES: u64 = 10_000;
 /// Bytes of commands that go to raft-rs as one proposal; the rest of a turn's commands follow at once.
 const MAX_PROPOSE_BYTES: usize = 1 << 20;
 const MAX_APPLIED_WAITERS: usize = 8_192;
-/// Times [`RaftSettings::snapshot_threshold`]: a log with so many superfluous entries is not left until the next look.
-const FLOOD: u64 = 4;
+/// A log with this many times [`RaftSettings::snapshot_threshold`] superfluous entries is truncated without
+/// waiting for the periodic check.
+const EAGER_TRUNCATE_FACTOR: u64 = 4;
 /// Log entries that an offered snapshot may keep from being truncated.
 const MAX_HELD_FOR_SNAPSHOT: u64 = 200_000;
 
@@ -73,42 +75,42 @@ pub enum Input {
     Unreachable(RaftId),
     /// The last connection to this peer is gone: a hint, nothing depends on it.
     Lost(PeerId),
-    /// Commit this encoded command; only a leader does.
+    /// Commits an encoded command. Leader only.
     Propose {
         /// The proposal's id: the same for each retry.
         id: u64,
-        /// It is in no log at or below this index; `None` when its proposer does not say.
+        /// The proposal is in no log at or below this index. `None` if the proposer did not send it.
         since: Option<u64>,
         /// The encoded command.
         data: Vec<u8>,
         reply: Reply<Committed>,
     },
-    /// Tell followers of commits that they have not heard of yet.
+    /// Sends the commit index to the followers, if no message has carried it yet.
     TellCommits,
-    /// Tell when this index is applied here.
+    /// Replies once this index is applied locally.
     WaitApplied(u64, Reply<()>),
-    /// What came of a proposal, here, where it was applied.
+    /// Looks up the outcome of a proposal that was applied locally.
     Recall(ProposalId, Reply<Outcome>),
-    /// Tell when reads here are as fresh as now.
+    /// Replies once the local state includes everything committed before this request.
     Read(Reply<()>),
-    /// Make this peer a member; only a leader does. Answers the cluster id.
+    /// Adds a member and replies with the cluster id. Leader only.
     AddMember(Box<Member>, Reply<u64>),
-    /// Remove this peer; only a leader does. Answers the cluster id.
+    /// Removes a member and replies with the cluster id. Leader only.
     RemoveMember(PeerId, Reply<u64>),
-    /// Let another voter lead.
+    /// Transfers leadership to another voter.
     HandOver(Reply<()>),
     SnapshotFetched(Box<FetchedSnapshot>),
-    /// The content of a snapshot could not be had.
+    /// Fetching a snapshot failed.
     SnapshotFailed(Error),
     /// A peer began to fetch a snapshot from us.
     SnapshotStarted(RaftId),
-    /// The stream of a snapshot to a peer ended, well or not.
+    /// A snapshot stream to a peer ended; `true` means success.
     SnapshotEnded(RaftId, bool),
     /// The state was flushed up to here.
     Flushed(Result<Applied>),
 }
 
-/// Where the driver's work goes. None of these may block.
+/// The driver's side effects. None of these methods may block.
 pub trait DriverOutput {
     /// Sends a frame; it may be lost.
     fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>);
@@ -116,15 +118,15 @@ pub trait DriverOutput {
     fn fetch_snapshot(&mut self, from: Member, request: SnapshotRequest);
     /// Flushes the state; [`Input::Flushed`] must follow.
     fn flush(&mut self);
-    /// The driver has come a step further, and sets to work that may take a while. Until the next step this may be said
-    /// for it.
+    /// Reports progress before work that may be slow. Until the next step, `presence` may be announced on the
+    /// driver's behalf.
     fn step(&mut self, presence: Presence);
-    /// The driver is about to wait for the disk; what it has sent so far should not.
+    /// The driver is about to block on the disk, which must not delay the frames that it has already sent.
     fn before_write(&mut self) {}
-    /// Shows the members as they are from now on. Comes before the events and answers that follow from it, so that
-    /// whoever is told of a change finds it done.
+    /// Publishes the members. Called before the resulting events and replies, so that their receivers see the
+    /// change.
     fn show_members(&mut self, members: &BTreeMap<RaftId, Member>);
-    /// Tells what applying changed, in log order.
+    /// Publishes the events of applied entries, in log order.
     fn emit(&mut self, events: Vec<Event>);
 }
 
@@ -146,16 +148,16 @@ pub struct Driver {
     incoming: Option<IncomingSnapshot>,
     fetched: Option<Box<FetchedSnapshot>>,
     role: (u64, StateRole),
-    rolls: u64,
+    role_changes: u64,
     own_ids: u64,
     removed: bool,
-    /// What this peer was told of a recovery of its cluster without it.
+    /// Set once this peer learns that its cluster was recovered without it.
     superseded: Option<RecoveryNotice>,
     heard: u64,
-    /// There while this peer leads.
+    /// `Some` while this peer leads.
     leader_state: Option<LeaderState>,
     candidacy: Option<Candidacy>,
-    looked: u64,
+    truncation_checked_at: u64,
     applied: Applied,
     durable: Applied,
     /// Whether something other than content has changed since the last flush.
@@ -204,13 +206,13 @@ impl Driver {
             applied_waiters: BTreeMap::new(),
             incoming: None,
             fetched: None,
-            rolls: 0,
+            role_changes: 0,
             removed: false,
             superseded: None,
             heard: 0,
             leader_state: None,
             candidacy: None,
-            looked: 0,
+            truncation_checked_at: 0,
             applied,
             wants_prompt_flush: false,
             dirty_since: 0,
@@ -220,9 +222,9 @@ impl Driver {
         };
         driver.note_conf(applied.index, &conf);
         driver.note_members()?;
-        driver.roll();
+        driver.seed_election_timeout();
         if conf.voters == [driver.settings.raft_id] {
-            // Alone there is nobody to wait for.
+            // A sole voter need not wait for the election timeout.
             driver
                 .node
                 .campaign()
@@ -231,11 +233,11 @@ impl Driver {
         Ok(driver)
     }
 
-    /// Does what the inputs so far ask for. **The Ready loop.** Whether there is more of it: who has much to apply comes
-    /// back for the rest, so that a long log does not keep it from all else.
+    /// **The Ready loop**: processes the inputs so far, and returns whether work remains. A long backlog is
+    /// applied over several turns, so that it does not starve ticks and messages.
     ///
     /// # Errors
-    /// This peer's consensus is over.
+    /// Any error is fatal to consensus on this peer.
     pub fn turn(&mut self, out: &mut dyn DriverOutput) -> Result<bool> {
         self.begin_leading();
         self.propose_commands();
@@ -247,7 +249,7 @@ impl Driver {
             out.step(self.presence());
             let mut ready = self.node.ready();
             self.keep_changes(ready.committed_entries())?;
-            // 1. A leader's messages leave first: its followers' disks work while ours does.
+            // 1. A leader sends first, so that its followers write to disk in parallel with it.
             self.send(ready.take_messages(), out);
             self.planted_in_answers(&mut ready, out);
             // 2. What was received or proposed becomes durable, in one commit. A snapshot's content is installed
@@ -264,7 +266,7 @@ impl Driver {
                 self.node.raft.mut_store().append(batch)?;
                 self.planted_after_log(late, &mut ready, out)?;
             }
-            // 3. Votes and acknowledgements leave only now: what they promise is kept.
+            // 3. Votes and acknowledgements are sent only now that they are durable.
             self.send(ready.take_persisted_messages(), out);
             for read in ready.take_read_states() {
                 self.reads.confirm(&read.request_ctx, read.index);
@@ -288,7 +290,7 @@ impl Driver {
 
     fn request_read_index(&mut self) {
         let raft = &self.node.raft;
-        // The applied term spares a look at the log in the usual case.
+        // Checking the applied term usually avoids a log read.
         let has_committed = self.applied.term == raft.term || raft.commit_to_current_term();
         let is_served = raft.leader_id != raft::INVALID_ID && has_committed;
         self.reads.set_serving_term(is_served.then_some(raft.term));
@@ -298,7 +300,7 @@ impl Driver {
         }
     }
 
-    /// What may be said of this peer while it works.
+    /// What may be announced on this peer's behalf while the driver is busy.
     fn presence(&self) -> Presence {
         let raft = &self.node.raft;
         let whom = match raft.state {
@@ -310,16 +312,16 @@ impl Driver {
         Presence { term: raft.term, whom, commit }
     }
 
-    /// Whether raft-rs has something to do, and the log could be read for it.
+    /// Whether raft-rs has work to do. Fails if there has been a storage error.
     fn has_ready(&self) -> Result<bool> {
         self.node.raft.store().sound()?;
         Ok(self.node.has_ready())
     }
 
-    /// Takes one input. Nothing leaves before the next [`Driver::turn`], but for refusals.
+    /// Handles one input. Apart from refusals, its output waits for the next [`Driver::turn`].
     ///
     /// # Errors
-    /// This peer's consensus is over.
+    /// Any error is fatal to consensus on this peer.
     pub fn input(&mut self, input: Input, out: &mut dyn DriverOutput) -> Result<()> {
         self.begin_leading();
         match input {
@@ -337,11 +339,11 @@ impl Driver {
                     let _ = reply.try_send(Err(self.not_leader()));
                 } else {
                     let deadline = self.now + self.settings.commit_ticks;
-                    let sure = || {
+                    let is_infallible = || {
                         !self.machine.phase().is_dissolved()
                             && Command::decode(&data).is_ok_and(|command| command.is_never_refused())
                     };
-                    if self.proposals.admit(id, since, reply, deadline, sure) == Admission::New {
+                    if self.proposals.admit(id, since, reply, deadline, is_infallible) == Admission::New {
                         self.batch.push((id, data));
                     }
                 }
@@ -349,9 +351,11 @@ impl Driver {
             Input::TellCommits => {
                 if self.owes_news() {
                     self.node.raft.bcast_append();
-                    // Also where nobody is there to be told.
+                    // Record it as sent even if there was no follower to send it to.
                     let committed = self.node.raft.raft_log.committed;
-                    self.leader_state.iter_mut().for_each(|leader_state| leader_state.says(committed));
+                    self.leader_state
+                        .iter_mut()
+                        .for_each(|leader_state| leader_state.record_sent_commit(committed));
                 }
             }
             Input::WaitApplied(index, reply) => self.wait_applied(index, reply),
@@ -390,7 +394,7 @@ impl Driver {
                 self.flushing = false;
                 match result {
                     Ok(durable) => self.durable = self.durable.max(durable),
-                    // The log has it all, and removing pins may make room: a full disk ends no peer by this.
+                    // Not fatal: the log still has every change, and removing pins may free space.
                     Err(error) if error.kind() == Kind::Full => {
                         log::warn!(target: super::LOG, "{error}; trying again");
                         self.flush_after = self.now + self.settings.prompt_flush.longest;
@@ -398,7 +402,9 @@ impl Driver {
                     }
                     Err(error) => return Err(error),
                 }
-                if self.superfluous() >= self.settings.snapshot_threshold.saturating_mul(FLOOD) {
+                if self.superfluous()
+                    >= self.settings.snapshot_threshold.saturating_mul(EAGER_TRUNCATE_FACTOR)
+                {
                     self.truncate()?;
                 }
             }
@@ -406,8 +412,8 @@ impl Driver {
         Ok(())
     }
 
-    /// How many ticks may pass before anything is due here. Under a leader that is heard nothing is more exact than a
-    /// heartbeat; elections are.
+    /// How many ticks may pass before anything is due. With a live leader, one wake-up per heartbeat is
+    /// enough; elections need every tick.
     pub fn quiet_ticks(&self) -> u32 {
         let (raft, heartbeat) = (&self.node.raft, self.settings.heartbeat_ticks);
         let quiet = match raft.state {
@@ -418,7 +424,6 @@ impl Driver {
         u32::try_from(quiet).unwrap_or(1).max(1)
     }
 
-    /// What Raft thinks now.
     pub fn status(&self) -> RaftStatus {
         let leader = self.node.raft.leader_id;
         RaftStatus {
@@ -439,12 +444,12 @@ impl Driver {
         &self.members
     }
 
-    /// Which configuration held at which mark, for those who read snapshots.
+    /// The configuration at each log index, for snapshot senders.
     pub fn history(&self) -> Arc<Mutex<ConfHistory>> {
         self.history.clone()
     }
 
-    /// The last changes of pins.
+    /// Recent changes to pins and files.
     pub fn journal(&self) -> Arc<Journal> {
         self.journal.clone()
     }
@@ -453,18 +458,17 @@ impl Driver {
         &self.machine
     }
 
-    /// The log and its bounds, to be read: first and last index present.
+    /// The first and last index in the log.
     pub fn log_bounds(&self) -> (u64, u64) {
         let log = self.node.raft.store().log();
         (log.first_index(), log.last_index())
     }
 
-    /// Whether this peer leads.
     pub fn leads(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// Answers everyone who waits: this peer stops.
+    /// Answers the pending requests when this peer stops.
     pub fn abandon(&mut self, error: &Error) {
         self.proposals.abandon(error);
         if let Some(leader_state) = self.leader_state.take() {
@@ -475,9 +479,10 @@ impl Driver {
         }
     }
 
-    /// Whether this peer has no part in the cluster any more. That it has applied its own removal is not enough: it may
-    /// be the only one that knows it is committed, and the others need its vote, and what it has, until one of them does
-    /// too. Until then it does all that a member does but stand as a candidate; and asks.
+    /// Whether this peer's role in the cluster has ended. Applying its own removal is not enough: it may be
+    /// the only peer that knows the removal is committed, and until a voter knows too, the others need its
+    /// vote and its log. Meanwhile it acts as a member, except that it never campaigns, and keeps asking
+    /// whether it was removed.
     fn is_removed(&self) -> bool {
         self.removed || self.superseded.is_some_and(|news| news.covered)
     }
@@ -515,19 +520,19 @@ impl Driver {
             let late = "no other voter took over leadership in time: none is connected and caught up";
             leader_state.handing_over.retain_mut(|waiter| waiter.goes_on(now, late));
         }
-        if now - self.looked >= self.settings.look_ticks {
-            self.looked = now;
+        if now - self.truncation_checked_at >= self.settings.look_ticks {
+            self.truncation_checked_at = now;
             if self.superfluous() >= self.settings.snapshot_threshold.max(1) {
                 self.truncate()?;
             }
         }
         if self.leads() {
             self.heard = now;
-            self.keep_leading();
+            self.check_lease();
             self.repeat_commits();
             self.hand_over();
             self.adjust_voters();
-            self.stop_leading();
+            self.yield_to_fitter();
             let (start, install) = (self.settings.start_ticks, self.settings.install_ticks);
             let progress = self.node.raft.prs();
             let waits = |id| {
@@ -540,7 +545,7 @@ impl Driver {
                 self.report_snapshot(id, Some(verdict));
             }
         } else if !removed && now - self.heard >= self.asks_after() {
-            // Nobody calls a removed peer any more. Ask, before holding elections for ever.
+            // No member contacts a removed peer, so ask instead of holding elections for ever.
             self.heard = now;
             for (id, member) in &self.members {
                 if *id != self.settings.raft_id {
@@ -551,38 +556,38 @@ impl Driver {
         Ok(())
     }
 
-    /// Gives raft-rs an election timeout that follows from the seed. raft-rs draws its own whenever it changes
-    /// roles, from a source that cannot be repeated; this replaces it each time, so that a simulated run can.
-    fn roll(&mut self) {
+    /// Derives the election timeout from the seed. raft-rs draws an unseeded one at every role change;
+    /// overriding it makes simulated runs reproducible.
+    fn seed_election_timeout(&mut self) {
         let role = (self.node.raft.term, self.node.raft.state);
         if role != self.role {
             self.role = role;
-            self.rolls += 1;
+            self.role_changes += 1;
             if let Some(leader_state) = &mut self.leader_state {
                 leader_state.renew(self.now);
             }
         }
         self.begin_leading();
         let base = self.settings.election_ticks;
-        let timeout = base + (self.settings.mix(1_000 + self.rolls) % base as u64) as usize;
+        let timeout = base + (self.settings.mix(1_000 + self.role_changes) % base as u64) as usize;
         if self.node.raft.randomized_election_timeout() != timeout {
             self.node.raft.set_randomized_election_timeout(timeout);
         }
     }
 
-    /// Begins to lead, when Raft says so.
+    /// Creates the leader state once raft-rs has become leader.
     fn begin_leading(&mut self) {
         if self.leads() && self.leader_state.is_none() {
             self.leader_state = Some(LeaderState::taken_at(self.now));
         }
     }
 
-    /// What is due after the messages and the disk.
+    /// Ends a turn: handles lost leadership, answers reads, and starts a state flush if one is due.
     fn settle(&mut self, out: &mut dyn DriverOutput) {
         let led = self.role.1 == StateRole::Leader;
-        self.roll();
+        self.seed_election_timeout();
         if !self.leads() {
-            // Entries of ours may still be committed by the next leader; the proposers ask it, by the same ids.
+            // The next leader may still commit our entries; the proposers retry there with the same ids.
             let error = Error::not_leader("this peer lost leadership before the change was committed");
             if led {
                 self.proposals.abandon(&error);
@@ -625,20 +630,20 @@ pub(super) fn sorted(conf: &ConfState) -> ConfState {
     conf
 }
 
-/// Fills the memory of proposal ids from the log, so that a retry that spans our restart is recognised.
+/// Loads the proposal ids from the tail of the log, so that a retry that spans our restart is recognised.
 fn remember_tail(
     log: &dyn pinfold_state::store::LogStore,
     applied: u64,
     proposals: &mut Proposals,
 ) -> Result<()> {
-    /// Entries that are looked through at start, and all that are not applied: a few milliseconds.
+    /// Entries scanned at startup, which takes a few milliseconds. Unapplied entries are always scanned.
     const TAIL: u64 = 2_048;
     let last = log.last_index();
     let mut next = log.first_index().max(last.saturating_sub(TAIL).min(applied) + 1);
     proposals.known_from(next);
     while next <= last {
         let entries = match log.entries(next, last + 1, super::storage::MAX_READ_BYTES) {
-            // What a damaged entry did is in the state; only its id is not known.
+            // The damaged entry is already applied, so only its id is lost.
             Err(error) if error.kind() == Kind::Corrupt && next <= applied => {
                 next += 1;
                 proposals.known_from(next);

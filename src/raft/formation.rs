@@ -1,4 +1,5 @@
-//! What a peer does about the others that it finds: join, wait, found a cluster, or give up an empty one (decision 56).
+//! Decides, from the peers discovered, whether to join, wait, found a cluster or dissolve an empty one
+//! (decision 56).
 //!
 //! These rules do no I/O. They act on reports that may be outdated, which costs time but no data: the log has the last word on
 //! every admission and dissolution ([`pinfold_state::formation`]).
@@ -78,7 +79,7 @@ impl ClusterView {
         (!self.is_empty, !self.is_empty || self.can_admit, self.admission.member_count(), self.pins, self.id)
     }
 
-    /// Whether it holds something, and counts this peer as a member.
+    /// Whether the cluster has content and lists `peer` as a member.
     fn awaits(&self, peer: &str) -> bool {
         !self.is_empty && self.admission.is_member(peer)
     }
@@ -102,7 +103,8 @@ pub enum FreshStep {
     Wait,
     /// Join through this peer.
     Join(String),
-    /// The cluster of this peer counts it as a member. Founding another would hide the pins, so it does not give up.
+    /// Rejoin through this peer, whose cluster lists us as a member. This never times out, because founding
+    /// another cluster would hide the pins.
     Rejoin(String),
     /// There is nothing to join.
     Found,
@@ -126,7 +128,7 @@ impl Survey {
         let has_state = state.applied().index > 0;
         Ok(match Phase::read(state)? {
             Phase::Dissolved(_) => true,
-            // No report makes a peer give up a cluster that it knows to hold something.
+            // A report alone never makes a peer leave a cluster that it knows to have content.
             Phase::Used if has_state => false,
             _ => self.is_dissolved(own, cluster_id),
         })
@@ -152,13 +154,13 @@ impl Survey {
         contacts
     }
 
-    /// The clusters from which that of a member is split.
+    /// The reachable clusters that are unrelated to this member's own, which indicates a split.
     pub fn other_clusters(&self, own: &PeerReport) -> Vec<Contact<'_>> {
         let PeerStage::Member(ours) = &own.stage else { return Vec::new() };
         self.clusters(own).into_iter().filter(|other| !other.cluster.is_related(ours)).collect()
     }
 
-    /// What the fresh peer `me` does once it has `waited` so long. `listed` are the other peers that its configuration names.
+    /// The next step for the fresh peer `me`. `listed` are the other peers that its configuration names.
     pub fn fresh_step(
         &self,
         me: &str,
@@ -179,7 +181,7 @@ impl Survey {
             }
             cluster.admission.admits(me, profile)
         };
-        // Whoever waits for another peer's decision must outlast that peer's own timeout.
+        // Waiting for another peer's decision must outlast that peer's own timeout.
         let outlasts_others = waited >= timeout.saturating_add(LISTEN_TIME).saturating_mul(2);
         match preferred(me, clusters.iter().copied().filter(|contact| verdict(contact).is_ok()))[..] {
             [] => {}
@@ -216,7 +218,7 @@ impl Survey {
         }
     }
 
-    /// The cluster for which that of the member `me` should dissolve now.
+    /// The cluster to join, if the empty cluster of the member `me` should dissolve now.
     pub fn merge_target(&self, me: &str, own: &PeerReport) -> Option<Contact<'_>> {
         let PeerStage::Member(ours) = &own.stage else { return None };
         let others = self.other_clusters(own).into_iter();

@@ -1,8 +1,8 @@
-//! Commands on their way to the leader, many in one call.
+//! Forwards commands to the leader in batches.
 //!
-//! While a call to the leader is under way, the commands that arrive behind it gather, and the next call takes
-//! them all. So a follower with many callers costs the leader a few streams, not one per command, and its
-//! commands reach the leader's group commit together. A lone command leaves at once.
+//! Commands that arrive during a call to the leader are batched into the next call. A busy follower thus
+//! needs a few streams instead of one per command, and its commands share the leader's group commit. A lone
+//! command is sent at once.
 
 use super::wire::{ProposeAnswer, ProposeRequest, ProposeSince};
 use libp2p::PeerId;
@@ -15,8 +15,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Calls to one leader at one time: more than one, so that a new batch need not wait for the answer of the last.
-const CALLS: usize = 4;
+/// Concurrent calls per leader. More than one, so that a batch need not wait for the previous reply.
+const MAX_CONCURRENT_CALLS: usize = 4;
 /// Commands in one call.
 pub const MAX_BATCH: usize = 512;
 /// Bytes of commands in one call: well below the largest frame. The first command always fits.
@@ -51,22 +51,21 @@ struct ForwardQueue<R> {
     calls: usize,
 }
 
-/// The commands of this peer that wait for a call of one method, by leader.
+/// Queues of commands to forward with one RPC method, by leader.
 pub(super) struct Forwarder<R> {
     method: Method<Vec<R>, Vec<Result<ProposeAnswer>>>,
-    lanes: Arc<Mutex<HashMap<PeerId, ForwardQueue<R>>>>,
+    queues: Arc<Mutex<HashMap<PeerId, ForwardQueue<R>>>>,
 }
 
 impl<R> Clone for Forwarder<R> {
     fn clone(&self) -> Self {
-        Forwarder { method: self.method, lanes: self.lanes.clone() }
+        Forwarder { method: self.method, queues: self.queues.clone() }
     }
 }
 
 impl<R: Forwardable> Forwarder<R> {
-    /// Nothing waits for calls of this method.
     pub(super) fn new(method: Method<Vec<R>, Vec<Result<ProposeAnswer>>>) -> Self {
-        Forwarder { method, lanes: Arc::default() }
+        Forwarder { method, queues: Arc::default() }
     }
 
     /// Sends a command to the leader and waits for its answer.
@@ -79,29 +78,29 @@ impl<R: Forwardable> Forwarder<R> {
     ) -> Result<ProposeAnswer> {
         let (reply, answer) = async_channel::bounded(1);
         let start = {
-            let mut lanes = self.lanes.lock();
-            let lane =
-                lanes.entry(leader).or_insert_with(|| ForwardQueue { waiting: VecDeque::new(), calls: 0 });
-            if lane.waiting.len() >= MAX_WAITING {
+            let mut queues = self.queues.lock();
+            let queue =
+                queues.entry(leader).or_insert_with(|| ForwardQueue { waiting: VecDeque::new(), calls: 0 });
+            if queue.waiting.len() >= MAX_WAITING {
                 return Err(Error::unavailable(format!(
                     "{MAX_WAITING} changes already wait to be sent to the leader {leader}: try again later"
                 )));
             }
-            lane.waiting.push_back(PendingRequest { request, reply });
-            let start = lane.calls < CALLS;
-            lane.calls += usize::from(start);
+            queue.waiting.push_back(PendingRequest { request, reply });
+            let start = queue.calls < MAX_CONCURRENT_CALLS;
+            queue.calls += usize::from(start);
             start
         };
         if start {
             let (forward, rpc) = (self.clone(), rpc.clone());
-            runtime::spawn(async move { forward.carry(&rpc, leader, limit).await }).detach();
+            runtime::spawn(async move { forward.send_batches(&rpc, leader, limit).await }).detach();
         }
         let wait = async { answer.recv().await.unwrap_or_else(|_| Err(lost(&leader))) };
         runtime::timeout(limit, &format!("the answer of the leader {leader}"), wait).await
     }
 
-    /// Makes calls until nothing waits for this leader.
-    async fn carry(&self, rpc: &Rpc, leader: PeerId, limit: Duration) {
+    /// Makes calls until this leader's queue is empty.
+    async fn send_batches(&self, rpc: &Rpc, leader: PeerId, limit: Duration) {
         while let Some(batch) = self.next(leader) {
             let (requests, replies): (Vec<_>, Vec<_>) =
                 batch.into_iter().map(|w| (w.request, w.reply)).unzip();
@@ -110,7 +109,8 @@ impl<R: Forwardable> Forwarder<R> {
                     for (reply, answer) in replies.into_iter().zip(answers) {
                         let _ = reply.try_send(answer);
                     }
-                    // Fewer answers than questions: the rest of the channels close, which reads as lost.
+                    // If answers are missing, the remaining channels close, which callers treat as a lost
+                    // reply.
                 }
                 Err(error) => {
                     for reply in replies {
@@ -121,15 +121,15 @@ impl<R: Forwardable> Forwarder<R> {
         }
     }
 
-    /// The next batch; when there is none, this call's place in the lane is given back under the same lock.
+    /// Takes the next batch. If there is none, releases the call slot under the same lock.
     fn next(&self, leader: PeerId) -> Option<Vec<PendingRequest<R>>> {
-        let mut lanes = self.lanes.lock();
-        let lane = lanes.get_mut(&leader)?;
+        let mut queues = self.queues.lock();
+        let queue = queues.get_mut(&leader)?;
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while let Some(first) = lane.waiting.pop_front() {
+        while let Some(first) = queue.waiting.pop_front() {
             bytes += first.request.size();
             if !batch.is_empty() && bytes > MAX_BATCH_BYTES || batch.len() >= MAX_BATCH {
-                lane.waiting.push_front(first);
+                queue.waiting.push_front(first);
                 break;
             }
             if !first.reply.is_closed() {
@@ -137,9 +137,9 @@ impl<R: Forwardable> Forwarder<R> {
             }
         }
         if batch.is_empty() {
-            lane.calls -= 1;
-            if lane.calls == 0 {
-                lanes.remove(&leader);
+            queue.calls -= 1;
+            if queue.calls == 0 {
+                queues.remove(&leader);
             }
             return None;
         }

@@ -1,10 +1,10 @@
-//! The handle: what the rest of the program may ask of consensus.
+//! The handle through which the rest of the program uses consensus.
 //!
-//! Everything here is asynchronous, bounded in time, and safe to call from anywhere. A change goes to the leader,
-//! wherever it is, and is asked again (with the same id, see `proposals`) when the leader changes in between;
-//! the caller sees one answer.
+//! Its operations are asynchronous, time-limited, and safe to call from anywhere. A change is forwarded to
+//! the leader, and retried with the same id (see `proposals`) if the leader changes; the caller sees one
+//! answer.
 //!
-//! Its other parts: `incoming`, for the network, is what other peers bring and ask; `quorum` is who of the voters is there.
+//! `incoming` handles requests from other peers, and `quorum` reports which voters are reachable.
 
 pub(super) mod incoming;
 mod quorum;
@@ -32,12 +32,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// Before the leader is asked for a change of members again, unless something changed.
-const PAUSE: Duration = Duration::from_millis(25);
-/// What an answer may be late beyond its own limit before the Raft loop is taken for hanging.
-const GRACE: Duration = Duration::from_secs(2);
+/// Delay before a membership change is retried. A change of leader or members cuts it short.
+const RETRY_DELAY: Duration = Duration::from_millis(25);
+/// How far a reply may exceed its time limit before the Raft loop is considered hung.
+const REPLY_GRACE: Duration = Duration::from_secs(2);
 /// The longest that stopping may take: one flush of the state.
-const STOP: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Inner {
     config: ConsensusConfig,
@@ -117,8 +117,13 @@ impl Consensus {
             streams: AtomicUsize::new(0),
         });
         let watch = PresenceMonitor::new(settings.heartbeat_ticks, settings.heartbeat());
-        runtime::spawn(raft_loop::speak(Arc::downgrade(&inner), shared, settings.heartbeat(), watch))
-            .detach();
+        runtime::spawn(raft_loop::announce_presence(
+            Arc::downgrade(&inner),
+            shared,
+            settings.heartbeat(),
+            watch,
+        ))
+        .detach();
         runtime::spawn(RaftLoop::new(driver, &settings, &inner).run(failure)).detach();
         Ok(Consensus { inner })
     }
@@ -143,7 +148,7 @@ impl Consensus {
         command.check()?;
         self.check_spoken(&command)?;
         let data = command.encode();
-        let tells_a_pin = matches!(command, Command::Pin(PinChange::Remove(_)));
+        let returns_pin = matches!(command, Command::Pin(PinChange::Remove(_)));
         drop(command);
         if data.len() > Command::MAX_BYTES {
             return Err(Error::too_large(format!(
@@ -155,7 +160,8 @@ impl Consensus {
         let began = Instant::now();
         let id = self.inner.next_id.fetch_add(1, Ordering::Relaxed);
         let (committed, here) = match self.propose_since(id, &data).await {
-            // Asked once and refused: it is in no log. This peer was too far behind to say since when.
+            // The only attempt was refused, so the proposal is in no log. This peer's `since` was too old:
+            // catch up and retry.
             (1, Err(error)) if error.kind() == Kind::Conflict => {
                 self.read_index().await?;
                 if Phase::read(&*self.inner.state)?.is_dissolved() {
@@ -169,8 +175,9 @@ impl Consensus {
         let mut outcome = committed.outcome;
         if !here {
             self.wait_applied(committed.index).await?;
-            if tells_a_pin {
-                // Between peers an outcome has words only for what the first release knew of a pin. Here is all of it.
+            if returns_pin {
+                // The wire format of an outcome has only the pin fields of the first release. The local
+                // outcome is complete.
                 let limit = self.inner.config.network_timeout;
                 let known = self.ask(limit, "the removed pin", |reply| Input::Recall(id, reply)).await;
                 outcome = known.unwrap_or(outcome);
@@ -180,10 +187,11 @@ impl Consensus {
         Ok(outcome)
     }
 
-    /// Asks leaders to commit this, and tells how often it was asked, and whether we were the one to answer.
+    /// Proposes with retries. Returns the number of attempts, the result, and whether this peer was the
+    /// leader.
     async fn propose_since(&self, id: u64, data: &[u8]) -> (usize, Result<(Committed, bool)>) {
         let status = self.status();
-        // What is committed came before this proposal.
+        // Everything committed so far precedes this proposal.
         let since = (status.cluster_version >= version::PROPOSALS_SAY_SINCE).then_some(status.committed);
         let (retries, pause) = (self.inner.config.commit_retries, self.inner.config.commit_retry_delay);
         let asked = AtomicUsize::new(0);
@@ -225,8 +233,8 @@ impl Consensus {
         self.ask(self.inner.config.network_timeout, "the read", Input::Read).await
     }
 
-    /// Steps of the driver so far: a watchdog that sees it stand still knows that the driver hangs (a disk that does
-    /// not answer). Finding it idle counts as a step.
+    /// A progress counter for the watchdog: if it stops, the driver is hung, for example on the disk. Calling
+    /// this while the driver is idle counts as progress.
     pub fn beats(&self) -> u64 {
         let shared = &self.inner.shared;
         let idle = u64::from(shared.waiting.load(Ordering::Relaxed));
@@ -239,12 +247,12 @@ impl Consensus {
         async move { _ = watch.recv().await }
     }
 
-    /// What Raft thinks now.
     pub fn status(&self) -> RaftStatus {
         self.inner.shared.status()
     }
 
-    /// What the log may say, as of what is applied here (see [`version`]).
+    /// The cluster version as applied locally, which limits the commands allowed in the log (see
+    /// [`version`]).
     pub fn cluster_version(&self) -> u16 {
         self.inner.shared.status().cluster_version
     }
@@ -256,7 +264,7 @@ impl Consensus {
     /// Refuses what not every member of this cluster would understand.
     ///
     /// # Errors
-    /// [`Kind::Unavailable`] until the cluster version is `needed`: what has to be upgraded.
+    /// [`Kind::Unavailable`] while the cluster version is below `needed`, naming the peers to upgrade.
     pub fn check_version(&self, needed: u16) -> Result<()> {
         let spoken = self.cluster_version();
         if needed <= spoken {
@@ -281,8 +289,8 @@ impl Consensus {
         self.inner.shared.members().to_vec()
     }
 
-    /// Whether this peer is a member, as far as we know. A peer that has just joined knows nobody yet and takes
-    /// everybody for one: they all know the cluster's secret.
+    /// Whether `peer` is a known member. A joiner that knows no members yet accepts every peer, as they all
+    /// have the cluster secret.
     pub fn is_member(&self, peer: &PeerId) -> bool {
         let members = self.inner.shared.members();
         members.is_empty() || members.iter().any(|m| m.peer_id == *peer)
@@ -321,7 +329,7 @@ impl Consensus {
             }
             // Every proposal passes here, so the watch is made only once the first check has found no leader.
             if let Some(watch) = watch.take() {
-                either(watch, rest).await;
+                wait_closed(watch, rest).await;
             }
             watch = Some(self.inner.shared.watch());
         }
@@ -341,7 +349,7 @@ impl Consensus {
                 self.wait_leader(rest).await?;
                 self.ask(rest, "the first read", Input::Read).await
             } else {
-                either(watch, rest.min(Duration::from_secs(1))).await;
+                wait_closed(watch, rest.min(Duration::from_secs(1))).await;
                 Err(Error::timeout(
                     "this peer did not become a member of the cluster in time: no leader has contacted it",
                 ))
@@ -404,19 +412,19 @@ impl Consensus {
             })
             .await;
         match result {
-            // An earlier try did it, but its answer was lost.
+            // An earlier attempt succeeded, but its reply was lost.
             Err(error) if error.kind() == Kind::NotFound && asked.into_inner() > 1 => Ok(()),
-            // We were the one, and learn it from the others before any answer.
+            // We removed ourselves, and the removal notice arrived before the reply.
             Err(_) if peer == self.inner.config.peer_id && self.status().removed => Ok(()),
             result => result.map(|_| ()),
         }
     }
 
-    /// Keeps our replicated name, addresses, version and whether we are a witness fresh (proposes only on change). What
-    /// the cluster version has no word for yet stays as it is.
+    /// Updates our replicated name, addresses, version and witness flag if they have changed. Fields that the
+    /// cluster version does not support yet are left unchanged.
     ///
     /// # Errors
-    /// As [`Consensus::propose`]; [`Kind::Unavailable`] while we are no member.
+    /// As [`Consensus::propose`]; [`Kind::Unavailable`] while we are not a member.
     pub async fn update_self(&self, addresses: Vec<Multiaddr>, witness: bool) -> Result<()> {
         let members = self.inner.shared.members();
         let Some(known) = members.iter().find(|m| m.raft_id == self.inner.raft_id) else {
@@ -431,7 +439,7 @@ impl Consensus {
         if self.cluster_version() >= version::WITNESS {
             new.witness = witness;
         }
-        // As it would be stored: cut to the limits.
+        // Compare the stored form, which is truncated to the limits.
         let new = Member::decode(&new.encode())?;
         if new == *known {
             return Ok(());
@@ -454,18 +462,18 @@ impl Consensus {
         self.ask(limit, "handing the leadership over", Input::HandOver).await
     }
 
-    /// State changes in log order, from now on. Never loses one; the reader must keep up (bounded, then
-    /// [`Event::Replaced`] stands for all that did not fit).
+    /// Subscribes to state changes, in log order. The channel is bounded: a reader that falls behind gets
+    /// [`Event::Replaced`] in place of the events that did not fit.
     pub fn events(&self) -> async_channel::Receiver<Event> {
         self.inner.shared.subscribe(true)
     }
 
-    /// The last changes of pins, for readers that come and go.
+    /// Recent changes to pins and files, for readers that reconnect.
     pub fn journal(&self) -> &Journal {
         &self.inner.shared.journal
     }
 
-    /// The same without what is about single pins: whoever follows the members is not woken for each pin.
+    /// Like [`Consensus::events`], but without content events, so that the reader is not woken for every pin.
     pub fn member_events(&self) -> async_channel::Receiver<Event> {
         self.inner.shared.subscribe(false)
     }
@@ -474,23 +482,24 @@ impl Consensus {
     pub async fn stop(&self) {
         let (done, wait) = async_channel::bounded(1);
         self.inner.inbox.deliver(InboxItem::Stop(done));
-        either(wait, STOP).await;
+        wait_closed(wait, STOP_TIMEOUT).await;
     }
 
     // --- inside -----------------------------------------------------------------------------------------------
 
-    /// Tries at the leader until it works, fails for good, or the time is over.
+    /// Retries `attempt` at the leader until it succeeds, fails permanently, or times out.
     async fn at_leader<T, F>(&self, attempt: impl Fn(LeaderIs, Duration) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        self.at_leaders(u32::MAX, PAUSE, attempt).await
+        self.at_leaders(u32::MAX, RETRY_DELAY, attempt).await
     }
 
-    /// The same, at no more than `retries` further leaders than the first, asking the same one again after `pause`.
+    /// Like `at_leader`, but tries at most `retries` leaders after the first, and waits `pause` before
+    /// retrying the same one.
     ///
-    /// Only a leader in a term of its own counts: one that cannot be reached is asked until the voters have agreed
-    /// on another, or the time is over.
+    /// Only a new leader or term counts as a retry. An unreachable leader is tried until another is elected
+    /// or time runs out.
     async fn at_leaders<T, F>(
         &self,
         retries: u32,
@@ -506,8 +515,8 @@ impl Consensus {
             let rest = deadline.saturating_duration_since(Instant::now());
             let leader = self.wait_leader(self.inner.config.wait_for_leader.min(rest)).await?;
             let watch = self.inner.shared.watch();
-            let leader_state = Some((leader.raft_id, self.status().term));
-            if asked.is_some() && asked != leader_state {
+            let leadership = Some((leader.raft_id, self.status().term));
+            if asked.is_some() && asked != leadership {
                 further += 1;
                 if further > retries {
                     return Err(lost.unwrap_or_else(|| self.no_leader()).context(format!(
@@ -516,16 +525,16 @@ impl Consensus {
                     )));
                 }
             }
-            asked = leader_state;
+            asked = leadership;
             let here = leader.raft_id == self.inner.raft_id;
-            let rest = deadline.saturating_duration_since(Instant::now()).max(PAUSE);
+            let rest = deadline.saturating_duration_since(Instant::now()).max(RETRY_DELAY);
             let error = match attempt(if here { LeaderIs::Here } else { LeaderIs::At(leader) }, rest).await {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
             let again = match error.kind() {
                 Kind::NotLeader => true,
-                // The way to the leader is troubled, or it is: it may be another one soon.
+                // The leader or the connection to it is failing, so there may be a new leader soon.
                 Kind::Unavailable | Kind::Timeout | Kind::Io | Kind::Cancelled => !here,
                 _ => false,
             };
@@ -535,14 +544,14 @@ impl Consensus {
             if Instant::now() >= deadline {
                 return Err(match error.kind() {
                     Kind::NotLeader => self.no_leader(),
-                    // Who is missing says more than how long the answer was waited for. The kind stays: what was sent
-                    // may be committed yet.
+                    // Naming the missing voters is more useful than reporting a timeout. Keep the kind,
+                    // because the change may still be committed.
                     kind if !self.quorum().is_there() => Error::new(kind, self.no_leader().message()),
                     _ => error,
                 });
             }
             lost = Some(error);
-            either(watch, pause.min(deadline.saturating_duration_since(Instant::now()))).await;
+            wait_closed(watch, pause.min(deadline.saturating_duration_since(Instant::now()))).await;
         }
     }
 
@@ -557,7 +566,7 @@ impl Consensus {
             InboxError::Closed => self.ended(),
         })?;
         let wait = async { answer.recv().await.unwrap_or_else(|_| Err(self.ended())) };
-        runtime::timeout(limit + GRACE, what, wait).await
+        runtime::timeout(limit + REPLY_GRACE, what, wait).await
     }
 
     /// Waits until this peer has applied this entry of the log.
@@ -589,8 +598,8 @@ fn removed() -> Error {
     )
 }
 
-/// Waits until the channel closes or the time is over.
-async fn either(closed: async_channel::Receiver<()>, limit: Duration) {
+/// Waits until the channel closes or `limit` has passed.
+async fn wait_closed(closed: async_channel::Receiver<()>, limit: Duration) {
     let closes = async {
         let _ = closed.recv().await;
     };

@@ -1,11 +1,11 @@
-//! What waits for the Raft loop, in the order of arrival.
+//! The Raft loop's input queue.
 
 use super::driver::Input;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-/// Letters that may wait; beyond that, proposals are refused and frames are dropped.
+/// Maximum queued items. Beyond that, proposals are refused and frames are dropped.
 pub const CAPACITY: usize = 4_096;
 
 pub(super) enum InboxItem {
@@ -37,18 +37,18 @@ impl Inbox {
         self.put(InboxItem::Input(input), CAPACITY)
     }
 
-    /// For what must not get lost, such as the result of a flush: nobody would ask for it again. There are few of these.
-    pub(super) fn deliver(&self, mail: InboxItem) {
+    /// Ignores the capacity. For the few items that would not be sent again, such as the result of a flush.
+    pub(super) fn deliver(&self, item: InboxItem) {
         // A loop that has stopped needs nothing.
-        let _ = self.put(mail, usize::MAX);
+        let _ = self.put(item, usize::MAX);
     }
 
-    /// A hint that is dropped when the Raft loop is busy anyway.
-    pub(super) fn hint(&self, mail: InboxItem) {
-        let _ = self.put(mail, CAPACITY);
+    /// Queues an optional item, which is dropped if the inbox is full.
+    pub(super) fn hint(&self, item: InboxItem) {
+        let _ = self.put(item, CAPACITY);
     }
 
-    fn put(&self, mail: InboxItem, capacity: usize) -> Result<(), InboxError> {
+    fn put(&self, item: InboxItem, capacity: usize) -> Result<(), InboxError> {
         let mut state = self.0.lock();
         if state.closed {
             return Err(InboxError::Closed);
@@ -56,14 +56,14 @@ impl Inbox {
         if state.waiting.len() >= capacity {
             return Err(InboxError::Full);
         }
-        state.waiting.push(mail);
+        state.waiting.push(item);
         let raft_loop = state.raft_loop.take();
         drop(state);
         raft_loop.into_iter().for_each(Waker::wake);
         Ok(())
     }
 
-    /// Waits until there is mail, or the inbox is closed.
+    /// Waits until there is an item or the inbox is closed.
     pub(super) async fn filled(&self) {
         poll_fn(|cx| {
             let mut state = self.0.lock();
@@ -76,13 +76,13 @@ impl Inbox {
         .await;
     }
 
-    /// All that waits; `None` once the inbox is closed.
+    /// Takes all queued items; `None` once the inbox is closed.
     pub(super) fn take(&self) -> Option<Vec<InboxItem>> {
         let mut state = self.0.lock();
         (!state.closed).then(|| std::mem::take(&mut state.waiting))
     }
 
-    /// Drops what waits, which closes the channels that its senders listen on.
+    /// Drops the queued items, which closes their reply channels.
     pub(super) fn close(&self) {
         let state =
             std::mem::replace(&mut *self.0.lock(), InboxState { closed: true, ..InboxState::default() });

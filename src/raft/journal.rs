@@ -1,8 +1,8 @@
-//! The last changes of pins and files, for who follows them from outside and comes back after a break.
+//! Recent changes to pins and files, for external readers that resume after a disconnect.
 //!
-//! A change is known by its [`LogPosition`]: the index of its log entry and its number in there, both the same on every peer, so that
-//! a reader may go on at another one. Applying waits for nobody: it leaves a change here and goes on, each reader takes what is
-//! behind its own place, and who comes too late is told so.
+//! A change is identified by its [`LogPosition`], which is the same on every peer, so a reader can resume on
+//! another one. Applying never waits for readers: each reads the changes after its own position, and is told
+//! if they have been evicted.
 
 use event_listener::Event as Notify;
 use parking_lot::Mutex;
@@ -10,16 +10,16 @@ use pinfold_state::{Event, Pin};
 use std::collections::VecDeque;
 use std::mem::size_of;
 
-/// Changes that are kept for readers …
+/// Maximum number of changes kept.
 pub const KEPT: usize = 4_096;
-/// … as long as nobody ever came, …
+/// The lower limit that applies until the first reader arrives.
 const KEPT_UNREAD: usize = 256;
-/// … and bytes that they may take, about.
+/// Approximate memory limit for the changes.
 const KEPT_BYTES: usize = 2 << 20;
 /// Names of expired pins that are kept.
-const NAMED: usize = 8;
+const MAX_EXPIRED_NAMES: usize = 8;
 
-/// Where a change stands in the log.
+/// The position of a change in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     pub index: u64,
@@ -28,10 +28,10 @@ pub struct LogPosition {
 }
 
 impl LogPosition {
-    /// The step behind all changes of an entry.
+    /// A step after all changes of an entry.
     pub const LAST: u32 = u32::MAX;
 
-    /// Behind everything in this entry.
+    /// The position after all changes of this entry.
     #[must_use]
     pub fn end_of(index: u64) -> LogPosition {
         LogPosition { index, step: LogPosition::LAST }
@@ -40,9 +40,9 @@ impl LogPosition {
 
 #[derive(Debug, PartialEq)]
 pub enum MissedChanges {
-    /// These, in order; none when nothing has happened since.
+    /// The missed changes in order, possibly none.
     Changes(Vec<(LogPosition, Event)>),
-    /// It is no longer known: one can go on from here.
+    /// The changes are no longer available. The reader can resume from this position.
     Unknown(LogPosition),
 }
 
@@ -50,40 +50,40 @@ pub enum MissedChanges {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExpiredPins {
     pub count: u64,
-    /// What the last of them are called, latest last.
+    /// The names of the most recent ones, oldest first.
     pub names: VecDeque<String>,
 }
 
 pub struct Journal {
     kept: Mutex<RecentChanges>,
-    news: Notify,
+    changed: Notify,
 }
 
 struct RecentChanges {
     changes: VecDeque<(LogPosition, Event)>,
-    /// All changes behind this place are here.
+    /// All changes after this position are present.
     since: LogPosition,
     bytes: usize,
-    most: usize,
+    limit: usize,
     expired: ExpiredPins,
     plain_changes: u64,
 }
 
 impl Journal {
-    /// One that begins behind this log entry.
+    /// A journal that starts after the entry `applied`.
     pub(super) fn new(applied: u64) -> Journal {
         let kept = RecentChanges {
             changes: VecDeque::new(),
             since: LogPosition::end_of(applied),
             bytes: 0,
-            most: KEPT_UNREAD,
+            limit: KEPT_UNREAD,
             expired: ExpiredPins::default(),
             plain_changes: 0,
         };
-        Journal { kept: Mutex::new(kept), news: Notify::new() }
+        Journal { kept: Mutex::new(kept), changed: Notify::new() }
     }
 
-    /// Takes what a log entry changed.
+    /// Records the content changes of a log entry.
     pub(super) fn note(&self, index: u64, events: &[Event]) {
         let changes = events.iter().filter(|event| event.is_of_content());
         let mut kept = None;
@@ -93,45 +93,45 @@ impl Journal {
         }
         if kept.is_some() {
             drop(kept);
-            self.news.notify(usize::MAX);
+            self.changed.notify(usize::MAX);
         }
     }
 
-    /// The whole state was replaced by the one of this log entry.
+    /// Records that the state was replaced by a snapshot at `index`.
     pub(super) fn replaced(&self, index: u64) {
         let mut kept = self.kept.lock();
         (kept.changes, kept.since, kept.bytes) = (VecDeque::new(), LogPosition::end_of(index), 0);
         kept.plain_changes += 1;
         drop(kept);
-        self.news.notify(usize::MAX);
+        self.changed.notify(usize::MAX);
     }
 
-    /// Keeps more from now on, as there is somebody who reads.
+    /// Raises the capacity, now that there is a reader.
     pub fn widen(&self) {
-        self.kept.lock().most = KEPT;
+        self.kept.lock().limit = KEPT;
     }
 
     pub fn end(&self) -> LogPosition {
         self.kept.lock().end()
     }
 
-    pub fn behind(&self, place: LogPosition, most: usize) -> MissedChanges {
+    pub fn behind(&self, position: LogPosition, limit: usize) -> MissedChanges {
         let kept = self.kept.lock();
-        if place < kept.since {
+        if position < kept.since {
             return MissedChanges::Unknown(kept.end());
         }
-        let first = kept.changes.partition_point(|(at, _)| *at <= place);
-        MissedChanges::Changes(kept.changes.iter().skip(first).take(most).cloned().collect())
+        let first = kept.changes.partition_point(|(at, _)| *at <= position);
+        MissedChanges::Changes(kept.changes.iter().skip(first).take(limit).cloned().collect())
     }
 
-    /// Returns when there is something behind a place.
-    pub async fn wait(&self, place: LogPosition) {
+    /// Waits for a change after `position`.
+    pub async fn wait(&self, position: LogPosition) {
         loop {
-            let news = self.news.listen();
-            if self.end() > place {
+            let changed = self.changed.listen();
+            if self.end() > position {
                 return;
             }
-            news.await;
+            changed.await;
         }
     }
 
@@ -147,21 +147,21 @@ impl Journal {
 
 impl RecentChanges {
     fn end(&self) -> LogPosition {
-        self.changes.back().map_or(self.since, |(place, _)| *place)
+        self.changes.back().map_or(self.since, |(position, _)| *position)
     }
 
-    fn take(&mut self, place: LogPosition, event: &Event) {
+    fn take(&mut self, position: LogPosition, event: &Event) {
         self.plain_changes += u64::from(event.pin().is_some_and(|pin| !pin.is_only_filed()));
         if let Event::Expired(pin) = event {
             self.expired.count += 1;
-            if self.expired.names.len() == NAMED {
+            if self.expired.names.len() == MAX_EXPIRED_NAMES {
                 self.expired.names.pop_front();
             }
             self.expired.names.push_back(pin.label());
         }
         self.bytes += weight(event);
-        self.changes.push_back((place, event.clone()));
-        while self.changes.len() > self.most || self.bytes > KEPT_BYTES {
+        self.changes.push_back((position, event.clone()));
+        while self.changes.len() > self.limit || self.bytes > KEPT_BYTES {
             let Some((gone, event)) = self.changes.pop_front() else { return };
             self.since = gone;
             self.bytes -= weight(&event);
@@ -169,7 +169,7 @@ impl RecentChanges {
     }
 }
 
-/// Bytes that a change takes, about.
+/// The approximate size of a change in bytes.
 fn weight(event: &Event) -> usize {
     match event {
         Event::File(file) => size_of_val(&**file) + file.path.len(),
@@ -178,7 +178,7 @@ fn weight(event: &Event) -> usize {
 }
 
 fn pin_weight(pin: &Pin) -> usize {
-    /// What the allocator and the tree add to a pair of strings.
+    /// Allocator and B-tree overhead per pair of strings.
     const PAIR: usize = 100;
     let pairs = |map: &std::collections::BTreeMap<String, String>| {
         map.iter().map(|(key, value)| key.len() + value.len() + PAIR).sum::<usize>()

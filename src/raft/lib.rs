@@ -1,35 +1,35 @@
 //! Raft around raft-rs: the log orders commands, a majority makes them durable, every peer applies them.
 //!
-//! The driver ([`driver`]) owns raft-rs's `RawNode` and both stores; its Ready loop stands on one screen. Clock,
-//! randomness, disk and network come in by trait, so that the simulator drives the very code that ships.
+//! The [`driver`] owns raft-rs's `RawNode` and both stores, and its Ready loop fits on one screen. Clock,
+//! randomness, disk and network are injected, so that the simulator runs the production code.
 //!
 //! ```text
 //!  Consensus (handle.rs) ──Input──> inbox ──> Driver (driver.rs) ──> LogStore, StateStore
-//!      ^   ^                         ^  (raft_loop.rs)              │
-//!   propose, read …         frames from peers                  └──Outlet──> Wire (wire.rs, wire_rpc.rs)
+//!      ^   ^                         ^  (raft_loop.rs)         │
+//!   propose, read …         frames from peers                  └──DriverOutput──> RaftTransport (wire.rs)
 //! ```
 //!
-//! The way of one write, function by function:
+//! The path of a write:
 //!
 //! 1. [`Consensus::propose`] checks and encodes the command, and puts [`driver::Input::Propose`] into the leader's inbox, its
 //!    own or, by [`RaftTransport::propose`] and `handle_propose`, another peer's.
-//! 2. The Raft loop hands what the inbox has to [`driver::Driver::input`], where the proposal waits in a batch with others.
+//! 2. The Raft loop drains the inbox into [`driver::Driver::input`], which adds the proposal to a batch.
 //! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends them to the
 //!    log, which flushes. A follower does the same in its own `turn` and acknowledges.
-//! 4. With a majority of acknowledgements the entries are committed: `Driver::apply` gives each to
-//!    [`pinfold_state::StateMachine::apply_entry`], and `Proposals::applied` answers who waits in `propose`.
-//! 5. What applying changed goes out as [`Event`](pinfold_state::Event)s, to the tracker among others.
+//! 4. Once a majority has acknowledged them, the entries are committed: `Driver::apply` passes each to
+//!    [`pinfold_state::StateMachine::apply_entry`], and `Proposals::applied` answers the caller of `propose`.
+//! 5. The changes are published as [`Event`](pinfold_state::Event)s, to the tracker among others.
 //!
 //! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `raft_loop`, `quiescence`, `presence`, `handle`.
 //!
 //! # Invariants
-//! A command is answered only when a majority has it durably and this peer has applied it; every
-//! queue is bounded and refuses when full; nothing waits for ever; a disk error ends this peer's consensus
-//! with a sentence and is never tried again; an idle cluster writes nothing.
+//! A command is answered only when it is durable on a majority and this peer has applied it. Every queue is
+//! bounded and refuses when full. Every wait has a time limit. A disk error stops consensus on this peer with
+//! an error message, and is never retried. An idle cluster writes nothing.
 //!
 //! # Tasks
-//! The Raft loop, which alone touches the driver; one that sends heartbeats while that waits for the disk; an outbox for each
-//! member; and transfers of snapshots.
+//! The Raft loop, which alone uses the driver; a task that sends heartbeats while the loop waits for the
+//! disk; an outbox for each member; and snapshot transfers.
 
 pub mod bootstrap;
 pub mod driver;
@@ -82,22 +82,22 @@ pub struct ConsensusConfig {
     pub wait_for_leader: Duration,
     /// How long one proposal, read or membership change may take in all.
     pub network_timeout: Duration,
-    /// To how many further leaders a proposal is brought, when one loses its leadership before it is committed.
+    /// How many further leaders are tried if leadership changes before a proposal is committed.
     pub commit_retries: u32,
-    /// Before a leader that did not take a proposal is asked again; another leader is asked at once.
+    /// Delay before a proposal is retried at the same leader. A new leader is tried at once.
     pub commit_retry_delay: Duration,
-    /// How late a follower may hear of a commit, when the message that tells it was lost.
+    /// Delay before the commit index is resent to a follower that has not confirmed it.
     pub commit_timeout: Duration,
-    /// How long a leader that hears from no majority stays one. raft-rs ends it after two election timeouts.
+    /// How long a leader may go without replies from a majority. raft-rs caps this at two election timeouts.
     pub lease: Duration,
     pub max_append_entries: usize,
     /// Entries kept after a truncation, so that a short absence needs no snapshot.
     pub trailing_logs: u64,
     /// Applied entries between two truncations.
     pub snapshot_threshold: u64,
-    /// How often the log is looked at for a truncation.
+    /// How often to check whether the log can be truncated.
     pub snapshot_interval: Duration,
-    /// Most voters; further members stay learners.
+    /// Maximum number of voters; further members stay learners.
     pub max_voters: usize,
 }
 
@@ -106,8 +106,8 @@ pub struct ConsensusConfig {
 pub enum StartMode {
     /// Found a cluster of one (fresh directory).
     Found,
-    /// Found a cluster with others (fresh directory, or one in which just this was begun): all of them start with
-    /// the same members and the same id. See [`founding`].
+    /// Found a cluster with others, which all start with the same members and id. The directory must be
+    /// fresh, or left by an interrupted attempt at this. See [`founding`].
     FoundTogether {
         cluster_id: u64,
         /// The members that were agreed on; this peer is one of them.
@@ -117,11 +117,11 @@ pub enum StartMode {
     },
     /// Fresh directory: wait until a leader adds us as learner (cluster id as told by the join call).
     Join { cluster_id: u64 },
-    /// The directory has a past: go on.
+    /// Resume from existing data.
     Restart,
 }
 
-/// What Raft thinks, at one moment.
+/// This peer's view of Raft at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftStatus {
     pub raft_id: RaftId,
@@ -130,11 +130,11 @@ pub struct RaftStatus {
     pub leader: Option<RaftId>,
     pub committed: u64,
     pub applied: u64,
-    /// What the log may say (see [`pinfold_state::version`]).
+    /// Limits the commands allowed in the log (see [`pinfold_state::version`]).
     pub cluster_version: u16,
-    /// Whether we were removed from the cluster, and somebody who votes knows.
+    /// Whether a voter has confirmed our removal from the cluster.
     pub removed: bool,
-    /// What we were told of a recovery of our cluster without us.
+    /// Set once we learn that our cluster was recovered without us.
     pub superseded: Option<driver::RecoveryNotice>,
     /// Why consensus stopped, if it did (a disk error): the daemon must end.
     pub failed: Option<pinfold_base::error::Error>,

@@ -1,18 +1,18 @@
-//! Who belongs to the cluster: one change at a time, planned here, carried by Raft configuration entries.
+//! Plans membership changes, which are committed one at a time as Raft configuration entries.
 //!
 //! Rules:
-//! - No step is proposed unless a majority of the voters that it leaves has just answered ([`check_majority`]).
-//! - A new member enters as a learner. The leader promotes it when it has caught up and there are fewer voters
-//!   than the limit. Nobody is demoted unasked: a voter too many costs nothing, a voter too few costs the
-//!   majority's margin, so a lowered limit only stops further promotions.
-//! - A witness is promoted before others, whatever it lacks compared with them: to vote is all that it is there for,
-//!   and a place among the voters that it does not get is a tie that nobody breaks. It leads only while nobody who
-//!   holds content can: it is the smallest board, or the one at the end of the longest line.
+//! - A step is proposed only if a majority of the resulting voters has just answered ([`check_majority`]).
+//! - A new member starts as a learner. The leader promotes it once it has caught up, if there are fewer
+//!   voters than the limit. Lowering the limit only stops further promotions: an extra voter is harmless,
+//!   while a missing one reduces fault tolerance.
+//! - A witness is promoted first, even if other learners are further ahead, because its only purpose is to
+//!   break ties. It leads only while no peer with content can, as it tends to be the weakest or most remote
+//!   board.
 //! - A member that was told not to vote is not promoted, and is demoted once the other voters can do without it.
-//! - The leader is in the zone with the most voters, so that a commit need not cross a slow line.
-//! - An even number of voters is not avoided. It survives no more deaths than one voter fewer, and no fewer either,
-//!   but every entry is on one disk more, and going from three to five voters leads over four anyway. Only the
-//!   limit should be odd.
+//! - The leader is in the zone with the most voters, so that a commit need not cross a slow link.
+//! - An even number of voters is allowed. It tolerates as many failures as one voter fewer, but puts every
+//!   entry on one more disk, and growing from three to five passes through four anyway. Only the limit should
+//!   be odd.
 //! - A peer whose data directory was lost comes back under a new Raft id; its old id is removed first (it
 //!   will never answer again and must not count for the majority), then the new one added.
 //! - A leader does not remove itself: it hands over leadership and the next one removes it. Where it is the only
@@ -20,9 +20,8 @@
 //! - Only single steps are used, never joint configurations: raft-rs 0.7 may never leave a joint one when the
 //!   leader changes in between, and no operation here needs two steps to be one.
 //!
-//! The entry's context carries a proposal id and the [`MemberChange`]; raft-rs's own protobuf in the entry's data
-//! is written for its sake and never read by us: every peer derives the configuration change from the
-//! context.
+//! The entry's context carries a proposal id and the [`MemberChange`], from which every peer derives the
+//! configuration change. The protobuf in the entry's data exists only for raft-rs; we never read it.
 
 use super::message::{put_bytes, put_u64, FrameReader, MAX_CONTEXT_BYTES};
 use super::proposals::ProposalId;
@@ -143,7 +142,7 @@ pub fn plan_add(members: &[Member], removed: bool, leader: RaftId, new: Member) 
     Ok(steps)
 }
 
-/// The name for a board that wants to be called `name`: just that, or with the first number that makes it nobody else's.
+/// Returns `name`, with the lowest numeric suffix that makes it unique if it is taken.
 pub fn free_name(name: String, others: &[&str]) -> String {
     if !others.contains(&name.as_str()) {
         return name;
@@ -152,7 +151,7 @@ pub fn free_name(name: String, others: &[&str]) -> String {
     numbered.into_iter().find(|free| !others.contains(&free.as_str())).unwrap_or(name)
 }
 
-/// What the founders of a cluster are called, in their order. Each of them works it out from the same list.
+/// Unique names for the founders, in order. Every founder derives the same names from the same list.
 pub fn names_of_founders(founders: &[Member]) -> Vec<String> {
     let mut names: Vec<String> = Vec::with_capacity(founders.len());
     for (at, founder) in founders.iter().enumerate() {
@@ -167,16 +166,17 @@ pub fn names_of_founders(founders: &[Member]) -> Vec<String> {
 #[derive(Debug, PartialEq)]
 pub enum RemovalStep {
     Change(MemberChange),
-    /// The leader is to go: another voter must lead first.
+    /// Removing the leader requires another voter to take over first.
     HandOverFirst,
-    /// The leader is to go and nobody else votes: a learner must be promoted first.
+    /// The leader is the only voter, so a learner must be promoted before it can be removed.
     PromoteFirst,
 }
 
 /// How to remove `peer`.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::NotFound`] when it is no member, [`pinfold_base::Kind::Conflict`] when it is the last one.
+/// [`pinfold_base::Kind::NotFound`] if it is not a member, [`pinfold_base::Kind::Conflict`] if it is the last
+/// one.
 pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<RemovalStep> {
     let member = members
         .iter()
@@ -197,7 +197,8 @@ pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<
     }
 }
 
-/// Checks that the cluster can still commit after a change: a majority of the voters that it leaves must have answered.
+/// Checks that the cluster can still commit after a change: a majority of the resulting voters must have
+/// answered.
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Conflict`] if the change would cost the majority, [`pinfold_base::Kind::Unavailable`] if there is
@@ -234,7 +235,7 @@ pub fn check_majority(
     )))
 }
 
-/// How far a member is, as its leader sees it.
+/// A member's replication progress, as seen by the leader.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberProgress {
     pub raft_id: RaftId,
@@ -242,18 +243,18 @@ pub struct MemberProgress {
     pub witness: bool,
     /// Whether it was told not to vote.
     pub no_vote: bool,
-    /// The greater, the better its zone is for a leader.
+    /// A zone with a higher rank is preferred for the leader.
     pub zone_rank: usize,
-    /// The last index it has for sure.
+    /// The last index that it has acknowledged.
     pub matched: u64,
-    /// Whether it was heard of lately.
+    /// Whether it has answered recently.
     pub active: bool,
-    /// Whether it is fed entry by entry, not by a snapshot.
+    /// Whether it receives entries rather than a snapshot.
     pub streaming: bool,
 }
 
 impl MemberProgress {
-    /// The greatest should lead.
+    /// The member with the highest fitness should lead.
     pub fn fitness(&self) -> impl Ord {
         (!self.witness, !self.no_vote, self.zone_rank)
     }
@@ -264,8 +265,8 @@ impl MemberProgress {
 }
 
 /// The voter to demote now, if any. The others must have a majority that answers, and a leader that holds content.
-pub fn next_demotion(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
-    let voters = || reach.iter().filter(|r| r.voter);
+pub fn next_demotion(progress: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
+    let voters = || progress.iter().filter(|r| r.voter);
     voters().find(|r| r.raft_id == leader && !r.witness && !r.no_vote)?;
     let unwanted = voters().filter(|r| r.no_vote).min_by_key(|r| r.active)?;
     let others = || voters().filter(|r| r.raft_id != unwanted.raft_id);
@@ -273,38 +274,39 @@ pub fn next_demotion(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId>
     (2 * answering > others().count()).then_some(unwanted.raft_id)
 }
 
-/// The learner to promote now, if any: caught up, heard of, witnesses before others, the furthest first.
-pub fn next_promotion(reach: &[MemberProgress], last_index: u64, max_voters: usize) -> Option<RaftId> {
-    if reach.iter().filter(|r| r.voter && !r.no_vote).count() >= max_voters {
+/// The learner to promote now, if one is active and has caught up. Prefers witnesses, then the longest log.
+pub fn next_promotion(progress: &[MemberProgress], last_index: u64, max_voters: usize) -> Option<RaftId> {
+    if progress.iter().filter(|r| r.voter && !r.no_vote).count() >= max_voters {
         return None;
     }
-    reach
+    progress
         .iter()
         .filter(|r| !r.voter && !r.no_vote && has_answered(r) && r.is_caught_up(last_index))
         .max_by_key(|r| (r.witness, r.matched, std::cmp::Reverse(r.raft_id)))
         .map(|r| r.raft_id)
 }
 
-/// Whether it ever acknowledged anything: raft-rs takes a new member for active before it was heard. In a young cluster
-/// nothing is few entries less than all, and a joiner that died meanwhile would vote, that is, be waited for.
-fn has_answered(reach: &MemberProgress) -> bool {
-    reach.matched > 0
+/// Whether the member has ever acknowledged an entry. raft-rs considers a new member active before it
+/// answers, and in a young cluster an empty log counts as caught up, so a dead joiner could otherwise become
+/// a voter.
+fn has_answered(progress: &MemberProgress) -> bool {
+    progress.matched > 0
 }
 
-/// The voter that should lead next, if any is within reach: the fittest, then the furthest.
-pub fn best_successor(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
-    reach
+/// The reachable voter that should lead next: the fittest, then the one with the longest log.
+pub fn best_successor(progress: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
+    progress
         .iter()
         .filter(|r| r.voter && r.active && r.raft_id != leader)
         .max_by_key(|r| (r.fitness(), r.matched, std::cmp::Reverse(r.raft_id)))
         .map(|r| r.raft_id)
 }
 
-/// To whom a leader transfers leadership, if it should: a fitter voter that is heard of and has caught up, so that the cluster
-/// is without a leader for one message only.
-pub fn fitter_leader(reach: &[MemberProgress], leader: RaftId, last_index: u64) -> Option<RaftId> {
-    let own = reach.iter().find(|r| r.raft_id == leader)?.fitness();
-    reach
+/// A voter that is fitter than the leader. It must be active and caught up, so that a transfer leaves the
+/// cluster without a leader for only one message.
+pub fn fitter_leader(progress: &[MemberProgress], leader: RaftId, last_index: u64) -> Option<RaftId> {
+    let own = progress.iter().find(|r| r.raft_id == leader)?.fitness();
+    progress
         .iter()
         .filter(|r| r.voter && r.fitness() > own && r.is_caught_up(last_index))
         .max_by_key(|r| (r.fitness(), r.matched, std::cmp::Reverse(r.raft_id)))
@@ -314,9 +316,8 @@ pub fn fitter_leader(reach: &[MemberProgress], leader: RaftId, last_index: u64) 
 /// One step that waits for its turn or for its commit.
 pub struct MembershipStep {
     pub change: MemberChange,
-    /// Who wants to know, if anybody.
     pub waiter: Waiter<u64>,
-    /// Begins when the step has its turn.
+    /// Starts when the step reaches the front of the queue.
     pub poll: Option<VoterPoll>,
 }
 
@@ -326,7 +327,8 @@ impl MembershipStep {
     }
 }
 
-/// Who has answered the leader since a given tick. Earlier answers do not count, because a voter may have died since.
+/// The members that have answered the leader since `began`. Earlier answers do not count, because a voter may
+/// have died since.
 pub struct VoterPoll {
     pub began: u64,
     pub answered: BTreeSet<RaftId>,
@@ -359,7 +361,7 @@ impl MembershipQueue {
         self.waiting.push_back(step);
     }
 
-    /// Puts a step back where it was: it is the next one.
+    /// Returns a step to the front of the queue.
     pub fn put_back(&mut self, step: MembershipStep) {
         self.waiting.push_front(step);
     }
@@ -382,7 +384,7 @@ impl MembershipQueue {
         self.under_way = Some((id, step));
     }
 
-    /// A configuration entry was applied: the step it was, if it was ours.
+    /// Takes the step under way, if the applied configuration entry `id` belongs to it.
     pub fn applied(&mut self, id: ProposalId) -> Option<MembershipStep> {
         if self.under_way.as_ref().is_some_and(|(ours, _)| *ours == id) {
             return self.under_way.take().map(|(_, step)| step);
@@ -390,7 +392,7 @@ impl MembershipQueue {
         None
     }
 
-    /// Answers everyone whose time is over. A step under way stays until Raft decides.
+    /// Times out expired waiters. A step under way stays until Raft decides.
     pub fn expire(&mut self, now: u64) {
         let late =
             "the membership change was not committed in time: a majority of the present voters must be reachable, and it may still be committed later";
@@ -400,7 +402,7 @@ impl MembershipQueue {
         }
     }
 
-    /// Answers everyone with the error and forgets all steps.
+    /// Fails all waiters and drops all steps.
     pub fn abandon(&mut self, error: &Error) {
         let under_way = self.under_way.take().map(|(_, step)| step);
         for mut step in self.waiting.drain(..).chain(under_way) {
@@ -492,7 +494,7 @@ mod tests {
 
     #[test]
     fn only_a_learner_that_has_caught_up_is_promoted() {
-        let reach = |raft_id, voter, matched, active| MemberProgress {
+        let progress = |raft_id, voter, matched, active| MemberProgress {
             raft_id,
             voter,
             witness: false,
@@ -502,22 +504,23 @@ mod tests {
             no_vote: false,
             zone_rank: 0,
         };
-        let mut all = vec![reach(1, true, 1_000, true), reach(2, false, 1_000 - CAUGHT_UP_WITHIN, true)];
+        let mut all =
+            vec![progress(1, true, 1_000, true), progress(2, false, 1_000 - CAUGHT_UP_WITHIN, true)];
         assert_eq!(next_promotion(&all, 1_000, 7), Some(2));
         assert_eq!(next_promotion(&all, 1_001, 7), None);
         assert_eq!(next_promotion(&all, 1_000, 1), None);
-        let silent = [reach(1, true, 5, true), reach(2, false, 0, true)];
+        let silent = [progress(1, true, 5, true), progress(2, false, 0, true)];
         assert_eq!(next_promotion(&silent, 5, 7), None, "nothing was ever heard of it");
         all[1].active = false;
         assert_eq!(next_promotion(&all, 1_000, 7), None);
         assert_eq!(best_successor(&all, 1), None);
-        all.push(reach(3, true, 900, true));
+        all.push(progress(3, true, 900, true));
         assert_eq!(best_successor(&all, 1), Some(3));
     }
 
     #[test]
     fn a_witness_votes_first_and_leads_last() {
-        let reach = |raft_id, voter, witness, matched| MemberProgress {
+        let progress = |raft_id, voter, witness, matched| MemberProgress {
             raft_id,
             voter,
             witness,
@@ -527,8 +530,11 @@ mod tests {
             no_vote: false,
             zone_rank: 0,
         };
-        let mut all =
-            vec![reach(1, true, false, 900), reach(2, false, false, 900), reach(3, false, true, 800)];
+        let mut all = vec![
+            progress(1, true, false, 900),
+            progress(2, false, false, 900),
+            progress(3, false, true, 800),
+        ];
         assert_eq!(next_promotion(&all, 900, 2), Some(3), "the witness, although it is behind");
         all[1].voter = true;
         all[2].voter = true;

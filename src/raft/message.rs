@@ -1,4 +1,4 @@
-//! What Raft peers say to each other, as bytes: our own bounded codec for raft-rs's messages.
+//! A bounded wire codec for raft-rs's messages.
 //!
 //! raft-rs brings protobuf types, and rust-protobuf 2 has a known way to be crashed by hostile input. So its
 //! parser never sees a byte from the network or from the log: frames are written and read here, with every
@@ -16,7 +16,7 @@ use pinfold_state::{Applied, Command, RaftId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 use std::time::Duration;
 
-/// Format of a frame; a peer that speaks another one is told so.
+/// The frame format version. Other versions are rejected.
 pub const VERSION: u8 = 1;
 /// Largest frame that is written or read. One Ready is split into several frames beyond it.
 pub const MAX_FRAME_BYTES: usize = 3 << 20;
@@ -29,7 +29,8 @@ pub const MAX_ENTRY_BYTES: usize = Command::MAX_BYTES + 4_096;
 pub const MAX_CONTEXT_BYTES: usize = 16 << 10;
 /// Most Raft ids in one list of a configuration.
 pub const MAX_CONF_IDS: usize = 1_024;
-/// Largest term, index or hint. No log gets there, and raft-rs counts on from these numbers without looking.
+/// Largest term, index or hint. No real log reaches it, and raft-rs adds to these numbers without overflow
+/// checks.
 pub const MAX_NUMBER: u64 = 1 << 62;
 /// Length of a proof of membership.
 const PROOF_BYTES: usize = 32;
@@ -38,24 +39,24 @@ pub const MAX_SNAPSHOT_NAME: usize = 64;
 #[derive(Clone, Debug, PartialEq)]
 pub enum FrameBody {
     Messages(Vec<Message>),
-    /// The receiver was removed from the cluster; nobody will ever answer it otherwise.
+    /// The receiver was removed from the cluster, and will get no other reply.
     Removed,
-    /// The sender has heard of no leader for long: was it removed?
+    /// The sender has not heard from a leader for a long time, and asks whether it was removed.
     AmIRemoved,
-    /// The cluster of this frame's id lost its majority for good; the sender is a member of the one that was recovered
-    /// from it. A pinfold before 0.3 takes this for a damaged frame.
+    /// The frame's cluster lost its majority for good, and the sender belongs to the cluster recovered from
+    /// it. Releases before 0.3 reject this frame as damaged.
     Recovered {
         /// The new cluster.
         into: u64,
         /// The last entry of the old cluster's log that is in it.
         upto: Applied,
     },
-    /// The sender does not know the receiver: is it a member? Only said where every member can answer, as is the next.
+    /// Asks an unknown peer to prove its membership. Like `Proof`, only sent if every member supports it.
     Prove,
-    /// It is one: see [`membership_proof`](pinfold_state::membership_proof).
+    /// The reply to `Prove`: see [`membership_proof`](pinfold_state::membership_proof).
     Proof([u8; PROOF_BYTES]),
-    /// The leader of this term sends its next heartbeat so much later ([`super::quiescence`]). Only said where every member
-    /// understands it.
+    /// The leader of `term` delays its next heartbeat by `length` ([`super::quiescence`]). Only sent if every
+    /// member supports it.
     Quiesce {
         term: u64,
         /// Whole milliseconds.
@@ -66,7 +67,7 @@ pub enum FrameBody {
 /// What travels from one Raft id to another.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Frame {
-    /// The cluster that both must be of.
+    /// The cluster that both peers must belong to.
     pub cluster_id: u64,
     pub from: RaftId,
     pub to: RaftId,
@@ -92,7 +93,7 @@ pub fn is_remote(kind: MessageType) -> bool {
     )
 }
 
-/// Writes messages of one sender to one receiver as as few frames as fit the limits.
+/// Encodes messages for one receiver into as few frames as the limits allow.
 pub fn encode_messages(cluster_id: u64, from: RaftId, to: RaftId, messages: &[Message]) -> Vec<Vec<u8>> {
     let mut frames = Vec::new();
     let mut body = Vec::new();
@@ -143,7 +144,7 @@ pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &FrameBody
     out
 }
 
-/// Version, kind, three ids and a count: what a frame costs beyond its messages, at most.
+/// The maximum size of a frame header: version, kind, three ids and a count.
 const HEAD_BYTES: usize = 2 + 3 * 8 + 10;
 
 fn finish(cluster_id: u64, from: RaftId, to: RaftId, kind: u8, count: usize, body: &[u8]) -> Vec<u8> {
@@ -287,13 +288,14 @@ fn get_message(r: &mut FrameReader<'_>, from: RaftId, to: RaftId) -> Result<Mess
     Ok(m)
 }
 
-/// What raft-rs takes for granted (and would panic on) in a message of each type.
+/// Checks what raft-rs assumes about each message type, and would otherwise panic on.
 fn check(m: &Message) -> Result<()> {
     let numbers = [m.term, m.log_term, m.index, m.commit, m.commit_term, m.request_snapshot, m.reject_hint];
     if numbers.into_iter().any(|n| n > MAX_NUMBER) {
         return Err(bad("a number that is out of range"));
     }
-    // A forwarded read has none: raft-rs lets any term's leader answer it, and panics when it forwards one with a term.
+    // Only a forwarded read has no term: any leader may answer it, and raft-rs panics when it forwards one
+    // with a term.
     if (m.term == 0) != (m.get_msg_type() == MessageType::MsgReadIndex) {
         return Err(bad("a message without a term, or a read with one"));
     }
@@ -302,11 +304,12 @@ fn check(m: &Message) -> Result<()> {
     }
     match m.get_msg_type() {
         MessageType::MsgAppend => {
-            // raft-rs takes an entry that it does not have for one of term 0, and would commit what is not there.
+            // raft-rs treats a missing entry as having term 0, so it would match and commit entries that it
+            // lacks.
             if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
                 return Err(bad("entries with an impossible predecessor"));
             }
-            // Terms never go down along a log: whoever looks for a common entry relies on it.
+            // Terms never decrease along a log. The search for a common entry relies on that.
             let (mut expected, mut term) = (m.index, m.log_term.max(1));
             for entry in m.get_entries() {
                 expected += 1;
@@ -606,7 +609,7 @@ mod tests {
         assert!(decode(&encode_messages(7, 1, 2, &[read.clone()])[0]).is_err(), "a read of nobody's");
         read.set_entries(vec![entry(0, b"context")].into());
         assert!(decode(&encode_messages(7, 1, 2, &[read.clone()])[0]).is_ok());
-        // Found by fuzzing: a follower that forwarded it would have panicked.
+        // A follower would panic when forwarding this.
         read.term = 1;
         assert!(decode(&encode_messages(7, 1, 2, &[read])[0]).is_err(), "a forwarded read has no term");
     }
@@ -616,7 +619,7 @@ mod tests {
         let mut vote = samples().remove(2);
         vote.mut_snapshot().mut_metadata().index = 8;
         assert!(decode(&encode_messages(7, 1, 2, &[vote])[0]).is_err());
-        // Found by fuzzing: one of entry 0, which was read and would not have been written again.
+        // Other message types must not carry a snapshot: one at entry 0 would not survive re-encoding.
         let mut bytes = encode_messages(7, 1, 2, &[samples().remove(1)]).remove(0);
         let kind = MessageType::MsgSnapshot as u8;
         let at = bytes.windows(2).position(|w| w == [kind, 2]).expect("type and flags");

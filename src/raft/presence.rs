@@ -1,45 +1,44 @@
-//! That a peer is there, said while its driver is at work.
+//! Sends heartbeats on the driver's behalf while it is busy.
 //!
-//! The driver waits for the log's flushes: a worn card takes a second and longer now and
-//! then. A leader's heartbeats would wait with it, and so would a follower's answers, and the others would elect somebody
-//! for nothing. So the driver says what it is before it sets to work ([`Presence`]), and while it has no time for its ticks
-//! somebody else repeats that, once in a heartbeat interval ([`PresenceMonitor`]).
+//! The driver blocks on log flushes, which can take a second or more on a worn card. That would delay a
+//! leader's heartbeats or a follower's replies, and cause a needless election. So the driver publishes its
+//! role before it starts work ([`Presence`]), and while it misses ticks, another task announces that role
+//! once per heartbeat interval ([`PresenceMonitor`]).
 //!
-//! Nothing that is said here promises anything: a heartbeat that tells of no commit, an answer that confirms no read and
-//! no entry. The network may repeat and delay those as it likes, so that they may leave at any time; what depends on the
-//! disk is said by the driver alone, after its flush. But a disk that hangs must cost a leader its leadership:
-//! after [`PATIENCE`] without a tick nobody speaks for the driver any more.
+//! These messages carry no commit index, and confirm no read or entry. The network could duplicate or delay
+//! such messages anyway, so they are safe to send at any time. Only the driver sends anything that depends on
+//! the disk, after its flush. A leader with a hung disk must still be replaced, so the messages stop after
+//! [`HANG_TIMEOUT`] without a tick.
 
 use super::message;
 use pinfold_state::{Member, RaftId};
 use raft::eraftpb::{Message, MessageType};
 use std::time::Duration;
 
-/// How long a driver may look at nothing before it is taken for dead: callers wait for about as long.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a driver may miss all ticks before it is considered dead. Callers wait about as long.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whom a peer tells that it is there.
+/// The peers that expect to hear from this one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Recipients {
-    /// Nobody expects it to.
     #[default]
     Nobody,
-    /// All other members, as their leader.
+    /// All other members, because this peer leads.
     Everybody,
     Leader(RaftId),
 }
 
-/// What may be said of a driver at any time.
+/// What is safe to announce on the driver's behalf at any time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Presence {
     pub term: u64,
     pub whom: Recipients,
-    /// What followers are told to be committed. 0 tells nothing: which of them has what, only the driver knows.
+    /// The commit index to announce. 0 announces none, because only the driver knows what each follower has.
     pub commit: u64,
 }
 
 impl Presence {
-    /// Says it: a frame to each of those who are to hear it.
+    /// Sends a heartbeat or a heartbeat response to each recipient.
     pub fn say<'a>(
         &self,
         (cluster_id, us): (u64, RaftId),
@@ -51,10 +50,10 @@ impl Presence {
             Recipients::Everybody => MessageType::MsgHeartbeat,
             Recipients::Leader(_) => MessageType::MsgHeartbeatResponse,
         };
-        let hears = |id: RaftId| {
+        let is_recipient = |id: RaftId| {
             id != us && (self.whom == Recipients::Everybody || self.whom == Recipients::Leader(id))
         };
-        for member in members.into_iter().filter(|member| hears(member.raft_id)) {
+        for member in members.into_iter().filter(|member| is_recipient(member.raft_id)) {
             let mut message = Message::default();
             message.set_msg_type(kind);
             (message.from, message.to, message.term) = (us, member.raft_id, self.term);
@@ -66,36 +65,35 @@ impl Presence {
     }
 }
 
-/// Looks at a driver once in a heartbeat interval.
+/// Checks the driver's progress once per heartbeat interval.
 #[derive(Debug)]
 pub struct PresenceMonitor {
     /// Ticks in an interval.
     due: u64,
-    /// Intervals without a tick after which it is taken for dead.
-    most: u32,
+    /// Intervals without a tick after which the driver is considered dead.
+    max_silent: u32,
     ticks: u64,
     silent: u32,
 }
 
 impl PresenceMonitor {
-    /// For a driver that gets so many ticks in a heartbeat interval of this length.
     pub fn new(heartbeat_ticks: usize, heartbeat: Duration) -> Self {
-        let most = PATIENCE.as_nanos() / heartbeat.as_nanos().max(1);
+        let max_silent = HANG_TIMEOUT.as_nanos() / heartbeat.as_nanos().max(1);
         PresenceMonitor {
             due: heartbeat_ticks as u64,
-            most: u32::try_from(most).unwrap_or(u32::MAX),
+            max_silent: u32::try_from(max_silent).unwrap_or(u32::MAX),
             ticks: 0,
             silent: 0,
         }
     }
 
-    /// Whether somebody has to speak for the driver, which has taken so many ticks in all: it has missed more than half
-    /// of them since the last look, and is not taken for dead.
+    /// Whether to send heartbeats on the driver's behalf: it has missed more than half of its ticks since the
+    /// last check, but is not considered dead yet. `ticks` is the total that it has processed.
     pub fn look(&mut self, ticks: u64) -> bool {
         let taken = ticks.saturating_sub(self.ticks);
         self.silent = if taken == 0 { self.silent.saturating_add(1) } else { 0 };
         self.ticks = ticks;
-        taken * 2 < self.due && self.silent < self.most
+        taken * 2 < self.due && self.silent < self.max_silent
     }
 }
 
@@ -122,7 +120,7 @@ mod tests {
         let mut watch = PresenceMonitor::new(4, Duration::from_secs(2));
         assert!(!watch.look(4) && !watch.look(7), "in time, or nearly");
         assert!(watch.look(8), "late");
-        // For ten seconds; then it is dead.
+        // After ten seconds the driver is considered dead.
         assert_eq!([8; 6].map(|ticks| watch.look(ticks)), [true, true, true, true, false, false]);
         assert!(watch.look(9), "it comes on, however slowly");
         assert!(!watch.look(13), "in time again");

@@ -1,4 +1,4 @@
-//! Commands on their way: from a proposer's hand to the answer.
+//! Tracks pending proposals and deduplicates retries.
 //!
 //! Every proposal carries an id that its proposer chose at random (eight bytes in the entry's context). The
 //! leader may lose its leadership, or its answer may get lost on the way back, after the entry is already in
@@ -6,15 +6,14 @@
 //! it: still in the log ([`Proposals::logged`]), or applied lately ([`MAX_RECENT`]). So a retry does not
 //! become a second entry.
 //!
-//! The memory of ids is this process's own and bounded: it is refilled from the tail of the log at start, forgets
-//! beyond [`MAX_RECENT`], and knows nothing of what came by snapshot. A retry that it does not recognise would be
-//! committed a second time, and a pin that was removed in between would come back. So every proposal says *since*
-//! when it may be in a log: the commit index that its proposer knew before it asked for the first time. A
-//! leader that has forgotten ids from after that moment refuses ([`Proposals::admit`]); the proposer then says that
-//! it cannot know. What must never be done is to skip an entry *when applying it* because of this table:
-//! peers would differ.
+//! The table is local and bounded: it is refilled from the tail of the log at startup, keeps [`MAX_RECENT`]
+//! ids, and has none for entries that arrived in a snapshot. An unrecognised retry would be committed twice,
+//! which could bring back a pin that was removed in between. So every proposal carries `since`, the commit
+//! index that its proposer knew before the first attempt. A leader that has forgotten ids after that index
+//! refuses it ([`Proposals::admit`]), and the proposer reports an unknown outcome. Never use this table to
+//! skip an entry *when applying it*: peers would diverge.
 //!
-//! Deadlines are in ticks, so that the simulator's clock rules them too.
+//! Deadlines are in ticks, so that they follow the simulator's clock.
 
 use super::waiter::Waiter;
 use pinfold_base::error::{Error, Result};
@@ -23,7 +22,7 @@ use pinfold_state::Outcome;
 use raft::eraftpb::Entry;
 use std::collections::{HashMap, VecDeque};
 
-/// Where an answer goes: a channel of one. A proposer that went away is no error.
+/// A one-shot reply channel. A dropped receiver is not an error.
 pub type Reply<T> = async_channel::Sender<Result<T>>;
 
 /// A proposal's id: random per process, then counted up.
@@ -33,18 +32,18 @@ pub type ProposalId = u64;
 pub const MAX_WAITING: usize = 8_192;
 /// Ids of applied entries that are remembered, to recognise a retry.
 pub const MAX_RECENT: usize = 8_192;
-/// Of those, how many also keep their outcome. An older retry is answered [`Outcome::Done`] if that is what it must have
-/// been, and else with the truth: that nobody knows any more.
+/// How many of the recent ids keep their outcome. An older retry gets [`Outcome::Done`] if the command cannot
+/// be refused, and otherwise an error that says the outcome is unknown.
 pub const MAX_OUTCOMES: usize = 512;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Committed {
     pub outcome: Outcome,
-    /// Where it is in the log: a peer that has applied this index has it.
+    /// The log index of the command.
     pub index: u64,
 }
 
-/// What became of the offer of a proposal.
+/// The result of [`Proposals::admit`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Admission {
     /// New: it must be proposed.
@@ -65,22 +64,23 @@ pub struct Proposals {
 }
 
 impl Proposals {
-    /// Takes a waiter for the proposal; answers it at once when the id was applied lately, when there is no room, or
-    /// when it may have been committed `since` (an index below which it is in no log; `None`: its proposer's
-    /// version does not say) without this table knowing. `sure` tells whether it is a command that no state refuses, and
-    /// is asked only when its outcome is forgotten.
+    /// Registers a waiter for a proposal. Replies at once if the id was applied recently, if too many
+    /// proposals wait, or if it may have been committed after `since` and forgotten.
+    ///
+    /// The proposal is in no log at or below `since`; older proposers send `None`. `is_never_refused` tells
+    /// whether the command succeeds in every state, and is called only if its outcome has been forgotten.
     pub fn admit(
         &mut self,
         id: ProposalId,
         since: Option<u64>,
         reply: Reply<Committed>,
         deadline: u64,
-        sure: impl FnOnce() -> bool,
+        is_never_refused: impl FnOnce() -> bool,
     ) -> Admission {
         if let Some((index, outcome)) = self.recent.get(&id) {
             let outcome = match outcome {
                 Some(outcome) => outcome.clone(),
-                None if sure() => Ok(Outcome::Done),
+                None if is_never_refused() => Ok(Outcome::Done),
                 None => Err(forgotten(*index)),
             };
             let _ = reply.try_send(outcome.map(|outcome| Committed { outcome, index: *index }));
@@ -139,7 +139,7 @@ impl Proposals {
         }
     }
 
-    /// An entry was applied: answers whoever waits for it and remembers it.
+    /// Records an applied entry and answers its waiters.
     pub fn applied(&mut self, id: ProposalId, index: u64, outcome: Result<Outcome>) {
         while self.log_order.front().is_some_and(|(i, _)| *i <= index) {
             if let Some((_, id)) = self.log_order.pop_front() {
@@ -155,13 +155,13 @@ impl Proposals {
         }
     }
 
-    /// What came of a proposal that was applied here lately.
+    /// The outcome of a recently applied proposal.
     pub fn recall(&self, id: ProposalId) -> Result<Outcome> {
         let known = self.recent.get(&id).and_then(|(_, outcome)| outcome.clone());
         known.unwrap_or_else(|| Err(Error::not_found("the outcome of this change is not known any more")))
     }
 
-    /// Remembers an id found in the applied part of the log at start, whose outcome nobody knows any more.
+    /// Records an id found in the applied part of the log at startup. Its outcome is unknown.
     pub fn remember_old(&mut self, id: ProposalId, index: u64) {
         self.remember(id, index, None);
     }
@@ -182,7 +182,7 @@ impl Proposals {
         }
     }
 
-    /// At start: the log is known from this index on.
+    /// Records at startup that all ids from `index` on are known.
     pub fn known_from(&mut self, index: u64) {
         self.known_from = index;
     }
@@ -194,14 +194,14 @@ impl Proposals {
         self.known_from = index + 1;
     }
 
-    /// Answers everyone whose time is over.
+    /// Times out expired waiters.
     pub fn expire(&mut self, now: u64) {
         let late =
             "the change was not committed in time: no majority of the voters answered, and it may still be committed later";
         self.waiting.retain(|_, waiting| waiting.goes_on(now, late));
     }
 
-    /// Answers everyone with the error: the leader lost its leadership, or this peer stops.
+    /// Fails all waiters, when leadership is lost or this peer stops.
     pub fn abandon(&mut self, error: &Error) {
         for (_, mut waiting) in self.waiting.drain() {
             waiting.answer(&Err(error.clone()));
@@ -213,7 +213,8 @@ impl Proposals {
     }
 }
 
-/// What is said of a command that was applied, when a refusal would be forgotten by now. Never that it is done.
+/// The error for an applied command whose outcome is forgotten. It may have been refused, so it must not be
+/// reported as done.
 fn forgotten(index: u64) -> Error {
     Error::conflict(format!(
         "the change is in the log as entry {index}, but the leader was restarted since and cannot tell whether it \
@@ -253,9 +254,9 @@ mod tests {
     fn a_retry_that_may_have_been_refused_is_not_called_done() {
         let mut table = Proposals::default();
         table.remember_old(9, 4);
-        let mut ask = |sure| {
+        let mut ask = |is_never_refused| {
             let (tx, rx) = async_channel::bounded(1);
-            assert_eq!(table.admit(9, None, tx, 10, || sure), Admission::Known);
+            assert_eq!(table.admit(9, None, tx, 10, || is_never_refused), Admission::Known);
             rx.try_recv().unwrap()
         };
         assert_eq!(ask(true).unwrap().outcome, Outcome::Done);
@@ -309,7 +310,7 @@ mod tests {
         table.reset_log(200);
         assert_eq!(ask(&mut table, 4, 199), refused, "it may be in the snapshot");
         assert_eq!(ask(&mut table, 5, 200), (Admission::New, None));
-        // As long as all ids since are remembered, and no longer.
+        // A proposal is admitted only while all ids after `since` are remembered.
         let first = 1 << 32;
         for n in 0..MAX_RECENT as u64 {
             table.applied(first + n, 201 + n, Ok(Outcome::Done));
@@ -318,7 +319,7 @@ mod tests {
         table.applied(first - 1, 201 + MAX_RECENT as u64, Ok(Outcome::Done));
         assert_eq!(ask(&mut table, 7, 200), refused);
         assert_eq!(ask(&mut table, 8, 201), (Admission::New, None));
-        // Found by fuzzing: the word of another peer, which may be any number.
+        // `since` comes from another peer, so it may have any value.
         assert_eq!(ask(&mut table, 9, u64::MAX), (Admission::New, None));
     }
 

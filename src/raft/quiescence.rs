@@ -5,8 +5,8 @@
 //! [`FrameBody::Quiesce`]. Both sides then withhold their ticks for that long, and so the follower does not count the longer pause
 //! as silence.
 //!
-//! Any news ends the leader's quiescence at once. A follower's quiescence ends only with news from its leader, or with the loss of it:
-//! the leader would not know of anything else, and would stay silent.
+//! Any activity ends the leader's quiescence at once. A follower's ends only on activity from its leader, or
+//! when it loses the leader: the leader would not know of any other cause, and would stay silent.
 //!
 //! The price: a leader that loses power while quiescent is replaced up to one period later.
 
@@ -27,7 +27,7 @@ pub(super) struct IdleDetector {
     length: Duration,
     /// Heartbeats without a change before quiescence begins.
     needed: usize,
-    /// What the latest heartbeats found, and how many of them did.
+    /// The state at the latest heartbeat, and for how many heartbeats it has been unchanged.
     seen: Option<(IdleState, usize)>,
 }
 
@@ -94,7 +94,7 @@ mod tests {
         IdleDetector::new(&RaftSettings::new(&config, 1, 2, 3))
     }
 
-    /// Heartbeats that find the same before one is followed by quiescence.
+    /// Counts the heartbeats with an unchanged state before quiescence begins.
     fn until_quiescent(idleness: &mut IdleDetector, answering: &[RaftId]) -> usize {
         let idle_state = IdleState { term: 1, last: 7, answering: answering.to_vec() };
         (0..1_000).take_while(|_| idleness.heartbeat(Some(idle_state.clone())).is_none()).count()

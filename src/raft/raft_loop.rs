@@ -1,10 +1,10 @@
-//! The Raft loop: the task that feeds the driver and lets it turn, and the one that speaks for it meanwhile.
+//! The Raft loop, which runs the driver, and the task that sends heartbeats while the driver is busy.
 //!
-//! It waits for the first input or the next tick, takes everything that has arrived since, and only then turns
-//! the driver once. That *is* the group commit: while one batch is being flushed, the next one gathers.
+//! The loop waits for an input or a tick, drains the inbox, and then runs one turn of the driver. This
+//! provides group commit: while one batch is being flushed, the next one accumulates.
 //!
-//! The driver turns on whichever thread of the event loop has received its input, and that thread waits for the log's
-//! flush while the others carry on. Flushing the state, streams and dials happen elsewhere and come back as mail.
+//! A turn runs on whichever event loop thread received the input. That thread waits for the log flush while
+//! the others carry on. State flushes, streams and dials run elsewhere and report back through the inbox.
 //!
 //! When the driver fails (an error, or one of raft-rs's panics in a build that unwinds) the task ends: the
 //! status says why, every waiter is answered, and the daemon is expected to end too.
@@ -31,18 +31,18 @@ use std::time::{Duration, Instant};
 pub(super) struct RaftLoop {
     driver: Driver,
     inbox: Arc<Inbox>,
-    pipes: ChannelOutput,
+    output: ChannelOutput,
     tick: Duration,
     heartbeat: Duration,
     next_tick: Instant,
     /// Whether the driver has more to do without any input.
     more: bool,
     idleness: IdleDetector,
-    /// The quiescence that is under way: who announced it, and when the heartbeat after it is overdue.
+    /// The current quiescence: the leader that announced it, and when the next heartbeat is overdue.
     quiescence: Option<(RaftId, Instant)>,
 }
 
-/// Closed when the state is flushed, for whoever asked the Raft loop to stop.
+/// Closed once the Raft loop has stopped and the state is flushed.
 type StopSignal = async_channel::Sender<()>;
 
 impl RaftLoop {
@@ -51,7 +51,7 @@ impl RaftLoop {
         RaftLoop {
             driver,
             inbox: inner.inbox.clone(),
-            pipes: ChannelOutput { inner: Arc::downgrade(inner), shared, state },
+            output: ChannelOutput { inner: Arc::downgrade(inner), shared, state },
             tick: settings.tick,
             heartbeat: settings.heartbeat(),
             next_tick: Instant::now() + settings.tick,
@@ -64,16 +64,16 @@ impl RaftLoop {
     /// Runs until it is stopped, fails, or nobody holds a handle any more.
     pub(super) async fn run(mut self, failure: FirstError) {
         let ended = AssertUnwindSafe(self.raft_loop()).catch_unwind().await;
-        let RaftLoop { mut driver, inbox, pipes: ChannelOutput { shared, state, .. }, .. } = self;
+        let RaftLoop { mut driver, inbox, output: ChannelOutput { shared, state, .. }, .. } = self;
         let kept = failure.lock().take();
         let ended = match (ended, kept) {
             (Ok(Err(error)), _) | (Err(_), Some(error)) => Err(error),
             (Err(panic), None) => {
-                Err(Error::internal(format!("Raft reached an impossible state: {}", words(&*panic))))
+                Err(Error::internal(format!("Raft reached an impossible state: {}", panic_message(&*panic))))
             }
             (Ok(Ok(stopped)), _) => Ok(stopped),
         };
-        // Nobody speaks for a driver that does not come back.
+        // Stop sending heartbeats on the driver's behalf.
         shared.step(Presence::default());
         shared.set_quiescent(false);
         runtime::unblock(move || {
@@ -90,7 +90,7 @@ impl RaftLoop {
             // After a panic the driver's tables may be half-changed, but they are only read here, to answer.
             driver.abandon(&error);
             drop((driver, state));
-            // Whoever is still in the inbox gets a closed channel, which reads as the error above.
+            // Requests still in the inbox see a closed channel, which callers report as the error above.
             inbox.close();
             drop(stopped);
         })
@@ -106,17 +106,17 @@ impl RaftLoop {
             let ticks = if self.more { 1 } else { self.driver.quiet_ticks() };
             let owes_news = !self.more && self.driver.owes_news();
             self.wait(ticks, owes_news).await;
-            let Some(mut mail) = self.inbox.take() else { return Ok(None) };
-            if owes_news && mail.is_empty() {
-                mail.push(InboxItem::Input(Input::TellCommits));
+            let Some(mut items) = self.inbox.take() else { return Ok(None) };
+            if owes_news && items.is_empty() {
+                items.push(InboxItem::Input(Input::TellCommits));
             }
-            if let Some(stopped) = runtime::in_place(|| self.work(ticks, mail))? {
+            if let Some(stopped) = runtime::in_place(|| self.work(ticks, items))? {
                 return Ok(Some(stopped));
             }
         }
     }
 
-    /// Waits for mail, at most until so many ticks are due.
+    /// Waits for input, at most until `ticks` ticks are due.
     async fn wait(&mut self, ticks: u32, owes_news: bool) {
         if self.more {
             return smol::future::yield_now().await;
@@ -128,39 +128,39 @@ impl RaftLoop {
             // The leader's heartbeat wakes us anyway.
             until = until.max(overdue);
         }
-        let waiting = &self.pipes.shared.waiting;
+        let waiting = &self.output.shared.waiting;
         waiting.store(ticks > 1, Ordering::Relaxed);
-        // Even with mail at hand, the tasks that the last turn has woken go first.
+        // Let the tasks that the last turn woke run first, even if input is waiting.
         smol::future::yield_now().await;
         smol::future::or(self.inbox.filled(), Timer::exactly(until)).await;
         waiting.store(false, Ordering::Relaxed);
     }
 
-    /// Feeds the driver, with at most so many ticks, and turns it.
-    fn work(&mut self, ticks: u32, mail: Vec<InboxItem>) -> Result<Option<StopSignal>> {
+    /// Feeds the driver the inbox items and up to `ticks` ticks, then runs one turn.
+    fn work(&mut self, ticks: u32, items: Vec<InboxItem>) -> Result<Option<StopSignal>> {
         let first_tick = self.next_tick;
-        // The time that it slept through was before whatever woke it.
+        // Ticks that elapsed during the sleep precede the input that ended it.
         for _ in 1..ticks {
             if Instant::now() >= self.next_tick {
                 self.pass_tick()?;
             }
         }
         let (status, mut announced) = (self.driver.status(), None);
-        for outgoing in mail {
-            match outgoing {
+        for item in items {
+            match item {
                 InboxItem::Input(input) => {
                     if quiescence::ends_quiescence(&input, status.raft_id, status.leader) {
                         announced = None;
-                        self.end_rest();
+                        self.end_quiescence();
                     } else if let Input::Frame(sender, frame) = &input {
-                        announced = self.driver.announced_rest(sender, frame).or(announced);
+                        announced = self.driver.announced_quiescence(sender, frame).or(announced);
                     }
-                    self.driver.input(input, &mut self.pipes)?;
+                    self.driver.input(input, &mut self.output)?;
                 }
                 // A member that is back should not have to wait for its first heartbeat.
-                InboxItem::Connected if self.driver.leads() => self.end_rest(),
+                InboxItem::Connected if self.driver.leads() => self.end_quiescence(),
                 InboxItem::Connected => (),
-                InboxItem::Stop(stopped) => return self.driver.turn(&mut self.pipes).map(|_| Some(stopped)),
+                InboxItem::Stop(stopped) => return self.driver.turn(&mut self.output).map(|_| Some(stopped)),
             }
         }
         let now = Instant::now();
@@ -170,29 +170,29 @@ impl RaftLoop {
             // a burst of them would look like a leader's silence.
             self.next_tick = self.next_tick.max(now);
         }
-        self.more = self.driver.turn(&mut self.pipes)?;
-        self.pipes.shared.publish(&self.driver);
-        if self.next_tick > first_tick && self.driver.has_just_beaten() {
+        self.more = self.driver.turn(&mut self.output)?;
+        self.output.shared.publish(&self.driver);
+        if self.next_tick > first_tick && self.driver.just_sent_heartbeat() {
             announced = self.idleness.heartbeat(self.driver.idle_state());
             match announced {
-                Some(length) => self.driver.announce_rest(length, &mut self.pipes),
+                Some(length) => self.driver.announce_quiescence(length, &mut self.output),
                 None => self.set_quiescence(None),
             }
         }
-        self.note_rest(announced.zip(status.leader), now);
+        self.update_quiescence(announced.zip(status.leader), now);
         Ok(None)
     }
 
     fn pass_tick(&mut self) -> Result<()> {
-        self.driver.input(Input::Tick, &mut self.pipes)?;
+        self.driver.input(Input::Tick, &mut self.output)?;
         self.next_tick += self.tick;
-        self.pipes.shared.ticks.fetch_add(1, Ordering::Relaxed);
-        self.pipes.shared.remind();
+        self.output.shared.ticks.fetch_add(1, Ordering::Relaxed);
+        self.output.shared.remind();
         Ok(())
     }
 
     /// Begins the quiescence that this leader has just announced, and ends one that is over or whose leader is gone.
-    fn note_rest(&mut self, announced: Option<(Duration, RaftId)>, now: Instant) {
+    fn update_quiescence(&mut self, announced: Option<(Duration, RaftId)>, now: Instant) {
         if let Some((length, leader)) = announced {
             let end = now + length.min(quiescence::LONGEST);
             self.next_tick = end + self.tick;
@@ -200,11 +200,11 @@ impl RaftLoop {
         }
         let is_over = |(leader, overdue)| now >= overdue || Some(leader) != self.driver.status().leader;
         if self.quiescence.is_some_and(is_over) {
-            self.end_rest();
+            self.end_quiescence();
         }
     }
 
-    fn end_rest(&mut self) {
+    fn end_quiescence(&mut self) {
         self.idleness.end();
         if self.quiescence.is_some() {
             self.next_tick = self.next_tick.min(Instant::now() + self.tick);
@@ -214,7 +214,7 @@ impl RaftLoop {
 
     fn set_quiescence(&mut self, quiescence: Option<(RaftId, Instant)>) {
         self.quiescence = quiescence;
-        self.pipes.shared.set_quiescent(quiescence.is_some());
+        self.output.shared.set_quiescent(quiescence.is_some());
     }
 }
 
@@ -224,21 +224,21 @@ fn failed(shared: &Shared, error: &Error) -> Error {
     error.clone().context("consensus stopped on this peer")
 }
 
-fn words(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text =
         panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
     text.unwrap_or("no words").to_owned()
 }
 
-/// Speaks for the driver while it has no time for its ticks; see [`super::presence`].
-pub(super) async fn speak(
+/// Sends heartbeats on the driver's behalf while it misses ticks; see [`super::presence`].
+pub(super) async fn announce_presence(
     inner: Weak<Inner>,
     shared: Arc<Shared>,
     heartbeat: Duration,
     mut watch: PresenceMonitor,
 ) {
     loop {
-        shared.until_rest_is_over().await;
+        shared.until_active().await;
         runtime::sleep(heartbeat).await;
         let Some(inner) = inner.upgrade().filter(|_| shared.ended().is_none()) else { return };
         let late = watch.look(shared.ticks.load(Ordering::Relaxed));
@@ -310,7 +310,7 @@ impl DriverOutput for ChannelOutput {
     }
 }
 
-/// Gives the driver the result of what it has asked for, while there is one.
+/// Delivers the result of background work to the driver, if it is still running.
 fn report(inner: &Weak<Inner>, result: Input) {
     if let Some(inner) = inner.upgrade() {
         inner.deliver(result);

@@ -1,13 +1,13 @@
-//! Reads as fresh as the moment they were asked: ReadIndex, in batches.
+//! Linearizable reads, using batched ReadIndex requests.
 //!
-//! All readers that arrive while one confirmation is under way share the next one, so a thousand readers cost
-//! one round of heartbeats. raft-rs drops a request silently when there is no leader, when the leader has
-//! not committed in its term, or when a message is lost; so every request is asked again under a new name
-//! as soon as a new leader can answer, or else after a while, until its readers' deadline.
+//! All readers that arrive during one confirmation share the next one, so a thousand readers cost one round
+//! of heartbeats. raft-rs silently drops a request if there is no leader, if the leader has not committed in
+//! its term, or if a message is lost. Until its readers' deadline, a request is therefore retried under a new
+//! name, as soon as a new leader can answer or after a timeout.
 //!
-//! A confirmation says: at the time of asking, index *i* was committed and the leader still led. The reader may
-//! go on when this peer has applied *i*. It must never be answered by a confirmation that was asked for
-//! before the reader came.
+//! A confirmation means that, at the time of the request, index *i* was committed and the leader still led. A
+//! reader may proceed once this peer has applied *i*. It must never use a confirmation that was requested
+//! before it arrived.
 
 use super::proposals::Reply;
 use super::waiter::Waiter;
@@ -26,7 +26,7 @@ struct PendingRead {
 pub struct ReadIndexQueue {
     raft_id: RaftId,
     counter: u64,
-    patience: u64,
+    retry_ticks: u64,
     serving_term: Option<u64>,
     arrived: Vec<Waiter<()>>,
     asked: Option<PendingRead>,
@@ -34,13 +34,12 @@ pub struct ReadIndexQueue {
 }
 
 impl ReadIndexQueue {
-    /// No readers. `salt` keeps the names of two lives of one peer apart; a request is repeated after
-    /// `patience` ticks.
-    pub fn new(raft_id: RaftId, salt: u64, patience: u64) -> Self {
+    /// `salt` keeps request names unique across restarts. A request is repeated after `retry_ticks`.
+    pub fn new(raft_id: RaftId, salt: u64, retry_ticks: u64) -> Self {
         ReadIndexQueue {
             raft_id,
             counter: salt,
-            patience,
+            retry_ticks,
             serving_term: None,
             arrived: Vec::new(),
             asked: None,
@@ -68,7 +67,7 @@ impl ReadIndexQueue {
         }
     }
 
-    /// The name under which to ask now, if it is time to ask.
+    /// The name of the ReadIndex request to send, if one is due.
     pub fn ask(&mut self, now: u64) -> Option<Vec<u8>> {
         let mut readers = match self.asked.take() {
             Some(mut asked) if now < asked.again_at => {
@@ -87,7 +86,7 @@ impl ReadIndexQueue {
         }
         self.counter = self.counter.wrapping_add(1);
         let name = [self.raft_id.to_be_bytes(), self.counter.to_be_bytes()].concat();
-        self.asked = Some(PendingRead { name: name.clone(), readers, again_at: now + self.patience });
+        self.asked = Some(PendingRead { name: name.clone(), readers, again_at: now + self.retry_ticks });
         Some(name)
     }
 
@@ -112,7 +111,7 @@ impl ReadIndexQueue {
         });
     }
 
-    /// Answers everyone whose time is over.
+    /// Times out expired readers.
     pub fn expire(&mut self, now: u64) {
         let late =
             "no leader confirmed the read in time: no majority of the voters is reachable from this peer";

@@ -1,20 +1,20 @@
-//! A majority is lost for good: what a survivor's data becomes as a new cluster of one.
+//! Turns a survivor's data into a new single-member cluster after the majority is lost for good.
 //!
-//! **Which entries.** All that the survivor's log holds, also those of which it never heard that they were committed. An
-//! entry that a client was told of is on a majority of the voters; the survivor may have it without knowing that the
-//! others have it too, because the commit index travels with the *next* message. Leaving the tail out could lose an
-//! acknowledged pin; taking it in can at worst carry out a command whose client heard of no outcome, which is what "no
-//! outcome" means. (etcd's forced new cluster does the same; its snapshot restore does not have the tail at all.)
+//! **Which entries.** The survivor's whole log, including entries that it does not know to be committed. It
+//! may hold an acknowledged entry without knowing that, because the commit index travels with the *next*
+//! message. Dropping the tail could lose an acknowledged pin. Keeping it can at worst apply a command whose
+//! client got no reply, and so must allow for either outcome. (etcd's forced new cluster does the same; its
+//! snapshot restore does not have the tail at all.)
 //!
-//! **Which survivor.** The one whose last entry has the highest (term, index): by Raft's own argument it has every entry
-//! that any survivor knows to be committed. What only the lost ones had is lost.
+//! **Which survivor.** The one whose last entry has the highest (term, index). By Raft's election argument,
+//! it has every entry that any survivor knows to be committed. Entries that only the lost peers had are gone.
 //!
-//! **A new cluster.** The cluster's id, the Raft id and the term are new, the log is empty behind a mark, as after a
-//! snapshot: no frame of the old cluster is heard by the new one or the other way round, so old members that come back,
-//! even a majority of them together, can elect nobody *here*. The new state remembers the old id and how far it took
-//! its log over ([`Recovery`]); whoever still calls under the old id is answered with that ([`super::driver::RecoveryNotice`]).
+//! **A new cluster.** The cluster id, Raft id and term are new, and the log is empty, as after a snapshot.
+//! The two clusters ignore each other's frames, so returning members cannot elect a leader in the new one,
+//! even as a majority. The new state records the old id and the last entry taken over ([`Recovery`]), which
+//! are reported to peers that still use the old id ([`super::driver::RecoveryNotice`]).
 //!
-//! It must never write to the survivor's own data: it reads that, and writes into a copy.
+//! The survivor's own data is only read; all writes go to a copy.
 
 use super::bootstrap::goes_on;
 use super::membership;
@@ -36,7 +36,7 @@ pub struct Survivor {
     pub raft_id: RaftId,
     /// Its term, which may be above that of its last entry.
     pub term: u64,
-    /// The last entry that it has: what survivors are compared by.
+    /// Its last entry, by which survivors are compared.
     pub last: Applied,
     /// The last entry that it knows to be committed (what is on disk lags behind).
     pub committed: u64,
@@ -47,7 +47,7 @@ pub struct Survivor {
     pub removed: bool,
 }
 
-/// The last entry of a log, or what its state has when a snapshot was installed last.
+/// The last entry of the log, or `applied` if a snapshot has superseded the log.
 pub fn last_entry(log: &dyn LogStore, applied: Applied) -> Result<Applied> {
     if !goes_on(log, applied)? {
         return Ok(applied);
@@ -56,10 +56,10 @@ pub fn last_entry(log: &dyn LogStore, applied: Applied) -> Result<Applied> {
     Ok(Applied { index, term: log.term(index)?.unwrap_or(0) })
 }
 
-/// Looks at a survivor's data.
+/// Summarises a survivor's data.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::NotFound`] when it never was a member; else what the disk says.
+/// [`pinfold_base::Kind::NotFound`] if it never was a member, or a disk error.
 pub fn survey(log: &dyn LogStore, state: &Arc<dyn StateStore>) -> Result<Survivor> {
     let incarnation = log.incarnation();
     if incarnation.cluster_id == 0 {
@@ -96,7 +96,7 @@ pub struct Recovered {
     pub into: u64,
     /// Entries that were applied beyond what the survivor's state had on disk.
     pub replayed: u64,
-    /// Of these, entries of which the survivor did not know that they were committed.
+    /// How many of these the survivor did not know to be committed.
     pub uncommitted: u64,
     pub pins: u64,
     pub given_up: Vec<Member>,
@@ -153,16 +153,16 @@ pub fn recover(
     })
 }
 
-/// Applies the log to its end, membership changes included, for reading a stopped peer: after a kill its state lags its
-/// log. To the end and not to the commit index on disk: that one lags too, and what was acknowledged must be there; so
-/// what never was may be there as well. Raft's configuration stays behind: whoever goes on with this must replace it.
+/// Applies the whole log of a stopped peer, including membership changes: after a kill, its state lags its
+/// log. The commit index on disk lags too, so it is ignored. The result has every acknowledged entry, and
+/// possibly others. Raft's configuration is not updated, and must be replaced before Raft runs on this state.
 pub fn replay(log: &dyn LogStore, machine: &mut StateMachine, own: RaftId) -> Result<()> {
     let last = last_entry(log, machine.applied())?.index;
     while machine.applied().index < last {
         for entry in log.entries(machine.applied().index + 1, last + 1, READ_BYTES)? {
             let at = Applied { index: entry.index, term: entry.term };
             if entry.get_entry_type() == EntryType::EntryNormal {
-                // What it answered was told to whoever proposed it; here only its effect counts.
+                // Only the effect matters here; the outcome was for the proposer.
                 let _ = machine.apply_entry(at, &entry.data)?;
                 continue;
             }
@@ -170,7 +170,7 @@ pub fn replay(log: &dyn LogStore, machine: &mut StateMachine, own: RaftId) -> Re
                 .map_err(|e| e.context(format!("log entry {}", at.index)))?;
             let void = match &change {
                 MemberChange::Put(member) => machine.is_removed(member.raft_id),
-                // Whether it came to that nobody can tell any more, and this is the peer that is left.
+                // Skip the survivor's own removal: it may not have been committed, and no other peer is left.
                 MemberChange::Remove(id) => *id == own,
                 MemberChange::SetRole(..) => false,
             };

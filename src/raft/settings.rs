@@ -1,4 +1,4 @@
-//! From a person's settings to raft-rs's: durations become ticks, limits get their values.
+//! Converts the user's settings to raft-rs's: durations become ticks, and fixed limits are added.
 //!
 //! A tick is a quarter of a heartbeat: fine enough that two peers rarely draw the same election timeout, and
 //! rare enough that an idle board sleeps.
@@ -13,27 +13,27 @@ use std::time::Duration;
 const TICKS_PER_HEARTBEAT: u32 = 4;
 const MIN_TICK: Duration = Duration::from_millis(2);
 const MAX_APPEND_BYTES: u64 = 512 << 10;
-/// Append messages to one follower that may be without an answer.
+/// Maximum unacknowledged append messages per follower.
 const MAX_INFLIGHT: usize = 128;
-/// Bytes of entries that a leader takes before they are committed.
+/// Maximum bytes of uncommitted entries that a leader accepts.
 const MAX_UNCOMMITTED_BYTES: u64 = 64 << 20;
 /// Bytes of committed entries that are applied in one go.
 const MAX_COMMITTED_BYTES: u64 = 4 << 20;
-/// Bytes of commands that are applied before ticks and messages are looked after.
+/// Bytes of commands that are applied before ticks and messages are handled again.
 const TURN_BYTES: usize = 4 << 20;
-/// The state is flushed this long after the first change of content, or after a pause of the second length.
+/// State flush delays for content changes: since the first change, and since the latest.
 const LAZY_FLUSH: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(5)];
 /// The same for other changes: a peer that restarts without a majority should know of a revoked token or a new address.
 const PROMPT_FLUSH: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(300)];
-/// A peer that heard of no leader for so many election timeouts asks whether it was removed.
+/// Election timeouts without a leader after which a peer asks whether it was removed.
 const ASK_AFTER_ELECTIONS: u64 = 5;
 
 /// How long applied changes may wait for a flush of the state, in ticks.
 #[derive(Clone, Copy, Debug)]
 pub struct FlushDelay {
-    /// From the first of them.
+    /// Measured from the first unflushed change.
     pub longest: u64,
-    /// From the latest.
+    /// Measured from the latest change.
     pub idle: u64,
 }
 
@@ -45,7 +45,7 @@ pub struct RaftSettings {
     pub cluster_id: u64,
     pub tick: Duration,
     pub heartbeat_ticks: usize,
-    /// The least ticks without a leader before an election; the most are twice as many.
+    /// The minimum election timeout; the maximum is twice that.
     pub election_ticks: usize,
     /// For changes of pins and files.
     pub lazy_flush: FlushDelay,
@@ -65,7 +65,7 @@ pub struct RaftSettings {
     pub tell_ticks: u64,
     /// Ticks without a majority after which a leader gives up its leadership.
     pub lease_ticks: u64,
-    /// Ticks between two looks at the log for a truncation.
+    /// Ticks between checks of whether the log can be truncated.
     pub look_ticks: u64,
     /// Bytes of commands after which a turn ends, whatever is left to be applied.
     pub turn_bytes: usize,
@@ -135,8 +135,8 @@ impl RaftSettings {
                 false => ReadOnlyOption::Safe,
                 true => ReadOnlyOption::LeaseBased,
             },
-            // raft-rs would add entries to an append that has none and stands elsewhere in the log: the receiver cannot
-            // read the whole frame then. What goes to one peer shares a frame anyway.
+            // With batching, raft-rs may add entries to an empty append for a different log position, and the
+            // receiver then rejects the whole frame. Messages to one peer share a frame anyway.
             batch_append: false,
             // Most followers hear of a commit with the next entries; the others soon after (`Input::TellCommits`).
             skip_bcast_commit: true,
@@ -146,7 +146,7 @@ impl RaftSettings {
         }
     }
 
-    /// A number that follows from the seed, our id and `n` alone.
+    /// A pseudo-random number that depends only on the seed, our id and `n`.
     pub fn mix(&self, n: u64) -> u64 {
         mix(self.seed ^ self.raft_id.rotate_left(32), n)
     }
@@ -160,7 +160,7 @@ pub fn mix(seed: u64, n: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// raft-rs's own words, at debug level: they are for those who look for a defect.
+/// Forwards raft-rs's log. Its info messages are only useful for debugging, and are logged at that level.
 pub fn logger() -> slog::Logger {
     slog::Logger::root(ToLog, slog::o!())
 }

@@ -1,7 +1,7 @@
-//! What the Raft loop shows to everyone else: status, members, and the stream of events.
+//! What the Raft loop publishes: status, members and events.
 //!
-//! Written by the Raft loop alone, the status after each turn, the members as soon as they change; read by
-//! anybody without waiting for it.
+//! Only the Raft loop writes them: the status after each turn, the members as soon as they change. Readers
+//! never wait for the loop.
 
 use super::driver::Driver;
 use super::journal::Journal;
@@ -16,19 +16,19 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 
-/// Events that one subscriber may be behind; beyond, [`Event::Replaced`] stands for all.
+/// Events buffered per subscriber. On overflow, one [`Event::Replaced`] stands in for the dropped events.
 pub const EVENTS: usize = 4_096;
 
 struct Subscriber {
     events: async_channel::Sender<Event>,
     /// It missed events and must be told so as soon as there is room.
     lost: bool,
-    /// Whether it wants to hear of single pins, too.
+    /// Whether it also receives content events.
     pins: bool,
 }
 
 impl Subscriber {
-    /// Whether it is still there.
+    /// Sends the events, and returns whether the subscriber is still listening.
     fn tell(&mut self, events: &[Event]) -> bool {
         if self.lost && !self.offer(Event::Replaced) {
             return !self.events.is_closed();
@@ -56,16 +56,16 @@ pub(super) struct Shared {
     ended: Mutex<Option<Error>>,
     pub(super) history: Arc<Mutex<ConfHistory>>,
     pub(super) journal: Arc<Journal>,
-    /// What may be said of the driver while it works.
+    /// What may be announced on the driver's behalf while it is busy.
     presence: Mutex<Presence>,
-    /// Steps of the driver so far: it stands still when the driver does.
+    /// The driver's progress counter, for detecting a hang.
     pub(super) beats: AtomicU64,
     pub(super) ticks: AtomicU64,
-    /// Whether it lets some pass, as nothing is due.
+    /// Whether the loop is sleeping through ticks because nothing is due.
     pub(super) waiting: AtomicBool,
     /// Whether it is [quiescent](super::quiescence).
     quiescent: AtomicBool,
-    rest_is_over: Notify,
+    quiescence_ended: Notify,
 }
 
 impl Shared {
@@ -83,7 +83,7 @@ impl Shared {
             ticks: AtomicU64::new(0),
             waiting: AtomicBool::new(false),
             quiescent: AtomicBool::new(false),
-            rest_is_over: Notify::default(),
+            quiescence_ended: Notify::default(),
         }
     }
 
@@ -95,16 +95,16 @@ impl Shared {
         self.members.lock().clone()
     }
 
-    /// Why nothing is answered any more, if so.
+    /// Why consensus has stopped, if it has.
     pub(super) fn ended(&self) -> Option<Error> {
         self.ended.lock().clone()
     }
 
-    /// A channel that is closed at the next change of leader, membership or end.
+    /// A channel that closes when the leader or the members change, or consensus stops.
     pub(super) fn watch(&self) -> async_channel::Receiver<()> {
         let (sender, receiver) = async_channel::bounded(1);
         let mut watchers = self.watchers.lock();
-        // Not on every call: each proposal under way has one here.
+        // Prune only occasionally, because every pending proposal has a watcher here.
         if watchers.len() == watchers.capacity() {
             watchers.retain(|w| !w.is_closed());
         }
@@ -112,7 +112,7 @@ impl Shared {
         receiver
     }
 
-    /// Shows the driver's present; wakes watchers when something they wait for changed.
+    /// Publishes the driver's status, and wakes the watchers if a field that they wait for has changed.
     pub(super) fn publish(&self, driver: &Driver) {
         self.beats.fetch_add(1, Ordering::Relaxed);
         let new = driver.status();
@@ -129,7 +129,7 @@ impl Shared {
         }
     }
 
-    /// The driver comes on in the middle of a turn.
+    /// Records the driver's progress within a turn.
     pub(super) fn step(&self, presence: Presence) {
         *self.presence.lock() = presence;
         self.beats.fetch_add(1, Ordering::Relaxed);
@@ -137,14 +137,14 @@ impl Shared {
 
     pub(super) fn set_quiescent(&self, quiescent: bool) {
         if self.quiescent.swap(quiescent, Ordering::Relaxed) && !quiescent {
-            self.rest_is_over.notify();
+            self.quiescence_ended.notify();
         }
     }
 
-    /// For one task only.
-    pub(super) async fn until_rest_is_over(&self) {
+    /// Supports only one waiting task.
+    pub(super) async fn until_active(&self) {
         while self.quiescent.load(Ordering::Relaxed) {
-            self.rest_is_over.wait().await;
+            self.quiescence_ended.wait().await;
         }
     }
 
@@ -152,7 +152,8 @@ impl Shared {
         *self.presence.lock()
     }
 
-    /// Shows the members, in the middle of a turn: the events and answers that follow must find them.
+    /// Publishes the members within a turn, so that they are visible before the events and replies that
+    /// follow.
     pub(super) fn show_members(&self, now: &BTreeMap<RaftId, Member>) {
         let changed = {
             let mut members = self.members.lock();
@@ -179,7 +180,7 @@ impl Shared {
         self.subscribers.lock().clear();
     }
 
-    /// A new subscriber; without `pins` one that only hears of the members and of a replaced state.
+    /// Adds a subscriber. Without `pins`, it gets no content events.
     pub(super) fn subscribe(&self, pins: bool) -> async_channel::Receiver<Event> {
         let (events, receiver) = async_channel::bounded(EVENTS);
         if self.ended().is_none() {
@@ -192,7 +193,7 @@ impl Shared {
         self.subscribers.lock().retain_mut(|s| s.tell(&events));
     }
 
-    /// Tells those that lost events and have room now.
+    /// Sends [`Event::Replaced`] to subscribers that lost events and have room again.
     pub(super) fn remind(&self) {
         self.subscribers.lock().retain_mut(|s| s.tell(&[]));
     }

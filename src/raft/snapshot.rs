@@ -1,17 +1,17 @@
-//! Bringing a far-behind peer up by the whole state instead of entry by entry.
+//! Catches up a peer that is far behind by sending it the whole state.
 //!
-//! raft-rs's snapshot message carries no content: only the mark at which the leader could give one. The
-//! receiver holds the message back, opens a stream to its sender and reads the *newest* state from one read
-//! transaction there, in chunks, into a replacement beside its own state. When all has arrived it restamps the
-//! message with the mark and configuration that really came, hands it to raft-rs, and installs when
-//! raft-rs agrees. So a snapshot is never older than it must be, nothing is kept for a peer that may never
-//! come, and the driver never waits for the stream.
+//! raft-rs's snapshot message carries no content, only the log position that the leader can offer. The
+//! receiver holds the message back and streams the sender's *newest* state, from one read transaction, into a
+//! replacement beside its own. It then updates the message with the position and configuration that it
+//! actually received, passes it to raft-rs, and installs the snapshot if raft-rs accepts. Snapshots are thus
+//! always current, nothing is stored for a peer that may never fetch it, and the driver never waits for the
+//! stream.
 //!
-//! The sender watches each peer to which it sent the message ([`OutgoingSnapshots`]): raft-rs feeds that peer nothing else
-//! until it is told how the transfer ended.
+//! The sender tracks every offer ([`OutgoingSnapshots`]), because raft-rs sends that peer no entries until it
+//! is told how the transfer ended.
 //!
-//! It must never: install a part of a snapshot, believe a row that is not of a replicated table, or hold more
-//! than one chunk in memory.
+//! This module never installs a partial snapshot, accepts a row of an unreplicated table, or holds more than
+//! one chunk in memory.
 
 use super::message::{decode_conf_state, encode_conf_state, MAX_NUMBER};
 use async_trait::async_trait;
@@ -27,23 +27,23 @@ use std::time::Duration;
 /// About how many bytes of rows one chunk has.
 pub const CHUNK_BYTES: usize = 256 << 10;
 pub const MAX_CHUNK_ROWS: usize = 65_536;
-/// Snapshots that one peer gives at one time; more callers are told to come back.
+/// Maximum concurrent outgoing transfers. Further callers are told to retry.
 pub const MAX_STREAMS: usize = 2;
-/// No chunk for this long ends a transfer, from either end.
+/// Either side ends a transfer after this long without a chunk.
 pub const IDLE: Duration = Duration::from_secs(30);
 /// The longest that opening a transfer may take.
 pub const OPEN: Duration = Duration::from_secs(10);
-/// A peer that does not begin to fetch what it was offered is offered again after this long.
+/// An offer is repeated if the peer has not started fetching within this time.
 pub const START_WITHIN: Duration = Duration::from_secs(5);
-/// A peer that fetched everything and answers heartbeats should have installed it after this long; its driver
-/// answers none while it installs. Then it is looked for again.
+/// Time allowed for installing a fetched snapshot, during which the peer's driver answers no heartbeats. The
+/// leader then probes the peer again.
 pub const INSTALL_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRequest {
     pub cluster_id: u64,
     pub raft_id: RaftId,
-    /// The least index it must have.
+    /// The minimum index of the snapshot.
     pub at_least: u64,
 }
 
@@ -51,21 +51,21 @@ pub struct SnapshotRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SnapshotChunk {
     Header {
-        /// The mark it was taken at.
+        /// The log position of the snapshot.
         applied: Applied,
-        /// The configuration at that mark, in the form of [`encode_conf_state`].
+        /// The configuration at that position, encoded by [`encode_conf_state`].
         conf_state: Vec<u8>,
     },
     /// Rows in the order of the source: number of the table, key, value.
     Rows(Vec<(u8, Vec<u8>, Vec<u8>)>),
-    /// The last: how many rows there were.
+    /// The final chunk, with the total number of rows.
     End { rows: u64 },
 }
 
 /// A transfer, seen from the receiver.
 #[async_trait]
 pub trait ChunkStream: Send {
-    /// The next chunk; `None` after a good end.
+    /// The next chunk; `None` at a clean end of the stream.
     async fn next(&mut self) -> Result<Option<SnapshotChunk>>;
 }
 
@@ -133,14 +133,14 @@ impl SnapshotReceiver {
                     return Err(bad(&format!("announces {rows} rows but has {}", self.rows)));
                 }
                 self.ended = true;
-                // Here, where nobody waits, and not when the driver installs it.
+                // Finish the sink here, so that the driver need not wait for that when it installs.
                 self.sink.as_mut().map_or(Ok(()), |sink| sink.finish())
             }
             _ => Err(bad("has a chunk out of order")),
         }
     }
 
-    /// What arrived.
+    /// Returns the complete snapshot.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Corrupt`] when the end is missing.
@@ -158,8 +158,8 @@ fn bad(what: &str) -> Error {
     Error::corrupt(format!("the snapshot that the leader sent {what}: requesting it again"))
 }
 
-/// Whether Raft can take this configuration over, which it does without a way back: voters, each once, none of them a
-/// learner, and no half-way state between two configurations, which pinfold never makes.
+/// Validates a configuration before Raft irreversibly adopts it. It needs a voter and unique, non-zero ids,
+/// and must not be joint, because pinfold never creates joint configurations.
 fn is_possible(conf: &ConfState) -> bool {
     let mut ids: Vec<u64> = conf.voters.iter().chain(&conf.learners).copied().collect();
     ids.sort_unstable();
@@ -180,7 +180,7 @@ fn check_row((table, key, value): (u8, Vec<u8>, Vec<u8>)) -> Result<(Table, Vec<
 /// Reads a whole stream into a [`SnapshotReceiver`]; the disk work goes to the blocking pool.
 ///
 /// # Errors
-/// As the stream, the disk and the checks say; nothing was installed.
+/// A stream, disk or validation error. Nothing is installed.
 pub async fn receive(
     mut stream: Box<dyn ChunkStream>,
     store: Arc<dyn StateStore>,
@@ -196,7 +196,7 @@ pub async fn receive(
     receiver.finish()
 }
 
-/// Gives a snapshot chunk by chunk. Blocks on the disk.
+/// Produces a snapshot chunk by chunk. Blocks on the disk.
 pub struct SnapshotSender {
     source: Box<dyn SnapshotSource>,
     head: Option<ConfState>,
@@ -205,7 +205,7 @@ pub struct SnapshotSender {
 }
 
 impl SnapshotSender {
-    /// A snapshot of which `conf_state` is the configuration at the source's mark.
+    /// `conf_state` must be the configuration at the source's applied index.
     pub fn new(source: Box<dyn SnapshotSource>, conf_state: ConfState) -> Self {
         SnapshotSender { source, head: Some(conf_state), rows: 0, ended: false }
     }
@@ -239,14 +239,14 @@ impl SnapshotSender {
     }
 }
 
-/// Configurations by the index from which they hold, newest last, so that a snapshot taken at any mark since
-/// our start gets its own.
+/// Recent configurations by the index at which they took effect, newest last, so that a snapshot gets the one
+/// that matches its index.
 #[derive(Default)]
 pub struct ConfHistory {
     from: Vec<(u64, ConfState)>,
 }
 
-/// Configurations that are remembered; a snapshot is read from a mark at most moments old.
+/// Configurations kept. A few suffice, because snapshots are taken at a very recent index.
 const MAX_HISTORY: usize = 32;
 
 impl ConfHistory {
@@ -281,7 +281,7 @@ enum OfferStage {
 /// How a transfer ended, for raft-rs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferOutcome {
-    /// All was sent; look for where the peer is now.
+    /// Everything was sent; probe the peer for its position.
     Finish,
     /// Begin again.
     Failure,
@@ -294,7 +294,7 @@ pub struct OutgoingSnapshots {
 }
 
 impl OutgoingSnapshots {
-    /// A snapshot message left for `to`.
+    /// Records that a snapshot message was sent to `to`.
     pub fn offered(&mut self, to: RaftId, index: u64, now: u64) {
         self.offers.insert(to, SnapshotOffer { index, since: now, stage: OfferStage::Offered });
     }
@@ -305,7 +305,8 @@ impl OutgoingSnapshots {
         }
     }
 
-    /// The stream to `to` ended. A failure is for raft-rs at once; after a success its own answer is due.
+    /// Records the end of the stream to `to`. A failure is reported to raft-rs at once; after a success, the
+    /// peer's own reply is awaited.
     pub fn ended(&mut self, to: RaftId, good: bool, now: u64) -> Option<TransferOutcome> {
         let offer = self.offers.get_mut(&to)?;
         if good {
@@ -321,8 +322,8 @@ impl OutgoingSnapshots {
         (offered && self.offers.remove(&to).is_some()).then_some(TransferOutcome::Failure)
     }
 
-    /// Offers that are over, and what to say of them. `waits` tells up to where a peer says it has committed, as
-    /// long as raft-rs waits for its snapshot: the peer's own answer to an installed one may have been lost.
+    /// Removes finished and expired offers, and returns their outcomes. `waits` returns a peer's reported
+    /// commit index while raft-rs waits for its snapshot, which reveals an installation whose reply was lost.
     pub fn overdue(
         &mut self,
         now: u64,
@@ -347,7 +348,7 @@ impl OutgoingSnapshots {
         verdicts
     }
 
-    /// The lowest index that an offered snapshot may continue from: the log behind it should stay.
+    /// The lowest index of any offered snapshot. The log after it should be kept.
     pub fn lowest(&self) -> Option<u64> {
         self.offers.values().map(|o| o.index).min()
     }
@@ -356,7 +357,7 @@ impl OutgoingSnapshots {
 /// The snapshot message that waits for its content.
 pub struct IncomingSnapshot {
     pub message: Message,
-    /// From whom the content comes.
+    /// The peer that sends the content.
     pub from: Member,
 }
 

@@ -1,14 +1,15 @@
-//! raft-rs's view of our disk: the log store, plus how far the state is and with which configuration.
+//! raft-rs's `Storage`: the log store, plus the state's applied position and configuration.
 //!
-//! raft-rs panics when its storage fails, and a panic ends the process without a word. So it never hears of a failure:
-//! the first one is kept, and raft-rs gets an answer that does no harm ("nothing to apply yet", "the membership may be about
-//! to change"), with which it can neither commit nor stand, until the driver asks [`LogStorage::sound`] and ends with the sentence.
+//! raft-rs panics on storage errors, which would end the process without a useful message. So the first error
+//! is saved here, and raft-rs gets a harmless answer ("nothing to apply yet", "a membership change may be
+//! pending") with which it can neither commit nor campaign. The driver then gets the error from
+//! [`LogStorage::sound`] and stops.
 //!
-//! One failure is none: an old entry that the disk has damaged, and that only a peer far behind still needs. What it did is
-//! in the state, so that peer gets the state, as if the log had been truncated there.
+//! A damaged entry that is already applied, and needed only by a lagging peer, is not fatal. That peer gets a
+//! snapshot, as if the log had been truncated there.
 //!
-//! Snapshots are never built here: raft-rs gets the mark at which one *can* be had, and the receiver then
-//! streams whatever is newest from us (see `snapshot.rs`).
+//! Snapshots are not built here. raft-rs only gets the position at which one is available, and the receiver
+//! then streams the newest state (see `snapshot.rs`).
 
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
@@ -21,25 +22,24 @@ use std::sync::Arc;
 
 /// Most bytes of entries that are read from the log at once.
 pub const MAX_READ_BYTES: u64 = 8 << 20;
-/// Entries that are looked through for changes of the membership; where more are not applied, there is taken to be one.
-const MAX_LOOKED_THROUGH: u64 = 1 << 16;
+/// Maximum entries scanned for membership changes. A longer unapplied range is assumed to contain one.
+const MAX_SCANNED_ENTRIES: u64 = 1 << 16;
 
 /// Where the first storage error is kept, readable after the driver's thread has panicked.
 pub type FirstError = Arc<Mutex<Option<Error>>>;
 
-/// The log store with what raft-rs wants to know beside it.
 pub struct LogStorage {
     log: Box<dyn LogStore>,
     conf: ConfState,
     applied: Applied,
     failed: FirstError,
-    /// The last damaged entry that was told of.
-    told: Cell<u64>,
+    /// The last damaged entry that a warning was logged for.
+    last_warned: Cell<u64>,
 }
 
 impl LogStorage {
     pub fn new(log: Box<dyn LogStore>, applied: Applied, conf: ConfState, failed: FirstError) -> Self {
-        LogStorage { log, conf, applied, failed, told: Cell::new(0) }
+        LogStorage { log, conf, applied, failed, last_warned: Cell::new(0) }
     }
 
     pub fn log(&self) -> &dyn LogStore {
@@ -56,20 +56,20 @@ impl LogStorage {
         self.log.truncate(index).inspect_err(|e| self.note(e))
     }
 
-    /// The state has reached `applied`; snapshots can be had from there on.
+    /// Records the state's position, which snapshot offers use.
     pub fn set_applied(&mut self, applied: Applied) {
         self.applied = applied;
     }
 
-    /// The configuration at the applied mark.
+    /// Sets the configuration at the applied position.
     pub fn set_conf(&mut self, conf: ConfState) {
         self.conf = conf;
     }
 
-    /// Whether everything that raft-rs asked for could be had. To be asked before each of its turns, and after the last.
+    /// Checks that no storage operation has failed. Call it before each Ready, and after the last.
     ///
     /// # Errors
-    /// The first failure: this peer's consensus is over.
+    /// The first failure, which is fatal to consensus on this peer.
     pub fn sound(&self) -> Result<()> {
         self.failed.lock().clone().map_or(Ok(()), Err)
     }
@@ -79,23 +79,23 @@ impl LogStorage {
         failed.get_or_insert_with(|| error.clone());
     }
 
-    /// What to send to a follower in place of entries that cannot be read.
-    fn instead(&self, index: u64, error: &Error) -> StorageError {
+    /// The error to give raft-rs when entries for a follower cannot be read.
+    fn follower_read_error(&self, index: u64, error: &Error) -> StorageError {
         if error.kind() != Kind::Corrupt || index > self.applied.index {
             self.note(error);
             return StorageError::LogTemporarilyUnavailable;
         }
-        if self.told.replace(index) != index {
+        if self.last_warned.replace(index) != index {
             log::warn!(target: super::LOG, "{error}. A peer that is behind needs it and gets the whole state instead");
         }
         StorageError::Compacted
     }
 
-    /// Entries without their content, for raft-rs to look whether one of them changes the membership: then, or when that
-    /// cannot be told, one that does is all it needs to know.
-    fn looked_through(&self, low: u64, high: u64) -> Vec<Entry> {
+    /// Returns entries without their data, for raft-rs's scan for membership changes. If there is such a
+    /// change, or one cannot be ruled out, a single configuration entry is enough.
+    fn scan_for_conf_change(&self, low: u64, high: u64) -> Vec<Entry> {
         let change = |index| Entry { entry_type: EntryType::EntryConfChange, index, ..Entry::default() };
-        if high - low > MAX_LOOKED_THROUGH {
+        if high - low > MAX_SCANNED_ENTRIES {
             return vec![change(low)];
         }
         let (mut all, mut next) = (Vec::new(), low);
@@ -128,8 +128,8 @@ impl Storage for LogStorage {
             self.note(&error);
             raft::Error::Store(StorageError::Other(Box::new(error)))
         })?;
-        // The commit index is not written for its own sake (it would cost a flush per message); what the
-        // state has applied was committed.
+        // The stored commit index may lag, because persisting it would cost a flush per message. Every
+        // applied entry is known to be committed.
         hard.commit = hard.commit.max(self.applied.index);
         hard.term = hard.term.max(self.applied.term);
         Ok(RaftState { hard_state: hard, conf_state: self.conf.clone() })
@@ -148,12 +148,14 @@ impl Storage for LogStorage {
         if high > self.log.last_index() + 1 {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
-        // Only who looks for changes of the membership names no limit, and must hear of every one.
-        let Some(limit) = max_size.into() else { return Ok(self.looked_through(low, high)) };
+        // Only the scan for membership changes passes no limit, and it must not miss any.
+        let Some(limit) = max_size.into() else { return Ok(self.scan_for_conf_change(low, high)) };
         match self.log.entries(low, high, limit.min(MAX_READ_BYTES)) {
             Ok(entries) => Ok(entries),
-            // Only what is for a follower can wait.
-            Err(error) if context.can_async() => Err(raft::Error::Store(self.instead(low, &error))),
+            // Only reads for a follower can be deferred.
+            Err(error) if context.can_async() => {
+                Err(raft::Error::Store(self.follower_read_error(low, &error)))
+            }
             Err(error) => {
                 self.note(&error);
                 Ok(Vec::new())
@@ -165,9 +167,9 @@ impl Storage for LogStorage {
         match self.log.term(index) {
             Ok(Some(term)) => Ok(term),
             Ok(None) if index >= self.log.first_index() => Err(raft::Error::Store(StorageError::Unavailable)),
-            // The state knows it, too.
+            // The state also stores this term.
             Err(_) if index == self.applied.index => Ok(self.applied.term),
-            // Below that, only a leader asks that looks where a follower stands.
+            // Earlier terms are only needed by a leader that probes a follower's position.
             _ => Err(raft::Error::Store(StorageError::Compacted)),
         }
     }
@@ -219,8 +221,8 @@ mod tests {
         fn emit(&mut self, _: Vec<Event>) {}
     }
 
-    /// A founder that was cut off from the power before its state was flushed: everything is in the log alone, at the end
-    /// the two changes by which others came to be voters.
+    /// A founder lost power before flushing its state. Everything is only in the log, which ends with two
+    /// changes that add voters.
     #[test]
     fn nobody_stands_before_old_changes_of_the_membership_are_applied() {
         let (mut log, state) = (MemoryLog::new(1), MemoryState::new());
@@ -246,7 +248,7 @@ mod tests {
         let mut driver = Driver::open(settings, Box::new(log), shared, FirstError::default()).unwrap();
         driver.turn(&mut Nowhere).unwrap();
         assert_eq!(driver.machine().conf_state().voters, [1, 2, 3]);
-        // Two and three may have elected one of them since.
+        // Peers 2 and 3 may have elected a leader in the meantime.
         assert_eq!((driver.leads(), driver.status().term), (false, 1));
     }
 
@@ -265,12 +267,12 @@ mod tests {
         let read = |disk: &LogStorage, low, limit: Option<u64>, follower| {
             disk.entries(low, 10, limit, GetEntriesContext::empty(follower))
         };
-        // What is applied is in the state: a follower gets that.
+        // The damaged entry is applied, so a follower gets a snapshot.
         let applied = disk();
         assert_eq!(read(&applied, 1, Some(1 << 20), true).unwrap().len(), 2);
         assert_eq!(read(&applied, 3, Some(1 << 20), true), Err(raft::Error::Store(StorageError::Compacted)));
         applied.sound().unwrap();
-        // What is not is lost here.
+        // Damage to an unapplied entry is fatal.
         for (limit, follower) in [(Some(1 << 20), true), (Some(1 << 20), false), (None, false)] {
             let disk = disk();
             match read(&disk, 7, limit, follower) {

@@ -207,7 +207,7 @@ fn a_lone_peer_is_ready_without_waiting_for_a_tick() {
             let peer = Peer::run_with(&Arc::default(), config, 1, StartMode::Found, state, log);
             peer.consensus.wait_ready(LIMIT).await
         };
-        // In a task, the question is asked before the Raft loop has run.
+        // Inside a task, the read is requested before the Raft loop has run.
         block_on(pinfold_base::runtime::spawn(start)).unwrap();
     }
 }
@@ -363,7 +363,7 @@ fn members_come_and_go_while_asked_at_a_follower() {
     block_on(peers[2].consensus.add_member(fourth.member())).unwrap();
     block_on(peers[2].consensus.add_member(fourth.member())).unwrap();
     block_on(fourth.consensus.wait_ready(LIMIT)).unwrap();
-    // The leader is removed at its own wish.
+    // The leader removes itself.
     let leader = peers.iter().find(|p| p.consensus.status().leader == Some(p.raft_id)).unwrap();
     block_on(leader.consensus.remove_member(leader.id)).unwrap();
     until("it knows that it is out", || leader.consensus.status().removed);
@@ -386,7 +386,7 @@ fn a_disk_error_stops_consensus_with_a_sentence() {
     until("the status says so", || peer.consensus.status().failed.is_some());
     let after = block_on(peer.consensus.propose(pin(3))).unwrap_err();
     assert!(after.message().contains("the simulated disk fails"), "{after}");
-    // And not that one of one voters is connected.
+    // These must report the disk error too, not "1 of 1 voters are connected".
     for waited in [block_on(peer.consensus.majority()), block_on(peer.consensus.wait_leader(LIMIT)).map(drop)]
     {
         let error = waited.unwrap_err();
@@ -414,11 +414,11 @@ fn a_late_copy_of_a_pin_does_not_undo_its_removal() {
     let ask = |since| block_on(peer.consensus.handle_propose(peer.id, Some(since), request.clone()));
     let first = ask(status.committed).unwrap();
     block_on(peer.consensus.propose(unpin(1))).unwrap();
-    // The same once more: recognised. After so many others that it is forgotten: refused.
+    // A retry is recognised. Once enough other proposals have evicted its id, it is refused.
     assert_eq!(ask(status.committed).unwrap().index, first.index);
     let many = (0..super::proposals::MAX_RECENT as u64).map(|n| peer.consensus.propose(pin(10 + n % 8)));
     block_on(async {
-        // A full queue refuses some; what is missing follows.
+        // A full queue refuses some; the loop makes up for them.
         let _some_refused = futures::future::join_all(many).await;
         while peer.consensus.status().committed < first.index + 2 + super::proposals::MAX_RECENT as u64 {
             peer.consensus.propose(pin(10)).await.unwrap();
@@ -537,7 +537,7 @@ fn who_does_not_prove_to_be_a_member_changes_nothing() {
     let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.propose(Command::Trust(TrustChange::MembershipKey([7; 32])))).unwrap();
     let (before, stranger) = (peer.consensus.status(), PeerId::random());
-    // As a new leader would speak, of whom a peer that was away has not heard; what it says of the log is a lie.
+    // A heartbeat that seems to come from a new, unknown leader, with a false commit index.
     let mut words = raft::eraftpb::Message::default();
     words.set_msg_type(raft::eraftpb::MessageType::MsgHeartbeat);
     (words.term, words.commit) = (before.term + 5, before.committed + 1_000);
@@ -553,13 +553,13 @@ fn who_does_not_prove_to_be_a_member_changes_nothing() {
     speak(heartbeat);
     block_on(peer.consensus.propose(pin(1))).unwrap();
     assert_eq!(peer.consensus.status().term, before.term);
-    // A member is heard, and would know that this data is an older copy.
+    // With a valid proof the heartbeat is accepted, and the peer concludes that its data is an older copy.
     speak(&proof([7; 32]));
     speak(heartbeat);
     until("the peer ends", || peer.consensus.status().failed.is_some());
 }
 
-/// A follower brings a change to a leader that nobody hears any more: what comes of it, by `commit_retries`.
+/// Proposes on a follower while the leader is cut off, with `commit_retries` set to `retries`.
 fn a_change_while_the_leader_is_lost(retries: u32) -> Result<Outcome> {
     let switch = Arc::new(Switch::default());
     let peers = cluster_with(&switch, 3, |c| c.commit_retries = retries);

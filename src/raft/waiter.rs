@@ -1,9 +1,10 @@
-//! Whoever waits for an answer of the driver, and until when. Time is in ticks, so that the simulator's clock rules it too.
+//! Callers that wait for a reply from the driver. Deadlines are in ticks, so that they follow the simulator's
+//! clock.
 
 use super::proposals::Reply;
 use pinfold_base::error::{Error, Result};
 
-/// Some callers that wait for one thing: one as a rule, more after a retry, none for what nobody asked for.
+/// The callers of one operation: usually one, more after a retry, and none for an internal operation.
 pub struct Waiter<T> {
     replies: Vec<Reply<T>>,
     deadline: u64,
@@ -14,12 +15,12 @@ impl<T: Clone> Waiter<T> {
         Waiter { replies: vec![reply], deadline }
     }
 
-    /// Nobody, and yet a time at which it is over.
+    /// A deadline without a caller.
     pub fn nobody(deadline: u64) -> Self {
         Waiter { replies: Vec::new(), deadline }
     }
 
-    /// Another caller, who has time until `deadline`.
+    /// Adds a caller and moves the shared deadline to `deadline`.
     pub fn join(&mut self, reply: Reply<T>, deadline: u64) {
         self.replies.push(reply);
         self.deadline = deadline;
@@ -29,14 +30,14 @@ impl<T: Clone> Waiter<T> {
         self.deadline
     }
 
-    /// Answers all. One that went away is no error.
+    /// Answers all callers, ignoring those that have gone.
     pub fn answer(&mut self, result: &Result<T>) {
         for reply in self.replies.drain(..) {
             let _ = reply.try_send(result.clone());
         }
     }
 
-    /// Whether it goes on waiting; when its time is over, it is told so.
+    /// Returns whether the deadline is still ahead. If not, answers with the timeout message `late`.
     pub fn goes_on(&mut self, now: u64, late: &str) -> bool {
         if self.deadline > now {
             return true;

@@ -1,7 +1,7 @@
-//! What consensus asks of the network, as a trait: `wire_rpc` ships, tests bring their own.
+//! The transport trait of consensus. `wire_rpc` is the production implementation; tests have their own.
 //!
-//! Raft frames are sent and forgotten: bounded, unordered promises, dropped when a peer is slow or away (Raft
-//! repeats what matters). Calls to the leader wait for an answer.
+//! Raft frames are fire-and-forget: queues are bounded, order is not guaranteed, and frames for a slow or
+//! offline peer are dropped (Raft retransmits). Calls to the leader wait for a reply.
 
 use super::proposals::Committed;
 use super::snapshot::{ChunkStream, SnapshotRequest};
@@ -12,7 +12,7 @@ use pinfold_state::{Member, Outcome, RaftId};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// A command on its way to the leader, as it is spoken before cluster version
+/// A forwarded command, in the format used before cluster version
 /// [`PROPOSALS_SAY_SINCE`](pinfold_state::version::PROPOSALS_SAY_SINCE).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProposeRequest {
@@ -22,7 +22,7 @@ pub struct ProposeRequest {
     pub command: Vec<u8>,
 }
 
-/// A command on its way to the leader, which says since when it may be in a log.
+/// A forwarded command with a lower bound on its log index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProposeSince {
     /// It is in no log at or below this index (see [`super::proposals`]).
@@ -38,12 +38,10 @@ pub struct ProposeAnswer {
 }
 
 impl ProposeAnswer {
-    /// From what the leader's driver said.
     pub fn new(committed: &Committed) -> Self {
         ProposeAnswer { index: committed.index, outcome: committed.outcome.encode() }
     }
 
-    /// Back again, checked.
     pub fn decode(&self) -> Result<Committed> {
         Ok(Committed { index: self.index, outcome: Outcome::decode(&self.outcome)? })
     }
@@ -67,10 +65,11 @@ pub enum MemberRequestKind {
 /// The network, as consensus sees it.
 #[async_trait]
 pub trait RaftTransport: Send + Sync + 'static {
-    /// Sends a Raft frame towards a peer without waiting; it may get lost. `raft_id` is whom to name when it did.
+    /// Sends a Raft frame without waiting. It may be lost; if delivery fails, `raft_id` is reported as
+    /// unreachable.
     fn send(&self, to: &Member, raft_id: RaftId, frame: Vec<u8>);
-    /// Asks the leader to commit a command that may be in a log `since` this index (`None` in a cluster whose version
-    /// does not know that yet).
+    /// Asks the leader to commit a command that is in no log at or below `since` (`None` if the cluster
+    /// version predates that field).
     async fn propose(
         &self,
         leader: &Member,

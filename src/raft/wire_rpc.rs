@@ -1,13 +1,13 @@
-//! The wire that ships: Raft frames and calls over the cluster's RPC.
+//! The production transport: Raft frames and calls over the cluster's RPC.
 //!
-//! To each peer that is spoken to there is one *link*: a bounded queue and a task that keeps one long-lived
-//! stream open and writes frames to it. A full queue or a broken stream loses frames, and Raft is told that the
-//! peer was unreachable; it repeats what matters. A peer that cannot be reached is tried again with a growing
-//! pause, in which its frames are dropped at once: stale Raft messages are worth nothing.
+//! Each destination has one *link*: a bounded queue, and a task that writes its frames to a long-lived
+//! stream. A full queue or a broken stream loses frames; Raft is told that the peer was unreachable, and
+//! retransmits. An unreachable peer is retried with back-off. Its frames are dropped meanwhile, because stale
+//! Raft messages are useless.
 //!
-//! The method that carries frames is open to whoever knows the cluster's secret, and consensus itself decides
-//! whom to hear: a joiner must hear a leader that it does not know yet, and a removed peer must be able to
-//! ask and be told. All other methods are for members.
+//! Any peer with the cluster secret may send frames, and the driver decides which to accept: a joiner must
+//! accept a leader that it does not know yet, and a removed peer must be able to learn of its removal. All
+//! other methods are for members only.
 
 use super::forward::{self, Forwarder};
 use super::snapshot::{ChunkStream, SnapshotChunk, SnapshotRequest, IDLE, OPEN};
@@ -27,32 +27,33 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 /// Frames that wait for one peer; more are dropped.
-const QUEUE: usize = 256;
-/// Peers to which there are links at one time.
+const QUEUE_CAPACITY: usize = 256;
+/// Maximum number of open links.
 const MAX_LINKS: usize = 256;
 /// A link that carried nothing for this long is closed.
 const LINK_IDLE: Duration = Duration::from_secs(60);
 /// The longest that opening a stream may take.
-const DIAL: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that writing one frame may take.
-const WRITE: Duration = Duration::from_secs(10);
-/// The first pause after a failure …
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The initial back-off after a failure.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
-/// … which doubles up to this: a peer that comes back is heard within a second.
+/// The back-off doubles up to this limit, so a returning peer is reached within a second.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often a stream of frames is noted as a sign of life of its sender.
-const NOTE: Duration = Duration::from_secs(1);
+/// How often incoming frames update their sender's last-seen time.
+const LAST_SEEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The long-lived streams of Raft frames.
-const RAFT: Method<Bidirectional, Bidirectional> = Method::open("raft", DIAL).silent_for(WRITE);
-/// A member asks the leader to commit commands, of the first cluster versions. Who asks says how long it may take.
+const RAFT: Method<Bidirectional, Bidirectional> =
+    Method::open("raft", DIAL_TIMEOUT).silent_for(WRITE_TIMEOUT);
+/// Forwards commands to the leader, in early cluster versions. The caller sets the time limit.
 const PROPOSE: Method<Vec<ProposeRequest>, Vec<Result<ProposeAnswer>>> =
     Method::of_members("raft.propose", LINK_IDLE);
-/// The same, of those that say since when they may be in a log.
+/// Forwards commands together with their `since` index.
 const PROPOSE_SINCE: Method<Vec<ProposeSince>, Vec<Result<ProposeAnswer>>> =
     Method::of_members("raft.propose.since", LINK_IDLE);
-/// A member asks the leader for a membership change. Who asks says how long it may take.
+/// Forwards a membership change to the leader. The caller sets the time limit.
 const MEMBER: Method<MemberRequest, u64> = Method::of_members("raft.member", LINK_IDLE);
 /// A member fetches the whole state.
 const SNAPSHOT: Method<SnapshotRequest, StreamOf<SnapshotChunk>> =
@@ -74,7 +75,7 @@ pub struct RpcTransport {
 }
 
 impl RpcTransport {
-    /// A wire over these calls. Consensus is started with it, then [`RpcTransport::serve`] lets frames in.
+    /// Start consensus with this transport, then call [`RpcTransport::serve`] to receive frames.
     pub fn new(rpc: Rpc) -> Arc<RpcTransport> {
         Arc::new(RpcTransport {
             rpc,
@@ -85,7 +86,7 @@ impl RpcTransport {
         })
     }
 
-    /// Registers the methods that other peers call. Once.
+    /// Registers the methods that other peers call. Call it only once.
     pub fn serve(&self, consensus: &Consensus) {
         let weak = consensus.downgrade();
         let _ = self.consensus.set(weak.clone());
@@ -107,7 +108,7 @@ impl RpcTransport {
         runtime::spawn(tell_connections(self.rpc.host().events(), weak)).detach();
     }
 
-    /// Tells the host where a member can be dialled, unless it knows better.
+    /// Gives the host a member's addresses, unless it already has some.
     fn introduce(&self, member: &Member) {
         let host = self.rpc.host();
         if !member.addresses.is_empty() && host.addresses_of(&member.peer_id).is_empty() {
@@ -125,7 +126,7 @@ impl RpcTransport {
             return None;
         }
         self.introduce(to);
-        let (sender, queue) = async_channel::bounded(QUEUE);
+        let (sender, queue) = async_channel::bounded(QUEUE_CAPACITY);
         links.insert(to.peer_id, sender.clone());
         let link = Outbox {
             peer: to.peer_id,
@@ -184,7 +185,7 @@ impl RaftTransport for RpcTransport {
     }
 }
 
-/// Tells consensus who connects and disconnects, until either of them ends.
+/// Reports connections and disconnections to consensus, until it or the host stops.
 async fn tell_connections(events: async_channel::Receiver<HostEvent>, consensus: WeakConsensus) {
     while let Ok(event) = events.recv().await {
         let Some(consensus) = consensus.upgrade() else { return };
@@ -213,14 +214,14 @@ struct Outbox {
 
 impl Outbox {
     async fn run(self) {
-        let (mut call, mut deaf_until) = (None, Instant::now());
+        let (mut call, mut retry_at) = (None, Instant::now());
         let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
-        // Whether there was a connection when the last letter was lost.
+        // Whether there was a connection when the last frame was lost.
         let mut connected = false;
         while let Some(outgoing) = self.next().await {
-            // A peer that has come back since is heard at once, whatever the pause has grown to.
+            // Skip the back-off if the peer has reconnected since.
             let back = || !connected && self.rpc.host().is_connected(&self.peer);
-            if Instant::now() < deaf_until && !back() {
+            if Instant::now() < retry_at && !back() {
                 continue;
             }
             let raft_id = outgoing.raft_id;
@@ -230,7 +231,7 @@ impl Outbox {
                     log::debug!(target: super::LOG, "Raft messages to peer {} are lost: {error}", self.peer);
                     call = None;
                     connected = self.rpc.host().is_connected(&self.peer);
-                    deaf_until = Instant::now() + backoff.pause();
+                    retry_at = Instant::now() + backoff.pause();
                     backoff.failed();
                     unreachable(&self.consensus, raft_id);
                 }
@@ -238,7 +239,7 @@ impl Outbox {
         }
     }
 
-    /// The next letter; `None` when there was none for long, and the link is closed.
+    /// The next frame; `None` once the link is closed, which happens when it has been idle for too long.
     async fn next(&self) -> Option<OutgoingFrame> {
         loop {
             let outgoing =
@@ -249,7 +250,8 @@ impl Outbox {
                 Err(_) => {
                     let links = self.links.upgrade()?;
                     let mut links = links.lock();
-                    // Under the lock nobody can be handed this queue any more; what is in it comes first.
+                    // The lock keeps new senders from getting this queue. Queued frames are sent before it
+                    // closes.
                     if self.queue.is_empty() {
                         links.remove(&self.peer);
                         return None;
@@ -259,8 +261,8 @@ impl Outbox {
         }
     }
 
-    /// Writes a letter, on a new stream if the kept one has died with an earlier connection. Followers write to each other
-    /// only in an election, so this letter is often a request for a vote.
+    /// Writes a frame, on a new stream if the cached one died with an earlier connection. Followers write to
+    /// each other only in an election, so such a frame is often a vote request.
     async fn deliver(&self, call: &mut Option<Call>, outgoing: OutgoingFrame) -> Result<()> {
         let (was_kept, frame) = (call.is_some(), Bytes::from(outgoing.frame));
         match self.write(call, frame.clone()).await {
@@ -268,7 +270,7 @@ impl Outbox {
                 if was_kept && error.kind() != Kind::Timeout && self.rpc.host().is_connected(&self.peer) =>
             {
                 *call = None;
-                // The letters behind it may be lost.
+                // The frames queued after it may have been lost.
                 unreachable(&self.consensus, outgoing.raft_id);
                 self.write(call, frame).await
             }
@@ -305,7 +307,7 @@ async fn take_frames(consensus: &WeakConsensus, host: &Host, call: &mut Call) ->
     call.set_idle(LINK_IDLE * 2);
     let (peer, mut noted) = (call.peer(), Instant::now());
     while let Some(frame) = call.recv_bytes().await? {
-        if noted.elapsed() >= NOTE {
+        if noted.elapsed() >= LAST_SEEN_INTERVAL {
             noted = Instant::now();
             host.hear(&peer);
         }
@@ -314,7 +316,7 @@ async fn take_frames(consensus: &WeakConsensus, host: &Host, call: &mut Call) ->
     Ok(())
 }
 
-/// Commits what came in one call, side by side, and answers in its order.
+/// Commits the commands of one call concurrently, and returns the results in request order.
 async fn propose_all(
     consensus: &WeakConsensus,
     caller: PeerId,
@@ -338,8 +340,8 @@ async fn give_snapshot(
     mut out: ResponseSink<'_, SnapshotChunk>,
 ) -> Result<()> {
     out.set_idle(IDLE);
-    let mut giving = running(consensus)?.handle_snapshot(out.peer(), request).await?;
-    while let Some(chunk) = giving.next().await? {
+    let mut transfer = running(consensus)?.handle_snapshot(out.peer(), request).await?;
+    while let Some(chunk) = transfer.next().await? {
         out.send(&chunk).await?;
     }
     Ok(())
@@ -520,7 +522,7 @@ mod tests {
                 joiner.consensus.wait_ready(LIMIT).await.unwrap();
                 assert_eq!(joiner.state.count(Table::Pins), 300);
             }
-            // Many at a follower: they travel together.
+            // Concurrent proposals on a follower are forwarded in batches.
             let many = (0..200).map(|n| third.consensus.propose(pin(1_000 + n)));
             for result in futures::future::join_all(many).await {
                 result.unwrap();
@@ -533,7 +535,7 @@ mod tests {
                 testkit::assert_in_time!(Instant::now() < deadline, "all become voters");
                 runtime::sleep(Duration::from_millis(10)).await;
             }
-            // The first, by whom all came, dies; the others know each other from the replicated membership.
+            // The peer that both joined through dies. They know each other from the replicated membership.
             first.consensus.stop().await;
             first.host.close().await;
             second.consensus.propose(pin(5_000)).await.unwrap();

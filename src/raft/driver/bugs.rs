@@ -1,5 +1,5 @@
-//! Bugs on purpose in the Ready loop, for the tests of the tests ([`pinfold_base::planted`]). Without the feature nothing of this does
-//! anything.
+//! Deliberate bugs in the Ready loop that the tests must detect ([`pinfold_base::planted`]). Without the
+//! Cargo feature, these are no-ops.
 
 use super::{sorted, Driver, DriverOutput};
 use crate::membership;
@@ -29,7 +29,7 @@ impl Driver {
         }
     }
 
-    /// What of a batch is written too late.
+    /// Returns the part of the batch that will be written too late.
     pub(super) fn planted_in_log(&mut self, batch: &mut LogBatch) -> Result<Option<LogBatch>> {
         if planted::is(Bug::VoteNotFlushed) {
             batch.hard_state.iter_mut().for_each(|hard| hard.vote = raft::INVALID_ID);

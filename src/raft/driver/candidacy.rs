@@ -1,16 +1,16 @@
-//! When the leader's connection breaks: an election that does not wait for the timeout.
+//! Starts an election early when the connection to the leader breaks.
 //!
-//! The election timeout has to be long, for a busy board and a lost message must not cost an election, so that most of what a
-//! dead leader costs is waiting. But a process that is killed or crashes closes its connections at once, and each follower sees that. A
-//! follower then *forgets its leader*: it grants pre-votes although the timeout has not passed. The voters that are
-//! left stand as candidates in the order of their Raft ids, witnesses last, a heartbeat apart, so that they do not split
-//! the votes; who comes later steps back when the term has moved on. They stand again while nobody leads: a peer that
-//! came back a moment ago may be without a connection to the other one yet, and never hear of the first try.
+//! The election timeout must be long enough to tolerate a busy board or a lost message, so it dominates
+//! failover time. But a process that crashes or is killed closes its connections at once. A follower that
+//! sees this *forgets its leader*, and so grants pre-votes before the timeout. To avoid split votes, the
+//! remaining voters campaign one heartbeat apart: witnesses last, otherwise by zone size and Raft id. Later
+//! candidates back off once the term has changed. They retry while there is no leader, because a peer that
+//! has just restarted may not be connected yet and miss the first attempt.
 //!
-//! It is a hint and no more. A leader that still lives loses nothing by it: its other followers have not forgotten it
-//! and refuse the pre-vote, and its next heartbeat is believed again. A leader whose machine lost its power or its
-//! network closes nothing, and is noticed by the timeout as ever. Votes, terms and logs are judged by raft-rs
-//! alone; nothing here may make it grant what it would refuse to a candidate whose timeout has passed.
+//! This is only an optimisation. A live leader is unaffected: its other followers refuse the pre-vote, and
+//! its next heartbeat is accepted. A leader that loses power or network closes no connections, and is
+//! detected by the normal timeout. Only raft-rs checks votes, terms and logs; nothing here may make it grant
+//! a vote that it would refuse after the timeout.
 
 use super::Driver;
 use crate::LOG;
@@ -18,20 +18,20 @@ use libp2p::PeerId;
 use pinfold_state::{RaftId, RaftRole};
 use raft::StateRole;
 
-/// Ticks before the first candidate stands: the others need a moment to see that their connections are gone, too.
-const FIRST: u64 = 2;
-/// How often a peer stands; after that the election timeout decides.
-const TRIES: u32 = 5;
+/// Ticks before the first candidate campaigns, which gives the others time to notice the disconnect.
+const FIRST_DELAY_TICKS: u64 = 2;
+/// Campaign attempts before falling back to the election timeout.
+const MAX_ATTEMPTS: u32 = 5;
 
-/// That this peer is going to stand.
+/// This peer's scheduled campaign.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidacy {
-    /// The term of the leader that was lost; in another one there has been an election already.
+    /// The lost leader's term. A different term means that an election has already taken place.
     term: u64,
     due: u64,
-    /// Ticks until it stands again: each of the others has had its turn by then.
+    /// Ticks between attempts, enough for every other voter to have its turn.
     round: u64,
-    /// How often it still stands.
+    /// Remaining attempts.
     left: u32,
 }
 
@@ -49,7 +49,7 @@ impl Driver {
         self.node.raft.become_follower(term, raft::INVALID_ID);
         let voters =
             self.members.iter().filter(|(id, member)| **id != leader && member.role == RaftRole::Voter);
-        // Whoever holds content leads before a witness, and a larger zone before a smaller one.
+        // Prefer peers that hold content to witnesses, and larger zones to smaller ones.
         let mut order: Vec<(_, RaftId)> = voters
             .map(|(id, member)| ((member.witness, std::cmp::Reverse(self.zone_rank(*id))), *id))
             .collect();
@@ -58,13 +58,13 @@ impl Driver {
         let ticks = |places: usize| (places * self.settings.heartbeat_ticks) as u64;
         self.candidacy = place.map(|place| Candidacy {
             term,
-            due: self.now + FIRST + ticks(place),
+            due: self.now + FIRST_DELAY_TICKS + ticks(place),
             round: ticks(order.len()),
-            left: TRIES,
+            left: MAX_ATTEMPTS,
         });
     }
 
-    /// Stands as a candidate when it is time to and there is no leader yet.
+    /// Campaigns if it is this peer's turn and there is still no leader.
     pub(super) fn campaign_if_due(&mut self) {
         let Some(candidacy) = self.candidacy else { return };
         let (raft, role) = (&self.node.raft, self.node.raft.state);
@@ -74,7 +74,7 @@ impl Driver {
         } else if self.now >= candidacy.due {
             let (due, left) = (self.now + candidacy.round, candidacy.left - 1);
             self.candidacy = (left > 0).then_some(Candidacy { due, left, ..candidacy });
-            // Refused only to who may not lead; then the timeout of those who may decides.
+            // Fails only on a peer that may not lead; the others' election timeouts still apply.
             if let Err(error) = self.node.campaign() {
                 log::debug!(target: LOG, "this peer cannot become a candidate: {error}");
             }

@@ -1,4 +1,4 @@
-//! Commands into the log, and the log into the state.
+//! Proposes commands, applies committed entries, and truncates the log.
 
 use super::{sorted, Driver, DriverOutput, MAX_APPLIED_WAITERS, MAX_HELD_FOR_SNAPSHOT, MAX_PROPOSE_BYTES};
 use crate::membership;
@@ -66,15 +66,16 @@ impl Driver {
             if self.applied == self.durable {
                 self.dirty_since = self.now;
             }
-            let told = match entry.get_entry_type() {
+            let entry_events = match entry.get_entry_type() {
                 EntryType::EntryNormal => self.apply_command(at, &entry),
                 EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
                     self.apply_change(at, &entry, out)
                 }
             };
-            let told = told.map_err(|e| e.context(format!("applying entry {}", at.index)))?;
-            self.wants_prompt_flush |= told.is_empty() || !told.iter().all(Event::is_of_content);
-            events.extend(told);
+            let entry_events = entry_events.map_err(|e| e.context(format!("applying entry {}", at.index)))?;
+            self.wants_prompt_flush |=
+                entry_events.is_empty() || !entry_events.iter().all(Event::is_of_content);
+            events.extend(entry_events);
             self.applied = at;
             self.node.raft.mut_store().set_applied(at);
         }
@@ -95,7 +96,7 @@ impl Driver {
 
     pub(super) fn apply_command(&mut self, at: Applied, entry: &Entry) -> Result<Vec<Event>> {
         let (outcome, events) = self.machine.apply_entry(at, &entry.data)?;
-        // Before the answer, so that its receiver finds the change there.
+        // Record it before replying, so that the proposer finds the change in the journal.
         self.journal.note(at.index, &events);
         if let Some(id) = id_of(&entry.context) {
             self.proposals.applied(id, at.index, outcome);
@@ -120,7 +121,8 @@ impl Driver {
         let (answer, events) = match conf {
             Ok(conf) => {
                 let conf = sorted(&conf);
-                // Before the state moves, so that whoever reads it at this mark finds its configuration.
+                // Record it before the state changes, so that a snapshot at this index finds its
+                // configuration.
                 self.note_conf(at.index, &conf);
                 self.node.raft.mut_store().set_conf(conf.clone());
                 if let MemberChange::Remove(gone) = &change {
@@ -158,18 +160,19 @@ impl Driver {
         self.history.lock().push(index, conf.clone());
     }
 
-    /// Forgets log entries that the state on disk covers.
+    /// Drops log entries that the durable state covers.
     pub(super) fn truncate(&mut self) -> Result<()> {
         let upto = self.superfluous_up_to();
         self.node.raft.mut_store().truncate(upto)
     }
 
-    /// How many entries of the log could be forgotten.
+    /// How many log entries could be truncated.
     pub(super) fn superfluous(&self) -> u64 {
         (self.superfluous_up_to() + 1).saturating_sub(self.node.raft.store().log().first_index())
     }
 
-    /// The last entry that the state on disk covers, but for those that are kept for peers that are behind.
+    /// The last entry that may be truncated: the durable state covers it, and it is not kept for lagging
+    /// peers.
     fn superfluous_up_to(&self) -> u64 {
         let on_disk = if planted::is(Bug::TruncatedTooFar) { self.applied } else { self.durable };
         let upto = on_disk.index.min(self.applied.index).saturating_sub(self.settings.trailing_logs);

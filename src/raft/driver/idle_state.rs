@@ -1,4 +1,5 @@
-//! What the Raft loop asks before it lets a driver [quiesce](crate::quiescence). Nothing here changes the driver.
+//! What the Raft loop needs from the driver in order to [quiesce](crate::quiescence). Nothing here changes
+//! the driver.
 
 use super::{Driver, DriverOutput};
 use crate::message::{Frame, FrameBody};
@@ -13,18 +14,18 @@ pub struct IdleState {
     pub term: u64,
     /// The end of the log.
     pub last: u64,
-    /// Who answered the previous heartbeat.
+    /// The members that answered the previous heartbeat.
     pub answering: Vec<RaftId>,
 }
 
 impl Driver {
-    /// Whether the latest tick was a leader's time for a heartbeat.
-    pub fn has_just_beaten(&self) -> bool {
+    /// Whether this peer leads and the latest tick triggered a heartbeat.
+    pub fn just_sent_heartbeat(&self) -> bool {
         self.leads() && self.node.raft.heartbeat_elapsed() == 0
     }
 
-    /// `None` unless this peer leads, a majority answers, all who answer have the whole log, nothing waits for a tick,
-    /// and every member knows quiescence.
+    /// `None` unless this peer leads, a majority answers, every answering member has the whole log, nothing
+    /// waits for a tick, and every member supports quiescence.
     pub fn idle_state(&self) -> Option<IdleState> {
         let (raft, leader_state) = (&self.node.raft, self.leader_state.as_ref()?);
         let (us, last) = (self.settings.raft_id, raft.raft_log.last_index());
@@ -44,8 +45,8 @@ impl Driver {
         is_idle.then_some(IdleState { term: raft.term, last, answering })
     }
 
-    /// Tells the followers that the next heartbeat comes so much later.
-    pub fn announce_rest(&self, length: Duration, out: &mut dyn DriverOutput) {
+    /// Tells the followers that the next heartbeat is delayed by `length`.
+    pub fn announce_quiescence(&self, length: Duration, out: &mut dyn DriverOutput) {
         let quiescence = FrameBody::Quiesce { term: self.node.raft.term, length };
         for (id, member) in self.members.iter().filter(|(id, _)| **id != self.settings.raft_id) {
             self.notice(member, *id, &quiescence, out);
@@ -53,7 +54,7 @@ impl Driver {
     }
 
     /// The quiescence that this frame announces, if it comes from the leader that this peer follows.
-    pub fn announced_rest(&self, sender: &PeerId, frame: &Frame) -> Option<Duration> {
+    pub fn announced_quiescence(&self, sender: &PeerId, frame: &Frame) -> Option<Duration> {
         let (raft, &FrameBody::Quiesce { term, length }) = (&self.node.raft, &frame.body) else {
             return None;
         };

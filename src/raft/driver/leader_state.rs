@@ -1,13 +1,13 @@
-//! What a leader owes the others beyond raft-rs: to go when it has lost them, and to tell again what was lost.
+//! A leader's duties beyond raft-rs: stepping down without a majority, and resending the commit index.
 //!
-//! raft-rs looks for a majority once per election timeout, so that a leader without one may stay for nearly two.
-//! Here its last word from each voter is kept, and its leadership ends when the lease does (never before one election
-//! timeout: a disk that stalls for less must not cost an election).
+//! raft-rs checks for a majority once per election timeout, so a leader without one may last for nearly two.
+//! This module tracks each voter's last reply and steps down when the lease expires. The lease is at least
+//! one election timeout, so that a shorter disk stall causes no election.
 //!
-//! Followers hear of a commit with the entries that come after it. When none do for a moment ([`NEWS_WAIT`]), or somebody
-//! there waits for it, they are told by a message of its own ([`super::Input::TellCommits`]): under load that saves half of
-//! all messages. If it is lost they would know only with the next heartbeat, so they are told again after
-//! `commit_timeout`, and only those that answer at all.
+//! The commit index normally travels with the next entries, which halves the number of messages under load.
+//! It is sent separately ([`super::Input::TellCommits`]) if no entries follow within [`NEWS_WAIT`], or if a
+//! caller on a follower waits for it. If that message is lost, a responsive follower gets it again after
+//! `commit_timeout` instead of with the next heartbeat.
 
 use super::Driver;
 use crate::membership::MembershipQueue;
@@ -19,19 +19,20 @@ use pinfold_state::{RaftId, RaftRole};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long news of a commit waits for entries to travel with: longer than a client takes to ask for the next change.
+/// How long a new commit index waits for entries to carry it: longer than a client takes to send its next
+/// change.
 pub const NEWS_WAIT: Duration = Duration::from_millis(1);
 
 /// What a peer has only while it leads.
 #[derive(Default)]
 pub(super) struct LeaderState {
-    /// Changes of the membership, one after the other.
+    /// Membership changes, made one at a time.
     pub(super) queue: MembershipQueue,
     /// Snapshots that others were offered.
     pub(super) outgoing: OutgoingSnapshots,
-    /// Whoever asked it to hand over leadership.
+    /// Callers that wait for a leadership transfer.
     pub(super) handing_over: Vec<Waiter<()>>,
-    /// It is to be removed as soon as another member votes.
+    /// The leader is to be removed as soon as there is another voter.
     pub(super) leaving: bool,
 
     /// When it last asked a fitter peer to lead.
@@ -39,17 +40,18 @@ pub(super) struct LeaderState {
 
     since: u64,
     heard: BTreeMap<RaftId, u64>,
-    /// The commit index of the last entries that left, or of what was sent in their place.
+    /// The highest commit index sent to followers.
     sent_commit: u64,
     /// Every follower that answers knows of the commits up to here.
     known_commit: u64,
-    /// A later commit index and when it was noted: who does not know of it in time is told again.
+    /// A later commit index and the tick at which it was noted. It is resent if a follower does not confirm
+    /// it in time.
     noted: Option<(u64, u64)>,
 }
 
 impl LeaderState {
-    /// A message with this commit index is on its way.
-    pub(super) fn says(&mut self, commit: u64) {
+    /// Records that a message with this commit index was sent.
+    pub(super) fn record_sent_commit(&mut self, commit: u64) {
         self.sent_commit = self.sent_commit.max(commit);
     }
 
@@ -57,13 +59,13 @@ impl LeaderState {
         LeaderState { since: now, ..LeaderState::default() }
     }
 
-    /// Another term: whoever was heard before does not count, and nobody was told anything.
+    /// Starts a new term, in which earlier replies and sent commit indexes do not count.
     pub(super) fn renew(&mut self, now: u64) {
         (self.since, self.sent_commit, self.known_commit, self.noted) = (now, 0, 0, None);
         self.heard.clear();
     }
 
-    /// It is over: answers whoever waits for something that only a leader does.
+    /// Ends leadership: fails the queued membership changes and completes the pending transfers.
     pub(super) fn resign(mut self, error: &Error) {
         self.queue.abandon(error);
         for mut waiter in self.handing_over {
@@ -76,21 +78,22 @@ impl LeaderState {
         self.queue.record_answer(from);
     }
 
-    /// Whether this peer answered in the last `within` ticks. raft-rs's own mark for that, `recent_active`, is wiped once
-    /// per election timeout: what is done at just that tick, each time, would never find anybody.
+    /// Whether the peer answered in the last `within` ticks. raft-rs's `recent_active` flag is unsuitable: it
+    /// is cleared once per election timeout, so a check that always falls on that tick would find no active
+    /// peer.
     pub(super) fn has_heard(&self, id: RaftId, now: u64, within: u64) -> bool {
         self.heard.get(&id).is_some_and(|at| now - at < within)
     }
 
-    /// When this voter was last heard; at the beginning everybody was.
+    /// The tick of the voter's last reply, or the start of this leadership if there was none.
     fn last(&self, id: RaftId) -> u64 {
         self.heard.get(&id).copied().unwrap_or_default().max(self.since)
     }
 }
 
 impl Driver {
-    /// Steps down when no majority was heard for the lease.
-    pub(super) fn keep_leading(&mut self) {
+    /// Steps down if no majority has answered within the lease.
+    pub(super) fn check_lease(&mut self) {
         let (us, now, lease) = (self.settings.raft_id, self.now, self.settings.lease_ticks);
         let voters = || self.members.iter().filter(|(_, member)| member.role == RaftRole::Voter);
         let Some(leader_state) = &self.leader_state else { return };
@@ -104,14 +107,14 @@ impl Driver {
         self.node.raft.become_follower(term, raft::INVALID_ID);
     }
 
-    /// Whether there are commits that no message has told of.
+    /// Whether the commit index has advanced since it was last sent.
     pub fn owes_news(&self) -> bool {
         let committed = self.node.raft.raft_log.committed;
         self.leads()
             && self.leader_state.as_ref().is_some_and(|leader_state| committed > leader_state.sent_commit)
     }
 
-    /// Notes a commit of this turn, unless an earlier one is still being looked after.
+    /// Starts tracking this turn's commit index, unless an earlier one is still being tracked.
     pub(super) fn note_commit(&mut self) {
         let committed = self.node.raft.raft_log.committed;
         if let Some(leader_state) = &mut self.leader_state {
@@ -121,7 +124,8 @@ impl Driver {
         }
     }
 
-    /// Tells followers that have an entry and do not know after `commit_timeout` that it is committed.
+    /// Resends the commit index if a follower has the entry but has not confirmed the commit within
+    /// `commit_timeout`.
     pub(super) fn repeat_commits(&mut self) {
         let Some(leader_state) = &mut self.leader_state else { return };
         let Some((index, at)) = leader_state.noted else { return };

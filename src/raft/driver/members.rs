@@ -13,9 +13,9 @@ use pinfold_state::{Member, MemberChange, RaftId, RaftRole};
 use raft::eraftpb::{Entry, EntryType};
 use raft::ProgressState;
 
-/// Election timeouts that a leader goes on leading when the peer it chose did not take over. Such a transfer ends after
-/// one, and until then nothing new is proposed.
-const YIELD_AGAIN: u64 = 5;
+/// Election timeouts before a failed leadership transfer is retried. Each attempt blocks proposals for up to
+/// one election timeout.
+const TRANSFER_RETRY_ELECTIONS: u64 = 5;
 
 impl Driver {
     pub(super) fn add_member(&mut self, member: Member, reply: Reply<u64>) {
@@ -93,7 +93,7 @@ impl Driver {
         while let Some(mut step) =
             self.leader_state.as_mut().and_then(|leader_state| leader_state.queue.pop())
         {
-            // What was asked twice, or has come true by another way, is done.
+            // The change may be a duplicate, or may have taken effect in another way.
             let done = match &step.change {
                 MemberChange::Put(m) => self.members.contains_key(&m.raft_id),
                 MemberChange::Remove(id) => !self.members.contains_key(id),
@@ -103,7 +103,7 @@ impl Driver {
                 step.waiter.answer(&Ok(self.settings.cluster_id));
                 continue;
             }
-            let Some(mut step) = self.after_its_past(step) else { continue };
+            let Some(mut step) = self.remove_old_id_first(step) else { continue };
             match self.poll_voters(&mut step) {
                 Some(Ok(())) => {}
                 Some(Err(refusal)) => {
@@ -118,8 +118,8 @@ impl Driver {
                 }
             }
             if let MemberChange::Put(new) = &mut step.change {
-                // Here, where one change waits for the other: of two boards that come at the same moment, the second one's
-                // name goes by that of the first.
+                // Choose the name here, where changes are serialised, so that two boards that join at the
+                // same moment get different names.
                 let others: Vec<&str> = self.members.values().map(|m| m.name.as_str()).collect();
                 new.name = membership::free_name(std::mem::take(&mut new.name), &others);
             }
@@ -139,7 +139,8 @@ impl Driver {
         }
     }
 
-    /// Whether enough voters answer for this step; `None` while they still may, which is for one election timeout.
+    /// Checks that enough voters answer for this step. `None` while waiting for them, for up to one election
+    /// timeout.
     fn poll_voters(&mut self, step: &mut MembershipStep) -> Option<Result<()>> {
         let poll = step.poll.get_or_insert_with(|| {
             self.node.raft.ping();
@@ -156,9 +157,9 @@ impl Driver {
         checked.is_err().then_some(checked)
     }
 
-    /// The next step towards this one. The plan was made when it was asked for, and since then the same peer may have
-    /// come under yet another Raft id: that goes first, or it would stay a member that never answers.
-    fn after_its_past(&mut self, mut step: MembershipStep) -> Option<MembershipStep> {
+    /// Returns `step`, or a removal that must precede it. Since the step was planned, the same peer may have
+    /// joined under another Raft id, which would otherwise remain as a member that never answers.
+    fn remove_old_id_first(&mut self, mut step: MembershipStep) -> Option<MembershipStep> {
         let MemberChange::Put(new) = &step.change else { return Some(step) };
         let Some(old) = self.members.values().find(|m| m.peer_id == new.peer_id) else { return Some(step) };
         if old.raft_id == self.settings.raft_id {
@@ -180,9 +181,10 @@ impl Driver {
         Some(first)
     }
 
-    /// Makes it durable that a change of members is committed, before anybody is told. raft-rs goes by the members as
-    /// applied, and a peer that hears of its removal may be gone for good: of two voters, the other would forget with
-    /// a power cut that it needs that vote no longer, and wait for it for ever.
+    /// Persists the commit index of a membership change before any peer learns of it. raft-rs uses the
+    /// applied configuration, and a peer that learns of its removal may leave for good. With two voters, a
+    /// power cut could otherwise make the remaining one forget the removal and wait for the other's vote for
+    /// ever.
     pub(super) fn keep_changes(&mut self, committed: &[Entry]) -> Result<()> {
         let Some(last) = committed
             .last()
@@ -190,19 +192,19 @@ impl Driver {
         else {
             return Ok(());
         };
-        // Not what raft-rs takes for committed: the log on the disk may not have that yet.
+        // raft-rs's own commit index may be ahead of the log on disk.
         let mut hard_state = self.node.raft.hard_state();
         hard_state.commit = last.index;
         self.node.raft.mut_store().append(LogBatch { hard_state: Some(hard_state), ..LogBatch::default() })
     }
 
-    pub(super) fn reach(&self) -> Vec<MemberProgress> {
+    pub(super) fn progress(&self) -> Vec<MemberProgress> {
         let (us, now, election) = (self.settings.raft_id, self.now, self.settings.election_ticks as u64);
         let answers = |id| {
             self.leader_state.as_ref().is_some_and(|leader_state| leader_state.has_heard(id, now, election))
         };
         let prs = self.node.raft.prs();
-        let mut reach: Vec<MemberProgress> = prs
+        let mut progress: Vec<MemberProgress> = prs
             .iter()
             .map(|(id, p)| MemberProgress {
                 raft_id: *id,
@@ -215,11 +217,11 @@ impl Driver {
                 streaming: p.state != ProgressState::Snapshot,
             })
             .collect();
-        reach.sort_by_key(|r| r.raft_id);
-        reach
+        progress.sort_by_key(|r| r.raft_id);
+        progress
     }
 
-    /// By the voters in a member's zone. The home zone wins a tie.
+    /// Ranks a member's zone by its number of voters. The home zone wins a tie.
     pub(super) fn zone_rank(&self, member: RaftId) -> usize {
         let Some(own) = self.places.get(&member) else { return 0 };
         let votes = |id| self.members.get(id).is_some_and(|m| m.role == RaftRole::Voter);
@@ -239,10 +241,10 @@ impl Driver {
         }
         let limit = self.settings.max_voters.max(if leader_state.leaving { 2 } else { 1 });
         let last = self.node.raft.raft_log.last_index();
-        let reach = self.reach();
-        let promotion = membership::next_promotion(&reach, last, limit).map(|id| (id, RaftRole::Voter));
+        let progress = self.progress();
+        let promotion = membership::next_promotion(&progress, last, limit).map(|id| (id, RaftRole::Voter));
         let demotion =
-            || membership::next_demotion(&reach, self.settings.raft_id).map(|id| (id, RaftRole::Learner));
+            || membership::next_demotion(&progress, self.settings.raft_id).map(|id| (id, RaftRole::Learner));
         if let Some((id, role)) = promotion.or_else(demotion) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
             if let Some(leader_state) = &mut self.leader_state {
@@ -257,11 +259,12 @@ impl Driver {
         }
     }
 
-    /// A leader transfers leadership to a [fitter](MemberProgress::fitness) voter, as soon as one has caught up. One that does not
-    /// take it (its messages are lost, it is stopped) is asked again only after a while, so that writes are not kept waiting.
-    pub(super) fn stop_leading(&mut self) {
+    /// Transfers leadership to a [fitter](MemberProgress::fitness) voter as soon as one has caught up. A
+    /// transfer blocks writes, so one that fails (lost messages, a stopped peer) is retried only after a
+    /// pause.
+    pub(super) fn yield_to_fitter(&mut self) {
         let (us, now) = (self.settings.raft_id, self.now);
-        let pause = YIELD_AGAIN * self.settings.election_ticks as u64;
+        let pause = TRANSFER_RETRY_ELECTIONS * self.settings.election_ticks as u64;
         let asked = self.leader_state.as_ref().and_then(|leader_state| leader_state.yielded);
         if asked.is_some_and(|at| now - at < pause) {
             return;
@@ -270,7 +273,7 @@ impl Driver {
             return;
         }
         let last = self.node.raft.raft_log.last_index();
-        if let Some(next) = membership::fitter_leader(&self.reach(), us, last) {
+        if let Some(next) = membership::fitter_leader(&self.progress(), us, last) {
             if self.members.get(&us).is_some_and(|m| m.witness) {
                 log::info!(target: crate::LOG, "this peer is a witness: handing leadership to a peer that holds content");
             } else {
@@ -281,15 +284,15 @@ impl Driver {
         }
     }
 
-    /// A leader that has just stepped down keeps its leader state until the end of the turn. Asked then, raft-rs would send the
-    /// transfer to the next leader, in a message that peers do not take.
+    /// Checks the Raft role, because `leader_state` outlives leadership until the end of the turn. As a
+    /// follower, raft-rs would forward the transfer to the next leader, in a message type that peers reject.
     fn may_transfer(&self) -> bool {
         self.leads() && self.node.raft.lead_transferee.is_none()
     }
 
     pub(super) fn transfer(&mut self) {
         if self.may_transfer() {
-            if let Some(next) = membership::best_successor(&self.reach(), self.settings.raft_id) {
+            if let Some(next) = membership::best_successor(&self.progress(), self.settings.raft_id) {
                 self.node.transfer_leader(next);
             }
         }

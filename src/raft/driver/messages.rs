@@ -1,4 +1,4 @@
-//! Messages in and out: who is heard, what is held back, and the snapshots that come between.
+//! Sends and receives Raft messages, checks their senders, and installs snapshots.
 
 use super::unknown_peers::unknown_member;
 use super::{Driver, DriverOutput};
@@ -24,7 +24,9 @@ impl Driver {
                     .for_each(|leader_state| leader_state.outgoing.offered(message.to, index, now));
             }
             if message.get_msg_type() == MessageType::MsgAppend {
-                self.leader_state.iter_mut().for_each(|leader_state| leader_state.says(message.commit));
+                self.leader_state
+                    .iter_mut()
+                    .for_each(|leader_state| leader_state.record_sent_commit(message.commit));
             }
             let to = message.to;
             let parts = parts(message, self.settings.max_append_entries);
@@ -52,14 +54,13 @@ impl Driver {
         );
     }
 
-    /// Takes a frame from the network. Who has got this far knows the cluster's secret; beyond that, nobody may
-    /// speak for a Raft id that is known to be another peer's, and an id that is not known has to prove that it belongs here
-    /// ([`super::unknown_peers`]).
+    /// Handles a frame from a peer that knows the cluster secret. The sender may not use another peer's Raft
+    /// id, and an unknown id must prove its membership ([`super::unknown_peers`]).
     pub(super) fn receive(&mut self, sender: PeerId, frame: Frame, out: &mut dyn DriverOutput) -> Result<()> {
         if frame.cluster_id != self.settings.cluster_id {
-            // Never an answer to an answer.
+            // Never reply to a reply, which could loop.
             if !matches!(frame.body, FrameBody::Recovered { .. }) {
-                self.tell_recovered(sender, frame.cluster_id, (frame.from, frame.to), out)?;
+                self.notify_recovered(sender, frame.cluster_id, (frame.from, frame.to), out)?;
             }
             return Ok(());
         }
@@ -68,8 +69,8 @@ impl Driver {
         }
         let from = frame.from;
         if self.machine.is_removed(from) {
-            // Never an answer to an answer: two removed peers would tell each other for ever. And only from who votes: what
-            // a learner knows elects nobody, so the caller may still be needed by those who do.
+            // Never reply to `Removed`, or two removed peers would notify each other for ever. Only a voter
+            // confirms a removal: if just a learner knows of it, the voters may still need the sender.
             let votes = self.members.get(&self.settings.raft_id).is_some_and(|us| us.role == RaftRole::Voter);
             if frame.body != FrameBody::Removed && votes {
                 self.notice(&unknown_member(from, sender), from, &FrameBody::Removed, out);
@@ -83,9 +84,9 @@ impl Driver {
         let is_member = known.is_some();
         match frame.body {
             FrameBody::Removed if is_member => self.removed = true,
-            FrameBody::Recovered { into, upto } if is_member => self.hear_recovered(sender, into, upto)?,
+            FrameBody::Recovered { into, upto } if is_member => self.handle_recovered(sender, into, upto)?,
             FrameBody::Prove => self.prove(from, sender, out)?,
-            FrameBody::Proof(proof) => self.hear_proof(from, sender, &proof)?,
+            FrameBody::Proof(proof) => self.handle_proof(from, sender, &proof)?,
             FrameBody::Messages(messages)
                 if !self.is_removed() && (is_member || self.hears(from, sender, out)?) =>
             {
@@ -93,9 +94,9 @@ impl Driver {
                     self.step(message, out)?;
                 }
             }
-            // The Raft loop's business.
+            // Handled by the Raft loop.
             FrameBody::Quiesce { .. } => (),
-            // Nothing is to be said to it, or a stranger has no say in this.
+            // These need no reply, or come from a sender that is not accepted.
             FrameBody::AmIRemoved
             | FrameBody::Removed
             | FrameBody::Recovered { .. }
@@ -121,7 +122,7 @@ impl Driver {
                             leader_state.hears(message.from, self.now);
                         }
                     }
-                    // Nobody can have more of our log than we have.
+                    // A follower cannot acknowledge entries that we do not have.
                     let append = kind == MessageType::MsgAppendResponse;
                     if append && !message.reject && message.index > last {
                         return Ok(());
@@ -181,8 +182,8 @@ impl Driver {
         self.incoming = Some(IncomingSnapshot { message, from: from.clone() });
     }
 
-    /// The content is here: restamps the held message with what really came and lets raft-rs decide. What is
-    /// in it was committed, whoever leads by now.
+    /// Updates the held message with the metadata of the fetched snapshot and passes it to raft-rs. The
+    /// content is committed, so it is valid even if the leader has changed.
     pub(super) fn offer_to_raft(&mut self, fetched: Box<FetchedSnapshot>) -> Result<()> {
         let Some(IncomingSnapshot { mut message, .. }) = self.incoming.take() else { return Ok(()) };
         let (term, leader) = (self.node.raft.term, self.node.raft.leader_id);
@@ -202,8 +203,7 @@ impl Driver {
         self.node.step(message).map_err(|e| Error::internal(format!("Raft refuses a snapshot: {e}")))
     }
 
-    /// Replaces the state. First the state, then (by our caller) the log: `bootstrap` completes what a power cut
-    /// leaves in between.
+    /// Replaces the state. The caller then resets the log; if the power fails in between, `bootstrap` does.
     pub(super) fn install(&mut self, snapshot: &Snapshot, out: &mut dyn DriverOutput) -> Result<Applied> {
         let meta = snapshot.get_metadata();
         let fetched = self.fetched.take().filter(|f| f.applied.index == meta.index).ok_or_else(|| {
@@ -235,16 +235,16 @@ impl Driver {
     }
 }
 
-/// An append message with more than `most` entries as several, each going on where the one before ends. raft-rs
-/// limits a message by its bytes alone; several in a row mean the same to it.
-fn parts(mut message: Message, most: usize) -> Vec<Message> {
-    if message.get_msg_type() != MessageType::MsgAppend || message.entries.len() <= most {
+/// Splits an append into consecutive ones of at most `max_entries` entries, which are equivalent for raft-rs.
+/// It only limits messages by size itself.
+fn parts(mut message: Message, max_entries: usize) -> Vec<Message> {
+    if message.get_msg_type() != MessageType::MsgAppend || message.entries.len() <= max_entries {
         return vec![message];
     }
     let mut rest: Vec<Entry> = message.take_entries().into();
     let mut parts = Vec::new();
     while !rest.is_empty() {
-        let later = rest.split_off(most.min(rest.len()));
+        let later = rest.split_off(max_entries.min(rest.len()));
         let mut part = message.clone();
         if let Some(last) = rest.last() {
             (message.index, message.log_term) = (last.index, last.term);

@@ -1,11 +1,10 @@
-//! The news that this peer's cluster was recovered without it, and what it means here.
+//! Handles the notice that this peer's cluster was recovered without it.
 //!
-//! Who calls a member of the recovered cluster under the old cluster's id is answered with [`FrameBody::Recovered`]. A peer
-//! that hears that compares: when all that a person ever asked of its cluster, as far as it knows, went into the new one,
-//! it stops and lets its data be put aside, for it has nothing that the others lack, and comes back as a new learner. When
-//! it knows more than that, somebody recovered the wrong survivor, or a majority was alive after all: then it goes on,
-//! and says so, because only a person can tell which of the two is to stay, and nothing that was acknowledged may be
-//! thrown away by a program.
+//! A member of the recovered cluster answers frames with the old cluster id with [`FrameBody::Recovered`].
+//! The receiver compares that with its own log. If the new cluster has every user change that it knows of, it
+//! stops, has its data set aside, and rejoins as a new learner. Otherwise the wrong survivor was recovered,
+//! or a majority was alive after all. The peer then keeps running and reports the conflict: only the operator
+//! can choose between the clusters, and acknowledged changes must never be discarded automatically.
 
 use super::unknown_peers::unknown_member;
 use super::{Driver, DriverOutput};
@@ -16,23 +15,23 @@ use pinfold_base::error::Result;
 use pinfold_state::{recoveries, Applied, Command, RaftId};
 use raft::eraftpb::EntryType;
 
-/// Entries beyond the recovery that a returning peer looks through for words of a person; more are taken for such.
-const MAX_LOOK: u64 = 10_000;
+/// Entries after the recovery point that are searched for user changes. A longer tail is assumed to have one.
+const MAX_SCANNED_ENTRIES: u64 = 10_000;
 
-/// What a member was told of its cluster by one that was recovered from it.
+/// What a member has learned about a recovery of its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecoveryNotice {
     /// The new cluster.
     pub into: u64,
-    /// Whether everything that a person asked of this peer's cluster, as far as this peer knows, is in the new one.
+    /// Whether the new cluster has every user change that this peer knows of.
     pub covered: bool,
-    /// The last entry here that the new cluster lacks, when not.
+    /// If not `covered`, the last local entry that the new cluster lacks.
     pub beyond: u64,
 }
 
 impl Driver {
-    /// Tells a caller under the id of a cluster that this one was recovered from; whether it was one.
-    pub(super) fn tell_recovered(
+    /// Notifies the sender if this cluster was recovered from `cluster_id`, and returns whether it was.
+    pub(super) fn notify_recovered(
         &mut self,
         sender: PeerId,
         cluster_id: u64,
@@ -46,14 +45,14 @@ impl Driver {
         Ok(true)
     }
 
-    /// Takes the news from a member of this peer's own cluster.
-    pub(super) fn hear_recovered(&mut self, from: PeerId, into: u64, upto: Applied) -> Result<()> {
-        let news = self.compare(into, upto)?;
-        if self.superseded == Some(news) {
+    /// Handles a recovery notice from a member of this peer's own cluster.
+    pub(super) fn handle_recovered(&mut self, from: PeerId, into: u64, upto: Applied) -> Result<()> {
+        let notice = self.compare(into, upto)?;
+        if self.superseded == Some(notice) {
             return Ok(());
         }
         let ours = self.settings.cluster_id;
-        if news.covered {
+        if notice.covered {
             log::warn!(target: LOG, "peer {from} says that the cluster {ours:016x} lost its majority and was \
                 recovered as {into:016x}, which includes everything this peer knows");
         } else {
@@ -63,30 +62,30 @@ impl Driver {
                  from entry {}, but this peer has entries up to {}: you must decide which of the two clusters to \
                  give up; see docs/operations/lost-majority.md",
                 upto.index,
-                news.beyond
+                notice.beyond
             );
         }
-        self.superseded = Some(news);
+        self.superseded = Some(notice);
         Ok(())
     }
 
-    /// Judges the news that the cluster was recovered as `into` from a log that ended at `upto`.
+    /// Compares the local log with that of a recovery into the cluster `into`, which ended at `upto`.
     ///
-    /// Covered is a peer whose last entry of a person's is not fresher than that, in Raft's sense: whatever of its log was
-    /// ever committed is then in the new cluster (see [`crate::recover`]). Empty entries of elections and what peers say of
-    /// themselves do not count, so that two old members that elected each other a moment ago are covered still.
+    /// The peer is covered if its last user change is not more up to date than `upto`, in Raft's sense: the
+    /// new cluster then has all of its committed changes (see [`crate::recover`]). Empty election entries and
+    /// bookkeeping do not count, so two old members that have just held an election are still covered.
     fn compare(&self, into: u64, upto: Applied) -> Result<RecoveryNotice> {
         let log = self.node.raft.store().log();
         let covered = RecoveryNotice { into, covered: true, beyond: 0 };
         let (mark, last) = (log.first_index() - 1, log.last_index());
         let fresher = |at: Applied| (at.term, at.index) > (upto.term, upto.index);
         let mut index = last;
-        while index > mark && last - index < MAX_LOOK {
+        while index > mark && last - index < MAX_SCANNED_ENTRIES {
             let Some(entry) = log.entries(index, index + 1, 0)?.pop() else { break };
             if !fresher(Applied { index, term: entry.term }) {
                 return Ok(covered);
             }
-            if entry.get_entry_type() == EntryType::EntryNormal && is_a_persons(&entry.data) {
+            if entry.get_entry_type() == EntryType::EntryNormal && is_user_change(&entry.data) {
                 return Ok(RecoveryNotice { into, covered: false, beyond: index });
             }
             index -= 1;
@@ -99,8 +98,8 @@ impl Driver {
     }
 }
 
-/// Whether an entry changes the pins, as opposed to what is about the peers.
-fn is_a_persons(data: &[u8]) -> bool {
+/// Whether an entry changes user data, as opposed to the cluster's own bookkeeping.
+fn is_user_change(data: &[u8]) -> bool {
     !data.is_empty()
         && !matches!(
             Command::decode(data),

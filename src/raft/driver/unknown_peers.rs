@@ -1,12 +1,12 @@
-//! Raft ids that are no members as far as this peer knows, and which of them it hears.
+//! Authenticates Raft ids that this peer does not know as members.
 //!
-//! A peer that was away may be called by a leader that was added meanwhile; so an unknown id is not always a wrong one. It
-//! is asked to prove that it belongs here: every member has the membership key from the log
-//! ([`pinfold_state::TrustChange::MembershipKey`]), and nobody else has it, whatever secret he knows. Until then nothing
-//! that it says gets to Raft, where a single number can end a term or a peer.
+//! An unknown id may be legitimate, such as a leader that joined while this peer was offline. It must prove
+//! that it has the membership key ([`pinfold_state::TrustChange::MembershipKey`]), which only members get,
+//! through the log; the cluster secret is not enough. Until then its messages are kept from Raft, where a
+//! single wrong number can end a term or stop a peer.
 //!
-//! Who has no membership key hears everybody: a joiner, which has nothing to lose yet, and the members of a cluster in
-//! which not all can prove anything.
+//! A peer without a membership key accepts every sender. That applies to a joiner, which has nothing to lose
+//! yet, and to clusters in which some members do not support proofs.
 
 use super::{Driver, DriverOutput};
 use crate::message::FrameBody;
@@ -21,12 +21,12 @@ const MAX_UNKNOWN: usize = 64;
 pub(super) struct UnknownPeers(BTreeMap<RaftId, UnknownPeer>);
 
 struct UnknownPeer {
-    /// Where its answers go.
+    /// Where to send replies.
     member: Member,
     proven: bool,
 }
 
-/// All that is known of an id that is no member's.
+/// A placeholder record for an id that is not a member.
 pub(super) fn unknown_member(raft_id: RaftId, peer_id: PeerId) -> Member {
     Member {
         raft_id,
@@ -65,7 +65,7 @@ impl UnknownPeers {
 }
 
 impl Driver {
-    /// Whether Raft may hear an id that is no member's; if not, it is asked for its proof.
+    /// Whether messages from an unknown id may reach Raft. If not, asks the sender for proof.
     pub(super) fn hears(&mut self, from: RaftId, sender: PeerId, out: &mut dyn DriverOutput) -> Result<bool> {
         if self.unknown_peers.has_proven(from, sender) {
             return Ok(true);
@@ -78,17 +78,17 @@ impl Driver {
         Ok(false)
     }
 
-    /// Proves to who asks that this peer is a member, where it can.
-    pub(super) fn prove(&self, to: RaftId, asks: PeerId, out: &mut dyn DriverOutput) -> Result<()> {
+    /// Sends proof of this peer's membership, if it has the key.
+    pub(super) fn prove(&self, to: RaftId, requester: PeerId, out: &mut dyn DriverOutput) -> Result<()> {
         if let Some(key) = membership_key(&*self.state)? {
             let us = (self.settings.raft_id, &self.settings.peer_id);
-            let proof = FrameBody::Proof(membership_proof(&key, us, &asks));
-            self.notice(&unknown_member(to, asks), to, &proof, out);
+            let proof = FrameBody::Proof(membership_proof(&key, us, &requester));
+            self.notice(&unknown_member(to, requester), to, &proof, out);
         }
         Ok(())
     }
 
-    pub(super) fn hear_proof(&mut self, from: RaftId, sender: PeerId, proof: &[u8; 32]) -> Result<()> {
+    pub(super) fn handle_proof(&mut self, from: RaftId, sender: PeerId, proof: &[u8; 32]) -> Result<()> {
         let Some(key) = membership_key(&*self.state)? else { return Ok(()) };
         if is_membership_proof(&key, (from, &sender), &self.settings.peer_id, proof) {
             self.unknown_peers.remember(from, sender, true);

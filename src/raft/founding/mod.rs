@@ -1,26 +1,26 @@
-//! How the peers of a founding set agree on the cluster that they begin.
+//! How the peers of a founding set agree on their initial configuration.
 //!
-//! Raft needs to be told its first members, all of them the same, and Raft ids are random per data folder: so the
-//! peers that `cluster.peers` names must first agree on one initial configuration. They do it by Paxos for a
-//! single value, the [`FoundingPlan`]: the cluster's id and its first members with their Raft ids. Every listed peer
-//! is an acceptor, any of them may propose, more than half of the list decides. Whoever learns what was chosen
-//! starts Raft with exactly that, so that the death of a proposer, at any moment, leaves no two clusters.
+//! All peers must start Raft with the same members, but Raft ids are random per data folder. The peers in
+//! `cluster.peers` therefore first run single-decree Paxos on a [`FoundingPlan`]: the cluster id and the
+//! first members with their Raft ids. Every listed peer is an acceptor, any may propose, and a majority of
+//! the list decides. Each peer starts Raft with exactly the chosen plan, so a proposer that crashes at any
+//! point cannot cause two clusters.
 //!
-//! What holds:
-//! - A [`FoundingRecord`] is on disk before an answer that follows from it leaves: the caller takes it with
-//!   [`Founding::unsaved`] after every call, and saves it before anything else.
-//! - Peers with different lists never count for each other: they are refused, with both lists.
+//! Invariants:
+//! - A [`FoundingRecord`] is durable before any reply that depends on it is sent: the caller takes it with
+//!   [`Founding::unsaved`] after every call, and saves it first.
+//! - Peers with different lists never count towards each other's majority. The refusal shows both lists.
 //! - A configuration is proposed only while no listed peer that answers is a member of a cluster; if one is, the
 //!   outcome is to join it ([`FoundingOutcome::Join`]) or to refuse ([`FoundingOutcome::Refuse`]).
-//! - A fresh peer that comes late finds the chosen plan with anyone who knows it; if it is in the plan it starts
-//!   with it, else it joins.
+//! - A late peer learns the chosen plan from any peer that knows it. If it is in the plan it starts with it,
+//!   otherwise it joins.
 //!
-//! What it must never do: I/O of any kind. Time comes in as milliseconds, chance as a seed, messages as
-//! values; `cluster::founding` carries them, and the tests let them get lost, doubled and late, with crashes.
+//! This module does no I/O. Time is passed in as milliseconds, randomness as a seed, and messages as values.
+//! The daemon transports them; the tests drop, duplicate and delay them, and crash peers.
 //!
-//! What it cannot do: a peer that loses its disk between accepting and starting breaks its promise, as in any
-//! Paxos. Then a cluster may lack a voter it counts on, but two with a majority each need more than half of the
-//! disks lost.
+//! As in any Paxos, a peer that loses its disk between accepting and starting breaks its promise. The cluster
+//! may then lack a voter that it expects, but two clusters with a majority each require losing more than half
+//! of the disks.
 
 mod plan;
 mod restart;
@@ -34,23 +34,23 @@ use pinfold_base::planted::{self, Bug};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each peer is asked who it is this often, in ms.
+/// Interval between probes of each peer, in ms.
 pub const PROBE: u64 = 1_000;
-/// What a peer said about itself counts for this long, in ms: a few probes.
-const STALE: u64 = 5 * PROBE;
-/// How long a majority waits for the rest of the list, in ms: whoever was switched on at the same moment should
-/// be a founder, not a guest.
+/// How long a peer's reported state stays valid.
+const STALE_AFTER_MS: u64 = 5 * PROBE;
+/// How long a majority waits for the rest of the list, in ms, so that peers that are switched on together all
+/// become founders.
 pub const SETTLE: u64 = 4_000;
-/// How long one phase of a proposal may take, in ms.
-const PHASE: u64 = 3_000;
-/// The second peer of the list proposes this much later than the first, in ms, and so on: one is enough.
-const TURN: u64 = 400;
-/// After somebody else's proposal, or a failed one of our own, we keep quiet for this long and up to twice of it, ms.
-const QUIET: u64 = 1_000;
+/// Time limit for one phase of a proposal.
+const PHASE_TIMEOUT_MS: u64 = 3_000;
+/// Each peer proposes this much later than the previous one in the list, because one proposer is enough.
+const STAGGER_MS: u64 = 400;
+/// Minimum pause after another peer's proposal or a failed one of our own. Jitter can double it.
+const BACKOFF_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingRequest {
-    /// The asker's list, sorted; empty when it has none.
+    /// The sender's list, sorted; empty if it has none.
     pub list: Vec<String>,
     pub raft_id: u64,
     pub kind: AskKind,
@@ -60,7 +60,7 @@ pub struct FoundingRequest {
 pub enum AskKind {
     /// Who are you, and do you belong to a cluster?
     Hello,
-    /// Paxos 1a: hear nobody below this ballot any more.
+    /// Paxos 1a: reject all lower ballots from now on.
     Prepare(Ballot),
     /// Paxos 2a: accept this.
     Accept(Ballot, FoundingPlan),
@@ -75,11 +75,11 @@ pub enum FoundingReply {
     Promise(Ballot, Founder, Option<(Ballot, FoundingPlan)>),
     /// Paxos 2b: accepted.
     Accepted(Ballot),
-    /// A higher ballot was promised to somebody.
+    /// This higher ballot was already promised.
     Refused(Ballot),
     /// This was chosen; start with it, or join it.
     Chosen(FoundingPlan),
-    /// Fresh, but with this other list; an empty one: with none.
+    /// Fresh, but with this different list, which is empty if the peer has none.
     OtherList(Vec<String>),
     Member(Membership),
     /// Starting: ask again.
@@ -91,7 +91,7 @@ pub struct Membership {
     pub cluster_id: u64,
     /// Its members as that peer knows them: peer ids, sorted.
     pub members: Vec<String>,
-    /// How far that peer has applied the log: the higher, the fresher the members.
+    /// That peer's applied index, which shows how recent `members` is.
     pub applied: u64,
 }
 
@@ -112,7 +112,7 @@ pub enum FoundingOutcome {
     Found(FoundingPlan),
     /// Join a cluster through one of these peers.
     Join(Vec<String>),
-    /// It cannot go on: a person must look.
+    /// Founding cannot continue without the operator.
     Refuse(Error),
 }
 
@@ -141,12 +141,12 @@ pub struct Founding {
     enough_since: Option<u64>,
 }
 
-/// Messages to send: to whom, what.
+/// Requests to send, each with its recipient.
 pub type OutgoingRequests = Vec<(String, FoundingRequest)>;
 
 impl Founding {
-    /// Begins, or goes on with what the disk remembers. `record.list` must hold `us` and be sorted. `seed` is
-    /// random: the cluster's id comes from it.
+    /// Starts or resumes founding from `record`, whose `list` must be sorted and contain `us`. `seed` must be
+    /// random, because the cluster id is derived from it.
     pub fn new(us: Founder, record: FoundingRecord, max_voters: usize, seed: u64) -> Self {
         debug_assert!(
             record.list.contains(&us.peer) && record.list.is_sorted(),
@@ -181,12 +181,12 @@ impl Founding {
         majority(self.record.list.len()) - usize::from(planted::is(Bug::HalfIsEnough))
     }
 
-    /// How many fresh peers of the list are here now, this one included.
+    /// How many listed peers are fresh and reachable, including this one.
     pub fn present(&self, now: u64) -> usize {
         self.fresh(now).len()
     }
 
-    /// The listed peers that are not here, each with the reason.
+    /// The listed peers that are not available for founding, each with the reason.
     pub fn missing(&self, now: u64) -> Vec<(String, String)> {
         let fresh = self.fresh(now);
         let others = self.record.list.iter().filter(|p| !fresh.contains(*p));
@@ -207,7 +207,7 @@ impl Founding {
             .collect()
     }
 
-    /// Whether a listed peer has not said anything of itself yet.
+    /// Whether any listed peer has not answered yet, or failed to answer its last request.
     pub fn is_unheard(&self) -> bool {
         let silent = |peer: &String| matches!(self.seen.get(peer), None | Some((_, PeerState::Failed(_))));
         self.record.list.iter().any(|peer| *peer != self.us.peer && silent(peer))
@@ -245,9 +245,9 @@ impl Founding {
         FoundingOutcome::Join(memberships.iter().map(|(peer, _)| (*peer).clone()).collect())
     }
 
-    /// Time has passed: what is to be asked now.
+    /// Returns the requests that are due at `now`.
     pub fn tick(&mut self, now: u64) -> OutgoingRequests {
-        let mut mail = match self.outcome(now) {
+        let mut requests = match self.outcome(now) {
             FoundingOutcome::Open => self.probe(now),
             // A peer that has not answered yet may belong to another cluster.
             FoundingOutcome::Join(_) if self.record.chosen.is_none() && self.is_unheard() => {
@@ -256,28 +256,28 @@ impl Founding {
             _ => return OutgoingRequests::new(),
         };
         match &self.phase {
-            ProposalPhase::Idle => mail.extend(self.begin(now)),
-            ProposalPhase::Prepare { until, .. } if *until <= now => mail.extend(self.decide(now, true)),
+            ProposalPhase::Idle => requests.extend(self.begin(now)),
+            ProposalPhase::Prepare { until, .. } if *until <= now => requests.extend(self.decide(now, true)),
             ProposalPhase::Accept { until, .. } if *until <= now => self.give_up(now),
             _ => {}
         }
-        mail
+        requests
     }
 
-    /// Asks the listed peers whose turn it is who they are.
+    /// Sends `Hello` to the listed peers that are due for a probe.
     fn probe(&mut self, now: u64) -> OutgoingRequests {
-        let mut mail = OutgoingRequests::new();
+        let mut requests = OutgoingRequests::new();
         for peer in &self.record.list {
             let due = self.next_hello.get(peer).is_none_or(|at| *at <= now);
             if *peer != self.us.peer && due {
                 self.next_hello.insert(peer.clone(), now + PROBE);
-                mail.push((peer.clone(), self.ask(AskKind::Hello)));
+                requests.push((peer.clone(), self.ask(AskKind::Hello)));
             }
         }
-        mail
+        requests
     }
 
-    /// An answer came, or a sentence why none did: what follows from it.
+    /// Handles a reply, or the error that took its place. Returns the follow-up requests.
     pub fn heard(
         &mut self,
         now: u64,
@@ -348,7 +348,7 @@ impl Founding {
 
     pub fn answer(&mut self, now: u64, from: &str, ask: &FoundingRequest) -> FoundingReply {
         if ask.list != self.record.list || !self.record.list.iter().any(|p| p == from) {
-            // One that only asks where we belong has no list, and may be a member of something.
+            // A sender without a list only asks which cluster we are in, and may be a member of one itself.
             if !ask.list.is_empty() && self.record.list.iter().any(|p| p == from) {
                 self.seen.insert(from.to_owned(), (now, PeerState::OtherList(ask.list.clone())));
             }
@@ -358,7 +358,7 @@ impl Founding {
             return FoundingReply::Chosen(plan.clone());
         }
         if !matches!(self.seen.get(from), Some((_, PeerState::Fresh))) {
-            // It has just come up: no need to wait for the next round of questions.
+            // The sender has just come up, so probe it without waiting for the interval.
             self.next_hello.remove(from);
         }
         match &ask.kind {
@@ -389,12 +389,15 @@ impl Founding {
         FoundingRequest { list: self.record.list.clone(), raft_id: self.us.raft_id, kind }
     }
 
-    /// What listed peers said of themselves lately.
+    /// The peer states that are not stale yet.
     fn recent(&self, now: u64) -> impl Iterator<Item = (&String, &PeerState)> {
-        self.seen.iter().filter(move |(_, (at, _))| now < at + STALE).map(|(peer, (_, seen))| (peer, seen))
+        self.seen
+            .iter()
+            .filter(move |(_, (at, _))| now < at + STALE_AFTER_MS)
+            .map(|(peer, (_, seen))| (peer, seen))
     }
 
-    /// The fresh peers that are here, with ourselves.
+    /// The reachable fresh peers, including this one.
     fn fresh(&self, now: u64) -> BTreeSet<String> {
         let others = self.recent(now).filter(|(_, seen)| matches!(seen, PeerState::Fresh));
         others.map(|(peer, _)| peer.clone()).chain([self.us.peer.clone()]).collect()
@@ -404,7 +407,7 @@ impl Founding {
         if *ballot > self.record.promised {
             self.record.promised = ballot.clone();
             self.dirty |= !planted::is(Bug::PromiseNotSaved);
-            // Two that propose at once only disturb each other.
+            // Back off, because concurrent proposers pre-empt each other.
             self.give_up(now);
         }
     }
@@ -412,11 +415,11 @@ impl Founding {
     /// Ends our own proposal; the next one comes after a random pause.
     fn give_up(&mut self, now: u64) {
         self.phase = ProposalPhase::Idle;
-        let jitter = super::settings::mix(self.seed ^ now, self.record.promised.round) % QUIET;
-        self.quiet_until = self.quiet_until.max(now + QUIET + jitter);
+        let jitter = super::settings::mix(self.seed ^ now, self.record.promised.round) % BACKOFF_MS;
+        self.quiet_until = self.quiet_until.max(now + BACKOFF_MS + jitter);
     }
 
-    /// Proposes, if enough are here and it is our turn.
+    /// Proposes if enough peers are present and it is our turn.
     fn begin(&mut self, now: u64) -> OutgoingRequests {
         let fresh = self.fresh(now);
         // One that is starting may turn out to be a member.
@@ -428,7 +431,7 @@ impl Founding {
         let since = *self.enough_since.get_or_insert(now);
         let settle = if fresh.len() == self.record.list.len() { 0 } else { SETTLE };
         let rank = fresh.iter().position(|p| *p == self.us.peer).unwrap_or(0) as u64;
-        if now < (since + settle + rank * TURN).max(self.quiet_until) {
+        if now < (since + settle + rank * STAGGER_MS).max(self.quiet_until) {
             return OutgoingRequests::new();
         }
         let ballot = Ballot { round: self.record.promised.round + 1, peer: self.us.peer.clone() };
@@ -437,14 +440,14 @@ impl Founding {
         let own = (self.us.clone(), self.record.accepted.clone());
         let waiting: BTreeSet<String> = fresh.into_iter().filter(|p| *p != self.us.peer).collect();
         let ask = self.ask(AskKind::Prepare(ballot.clone()));
-        let mut mail: OutgoingRequests = waiting.iter().map(|peer| (peer.clone(), ask.clone())).collect();
+        let mut requests: OutgoingRequests = waiting.iter().map(|peer| (peer.clone(), ask.clone())).collect();
         let promises = BTreeMap::from([(self.us.peer.clone(), own)]);
-        self.phase = ProposalPhase::Prepare { ballot, waiting, promises, until: now + PHASE };
-        mail.extend(self.decide(now, false));
-        mail
+        self.phase = ProposalPhase::Prepare { ballot, waiting, promises, until: now + PHASE_TIMEOUT_MS };
+        requests.extend(self.decide(now, false));
+        requests
     }
 
-    /// The first phase is over when everybody asked has answered (or failed to), or the time is.
+    /// Ends phase 1 once every request has been answered or has failed, or on timeout.
     fn decide(&mut self, now: u64, late: bool) -> OutgoingRequests {
         let needed = self.needed();
         let ProposalPhase::Prepare { ballot, waiting, promises, .. } = &self.phase else {
@@ -479,14 +482,14 @@ impl Founding {
         self.dirty = true;
         let ask = self.ask(AskKind::Accept(ballot.clone(), plan.clone()));
         let others = promises.keys().filter(|p| **p != self.us.peer);
-        let mut mail: OutgoingRequests = others.map(|peer| (peer.clone(), ask.clone())).collect();
+        let mut requests: OutgoingRequests = others.map(|peer| (peer.clone(), ask.clone())).collect();
         let accepted = BTreeSet::from([self.us.peer.clone()]);
-        self.phase = ProposalPhase::Accept { ballot, plan, accepted, until: now + PHASE };
-        mail.extend(self.count());
-        mail
+        self.phase = ProposalPhase::Accept { ballot, plan, accepted, until: now + PHASE_TIMEOUT_MS };
+        requests.extend(self.count());
+        requests
     }
 
-    /// The second phase is over when more than half of the list has accepted.
+    /// Ends phase 2 once a majority of the list has accepted.
     fn count(&mut self) -> OutgoingRequests {
         let ProposalPhase::Accept { plan, accepted, .. } = &self.phase else {
             return OutgoingRequests::new();
@@ -497,9 +500,9 @@ impl Founding {
         let plan = plan.clone();
         let ask = self.ask(AskKind::Chosen(plan.clone()));
         let others = self.record.list.iter().filter(|p| **p != self.us.peer);
-        let mail = others.map(|peer| (peer.clone(), ask.clone())).collect();
+        let requests = others.map(|peer| (peer.clone(), ask.clone())).collect();
         self.learn(plan);
-        mail
+        requests
     }
 
     fn learn(&mut self, plan: FoundingPlan) {
@@ -511,8 +514,8 @@ impl Founding {
     }
 }
 
-/// What a list has that the other has not.
-fn beyond<'a>(a: &'a [String], b: &[String]) -> Vec<&'a str> {
+/// The items of `a` that are not in `b`.
+fn difference<'a>(a: &'a [String], b: &[String]) -> Vec<&'a str> {
     a.iter().filter(|p| !b.contains(p)).map(String::as_str).collect()
 }
 
@@ -521,7 +524,7 @@ fn other_list(ours: &[String], theirs: &[String]) -> String {
     if theirs.is_empty() {
         return "its service.json has no cluster.peers: give it the same list".into();
     }
-    let (lacks, more) = (beyond(ours, theirs), beyond(theirs, ours));
+    let (lacks, more) = (difference(ours, theirs), difference(theirs, ours));
     let mut parts = Vec::new();
     if !lacks.is_empty() {
         parts.push(format!("lacks {}", lacks.join(", ")));
@@ -532,11 +535,11 @@ fn other_list(ours: &[String], theirs: &[String]) -> String {
     format!("its cluster.peers {}: all peers need the same list", parts.join(" and "))
 }
 
-/// The sentence for a list that is not the membership: the difference, and both ways out. `us` need not be in either.
+/// The error for a list that does not match the members, with the difference and both remedies. Ignores `us`.
 pub fn differs(list: &[String], cluster: &Membership, us: &str) -> Error {
     let not_us = |all: Vec<&str>| all.into_iter().filter(|p| *p != us).collect::<Vec<_>>().join(", ");
-    let missing = not_us(beyond(list, &cluster.members));
-    let extra = not_us(beyond(&cluster.members, list));
+    let missing = not_us(difference(list, &cluster.members));
+    let extra = not_us(difference(&cluster.members, list));
     let mut parts = Vec::new();
     if !missing.is_empty() {
         parts.push(format!("not a member, but listed: {missing}"));

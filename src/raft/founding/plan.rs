@@ -1,4 +1,4 @@
-//! What is agreed on: the initial configuration as a whole, and what a peer must remember while it is agreed on.
+//! The initial configuration that founders agree on, and the Paxos state that each of them persists.
 //!
 //! Both are written as text into `founding.json` and travel between peers; peer ids and addresses are text here
 //! and become [`Member`]s when Raft starts. Whatever comes from the wire or the disk goes through
@@ -10,7 +10,7 @@ use pinfold_state::{version, Member, RaftRole};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most peers in a founding set. Far above the number of voters; each of them asks every other one.
+/// Maximum size of a founding set, in which every peer probes every other. Far above the number of voters.
 pub const MAX_LISTED: usize = 64;
 /// The format of [`FoundingRecord`].
 pub const FORMAT: u32 = 1;
@@ -36,7 +36,7 @@ pub struct Founder {
 }
 
 impl Founder {
-    /// As Raft and the state of a cluster that speaks `version` know it.
+    /// This founder's member record at cluster version `version`.
     fn member(&self, version: u16) -> Result<Member> {
         let peer_id: PeerId = self.peer.parse().map_err(|e| {
             Error::invalid(format!("\"{}\" in a founding set is not a peer id: {e}", self.peer))
@@ -56,10 +56,10 @@ impl Founder {
                 true => String::new(),
                 false => self.release.chars().take(Member::MAX_VERSION / char::MAX.len_utf8()).collect(),
             },
-            // A founder that is one says so as soon as it is a member (`Consensus::update_self`).
+            // A witness sets this itself once it is a member (`Consensus::update_self`).
             witness: false,
         };
-        // As it will be stored: every founder must begin with the very same bytes.
+        // Normalise to the stored form: every founder must start with identical bytes.
         Member::decode(&member.encode())
     }
 }
@@ -94,17 +94,17 @@ impl FoundingPlan {
     /// The first members, as Raft and the state know them.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Invalid`] for an id that is none; addresses that are none are left out.
+    /// [`pinfold_base::Kind::Invalid`] for an invalid id. Invalid addresses are skipped.
     pub fn members(&self) -> Result<Vec<Member>> {
         self.founders.iter().map(|f| f.member(self.version)).collect()
     }
 
-    /// The founder with this identity and Raft id, if it is one.
+    /// Whether a founder has this identity and Raft id.
     pub fn has(&self, peer: &str, raft_id: u64) -> bool {
         self.founders.iter().any(|f| f.peer == peer && f.raft_id == raft_id)
     }
 
-    /// Whether a cluster of this list may begin so.
+    /// Checks that this plan is valid for the founding set `list`.
     pub fn check(&self, list: &[String]) -> Result<()> {
         let fail = |why: String| Err(Error::invalid(format!("an initial configuration was proposed {why}")));
         if self.cluster_id == 0 {
@@ -141,15 +141,15 @@ impl FoundingPlan {
     }
 }
 
-/// What a peer must remember of a founding, on disk before it is told to anyone.
+/// A peer's founding state, which is persisted before any message that depends on it is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingRecord {
     pub format: u32,
     /// The Raft id of the data folder that this belongs to.
     pub raft_id: u64,
-    /// The list that the founding is for, sorted; later, the list that was last found right.
+    /// The founding set, sorted. After founding, the last list that passed validation.
     pub list: Vec<String>,
-    /// No proposal below this one is heard any more.
+    /// Lower ballots are rejected.
     pub promised: Ballot,
     pub accepted: Option<(Ballot, FoundingPlan)>,
     /// What was chosen, once known. It never changes.
@@ -160,13 +160,12 @@ pub struct FoundingRecord {
 }
 
 impl FoundingRecord {
-    /// The record of a peer that has heard nothing yet.
     pub fn new(raft_id: u64, list: Vec<String>) -> Self {
         FoundingRecord { format: FORMAT, raft_id, list, ..FoundingRecord::default() }
     }
 }
 
-/// How many of `n` are more than half.
+/// The smallest majority of `n`.
 pub fn majority(n: usize) -> usize {
     n / 2 + 1
 }

@@ -1,26 +1,25 @@
-//! Whether a member may go on with the list in its service.json, and with the bootstrap addresses it was given.
+//! Validates `cluster.peers` and the bootstrap addresses when a member restarts.
 //!
-//! ipfs-cluster 0.3 rewrote `cluster.peers` whenever the membership changed; nobody rewrites service.json here,
-//! so the list grows old while peers come and go by join and removal, and that must never keep a cluster from
-//! coming back after a power cut. Hence:
+//! Unlike ipfs-cluster 0.3, pinfold does not rewrite `cluster.peers` when the membership changes. The list
+//! therefore goes stale, which must never keep a cluster from restarting after a power cut. Hence:
 //!
-//! - A list that is the one this peer started with before is never refused. What it lacks or has too much is told.
-//! - A list that was changed (or is new) must name the members, no more and no fewer, as the freshest member in
-//!   reach knows them: somebody has just edited it, is there to read the sentence, and means something by it.
-//! - A bootstrap address of a peer that belongs to another cluster is refused when it is new: somebody has just
-//!   said "join that one". One that this peer started with before only tells where it once came from.
-//! - A cluster of one is what the others of its list will join: it is refused only when one of them belongs to
-//!   another cluster already.
+//! - An unchanged list is never refused. Differences from the membership are only reported.
+//! - A new or changed list must match the members exactly, as known to the most up-to-date reachable member:
+//!   the operator has just edited it on purpose, and is there to read the error.
+//! - A new bootstrap address of a peer in another cluster is refused, because it asks to join that cluster.
+//!   An address used before only records where this peer once joined.
+//! - A single-member cluster expects the other listed peers to join. Its list is refused only if one of them
+//!   already belongs to another cluster.
 
 use super::plan::FoundingRecord;
-use super::{beyond, differs, FoundingReply, Membership};
+use super::{difference, differs, FoundingReply, Membership};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 
 #[derive(Debug)]
 pub struct Restart<'a> {
     pub us: &'a str,
-    /// Its list, sorted and with itself; empty without one.
+    /// The configured list, sorted and including this peer; empty if there is none.
     pub list: &'a [String],
     pub record: Option<&'a FoundingRecord>,
     /// Its cluster, as its own state knows it.
@@ -33,15 +32,14 @@ impl Restart<'_> {
         !self.list.is_empty() && self.record.is_none_or(|r| r.list != self.list)
     }
 
-    /// Of these peers, those that nobody has told this peer of before and that are no members: they are to be asked where
-    /// they belong.
+    /// The bootstrap peers that are new and are not members. They must be asked which cluster they belong to.
     pub fn strangers<'a>(&self, bootstrap: &'a [String]) -> Vec<&'a String> {
         let before = self.record.map_or(&[][..], |r| &r.bootstrap);
         let known = |p: &String| *p == self.us || before.contains(p) || self.own.members.contains(p);
         bootstrap.iter().filter(|p| !known(p)).collect()
     }
 
-    /// Judges bootstrap addresses by what [`Restart::strangers`] answered.
+    /// Validates the bootstrap addresses against the replies of [`Restart::strangers`].
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Conflict`] when one of them belongs to another cluster.
@@ -57,9 +55,10 @@ impl Restart<'_> {
         Ok(())
     }
 
-    /// What is worth a word of a list that may stay as it is.
+    /// A warning if an accepted list differs from the members.
     pub fn notice(&self) -> Option<String> {
-        let (missing, extra) = (beyond(self.list, &self.own.members), beyond(&self.own.members, self.list));
+        let (missing, extra) =
+            (difference(self.list, &self.own.members), difference(&self.own.members, self.list));
         if self.list.is_empty() || (missing.is_empty() && extra.is_empty()) {
             return None;
         }
@@ -78,7 +77,7 @@ impl Restart<'_> {
         ))
     }
 
-    /// Judges a changed list by what listed peers and members answered.
+    /// Validates a changed list against the replies of listed peers and members.
     pub fn judge(&self, answers: &[(String, FoundingReply)]) -> Result<()> {
         let mut freshest = self.own;
         for (peer, answer) in answers {
@@ -100,7 +99,7 @@ impl Restart<'_> {
     }
 }
 
-/// The sentence for a peer whose data is of another cluster than the one it is told to be in.
+/// The error for a peer whose data belongs to a different cluster than its configuration names.
 fn another_cluster(peer: &str, theirs: u64, ours: u64) -> Error {
     Error::conflict(here(format!(
         "this peer's data belongs to the cluster {ours:016x}, but peer {peer} to {theirs:016x}: to give up this \
@@ -141,7 +140,7 @@ mod tests {
 
     #[test]
     fn an_old_list_never_keeps_a_cluster_down() {
-        // Whatever joined or was removed meanwhile, whoever was awaited and never came.
+        // Regardless of which peers joined, were removed, or never arrived.
         for members in [&["a"][..], &["a", "b"], &["a", "b", "c", "d"], &["a", "x", "y"]] {
             judge(&["a", "b", "c"], Some(&["a", "b", "c"]), members, &[]).expect("the same list");
         }
@@ -160,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_freshest_member_in_reach_counts() {
-        // d joined while a was away, and whoever edits the lists wrote it in.
+        // d joined while a was offline, and the operator added it to the list.
         let told = [("b", cluster(1, &["a", "b", "c", "d"], 50))];
         judge(&["a", "b", "c", "d"], Some(&["a", "b", "c"]), &["a", "b", "c"], &told).expect("right");
         judge(&["a", "b", "c", "d"], Some(&["a", "b", "c"]), &["a", "b", "c"], &[]).expect_err("unknown");
@@ -174,7 +173,7 @@ mod tests {
         let elsewhere = [("b", cluster(2, &["b", "c"], 5))];
         let error = judge(&["a", "b", "c"], None, &["a"], &elsewhere).unwrap_err();
         assert!(error.message().contains("state cleanup"), "{error}");
-        // A member of ours that went astray is its own problem, not a reason to stay down.
+        // A member that has moved to another cluster must not keep this peer from starting.
         judge(&["a", "b"], None, &["a", "b"], &elsewhere).expect("b is the stranger");
     }
 

@@ -1,7 +1,7 @@
-//! What other peers bring and ask: frames, proposals, changes of members, snapshots.
+//! Handles requests from other peers: frames, proposals, membership changes and snapshots.
 //!
-//! What is sent names its sender's cluster, and that of another one is refused before anything else is looked at; only
-//! members of a cluster that ours was recovered from are told so by the driver.
+//! Every request carries the sender's cluster id, which is checked first. Other clusters are refused, except
+//! that frames from a cluster that ours was recovered from reach the driver, which sends a recovery notice.
 
 use super::{Consensus, Inner};
 use crate::driver::Input;
@@ -21,14 +21,14 @@ impl Consensus {
     pub fn handle_frame(&self, from: PeerId, frame: &[u8]) -> Result<()> {
         let frame = message::decode(frame)?;
         if let Err(error) = self.same_cluster(frame.cluster_id, &from) {
-            // A member of the cluster that ours was recovered from is told so, by the driver.
+            // The driver notifies members of a cluster that ours was recovered from.
             if !recoveries(&*self.inner.state)?.iter().any(|r| r.from == frame.cluster_id) {
                 return Err(error);
             }
         }
         match self.inner.inbox.offer(Input::Frame(from, frame)) {
             Err(InboxError::Closed) => Err(self.ended()),
-            // Full: the network loses messages, Raft repeats them.
+            // A full inbox is like packet loss: Raft retransmits.
             _ => Ok(()),
         }
     }
@@ -48,8 +48,8 @@ impl Consensus {
         self.inner.inbox.hint(InboxItem::Connected);
     }
 
-    /// Commits a command for another member, if we lead. `since`: the index at or below which it is in no log,
-    /// if the member says.
+    /// Commits a command for another member, if we lead. If `since` is given, the command is in no log at or
+    /// below that index.
     ///
     /// # Errors
     /// [`Kind::NotLeader`]: ask the leader; [`Kind::Conflict`] when it may have been committed before, beyond what
@@ -75,7 +75,7 @@ impl Consensus {
         drop(command);
         let limit = self.inner.config.network_timeout;
         let committed = self.propose_here(request.id, since, request.command, limit).await?;
-        // Who asks waits until it has applied this.
+        // The proposer waits until it has applied the entry, so send the commit index now.
         self.inner.inbox.hint(InboxItem::Input(Input::TellCommits));
         Ok(ProposeAnswer::new(&committed))
     }
@@ -113,10 +113,10 @@ impl Consensus {
         }
     }
 
-    /// Gives a snapshot of the state to a member.
+    /// Starts a snapshot transfer to a member.
     ///
     /// # Errors
-    /// [`Kind::Unavailable`] when enough others are being served; otherwise as the disk says.
+    /// [`Kind::Unavailable`] if too many transfers are running, or a disk error.
     pub async fn handle_snapshot(&self, from: PeerId, request: SnapshotRequest) -> Result<SnapshotTransfer> {
         self.same_cluster(request.cluster_id, &from)?;
         let known =
@@ -126,10 +126,10 @@ impl Consensus {
         }
         let slot = TransferSlot::take(&self.inner)?;
         self.inner.deliver(Input::SnapshotStarted(request.raft_id));
-        let mut giving = SnapshotTransfer {
+        let mut transfer = SnapshotTransfer {
             snapshot_sender: None,
             to: request.raft_id,
-            good: false,
+            succeeded: false,
             handle: self.clone(),
             _slot: slot,
         };
@@ -142,8 +142,8 @@ impl Consensus {
             })?;
             Ok::<_, Error>(SnapshotSender::new(source, conf))
         });
-        giving.snapshot_sender = Some(snapshot_sender.await?);
-        Ok(giving)
+        transfer.snapshot_sender = Some(snapshot_sender.await?);
+        Ok(transfer)
     }
 
     fn same_cluster(&self, cluster_id: u64, peer: &PeerId) -> Result<()> {
@@ -164,7 +164,7 @@ fn only_votes(witness: &PeerId) -> Error {
     ))
 }
 
-/// One of the few streams that are given at one time.
+/// A permit for one concurrent snapshot transfer.
 struct TransferSlot {
     inner: Arc<Inner>,
 }
@@ -192,7 +192,7 @@ impl Drop for TransferSlot {
 pub struct SnapshotTransfer {
     snapshot_sender: Option<SnapshotSender>,
     to: RaftId,
-    good: bool,
+    succeeded: bool,
     handle: Consensus,
     _slot: TransferSlot,
 }
@@ -208,14 +208,14 @@ impl SnapshotTransfer {
         .await;
         self.snapshot_sender = Some(snapshot_sender);
         let chunk = chunk?;
-        self.good = chunk.is_none();
+        self.succeeded = chunk.is_none();
         Ok(chunk)
     }
 }
 
 impl Drop for SnapshotTransfer {
     fn drop(&mut self) {
-        // Until it arrives Raft feeds that peer nothing.
-        self.handle.inner.deliver(Input::SnapshotEnded(self.to, self.good));
+        // Raft sends that peer no entries until it gets this.
+        self.handle.inner.deliver(Input::SnapshotEnded(self.to, self.succeeded));
     }
 }

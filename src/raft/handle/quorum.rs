@@ -1,5 +1,5 @@
-//! Who of the voters is there at this moment, and since when the others are silent: what a person has to know when
-//! nothing can be decided.
+//! Which voters are reachable, and since when the others have been silent. Explains a missing majority to
+//! users.
 
 use super::Consensus;
 use pinfold_base::clock::Timestamp;
@@ -9,14 +9,14 @@ use pinfold_state::{Member, RaftRole};
 use std::fmt;
 use std::time::Duration;
 
-/// Between two looks at whether a majority can be there at all.
-const LOOK: Duration = Duration::from_millis(100);
+/// Interval between checks of whether a majority is reachable.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The voters, as this peer sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quorum {
     pub voters: usize,
-    /// Those that do not answer: name, and when they last did; `None`: not since this peer started.
+    /// The name of each silent voter and the time of its last answer; `None` if not since this peer started.
     pub silent: Vec<(String, Option<Timestamp>)>,
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for Quorum {
 }
 
 impl Consensus {
-    /// Since when a member does not answer; `None` while it does, or when it never did since this peer started.
+    /// When a silent member last answered. `None` if it is answering, or has not since this peer started.
     pub fn silent_since(&self, member: &Member) -> Option<Timestamp> {
         if self.answers(member) {
             return None;
@@ -65,12 +65,11 @@ impl Consensus {
         Some(Timestamp::from_unix_nanos(Timestamp::now().unix_nanos().saturating_sub(ago)))
     }
 
-    /// Whether a member is there, as far as this peer can know.
+    /// Whether a member is reachable from this peer.
     pub fn answers(&self, member: &Member) -> bool {
         member.raft_id == self.inner.raft_id || self.inner.wire.is_connected(&member.peer_id)
     }
 
-    /// The voters of this moment.
     pub fn quorum(&self) -> Quorum {
         let members = self.inner.shared.members();
         let voters: Vec<&Member> = members.iter().filter(|m| m.role == RaftRole::Voter).collect();
@@ -79,11 +78,10 @@ impl Consensus {
         Quorum { voters: voters.len(), silent: silent.collect() }
     }
 
-    /// Returns when a majority of the voters has confirmed its leader. Where too many are silent that cannot come, and is
-    /// not waited for.
+    /// Waits until a majority of the voters has confirmed the leader. Fails early if too many are silent.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Unavailable`] with who is missing, after `wait_for_leader` at the latest.
+    /// [`pinfold_base::Kind::Unavailable`] naming the missing voters, after `wait_for_leader` at the latest.
     pub async fn majority(&self) -> Result<()> {
         let limit = self.inner.config.wait_for_leader;
         let confirmed = runtime::timeout(limit, "the answer of a majority", self.read_index());
@@ -91,10 +89,11 @@ impl Consensus {
         smol::future::or(confirmed, hopeless).await.map_err(|_| self.no_majority())
     }
 
-    /// Returns as soon as there can be no majority, with who is missing: for what is to end then.
+    /// Waits until there is neither a leader nor a reachable majority, and names the missing voters. Callers
+    /// use it to cancel work.
     pub async fn majority_lost(&self) -> Error {
         while self.leader().is_some() || self.quorum().is_there() {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
         self.no_majority()
     }
@@ -107,7 +106,7 @@ impl Consensus {
         self.undecided("timed out waiting for leader")
     }
 
-    /// What keeps this peer from deciding anything: its own trouble, if it has any; otherwise who is missing.
+    /// Why nothing can be committed: this peer's own failure if there is one, otherwise the missing voters.
     fn undecided(&self, what: &str) -> Error {
         let own = self.inner.shared.ended();
         own.unwrap_or_else(|| Error::unavailable(format!("{what}: {}", self.quorum())))

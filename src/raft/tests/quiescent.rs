@@ -1,4 +1,4 @@
-//! Idle clusters: see [`crate::rest`].
+//! Idle clusters: see [`crate::quiescence`].
 
 use super::*;
 use crate::message::{encode_notice, FrameBody};
@@ -14,7 +14,7 @@ fn idle_cluster(switch: &Arc<Switch>, current: usize) -> Vec<Peer> {
     peers
 }
 
-/// Waits until the leader has announced so many more rests to both followers.
+/// Waits until the leader has announced quiescence to both followers `quiesces` more times.
 fn wait_quiesces(switch: &Switch, quiesces: usize) {
     let before = switch.quiesces.load(Ordering::Relaxed);
     until("the cluster rests", || switch.quiesces.load(Ordering::Relaxed) >= before + 2 * quiesces);
@@ -84,7 +84,7 @@ fn a_cluster_rests_although_a_follower_is_off() {
 fn a_cluster_with_a_member_of_an_older_release_does_not_rest() {
     let switch = Arc::new(Switch::default());
     let _peers = idle_cluster(&switch, 2);
-    // Each heartbeat is four frames, and a rest would follow the sixtieth.
+    // Each heartbeat is four frames, and quiescence would follow the sixtieth.
     let before = switch.frames.load(Ordering::Relaxed);
     until("many heartbeats", || switch.frames.load(Ordering::Relaxed) > before + 4 * 100);
     assert_eq!(switch.quiesces.load(Ordering::Relaxed), 0);
