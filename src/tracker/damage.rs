@@ -1,7 +1,7 @@
 //! What the tracker does about damage that the IPFS node reports.
 //!
-//! A damaged copy gets the record [`AttemptOutcome::Damaged`]. The node still has its pin, so only a successful repair ends
-//! that record, and until then the copy counts nowhere.
+//! A damaged copy gets the record [`AttemptOutcome::Damaged`]. The node still has its pin, so only a
+//! successful repair clears that record. Until then the copy is not counted.
 
 use super::plan::{self, AttemptOutcome, TrackerRecord};
 use super::queue::Op;
@@ -22,7 +22,7 @@ use std::time::Duration;
 /// Reports that may wait for the tracker.
 const REPORTS: usize = 256;
 /// How long `recover` waits for a verification. A longer one continues in the background.
-const VERIFY_PATIENCE: Duration = Duration::from_secs(5);
+const VERIFY_WAIT: Duration = Duration::from_secs(5);
 /// Verifications that `recover` runs at once.
 pub(super) const VERIFICATIONS: usize = 4;
 
@@ -39,7 +39,7 @@ pub(super) struct UnreportedDamage {
     grown: Notify,
 }
 
-/// Takes the node's reports for as long as it is polled.
+/// Handles the node's damage reports for as long as the future is polled.
 pub(super) fn listen(inner: Arc<Inner>) -> impl std::future::Future<Output = ()> {
     let (sender, reports) = async_channel::bounded(REPORTS);
     inner.ipfs.report_damage_to(sender);
@@ -69,7 +69,7 @@ pub(super) fn listen(inner: Arc<Inner>) -> impl std::future::Future<Output = ()>
 }
 
 impl Inner {
-    /// Stops counting a copy, and queues its repair in place of whatever runs for it.
+    /// Stops counting a copy, and replaces any running job for it with a repair.
     fn mark_damaged(&self, cid: &Cid) -> Result<()> {
         let key = cid::key(cid);
         if !self.is_wanted(&key)? {
@@ -93,7 +93,7 @@ impl Inner {
         self.for_each_damaged(|key| self.requeue(key, ScanKind::Everything).map(drop))
     }
 
-    /// Reads all records. Blocks.
+    /// Scans all records. Blocking.
     fn for_each_damaged(&self, mut visit: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let mut records = TableReader::new(self.store.clone(), Table::Local);
         while let Some((key, value)) = records.next_row()? {
@@ -114,7 +114,7 @@ impl Tracker {
         let Some(pin) = inner.pin(&key)?.filter(|pin| is_held && plan::is_here(pin, &inner.me)) else {
             return Ok(());
         };
-        // The node reports damage too, but the caller must not overtake that report.
+        // The node reports the damage too, but that report may arrive after this returns.
         if !inner.ipfs.verify(cid, pin.mode).await? {
             inner.mark_damaged(cid)?;
             inner.wake();
@@ -122,7 +122,7 @@ impl Tracker {
         Ok(())
     }
 
-    /// Starts [`Tracker::verify`], and waits for it no longer than a caller over the network can.
+    /// Starts [`Tracker::verify`], but waits only briefly, so that a remote caller does not time out.
     pub(super) async fn verify_briefly(&self, cid: Cid) {
         let turn = self.inner.verifications.acquire_arc().await;
         let tracker = self.clone();
@@ -132,7 +132,7 @@ impl Tracker {
                 log::warn!(target: "pintracker", "cannot verify {cid}: {error}");
             }
         });
-        smol::future::or(&mut verifying, runtime::sleep(VERIFY_PATIENCE)).await;
+        smol::future::or(&mut verifying, runtime::sleep(VERIFY_WAIT)).await;
         verifying.detach();
     }
 

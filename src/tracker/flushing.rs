@@ -1,4 +1,4 @@
-//! Flushes that many jobs share: of the embedded node, before their records are written, and of the records themselves.
+//! Batched flushes: of the embedded node before jobs write their records, and of the records themselves.
 
 use super::queue::{Job, Op};
 use super::runner::{conclude, log_error, report, FinishedJob, Inner};
@@ -12,10 +12,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a pin waits for those behind it in the queue.
+/// The longest that a finished pin waits to share a flush with queued pins.
 const PINS_GATHER: Duration = Duration::from_millis(500);
 const PINS_POLL: Duration = Duration::from_millis(10);
-/// Unpins gather for longer, unless they pause: nobody is in a hurry, and a commit rewrites pages all over the pin table.
+/// Unpins are batched for longer while more keep arriving: they are not urgent, and a commit rewrites pages
+/// all over the pin table.
 const UNPINS_GATHER: Duration = Duration::from_secs(5);
 const UNPINS_PAUSE: Duration = Duration::from_millis(100);
 /// Records wait as long as changes of content do in Raft, so that one flush serves both. Losing them only repeats the work.
@@ -23,7 +24,7 @@ const RECORDS_GATHER: Duration = Duration::from_secs(60);
 const RECORDS_PAUSE: Duration = Duration::from_secs(5);
 const RECORDS_POLL: Duration = Duration::from_millis(250);
 
-/// Jobs that have given up their workers, and end with the node's next flush.
+/// Jobs that have released their workers, and complete with the node's next flush.
 #[derive(Default)]
 pub(super) struct StagedJobs {
     jobs: Mutex<Vec<(Job, FinishedJob, PendingWrite)>>,

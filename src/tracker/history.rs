@@ -1,9 +1,11 @@
-//! Whether this peer has ever had a pin that it cannot fetch, which tells content that never arrived from content that is lost.
+//! Tracks whether this peer ever had a pin that it cannot fetch, to tell content that never arrived from lost
+//! content.
 //!
-//! The error of a failed attempt carries a note for as long as the peer has never had the pin. If the peer has followed the pin
-//! from its beginning, the note also lists the members, because one that leaves may take the only copy along. Otherwise it has
-//! the pin's date: pinning again changes that, and makes old content look new to other peers. Whatever lacks a
-//! note may have been here. The note is part of the error's text, so that earlier releases can still read the record.
+//! The error of a failed attempt carries a note for as long as the peer has never had the pin. If the peer
+//! has followed the pin since its creation, the note lists the members, because one that leaves may take the
+//! only copy along. Otherwise the note has the pin's date, because pinning again changes the date and makes
+//! old content look new to other peers. Content without a note may have been here. The note is part of the
+//! error text, so that earlier releases can still read the record.
 
 use super::plan::{AttemptOutcome, TrackerRecord};
 use super::runner::{Inner, Tracker};
@@ -14,12 +16,12 @@ use pinfold_state::store::{StateStore, Table};
 use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
 
-/// Between an error and its note.
+/// Separates an error from its note.
 const NOTE: &str = "\nnever here:";
 /// In a larger cluster, notes list no members.
 const MAX_MEMBERS: usize = 32;
 
-/// Why a fetch has not succeeded. A later variant says more than an earlier one.
+/// Why a fetch has not succeeded, ordered from least to most informative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FetchObstacle {
     NoProvider,
@@ -32,7 +34,7 @@ pub enum FetchObstacle {
 }
 
 impl FetchObstacle {
-    /// By the sentences of the embedded node and of the Kubo connector.
+    /// Classifies the error messages of the embedded node and the Kubo connector.
     fn of(error: &str) -> FetchObstacle {
         if error.contains("of the incomplete ") || error.contains("no node has all of it") {
             FetchObstacle::Incomplete
@@ -56,7 +58,7 @@ pub enum FetchHistory {
     },
 }
 
-/// Since when this peer has seen all that has happened to new pins.
+/// The time since which this peer has seen the full history of every new pin.
 pub(super) struct Continuity(Mutex<ContinuityState>);
 
 struct ContinuityState {
@@ -130,7 +132,7 @@ impl Inner {
 }
 
 impl Tracker {
-    /// Reads the records, and does not ask the node. Blocks.
+    /// Uses only the records, without asking the node. Blocking.
     pub fn fetch_histories(&self, keys: &[Vec<u8>]) -> Result<Vec<FetchHistory>> {
         let inner = &self.inner;
         let members = member_tags(&*inner.store);
@@ -143,7 +145,7 @@ impl Tracker {
                 return Ok(FetchHistory::MayHaveHad);
             };
             let obstacle = match FetchObstacle::of(record.message()) {
-                FetchObstacle::NoProvider if inner.board.read(key) > 0 => FetchObstacle::Overcome,
+                FetchObstacle::NoProvider if inner.progress_table.read(key) > 0 => FetchObstacle::Overcome,
                 obstacle => obstacle,
             };
             Ok(FetchHistory::NeverHad { obstacle, nobody_left })

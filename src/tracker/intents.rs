@@ -1,4 +1,4 @@
-//! No pin is left behind in IPFS by a peer that is killed before it has flushed its record.
+//! Keeps a crash before a record is flushed from leaking a pin in IPFS.
 //!
 //! Only what has a record is ever unpinned, so a CID gets the record [`AttemptOutcome::Intended`] before IPFS is asked. That usually
 //! needs no flush. While the pin's own row is unflushed, the two reach the disk together, and until then the log has the entry,
@@ -24,7 +24,7 @@ const REPLAY_POLL: Duration = Duration::from_millis(200);
 pub(super) struct Intents {
     /// Held while the intents of all waiting pins are written and flushed.
     flushing: Arc<smol::lock::Mutex<()>>,
-    /// Waiting pins that have an intent, and that IPFS has not been asked for. No larger than the queue.
+    /// Queued pins that have an intent but have not been sent to IPFS. Bounded by the queue.
     unasked: Mutex<HashSet<Key>>,
 }
 
@@ -47,7 +47,7 @@ pub fn restore_intents(store: &dyn StateStore, me: &PeerId, entry: &WriteBatch) 
 }
 
 impl Inner {
-    /// Returns the record of a job's CID, once a crash would leave it one.
+    /// Returns the record of a job's CID, after making sure that the CID would still have one after a crash.
     pub(super) async fn record_intent(self: &Arc<Self>, job: &Job) -> Result<TrackerRecord> {
         let (key, record) = (&job.key, self.record_or_intent(job)?);
         let is_durable = || self.store.row_state(Table::Local, key) == RowState::Durable;
@@ -55,7 +55,7 @@ impl Inner {
             let (turn, inner) = (self.intents.flushing.lock_arc().await, self.clone());
             if !is_durable() {
                 runtime::unblock(move || {
-                    // The lock travels along, because the work goes on when this job is cancelled.
+                    // Move the guard into the closure, which keeps running if this job is cancelled.
                     let _turn = turn;
                     inner.write_intents().and_then(|()| inner.store.flush())
                 })
@@ -75,7 +75,8 @@ impl Inner {
         }
     }
 
-    /// Whether an entry that no flush has taken yet puts this pin here.
+    /// Whether the pin is allocated here and its row is still buffered, so that a restart would replay its
+    /// entry.
     fn is_only_in_log(&self, key: &[u8]) -> Result<bool> {
         Ok(self.store.row_state(Table::Pins, key) == RowState::Buffered && self.is_wanted(key)?)
     }
@@ -108,7 +109,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Cancels a waiting pin that IPFS never heard of, together with its intent.
+    /// Cancels a queued pin that was never sent to IPFS, and deletes its intent.
     pub(super) fn withdraw_intent(&self, key: &[u8]) -> Result<()> {
         let mut queue = self.queue.lock();
         let was_unasked = self.intents.unasked.lock().remove(key);

@@ -1,8 +1,8 @@
 //! Makes the local IPFS node agree with the replicated state: a pure plan, a pure queue, a runner.
 //!
-//! [`plan`] says from three facts (pin, whether it belongs here, local record) what is to be done; [`queue`] says
-//! in which order and when again; [`Tracker`] does it; `schedule` decides when everything is compared with IPFS,
-//! `presence` knows whether that answers at all, `damage` has damaged copies repaired.
+//! [`plan`] decides what to do from the pin, its allocation and the local record. [`queue`] orders and
+//! retries the work, and [`Tracker`] runs it. `schedule` decides when everything is compared with IPFS,
+//! `presence` tracks whether the node answers, and `damage` queues repairs.
 //!
 //! # Invariants
 //! The local record of each CID lives in the state environment and
@@ -10,8 +10,9 @@
 //! left alone; and it must never block the log: it follows the state, the state never waits for it.
 //!
 //! # Tasks
-//! They follow the state's events, dispatch the queue, flush the embedded node and listen for damage; each running pin or unpin
-//! is a task too. Three [workers](pinfold_base::worker) compare the records with the state and with IPFS, and flush them.
+//! Separate tasks follow the state's events, dispatch the queue, flush the embedded node and listen for
+//! damage; each running pin or unpin is a task too. Three [workers](pinfold_base::worker) compare the records
+//! with the state and with IPFS, and flush them.
 
 mod damage;
 mod flushing;

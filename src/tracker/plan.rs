@@ -21,16 +21,16 @@ pub const MAX_ERROR_TEXT: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttemptOutcome {
     Recursive,
-    /// IPFS holds the one block.
+    /// IPFS holds only the root block.
     Direct,
     PinFailed,
     /// Unpinning failed (IPFS may still hold it).
     UnpinFailed,
-    /// IPFS was found without it.
+    /// A comparison found that IPFS no longer has the pin.
     Missing,
     /// IPFS has the pin, but a block of it is damaged or missing.
     Damaged,
-    /// IPFS is about to be asked for it, or was, with an unknown outcome.
+    /// A pin request is about to be sent to IPFS, or was sent with an unknown outcome.
     Intended,
 }
 
@@ -46,7 +46,7 @@ pub struct TrackerRecord {
 
 /// Format version of an encoded [`TrackerRecord`] up to pinfold 0.2.
 const PLAIN: u8 = 1;
-/// The same with a checksum behind it: the digest does not cover what is this peer's alone.
+/// The format with a trailing checksum, needed because the state digest does not cover local rows.
 const SUMMED: u8 = 2;
 
 impl TrackerRecord {
@@ -74,7 +74,7 @@ impl TrackerRecord {
         self.achieved == AttemptOutcome::Damaged
     }
 
-    /// Whether IPFS, having the CID pinned like this, holds at least what the record says.
+    /// Whether the pin `state` in IPFS provides at least what the record claims.
     pub fn agrees(&self, state: IpfsPin) -> bool {
         match self.achieved {
             AttemptOutcome::Recursive => state == IpfsPin::Recursive,
@@ -87,12 +87,12 @@ impl TrackerRecord {
         }
     }
 
-    /// For the store, under this key.
+    /// Encodes the record for storage under `key`.
     pub fn encode(&self, key: &[u8]) -> Vec<u8> {
         record::encode_summed(SUMMED, key, self)
     }
 
-    /// From the store, where it lay under this key.
+    /// Decodes the record stored under `key`.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Version`] for a newer format, [`pinfold_base::Kind::Corrupt`] for garbage.
@@ -125,14 +125,14 @@ pub fn decide(pin: Option<&Pin>, me: &PeerId, record: Option<&TrackerRecord>) ->
         }
         (true, Some(r)) if r.is_damaged() && planted::is(Bug::DamageNotRepaired) => Action::Nothing,
         (true, _) => Action::Pin,
-        // What we never achieved is not ours to remove: pins made in IPFS by hand are left alone.
+        // Only a CID with a record is unpinned, so pins made in IPFS by hand are left alone.
         (false, Some(_)) => Action::Unpin,
         (false, None) => Action::Nothing,
     }
 }
 
-/// Whether IPFS, having a CID pinned like this, has what a pin of this mode asks for, so that it need not be told. More
-/// than a direct pin is left as it is, for somebody else may want it; what we pinned recursively ourselves is not.
+/// Whether the pin `state` in IPFS already satisfies `mode`. A recursive pin satisfies a direct one and is
+/// kept, because its owner may need it, unless the tracker made it itself.
 pub fn covers(state: IpfsPin, mode: PinMode, record: Option<&TrackerRecord>) -> bool {
     match (mode, state) {
         _ if record.is_some_and(TrackerRecord::is_damaged) => false,
@@ -149,13 +149,13 @@ pub fn covers(state: IpfsPin, mode: PinMode, record: Option<&TrackerRecord>) -> 
 pub enum Correction {
     /// IPFS has less than the record says: somebody else unpinned it.
     Missing,
-    /// IPFS has what was thought to have failed or to be missing: somebody else pinned it, or it went through late.
+    /// IPFS has a pin that was recorded as failed or missing: it was pinned externally, or completed late.
     Held(PinMode),
-    /// IPFS has not what could not be unpinned: somebody else unpinned it.
+    /// A pin that we failed to remove has since been removed externally.
     Gone,
 }
 
-/// What is to be corrected in a record, IPFS having the CID pinned like this.
+/// The correction that a record needs, given the pin `state` in IPFS.
 pub fn correct(
     pin: Option<&Pin>,
     me: &PeerId,

@@ -1,9 +1,9 @@
-//! Whether the IPFS node answers at this moment, and since when it does not.
+//! Tracks whether the IPFS node answers, and since when it has been down.
 //!
-//! A record says what IPFS had when it was last asked. While nobody can ask, that is no longer known, and a status must
-//! not say *pinned*. The keeper notices at once when a daemon ends, and looks for it until it is back; one that hangs
-//! closes nothing, so whoever wants all statuses has it asked once more ([`Tracker::refresh`]): one question, however
-//! many pins there are.
+//! A record says what IPFS had when it was last asked, so a status must not say *pinned* while the node is
+//! down. The `IpfsComparison` worker notices at once when a daemon exits, and polls until it is back. A hung
+//! daemon closes no connection, so a request for all statuses probes it first ([`Tracker::refresh`]), with
+//! one call however many pins there are.
 
 use super::runner::Tracker;
 use parking_lot::Mutex;
@@ -13,16 +13,16 @@ use pinfold_base::runtime::{self, Notify};
 use std::fmt;
 use std::time::Duration;
 
-/// How long the node may take to say that it is there.
-const ANSWER: Duration = Duration::from_secs(3);
-/// The same for one that did not the last time.
-const ANSWER_AGAIN: Duration = Duration::from_secs(1);
+/// Time limit for a liveness probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The shorter limit for a node that is already known to be down.
+const REPROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node that does not answer.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
     pub(super) since: Timestamp,
-    /// What came instead of an answer.
+    /// The error of the failed call.
     cause: String,
 }
 
@@ -40,59 +40,62 @@ impl fmt::Display for Outage {
 
 #[derive(Default)]
 struct State {
-    silence: Option<Outage>,
-    /// The keeper looks for the node again and again, and will say when it is back.
-    looked_for: bool,
+    outage: Option<Outage>,
+    /// The comparison worker is polling the node, and will report when it is back.
+    is_polled: bool,
 }
 
 /// What is known of the node.
 #[derive(Default)]
 pub(super) struct NodePresence {
     state: Mutex<State>,
-    /// Rung when the node fell silent without the keeper's noticing.
+    /// Wakes the comparison worker when another task detects an outage.
     notify: Notify,
 }
 
 impl NodePresence {
-    /// Since when it does not answer, and why.
-    pub(super) fn silence(&self) -> Option<Outage> {
-        self.state.lock().silence.clone()
+    /// The current outage, if any.
+    pub(super) fn outage(&self) -> Option<Outage> {
+        self.state.lock().outage.clone()
     }
 
     pub(super) fn answers(&self) {
         *self.state.lock() = State::default();
     }
 
-    /// It does not, and the keeper looks for it from now on.
-    pub(super) fn is_looked_for(&self, error: &Error) {
+    /// Records an outage, and that the comparison worker is now polling the node.
+    pub(super) fn mark_down(&self, error: &Error) {
         let mut state = self.state.lock();
-        state.looked_for = true;
-        state.silence.get_or_insert_with(|| Outage::begins(error));
+        state.is_polled = true;
+        state.outage.get_or_insert_with(|| Outage::begins(error));
     }
 
-    /// Returns when somebody else than the keeper found that it does not answer.
+    /// Waits until a task other than the comparison worker detects an outage.
     pub(super) async fn missed(&self) {
         self.notify.wait().await;
     }
 }
 
 impl Tracker {
-    /// Makes sure that what is about to be said of all pins is true now.
+    /// Probes the node, so that the statuses reported next reflect whether it is up.
     pub async fn refresh(&self) {
         let inner = &self.inner;
         if inner.ipfs.away().is_some() {
             return;
         }
-        let looked_for = inner.presence.state.lock().looked_for;
-        let asked = match looked_for {
-            // Out of turn: it may be back since the keeper's last look, and many calls may wait for that.
-            true => runtime::timeout(ANSWER_AGAIN, "the IPFS node", inner.ipfs.current_run()).await.map(drop),
-            false => runtime::timeout(ANSWER, "the IPFS node", inner.ipfs.id()).await.map(drop),
+        let is_polled = inner.presence.state.lock().is_polled;
+        let asked = match is_polled {
+            // Do not queue behind other calls, as many may be waiting. The node may be back since the last
+            // poll.
+            true => {
+                runtime::timeout(REPROBE_TIMEOUT, "the IPFS node", inner.ipfs.current_run()).await.map(drop)
+            }
+            false => runtime::timeout(PROBE_TIMEOUT, "the IPFS node", inner.ipfs.id()).await.map(drop),
         };
         match asked {
             Ok(()) => inner.presence.answers(),
             Err(error) => {
-                inner.presence.state.lock().silence.get_or_insert_with(|| Outage::begins(&error));
+                inner.presence.state.lock().outage.get_or_insert_with(|| Outage::begins(&error));
                 inner.presence.notify.notify();
             }
         }

@@ -1,6 +1,7 @@
-//! How far the pins that run here have got, for whoever follows one while it runs.
+//! Live progress of the pins that are running on this peer.
 //!
-//! A number per running pin, gone with it. Nothing here is kept or replicated: what a pin has achieved is in its record.
+//! Each running pin has one counter, which is neither persisted nor replicated. The result is in the pin's
+//! record.
 
 use super::queue::Key;
 use super::rows::StatusRow;
@@ -13,13 +14,13 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 
-/// Blocks reached, by running pin. As large as the number of workers.
+/// Blocks reached by each running pin.
 #[derive(Clone, Default)]
 pub(super) struct ProgressTable(Arc<Mutex<HashMap<Key, Arc<AtomicU64>>>>);
 
-/// A running pin on the board; dropping it takes the pin off.
+/// A running pin's entry in the table, removed on drop.
 pub(super) struct ProgressGuard {
-    board: ProgressTable,
+    progress_table: ProgressTable,
     key: Key,
     blocks: Arc<AtomicU64>,
 }
@@ -28,7 +29,7 @@ impl ProgressTable {
     pub(super) fn begin(&self, key: &Key) -> ProgressGuard {
         let blocks = Arc::new(AtomicU64::new(0));
         self.0.lock().insert(key.clone(), blocks.clone());
-        ProgressGuard { board: self.clone(), key: key.clone(), blocks }
+        ProgressGuard { progress_table: self.clone(), key: key.clone(), blocks }
     }
 
     pub(super) fn read(&self, key: &[u8]) -> u64 {
@@ -37,7 +38,7 @@ impl ProgressTable {
 }
 
 impl ProgressGuard {
-    /// Where the pin tells how far it is.
+    /// The pin's progress callback.
     pub(super) fn report(&self) -> PinProgress {
         let blocks = self.blocks.clone();
         Arc::new(move |reached| blocks.store(reached, Ordering::Relaxed))
@@ -46,10 +47,10 @@ impl ProgressGuard {
 
 impl Drop for ProgressGuard {
     fn drop(&mut self) {
-        let mut board = self.board.0.lock();
-        // A newer attempt at the same CID may have taken the place.
-        if board.get(&self.key).is_some_and(|b| Arc::ptr_eq(b, &self.blocks)) {
-            board.remove(&self.key);
+        let mut progress_table = self.progress_table.0.lock();
+        // A newer attempt at the same CID may have replaced the entry.
+        if progress_table.get(&self.key).is_some_and(|b| Arc::ptr_eq(b, &self.blocks)) {
+            progress_table.remove(&self.key);
         }
     }
 }
@@ -64,7 +65,7 @@ impl Tracker {
     /// reached: cheap enough to be asked twice a second.
     pub fn glance(&self, cid: &Cid) -> Result<(StatusRow, u64)> {
         let key = cid::key(cid);
-        let blocks = self.inner.board.read(&key);
+        let blocks = self.inner.progress_table.read(&key);
         Ok((self.inner.row_of(key)?.0, blocks))
     }
 }
@@ -75,16 +76,16 @@ mod tests {
 
     #[test]
     fn an_outdated_attempt_does_not_take_the_new_one_off_the_board() {
-        let board = ProgressTable::default();
+        let progress_table = ProgressTable::default();
         let key: Key = vec![1];
-        let old = board.begin(&key);
+        let old = progress_table.begin(&key);
         old.report()(7);
-        assert_eq!(board.read(&key), 7);
-        let new = board.begin(&key);
+        assert_eq!(progress_table.read(&key), 7);
+        let new = progress_table.begin(&key);
         new.report()(3);
         drop(old);
-        assert_eq!(board.read(&key), 3);
+        assert_eq!(progress_table.read(&key), 3);
         drop(new);
-        assert_eq!(board.read(&key), 0);
+        assert_eq!(progress_table.read(&key), 0);
     }
 }

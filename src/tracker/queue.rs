@@ -1,37 +1,34 @@
-//! The queue: what waits, what runs, what is tried again when. Pure; time comes in as milliseconds.
+//! The job queue: ordering, concurrency limits and retries. Pure; time is passed in as milliseconds.
 //!
-//! Lines: priority pins and normal pins that are tried for the first time, the same two again for later attempts, and
-//! unpins. A newer operation on a CID replaces the one that waits and cancels the one that runs (the runner is told by
-//! a changed *ticket*). Nothing here is needed for correctness: what does not fit is found again by the next scan of
-//! state against records, so every line is bounded.
+//! There are five FIFOs: first attempts and retries of pins, each with and without priority, and unpins. A
+//! newer operation on a CID replaces a queued one and cancels a running one (the runner sees that its
+//! *ticket* has changed). The queue can be bounded because correctness does not depend on it: the next scan
+//! of the state against the records finds whatever did not fit.
 //!
-//! A pin that nobody has must never keep others waiting, however many of them there are. Three rules see to that:
-//! what failed before waits behind what was never tried (but has its share, [`RETRY_SHARE`]); a running pin without
-//! progress gives up its worker when others wait, and goes on *parked*; and when too many are parked, the one that has
-//! been so for longest ends for the sake of a pin that was never tried, and waits its back-off. Each has had its time to
-//! search by then ([`FAIR_MS`]).
+//! Pins of unavailable content must never block others, however many there are. Three rules ensure that.
+//! Retries wait behind first attempts, apart from a guaranteed share ([`RETRY_SHARE`]). A stalled pin
+//! releases its worker when others wait, and continues *parked*. When too many are parked and a first attempt
+//! waits, the pin parked longest is cancelled and backs off, provided that it has run for [`FAIR_MS`].
 //!
-//! A call that was given up (cancelled, timed out, cut) may still have its effect: a daemon learns late that nobody
-//! waits, and ends what it had begun, perhaps behind the call that came after it. So whatever ends well on such a CID is
-//! not believed for good: it *settles*, without a worker, and IPFS is looked at again until [`AFTERMATH_MS`] is over.
+//! An abandoned call (cancelled, timed out or disconnected) may still take effect: a daemon notices late, and
+//! may finish it even after the next call. A later success on that CID is therefore provisional. The job
+//! *settles*: it releases its worker, and IPFS is rechecked until [`AFTERMATH_MS`] has passed.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-/// Most CIDs known to the queue at once, waiting or running, whatever the configuration says: more would only cost
-/// memory. The rest is scanned from the state again.
+/// Hard limit on queued and running CIDs, to bound memory. A later scan of the state finds the rest.
 pub const MAX_QUEUED: usize = 10_000;
-/// Second and later attempts are let in only while fewer than one in so many of the places are taken: what failed
-/// before must never keep new pins out.
+/// Retries are admitted only while the queue is less than 1/N full, so that they never crowd out new pins.
 pub const RETRYING_SHARE: usize = 4;
-/// One in so many jobs is a later attempt while first attempts wait, too.
+/// While first attempts are waiting too, every Nth job is a retry.
 pub const RETRY_SHARE: u64 = 4;
-/// Most pins at the same time, whatever the configuration says: each takes a connection to the daemon.
+/// Hard limit on concurrent pins, each of which takes a connection to the daemon.
 pub const MAX_WORKERS: usize = 256;
-/// Parked pins for each worker: enough that a search for providers may take a while, …
+/// Parked pins per worker: enough to allow for slow provider searches.
 pub const PARKED_PER_WORKER: usize = 6;
-/// … and never more than these: each keeps a connection to the daemon and makes it search.
+/// Hard limit on parked pins, each of which keeps a connection and a search open in the daemon.
 pub const MAX_PARKED: usize = 64;
-/// A pin runs for so long at least before it has to end for another one, milliseconds.
+/// The minimum time that a pin runs before it can be cancelled in favour of another.
 pub const FAIR_MS: u64 = 5_000;
 /// Most failed CIDs that wait for their next try; the periodic recover finds the others.
 pub const MAX_RETRIES: usize = 10_000;
@@ -40,10 +37,10 @@ pub const RETRY_FIRST_MS: u64 = 10_000;
 /// Longest wait between two attempts, milliseconds.
 pub const RETRY_LONGEST_MS: u64 = 12 * 60 * 1_000;
 
-/// A call that was given up may have its effect for so long.
+/// How long an abandoned call may still take effect.
 pub const AFTERMATH_MS: u64 = 10_000;
-/// First look at what settles, after the call was given up; the next ones at twice the time each.
-pub const LOOK_FIRST_MS: u64 = 500;
+/// Time from abandoning a call to the first recheck. It doubles for each further recheck.
+pub const RECHECK_FIRST_MS: u64 = 500;
 
 /// CID bytes, the key of everything here.
 pub type Key = Vec<u8>;
@@ -54,13 +51,13 @@ pub enum Op {
     Unpin,
 }
 
-/// Where an operation stands.
+/// The state of a queued or running operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingOp {
     pub op: Op,
     pub running: bool,
     pub priority: bool,
-    /// Attempt this is, from 1.
+    /// The attempt number, from 1.
     pub attempt: u32,
     /// Changes whenever the operation is replaced: a runner whose ticket is stale must stop.
     pub ticket: u64,
@@ -68,14 +65,14 @@ pub struct PendingOp {
     pub since: u64,
     /// Running without progress and without a worker of its own.
     pub parked: bool,
-    /// It ended well, and what was given up before may still undo it.
+    /// It succeeded, but an earlier abandoned call may still undo it.
     pub settling: bool,
     /// It waits only for a flush, without a worker.
     pub staged: bool,
 }
 
 impl PendingOp {
-    /// Whether it is a pin that nobody has begun with.
+    /// Whether this is a pin that has not started yet.
     pub fn is_waiting_pin(&self) -> bool {
         self.op == Op::Pin && !self.running && !self.settling
     }
@@ -95,11 +92,11 @@ pub struct QueueLimits {
 /// What becomes of a running pin that makes no progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StallAction {
-    /// It goes on in its place: nobody waits for it, or it is parked already.
+    /// Nothing changes: no pin is waiting, no parking slot can be freed, or it is already parked.
     Stays,
-    /// It goes on beside the workers.
+    /// It releases its worker and keeps running.
     Parked,
-    /// The same, and this other one, parked for longest, must end.
+    /// It is parked in place of this job, which has been parked longest and must be cancelled.
     InsteadOf(Job),
 }
 
@@ -113,20 +110,20 @@ pub struct Job {
     pub ticket: u64,
 }
 
-/// How the good end of a job counts.
+/// What follows from a job's success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobOutcome {
-    /// A newer operation replaced it: it means nothing.
+    /// A newer operation replaced the job, so its result is ignored.
     Outdated,
     Done,
-    /// IPFS is to be looked at again then (milliseconds).
+    /// IPFS must be rechecked at this time, in milliseconds.
     Settles(u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnqueueResult {
     Queued,
-    /// No room: it will be found by a later scan, a repeated attempt when its retry is due.
+    /// The queue is full. A first attempt is picked up by a later scan, a retry when it is next due.
     Full,
 }
 
@@ -139,9 +136,9 @@ pub struct JobQueue {
     parked: VecDeque<(Key, u64)>,
     retries: BTreeSet<(u64, Key)>,
     due: HashMap<Key, u64>,
-    /// When calls were given up that may still have their effect; at most [`MAX_QUEUED`].
+    /// When each call that may still take effect was abandoned; at most [`MAX_QUEUED`].
     given_up: HashMap<Key, u64>,
-    /// What settles, by the time of the next look; with stale entries.
+    /// Settling jobs by the time of their next recheck; may contain stale entries.
     looks: BTreeSet<(u64, Key, u64)>,
     next_ticket: u64,
     counts: JobCounts,
@@ -150,7 +147,7 @@ pub struct JobQueue {
     overflowed: bool,
 }
 
-/// CIDs with the ticket they had when they joined the line; those with another ticket by now are stale.
+/// CIDs with the ticket that they were queued with. An entry is stale if the ticket has changed.
 type Fifo = VecDeque<(Key, u64)>;
 
 #[derive(Debug, Default)]
@@ -167,9 +164,9 @@ struct JobCounts {
     running_pins: usize,
     running_unpins: usize,
     parked: usize,
-    /// Pins never tried that wait.
+    /// Queued first attempts.
     fresh: usize,
-    /// Other pins that wait.
+    /// Queued retries.
     again: usize,
 }
 
@@ -223,7 +220,7 @@ impl JobQueue {
         }
     }
 
-    /// Queues an operation, replacing whatever was known of the CID. Where there is no room, a retry stays planned.
+    /// Queues an operation, replacing any other for the CID. If the queue is full, a scheduled retry is kept.
     pub fn offer(&mut self, key: Key, op: Op, priority: bool, attempt: u32, now: u64) -> EnqueueResult {
         if !self.pending.contains_key(&key) {
             if attempt > 1 && self.pending.len() >= self.limits.queued.div_ceil(RETRYING_SHARE) {
@@ -234,7 +231,7 @@ impl JobQueue {
                 return EnqueueResult::Full;
             }
         }
-        // The same once more does no harm, whenever it ends.
+        // Only the opposite operation can do harm by finishing late.
         if self.pending.get(&key).is_some_and(|p| p.running && !p.staged && p.op != op) {
             self.give_up(&key, now);
         }
@@ -287,7 +284,7 @@ impl JobQueue {
         }
         let parking_full = self.is_parking_full();
         let PriorityQueues { priority, normal, priority_again, again, .. } = &mut self.lines;
-        // A later attempt is likely to stall again, and must not keep the worker then.
+        // A retry is likely to stall again, and would keep its worker if it cannot be parked.
         let turn = if parking_full { 1 } else { (self.handed_out + 1) % RETRY_SHARE };
         let order = match turn {
             0 => [priority_again, again, priority, normal],
@@ -306,7 +303,7 @@ impl JobQueue {
     /// A running pin has made no progress for a while: when others wait, it gives up its worker.
     pub fn stall(&mut self, job: &Job, now: u64) -> StallAction {
         let full = self.is_parking_full();
-        // For what failed before nobody has to end: it has waited, it can wait.
+        // A parked pin is evicted only for a first attempt; retries can wait.
         if self.waiting_pins() == 0 || full && (self.counts.fresh == 0 || !self.is_oldest_due(now)) {
             return StallAction::Stays;
         }
@@ -335,7 +332,7 @@ impl JobQueue {
         self.counts.parked >= (self.limits.pins * PARKED_PER_WORKER).min(MAX_PARKED)
     }
 
-    /// Whether the pin that has been parked for longest has had its time.
+    /// Whether the pin parked longest has run for at least [`FAIR_MS`].
     fn is_oldest_due(&self, now: u64) -> bool {
         let mut parked = self
             .parked
@@ -344,20 +341,20 @@ impl JobQueue {
         parked.next().is_some_and(|oldest| now >= oldest.since + FAIR_MS)
     }
 
-    /// A pin makes progress: if it was parked, it has a worker again, be it one too many for a moment.
+    /// Unparks a pin that has made progress, even if that briefly exceeds the worker limit.
     pub fn moves(&mut self, job: &Job) {
         if let Some(p) = self.pending.get_mut(&job.key).filter(|p| p.ticket == job.ticket && p.parked) {
             self.counts.remove(p);
             p.parked = false;
             self.counts.add(p);
-            // Should it be parked again, it is the last one in line.
+            // If it is parked again, it goes to the back.
             self.parked.retain(|(_, ticket)| *ticket != job.ticket);
         }
     }
 
-    /// Drops stale entries once a line is longer than it can be without them.
-    fn sweep(line: &mut Fifo, pending: &HashMap<Key, PendingOp>, most: usize) {
-        if line.len() > most {
+    /// Drops stale entries once a FIFO is longer than `max_len`.
+    fn sweep(line: &mut Fifo, pending: &HashMap<Key, PendingOp>, max_len: usize) {
+        if line.len() > max_len {
             line.retain(|(key, ticket)| pending.get(key).is_some_and(|p| p.ticket == *ticket));
         }
     }
@@ -383,7 +380,7 @@ impl JobQueue {
         }
     }
 
-    /// A job ended; `false` when it had been replaced meanwhile and its result means nothing.
+    /// Removes a finished job. Returns `false` if it has been replaced, so that its result must be ignored.
     pub fn finish(&mut self, job: &Job) -> bool {
         if self.is_current(job) {
             self.cancel(&job.key);
@@ -393,23 +390,23 @@ impl JobQueue {
         }
     }
 
-    /// A call about this CID was sent, and nobody waits for its end any more.
+    /// Records that a call for this CID was abandoned after it was sent.
     pub fn give_up(&mut self, key: &[u8], now: u64) {
         if self.given_up.len() >= MAX_QUEUED {
             self.given_up.retain(|_, at| now < *at + AFTERMATH_MS);
         }
-        // Beyond that the next comparison with IPFS finds what went wrong.
+        // If the table is full, the next comparison with IPFS catches any late effect.
         if self.given_up.len() < MAX_QUEUED {
             self.given_up.insert(key.to_vec(), now);
         }
     }
 
-    /// Whether something that was given up may still have its effect on a CID.
+    /// Whether an abandoned call may still affect this CID.
     pub fn is_doubtful(&self, key: &[u8], now: u64) -> bool {
         self.given_up.get(key).is_some_and(|at| now < *at + AFTERMATH_MS)
     }
 
-    /// A job ended well, or IPFS is as it left it. Frees its worker.
+    /// Records a job's success, or a recheck that confirms it. Frees its worker.
     pub fn settle(&mut self, job: &Job, now: u64) -> JobOutcome {
         if !self.is_current(job) {
             return JobOutcome::Outdated;
@@ -420,8 +417,8 @@ impl JobQueue {
             return JobOutcome::Done;
         }
         let given_up = self.given_up.get(&job.key).copied().unwrap_or(now);
-        let age = (2 * now.saturating_sub(given_up)).clamp(LOOK_FIRST_MS, AFTERMATH_MS);
-        // The last look is behind the time in which anything may happen.
+        let age = (2 * now.saturating_sub(given_up)).clamp(RECHECK_FIRST_MS, AFTERMATH_MS);
+        // The last recheck comes once the abandoned call can no longer take effect.
         let at = (given_up + age).max(now + 1);
         if let Some(p) = self.pending.get_mut(&job.key) {
             self.counts.remove(p);
@@ -431,7 +428,7 @@ impl JobQueue {
         JobOutcome::Settles(at)
     }
 
-    /// Something that settles and is to be looked at now.
+    /// The next settling job that is due for a recheck.
     pub fn look(&mut self, now: u64) -> Option<Job> {
         while self.looks.first().is_some_and(|(at, ..)| *at <= now) {
             let (_, key, ticket) = self.looks.pop_first()?;
@@ -447,7 +444,8 @@ impl JobQueue {
         self.pending.get(&job.key).is_some_and(|p| p.ticket == job.ticket)
     }
 
-    /// Plans another try of a CID after its `attempts`-th failure; says when (milliseconds), if there is room.
+    /// Schedules a retry after `attempts` failures. Returns its time in milliseconds, or `None` if too many
+    /// are scheduled.
     pub fn retry_later(&mut self, key: Key, attempts: u32, now: u64) -> Option<u64> {
         self.forget_retry(&key);
         if self.retries.len() >= MAX_RETRIES {
@@ -460,14 +458,13 @@ impl JobQueue {
         Some(now + wait)
     }
 
-    /// Forgets that a CID is to be tried again.
     pub fn forget_retry(&mut self, key: &[u8]) {
         if let Some((key, at)) = self.due.remove_entry(key) {
             self.retries.remove(&(at, key));
         }
     }
 
-    /// A CID whose next try is due; it leaves the retries.
+    /// Removes and returns a CID whose retry is due.
     pub fn due(&mut self, now: u64) -> Option<Key> {
         let (at, key) = self.retries.first()?.clone();
         if at > now {
@@ -477,19 +474,19 @@ impl JobQueue {
         Some(key)
     }
 
-    /// When the next retry or look is due, milliseconds.
+    /// When the next retry or recheck is due, in milliseconds.
     pub fn next_due(&self) -> Option<u64> {
         let retry = self.retries.first().map(|(at, _)| *at);
         let look = self.looks.first().map(|(at, ..)| *at);
         retry.into_iter().chain(look).min()
     }
 
-    /// Where a CID stands, if it waits or runs.
     pub fn get(&self, key: &[u8]) -> Option<&PendingOp> {
         self.pending.get(key)
     }
 
-    /// Whether something did not fit since the last call and there is room again: time for a scan.
+    /// Whether a scan is due because the queue overflowed and has room again. Returns `true` once per
+    /// overflow.
     pub fn wants_scan(&mut self) -> bool {
         let wants = self.overflowed && self.pending.len() <= self.limits.queued / 2;
         if wants {
@@ -498,7 +495,7 @@ impl JobQueue {
         wants
     }
 
-    /// Asks for a scan as if something had not fitted.
+    /// Requests a scan as if the queue had overflowed.
     pub fn ask_for_scan(&mut self) {
         self.overflowed = true;
     }

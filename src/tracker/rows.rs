@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 /// Rows read from a table in one short read transaction.
 const PAGE: usize = 1_000;
-/// Rows looked at for one page: a filter that nothing passes must neither hold a blocking thread for the length
-/// of a whole table, nor leave the asking peer without a sign of life.
-const LOOKS_PER_PAGE: usize = 20_000;
+/// Rows examined per page. A filter that matches nothing must not hold a blocking thread for a whole table,
+/// or leave the requesting peer without a sign of life.
+const MAX_EXAMINED_PER_PAGE: usize = 20_000;
 
 /// One status of one peer, as it travels between peers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct StatusRow {
     #[serde(with = "pinfold_state::store::record::run")]
     pub key: Vec<u8>,
     pub status: TrackerStatus,
-    /// Since when.
+    /// When the status began.
     pub at: Timestamp,
     pub error: String,
     pub attempts: u32,
@@ -52,7 +52,7 @@ impl TableReader {
         TableReader::after(store, table, None)
     }
 
-    /// From the first key after this one.
+    /// Starts at the first key after `last`.
     pub fn after(store: Arc<dyn StateStore>, table: Table, last: Option<Vec<u8>>) -> Self {
         TableReader { store, table, page: VecDeque::new(), last, done: false }
     }
@@ -107,14 +107,14 @@ impl RowReader {
         }
     }
 
-    /// At most `limit` rows that pass the filter, fewer or none when few pass ([`LOOKS_PER_PAGE`]); `None` at the
+    /// At most `limit` rows that pass the filter, fewer or none when few pass ([`MAX_EXAMINED_PER_PAGE`]); `None` at the
     /// end. Rows of pins that other peers hold are left out: the asking peer knows them from the state.
     pub fn next_page(&mut self, limit: usize) -> Result<Option<Vec<StatusRow>>> {
         let mut rows = Vec::new();
-        let mut looks = 0;
-        let (away, silence) = (self.ipfs.away(), self.presence.silence());
-        while rows.len() < limit && looks < LOOKS_PER_PAGE {
-            looks += 1;
+        let mut examined = 0;
+        let (away, outage) = (self.ipfs.away(), self.presence.outage());
+        while rows.len() < limit && examined < MAX_EXAMINED_PER_PAGE {
+            examined += 1;
             let pin_key = self.pins.peek()?.map(|(k, _)| k.clone());
             let record_key = self.records.peek()?.map(|(k, _)| k.clone());
             let Some(key) = [&pin_key, &record_key].into_iter().flatten().min().cloned() else {
@@ -132,10 +132,10 @@ impl RowReader {
             };
             let pending = self.queue.lock().get(&key).copied();
             let row = row(key, pin.as_ref(), &self.me, record.as_ref(), pending.as_ref());
-            let row = row.while_away(away.as_ref()).while_silent(silence.as_ref());
-            // What is unpinned is only still looked after.
-            let told = !matches!(row.status, TrackerStatus::Remote | TrackerStatus::Unpinned);
-            if told && self.filter.matches(row.status) {
+            let row = row.while_away(away.as_ref()).while_silent(outage.as_ref());
+            // An `Unpinned` row exists only while its unpin is being rechecked.
+            let is_reported = !matches!(row.status, TrackerStatus::Remote | TrackerStatus::Unpinned);
+            if is_reported && self.filter.matches(row.status) {
                 rows.push(row);
             }
         }
@@ -144,8 +144,8 @@ impl RowReader {
 }
 
 impl StatusRow {
-    /// The same while the node and all that it holds are out of reach: nothing is pinned that cannot be read, and why
-    /// it cannot is the node's cause. What is recorded stays as it is.
+    /// Adjusts the status while the block store is unavailable: unreadable content is reported as an error,
+    /// with the node's cause. The record is not changed.
     pub(super) fn while_away(mut self, away: Option<&StoreUnavailable>) -> StatusRow {
         if let Some(away) = away {
             use TrackerStatus::{PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned};
@@ -156,12 +156,12 @@ impl StatusRow {
         self
     }
 
-    /// The same while the node does not answer: whether it has what it had cannot be known.
-    pub(super) fn while_silent(mut self, silence: Option<&Outage>) -> StatusRow {
-        if let Some(silence) = silence {
+    /// Adjusts the status while the node does not answer, when its pins cannot be confirmed.
+    pub(super) fn while_silent(mut self, outage: Option<&Outage>) -> StatusRow {
+        if let Some(outage) = outage {
             if matches!(self.status, TrackerStatus::Pinned | TrackerStatus::UnexpectedlyUnpinned) {
                 (self.status, self.error, self.at) =
-                    (TrackerStatus::ClusterError, silence.to_string(), silence.since);
+                    (TrackerStatus::ClusterError, outage.to_string(), outage.since);
             }
         }
         self
@@ -185,7 +185,7 @@ pub(super) fn row(
 ) -> StatusRow {
     let settled = plan::settled_status(pin, me, record);
     let status = match pending {
-        // As IPFS had it when it was last asked; the record of an unpin stays until that is certain.
+        // Report what IPFS last confirmed. A settling unpin still has its record, so ignore that.
         Some(PendingOp { op: Op::Unpin, settling: true, .. }) => plan::settled_status(pin, me, None),
         Some(PendingOp { settling: true, .. }) => settled,
         // A repair must not look like a new pin that is on its way.

@@ -1,14 +1,14 @@
 //! The runner: feeds the queue from state events and scans, runs jobs against IPFS, writes records.
 //!
-//! Locks are taken in one order, `running` before `queue`, and never across an await. A job whose CID got a
-//! newer operation is cancelled by dropping its task; should it be past its last await by then, its ticket is
-//! stale and its result is thrown away. The far end may do what we cancelled, timed out or lost all the same: such an
-//! outcome is looked up before anything is recorded, and looked at again for a while (see the queue). A pin that makes
-//! no progress gives up its worker when others wait.
+//! Locks are taken in one order, `running` before `queue`, and never held across an await. A job that a newer
+//! operation replaces is cancelled by dropping its task. If it is already past its last await, its ticket is
+//! stale and its result is discarded. IPFS may still complete a call that was cancelled, timed out or lost,
+//! so the outcome is looked up before it is recorded, and rechecked for a while (see the queue). A stalled
+//! pin releases its worker when others wait.
 //!
-//! Single rows are read and written on the executor: they are in the overlay or a few hot pages away, and two
-//! thread changes per row cost more than the row. Scans go through the blocking pool. Local records alone do not
-//! move Raft's applied mark, so nobody else would flush them: a worker in [`flushing`] does.
+//! Single rows are read and written on the executor: they are in the overlay or in a few hot pages, and cost
+//! less than two thread switches. Scans use the blocking pool. Local records do not advance Raft's applied
+//! index and so trigger no flush there; a worker in [`flushing`] flushes them.
 
 use super::damage::{self, UnreportedDamage};
 use super::flushing::{self, RecordFlush, StagedJobs};
@@ -44,21 +44,21 @@ use std::time::{Duration, Instant};
 
 /// State events taken in one go.
 const EVENT_BATCH: usize = 512;
-/// How long a question about one CID may keep a status or a worker waiting.
-const ASK_IPFS: Duration = Duration::from_secs(3);
-/// How long a question about one CID may take when it is the very thing that was asked for.
-const SYNC_IPFS: Duration = Duration::from_secs(10);
-/// A pin that has not found its first block within this time gives up its worker when others wait: whoever is near has
-/// answered by then. The search goes on beside the workers.
-const SEARCH: Duration = Duration::from_secs(1);
-/// The same for one that had begun and makes no progress.
+/// Time limit for a pin lookup that delays a status or a worker.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for a pin lookup that the operation cannot do without.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// A pin without its first block after this long is parked if others wait. Nearby peers will have answered by
+/// then.
+const FIRST_BLOCK_WAIT: Duration = Duration::from_secs(1);
+/// The same limit for a pin that has received blocks and then stalls.
 const STALL_AFTER: Duration = Duration::from_secs(5);
-/// Between two looks at the progress of a running pin.
-const STALL_LOOK: Duration = Duration::from_secs(1);
-/// While pins come in by the hundreds, workers wait: the list is committed sooner, and so is everything else. Until none
-/// came for this long, …
+/// Interval between progress checks of a running pin.
+const STALL_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// No jobs start while pins arrive by the hundreds, which speeds up commits. Such a flood is over after a
+/// pause of this length.
 const FLOOD_OVER: Duration = Duration::from_millis(100);
-/// … but no longer than this.
+/// The longest that a flood may delay jobs.
 const FLOOD_LONGEST: Duration = Duration::from_secs(5);
 /// The dispatcher sleeps at least this long, so that a retry due at this very moment does not make it spin.
 const SHORTEST_WAIT: Duration = Duration::from_millis(10);
@@ -93,26 +93,25 @@ pub(super) struct Inner {
     /// Full while records wait to be made durable.
     pub(super) dirty: async_channel::Sender<()>,
     started: Instant,
-    /// When pins began to come in by the hundreds, and when they last did.
+    /// The start of the current flood of pins, and the time of its latest batch.
     flood: Mutex<Option<(Instant, Instant)>>,
-    /// How far running pins are.
-    pub(super) board: ProgressTable,
-    /// Pins that have ended well, and a sign when there are more.
+    pub(super) progress_table: ProgressTable,
+    /// The number of successful pins; `pinned_news` signals an increase.
     pinned: std::sync::atomic::AtomicU64,
     pinned_news: Notify,
-    /// Notified when a pin was refused for want of room.
-    no_room: Notify,
+    /// Notified when a pin fails for lack of space.
+    out_of_space: Notify,
     pub(super) intents: Intents,
     pub(super) continuity: Continuity,
     pub(super) log_end: Applied,
     pub(super) staged_pins: StagedJobs,
     pub(super) staged_unpins: StagedJobs,
-    /// Such a record is flushed at once: after a crash, only the next scrub might find the damage again.
+    /// Has the records flushed at once: after a crash, only the next scrub might find the damage again.
     pub(super) has_new_damage: AtomicBool,
     pub(super) untallied: UnreportedDamage,
     pub(super) verifications: Arc<smol::lock::Semaphore>,
-    /// Where scans go on.
-    pub(super) spot: Mutex<ScanCursor>,
+    /// Where the next scan resumes.
+    pub(super) cursor: Mutex<ScanCursor>,
     /// Held while IPFS lists its pins.
     pub(super) listing: smol::lock::Mutex<()>,
     /// Milliseconds that a test has skipped.
@@ -131,7 +130,7 @@ impl Tracker {
         LogFeed { events, log_end }: LogFeed,
         workers: &Workers,
     ) -> Tracker {
-        let (tracker, woken, changed) = Tracker::still(me, config, cluster, ipfs, store, log_end);
+        let (tracker, woken, changed) = Tracker::without_tasks(me, config, cluster, ipfs, store, log_end);
         let inner = &tracker.inner;
         let follow = runtime::spawn(follow(inner.clone(), events));
         let dispatch = runtime::spawn(dispatch(inner.clone(), woken));
@@ -145,7 +144,7 @@ impl Tracker {
         tracker
     }
 
-    /// The tracker of a witness: it never does anything. What an earlier life of this peer recorded stays.
+    /// An inactive tracker, for a witness. Existing records are kept.
     pub fn idle(
         me: PeerId,
         config: PinTrackerSection,
@@ -153,11 +152,11 @@ impl Tracker {
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
     ) -> Tracker {
-        Tracker::still(me, config, cluster, ipfs, store, Applied::default()).0
+        Tracker::without_tasks(me, config, cluster, ipfs, store, Applied::default()).0
     }
 
-    /// A tracker without its tasks, and what wakes them.
-    fn still(
+    /// Creates a tracker without starting its tasks. Also returns their wake-up channels.
+    fn without_tasks(
         me: PeerId,
         config: PinTrackerSection,
         cluster: ClusterConfig,
@@ -187,10 +186,10 @@ impl Tracker {
             dirty,
             started: Instant::now(),
             flood: Mutex::default(),
-            board: ProgressTable::default(),
+            progress_table: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Notify::default(),
-            no_room: Notify::default(),
+            out_of_space: Notify::default(),
             intents: Intents::default(),
             log_end,
             staged_pins: StagedJobs::default(),
@@ -198,7 +197,7 @@ impl Tracker {
             has_new_damage: AtomicBool::new(false),
             untallied: UnreportedDamage::default(),
             verifications: Arc::new(smol::lock::Semaphore::new(damage::VERIFICATIONS)),
-            spot: Mutex::default(),
+            cursor: Mutex::default(),
             listing: smol::lock::Mutex::new(()),
             #[cfg(test)]
             skipped: std::sync::atomic::AtomicU64::new(0),
@@ -206,23 +205,24 @@ impl Tracker {
         (Tracker { inner }, woken, changed)
     }
 
-    /// Status of one CID here. A pin that should be held is looked up in IPFS, so that one removed behind
-    /// our back shows at once; when that cannot be asked, nobody knows whether it is held.
+    /// The local status of a CID. A pin that should be held is looked up in IPFS, so that an external unpin
+    /// shows at once. If IPFS does not answer, the status reports that instead.
     pub async fn status(&self, cid: &Cid) -> Result<StatusRow> {
         let (found, held) = self.inner.row_of(cid.to_bytes())?;
         if !held {
             return Ok(found);
         }
-        let asked = runtime::timeout(ASK_IPFS, "IPFS", self.inner.ipfs.pin_state(cid)).await;
+        let asked = runtime::timeout(LOOKUP_TIMEOUT, "IPFS", self.inner.ipfs.pin_state(cid)).await;
         let state = match asked {
             Ok(state) => state,
-            // Its disk is spinning up, and no other program changes its pins.
+            // The embedded node's disk may be spinning up. Trust the record, as no other program changes its
+            // pins.
             Err(error) if error.kind() == Kind::Timeout && self.inner.ipfs.embedded().is_some() => {
                 return Ok(found)
             }
             Err(error) => {
-                let silence = self.inner.presence.silence();
-                return Ok(found.while_silent(Some(&silence.unwrap_or_else(|| Outage::begins(&error)))));
+                let outage = self.inner.presence.outage();
+                return Ok(found.while_silent(Some(&outage.unwrap_or_else(|| Outage::begins(&error)))));
             }
         };
         let key = cid.to_bytes();
@@ -230,28 +230,28 @@ impl Tracker {
         self.inner.row_of(key).map(|(row, _)| row)
     }
 
-    /// Why nothing that this peer holds can be had now.
+    /// Why the block store is unavailable, if it is.
     pub fn away(&self) -> Option<StoreUnavailable> {
         self.inner.ipfs.away()
     }
 
-    /// Compares one CID with IPFS now; its status after that.
+    /// Compares one CID with IPFS, and returns its updated status.
     ///
     /// # Errors
-    /// When IPFS cannot be asked: the status would be what was thought before.
+    /// Fails if IPFS does not answer, rather than returning a stale status.
     pub async fn sync(&self, cid: &Cid) -> Result<StatusRow> {
         let key = cid.to_bytes();
         if self.inner.record(&key)?.is_some() {
-            let state = runtime::timeout(SYNC_IPFS, "IPFS", self.inner.ipfs.pin_state(cid)).await?;
+            let state = runtime::timeout(SYNC_TIMEOUT, "IPFS", self.inner.ipfs.pin_state(cid)).await?;
             self.inner.correct(&key, state)?;
         }
         self.inner.row_of(key).map(|(row, _)| row)
     }
 
-    /// Compares everything with IPFS now. Hands to `found`, in key order, each row that this changed or that is in
-    /// error; ends when nobody reads them any more.
+    /// Compares everything with IPFS. Sends each changed or failed row to `found`, in key order, and stops if
+    /// the receiver is dropped.
     pub async fn sync_all(&self, found: async_channel::Sender<StatusRow>) -> Result<()> {
-        scan::look(&self.inner, Some(&found)).await
+        scan::reconcile(&self.inner, Some(&found)).await
     }
 
     /// This peer's rows that pass the filter, in key order.
@@ -261,7 +261,7 @@ impl Tracker {
         RowReader::new(inner.me, store, queue, filter, inner.ipfs.clone(), inner.presence.clone())
     }
 
-    /// Verifies the copy of one CID and tries it again now, if the state wants something that is not so; its status after that.
+    /// Verifies the copy of a CID, retries any outstanding pin or unpin now, and returns the updated status.
     pub async fn recover(&self, cid: &Cid) -> Result<StatusRow> {
         // Asking for the status compares with IPFS.
         self.status(cid).await?;
@@ -272,9 +272,9 @@ impl Tracker {
         self.inner.row_of(key).map(|(row, _)| row)
     }
 
-    /// Compares everything with IPFS, looks for pins of the embedded node that lack a block, and tries again whatever is
-    /// not as it should be. Hands each re-queued row to `found`, waiting for whoever reads them; goes on without when
-    /// nobody does.
+    /// Compares everything with IPFS, checks the embedded node for incomplete pins, and retries all
+    /// outstanding work. Sends each requeued row to `found` with backpressure, and continues if the receiver
+    /// is dropped.
     pub async fn recover_all(&self, found: async_channel::Sender<StatusRow>) -> Result<()> {
         if let Some(node) = self.inner.ipfs.embedded() {
             node.find_incomplete(Pace::Full).await?;
@@ -282,13 +282,14 @@ impl Tracker {
         scan::repair(&self.inner, Some(&found)).await
     }
 
-    /// What this peer has of a CID that it should hold, from its records alone; `None` while it works on it.
+    /// Whether this peer holds a CID allocated to it, according to its records. `None` while that is pending
+    /// or unknown.
     pub fn held(&self, key: &[u8]) -> Result<Option<bool>> {
         let (pin, record) = (self.inner.pin(key)?, self.inner.record(key)?);
         Ok(match plan::settled_status(pin.as_ref(), &self.inner.me, record.as_ref()) {
             TrackerStatus::Pinned if self.inner.ipfs.is_opening() => None,
             TrackerStatus::Pinned if self.away().is_some() => Some(false),
-            TrackerStatus::Pinned if self.inner.presence.silence().is_some() => None,
+            TrackerStatus::Pinned if self.inner.presence.outage().is_some() => None,
             TrackerStatus::Pinned => Some(true),
             TrackerStatus::PinError | TrackerStatus::UnpinError | TrackerStatus::UnexpectedlyUnpinned => {
                 Some(false)
@@ -297,21 +298,21 @@ impl Tracker {
         })
     }
 
-    /// Pins that have ended well since the start.
+    /// The number of successful pins since startup.
     pub fn pinned(&self) -> u64 {
         self.inner.pinned.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Returns when more pins have ended well than that.
+    /// Waits until that number exceeds `more_than`.
     pub async fn wait_pinned(&self, more_than: u64) {
         while self.pinned() <= more_than {
             self.inner.pinned_news.wait().await;
         }
     }
 
-    /// Returns when a pin was refused for want of room.
+    /// Waits until a pin fails for lack of space.
     pub async fn wait_refused(&self) {
-        self.inner.no_room.wait().await;
+        self.inner.out_of_space.wait().await;
     }
 
     pub fn running_pins(&self) -> usize {
@@ -355,7 +356,7 @@ impl Inner {
         (!rest.is_zero()).then_some(rest)
     }
 
-    /// Notes that so many pins came at once.
+    /// Starts or extends a flood if a full batch of pins arrived at once.
     fn note_flood(&self, pins: usize) {
         if pins >= EVENT_BATCH {
             let now = Instant::now();
@@ -364,7 +365,7 @@ impl Inner {
     }
 
     pub(super) fn wake(&self) {
-        // A full channel means that the dispatcher is already going to look.
+        // A full channel means that a wake-up is already pending.
         let _ = self.wake.try_send(());
     }
 
@@ -404,10 +405,11 @@ impl Inner {
         let held = pending.is_none() && record.as_ref().is_some_and(TrackerRecord::is_held);
         let row = row(key, pin.as_ref(), &self.me, record.as_ref(), pending.as_ref());
         let row = row.while_away(self.ipfs.away().as_ref());
-        Ok((row.while_silent(self.presence.silence().as_ref()), held))
+        Ok((row.while_silent(self.presence.outage().as_ref()), held))
     }
 
-    /// Takes in how IPFS has a CID pinned; whether that changed the record. What is under way is left to its end.
+    /// Corrects a record to match the pin `state` in IPFS, and returns whether it changed. Skips CIDs with a
+    /// pending job.
     pub(super) fn correct(&self, key: &[u8], state: IpfsPin) -> Result<bool> {
         let (pin, record) = (self.pin(key)?, self.record(key)?);
         let Some(correction) = plan::correct(pin.as_ref(), &self.me, record.as_ref(), state) else {
@@ -434,8 +436,8 @@ impl Inner {
         Ok(true)
     }
 
-    /// Takes in that IPFS has a CID pinned of which this peer has no record, because somebody else pinned it before the
-    /// cluster asked for it here; whether it is wanted here. What is under way is left to its end.
+    /// Adopts a pin that IPFS already has but this peer has no record of, if it is allocated here. Returns
+    /// whether it did. Running jobs are left to finish.
     pub(super) fn adopt(&self, key: &[u8], mode: PinMode) -> Result<bool> {
         let state = match mode {
             PinMode::Recursive => IpfsPin::Recursive,
@@ -447,7 +449,7 @@ impl Inner {
             return Ok(false);
         }
         queue.cancel(key);
-        // Under the queue's lock: nobody may begin with it now.
+        // Write under the queue's lock, so that no job for this CID can start meanwhile.
         self.put_record(key, Some(&TrackerRecord::pinned(pin.mode, Timestamp::now())))?;
         Ok(true)
     }
@@ -462,8 +464,8 @@ impl Inner {
     /// Queues an operation and cancels whatever runs for this CID, which is outdated now.
     fn offer(&self, key: &[u8], op: Op, priority: bool, attempt: u32) -> EnqueueResult {
         let now = self.now();
-        // Both at once: between the two the dispatcher could start the new job, which would then be the one that is
-        // cancelled here, and its worker would never come back.
+        // Hold `running` across both steps. Otherwise the dispatcher could start the new job in between, and
+        // cancelling that one would leak its worker.
         let mut running = self.running.lock();
         let offer = self.queue.lock().offer(key.to_vec(), op, priority, attempt, now);
         running.remove(key);
@@ -483,7 +485,8 @@ impl Inner {
             Action::Pin => (Op::Pin, AttemptOutcome::PinFailed),
             Action::Unpin => (Op::Unpin, AttemptOutcome::UnpinFailed),
         };
-        // What is missing was found so by a comparison: it is repaired by the next one, or with what failed.
+        // A pin that a comparison found missing is repaired by the next comparison, or along with the failed
+        // pins.
         let settled = |r: TrackerRecord| match r.achieved {
             AttemptOutcome::Missing => op == Op::Pin,
             AttemptOutcome::Damaged => op == Op::Pin && r.attempts > 0,
@@ -496,7 +499,7 @@ impl Inner {
         Ok(Some(self.offer(key, op, priority, attempts.saturating_add(1))))
     }
 
-    /// Tries a CID again whose time has come; later, when there is no room.
+    /// Queues a retry that is due, or reschedules it if the queue is full.
     fn retry(&self, key: &[u8]) -> Result<()> {
         if self.requeue(key, ScanKind::Everything)? == Some(EnqueueResult::Full) {
             let attempts = self.record(key)?.map_or(1, |r| r.attempts);
@@ -505,7 +508,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Takes state changes in, in log order.
+    /// Handles state events in log order. Returns whether a full scan is needed.
     fn absorb(&self, events: &[Event]) -> Result<bool> {
         let mut scan = false;
         for event in events {
@@ -513,10 +516,9 @@ impl Inner {
                 Event::Pinned(pin) => {
                     let key = cid::key(&pin.cid);
                     if plan::is_here(pin, &self.me) {
-                        // Also when IPFS has it already: pinning again is how a user repairs a pin that was
-                        // removed behind our back, and costs one question when it was not. The record stays
-                        // until the job has ended: should an unpin come first, it says that there is
-                        // something to unpin.
+                        // Queue it even if it is recorded as held: pinning again is how a user repairs an
+                        // external unpin, and otherwise costs one call. The record stays until the job ends,
+                        // so that an unpin that comes first knows there is something to remove.
                         self.offer(&key, Op::Pin, self.is_priority(pin, 0), 1);
                     } else {
                         self.leave(&key)?;
@@ -535,7 +537,7 @@ impl Inner {
                             // Its earlier holders may have had it.
                             self.continuity.interrupt();
                         }
-                        // Who holds it, or is about to, goes on undisturbed.
+                        // Leave an existing copy or a pending job alone.
                         self.requeue(&key, ScanKind::Unsettled)?;
                     }
                 }
@@ -582,11 +584,11 @@ async fn follow(inner: Arc<Inner>, events: async_channel::Receiver<Event>) {
                 Err(_) => break,
             }
         }
-        // Pins that move are copies that are missed somewhere: nothing waits for those.
+        // Moved pins replace missing copies, so they do not count towards a flood.
         inner.note_flood(batch.iter().filter(|event| matches!(event, Event::Pinned(_))).count());
         let scan = match inner.absorb(&batch) {
             Ok(scan) => scan,
-            // Nothing is lost: the next comparison finds what these events would have said.
+            // Nothing is lost: the scan finds the same changes.
             Err(error) => {
                 log::error!(target: "pintracker", "cannot follow the state: {error}");
                 true
@@ -608,10 +610,10 @@ async fn dispatch(inner: Arc<Inner>, woken: async_channel::Receiver<()>) {
             continue;
         }
         let (due, scan, wait) = overdue(&inner);
-        start_looks(&inner);
+        start_rechecks(&inner);
         if !due.is_empty() {
             let worker = inner.clone();
-            // One that cannot be read must not cost the others their turn.
+            // An unreadable row must not keep the others from being retried.
             runtime::unblock(move || due.iter().for_each(|key| report(worker.retry(key)))).await;
         }
         if scan {
@@ -644,9 +646,10 @@ fn overdue(inner: &Inner) -> (Vec<Key>, bool, Option<Duration>) {
     (due, queue.wants_scan(), wait)
 }
 
-/// Hands jobs to workers while there are both.
+/// Starts queued jobs while workers are free.
 pub(super) fn start_jobs(inner: &Arc<Inner>) {
-    // Each would fail at once, be recorded as failed and be written about. The keeper wakes us when the node is there.
+    // Every job would fail at once, and be recorded and logged. The comparison worker wakes the dispatcher
+    // when the store is back.
     if inner.ipfs.away().is_some() {
         return;
     }
@@ -659,18 +662,18 @@ pub(super) fn start_jobs(inner: &Arc<Inner>) {
     }
 }
 
-/// Looks again at what settles and is due.
-fn start_looks(inner: &Arc<Inner>) {
+/// Starts the due rechecks of settling jobs.
+fn start_rechecks(inner: &Arc<Inner>) {
     loop {
         let mut running = inner.running.lock();
         let Some(job) = inner.queue.lock().look(inner.now()) else { return };
         let (key, ticket) = (job.key.clone(), job.ticket);
-        running.insert(key, (ticket, runtime::spawn(look_again(inner.clone(), job))));
+        running.insert(key, (ticket, runtime::spawn(recheck(inner.clone(), job))));
     }
 }
 
-/// Asks whether IPFS still has it as the job left it; if not, it is done once more.
-async fn look_again(inner: Arc<Inner>, job: Job) {
+/// Checks that a job's result still holds in IPFS, and repeats the job if not.
+async fn recheck(inner: Arc<Inner>, job: Job) {
     match inner.outcome(&job).await {
         Ok(Some(_)) => report(inner.settle(&job)),
         Ok(None) => {
@@ -693,7 +696,7 @@ async fn look_again(inner: Arc<Inner>, job: Job) {
     inner.wake();
 }
 
-/// The good end of a job.
+/// The result of a successful job.
 pub(super) enum FinishedJob {
     Pinned(PinMode),
     Unpinned,
@@ -716,7 +719,7 @@ async fn run(inner: Arc<Inner>, job: Job) {
         ended => ended.map(|(done, _)| done),
     };
     if result.as_ref().is_err_and(|error| matches!(error.kind(), Kind::Timeout | Kind::Unavailable)) {
-        // Nobody said how it ended, or whether it has.
+        // The outcome is unknown, and the call may still be running.
         inner.queue.lock().give_up(&job.key, inner.now());
         if let Ok(Some(done)) = inner.outcome(&job).await {
             result = Ok(done);
@@ -732,12 +735,12 @@ async fn run(inner: Arc<Inner>, job: Job) {
     inner.wake();
 }
 
-/// Takes a job that has ended out of the running ones.
+/// Removes a finished job from `running`.
 fn forget_task(inner: &Inner, job: &Job) {
     let mut running = inner.running.lock();
     if running.get(&job.key).is_some_and(|(ticket, _)| *ticket == job.ticket) {
         if let Some((_, task)) = running.remove(&job.key) {
-            // Our own handle: dropping it would cancel the lines that follow.
+            // This is our own task, which dropping the handle would cancel.
             task.detach();
         }
     }
@@ -748,8 +751,8 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let Some(pin) = pin else { return Ok((FinishedJob::Obsolete, None)) };
     let record = inner.record_intent(job).await?;
     if pin.mode == PinMode::Direct {
-        // Who pinned more than that by hand keeps it.
-        let state = runtime::timeout(SYNC_IPFS, "IPFS", inner.ipfs.pin_state(&pin.cid)).await?;
+        // Do not downgrade a recursive pin that was made by hand.
+        let state = runtime::timeout(SYNC_TIMEOUT, "IPFS", inner.ipfs.pin_state(&pin.cid)).await?;
         if plan::covers(state, pin.mode, Some(&record)) {
             let receipt = inner.ipfs.embedded().and_then(|node| node.receipt(&pin.cid));
             return Ok((FinishedJob::Pinned(pin.mode), receipt));
@@ -760,12 +763,12 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     let (update_from, providers) = (pruned_from.or(pin.pin_update), pin.origins);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
     let moved = Arc::new(LastProgress::new(inner.now()));
-    let running = inner.board.begin(&job.key);
-    let told = running.report();
+    let running = inner.progress_table.begin(&job.key);
+    let report_blocks = running.report();
     let progress = {
         let (inner, moved) = (Arc::downgrade(inner), moved.clone());
         move |blocks| {
-            told(blocks);
+            report_blocks(blocks);
             if let Some(inner) = inner.upgrade() {
                 moved.to(blocks, inner.now());
             }
@@ -788,7 +791,7 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<Pendi
     }
 }
 
-/// How far a pin has come, and when.
+/// A pin's block count, and when it last grew.
 struct LastProgress {
     blocks: AtomicU64,
     at: AtomicU64,
@@ -805,26 +808,26 @@ impl LastProgress {
         }
     }
 
-    /// How long it may still stay where it is.
-    fn patience(&self, now: u64) -> Duration {
-        let patience = if self.blocks.load(Relaxed) == 0 { SEARCH } else { STALL_AFTER };
-        patience.saturating_sub(Duration::from_millis(now.saturating_sub(self.at.load(Relaxed))))
+    /// The time left until the pin counts as stalled.
+    fn time_to_stall(&self, now: u64) -> Duration {
+        let limit = if self.blocks.load(Relaxed) == 0 { FIRST_BLOCK_WAIT } else { STALL_AFTER };
+        limit.saturating_sub(Duration::from_millis(now.saturating_sub(self.at.load(Relaxed))))
     }
 }
 
 /// Makes a pin without progress give up its worker while others wait. Ends when the pin was replaced.
 async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
-    let mut look = SEARCH;
+    let mut look = FIRST_BLOCK_WAIT;
     loop {
         runtime::sleep(look).await;
-        look = STALL_LOOK;
+        look = STALL_POLL_INTERVAL;
         let now = inner.now();
         let stall = {
             let mut queue = inner.queue.lock();
             if !queue.is_current(job) {
                 return;
             }
-            if !moved.patience(now).is_zero() {
+            if !moved.time_to_stall(now).is_zero() {
                 queue.moves(job);
                 continue;
             }
@@ -857,14 +860,14 @@ impl Job {
 }
 
 impl Inner {
-    /// Asks IPFS how a job ended of which nobody told the end; `None` when things are not as it was to make them.
+    /// Asks IPFS for the outcome of a job. `None` if IPFS is not in the state that the job should produce.
     async fn outcome(&self, job: &Job) -> Result<Option<FinishedJob>> {
         let cid = job.cid()?;
         let (pin, record) = (self.pin(&job.key)?, self.record(&job.key)?);
-        if let Some(silence) = self.presence.silence() {
-            return Err(Error::unavailable(silence.to_string()));
+        if let Some(outage) = self.presence.outage() {
+            return Err(Error::unavailable(outage.to_string()));
         }
-        let state = runtime::timeout(ASK_IPFS, "IPFS", self.ipfs.pin_state(&cid)).await?;
+        let state = runtime::timeout(LOOKUP_TIMEOUT, "IPFS", self.ipfs.pin_state(&cid)).await?;
         let (as_wanted, done) = match (job.op, pin) {
             (Op::Pin, Some(pin)) => {
                 (plan::covers(state, pin.mode, record.as_ref()), FinishedJob::Pinned(pin.mode))
@@ -875,14 +878,14 @@ impl Inner {
         Ok(as_wanted.then_some(done))
     }
 
-    /// IPFS is as a job left it. An unpin keeps its record until that is certain, also after a restart: it says that
-    /// there may be something to unpin.
+    /// Handles a confirmed result. An unpin keeps its record until the result is final, so that even after a
+    /// restart the tracker knows there may be something to unpin.
     fn settle(&self, job: &Job) -> Result<()> {
         let mut queue = self.queue.lock();
         if queue.settle(job, self.now()) != JobOutcome::Done || job.op == Op::Pin {
             return Ok(());
         }
-        // Under the queue's lock: nobody may take the record for one of an unpin that is still to be done.
+        // Delete under the queue's lock, so that the record is not mistaken for an outstanding unpin.
         let written = self.put_record(&job.key, None);
         if written.is_err() {
             queue.retry_later(job.key.clone(), job.attempt, self.now());
@@ -890,7 +893,7 @@ impl Inner {
         written
     }
 
-    /// Ends a parked pin for the sake of one that was never tried.
+    /// Cancels a parked pin to make room for a first attempt.
     fn give_up(&self, job: &Job) {
         let words =
             "no provider found, or no progress, while other pins were waiting: it will be retried soon. Start or \
@@ -923,7 +926,7 @@ pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) ->
             inner.pinned_news.notify();
             inner.put_record(&job.key, Some(&TrackerRecord::pinned(mode, Timestamp::now())))
         }
-        // The record is still needed: the event that follows unpins by it.
+        // Keep the record, which the following event needs in order to unpin.
         Ok(FinishedJob::Obsolete) => Ok(()),
         Ok(FinishedJob::Unpinned) => {
             drop(queue);
@@ -936,7 +939,7 @@ pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) ->
                 (Op::Pin, _) => AttemptOutcome::PinFailed,
             };
             if error.kind() == Kind::Full {
-                inner.no_room.notify();
+                inner.out_of_space.notify();
             }
             log::warn!(target: "pintracker", "{}: attempt {} failed: {error}", name(&job.key), job.attempt);
             let mut record = TrackerRecord::failed(achieved, Timestamp::now(), job.attempt, error.message());
@@ -946,8 +949,7 @@ pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) ->
             inner.put_record(&job.key, Some(&record))
         }
     };
-    // Whether or not the disk took the record, the worker must be free again; what could not be written down counts
-    // as not done.
+    // Free the worker even if writing the record failed. The job is then retried.
     let now = inner.now();
     if !failed && written.is_ok() {
         queue.settle(job, now);

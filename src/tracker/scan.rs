@@ -1,12 +1,16 @@
-//! Scans of state and records: what finds everything that events, retries and the queue have lost.
+//! Scans of the state and the records, which find the work that events, retries and the queue have missed.
 //!
-//! [`adopt`] takes in what IPFS has pinned anyway, before anything is queued. [`catch_up`] looks for what no attempt has
-//! settled yet, at the start, after lost events, every `state_sync_interval`, and when the queue had no room; it stops as
-//! soon as there is no room and goes on from there the next time, so that a million new pins cost two walks and not
-//! hundreds. What failed is left to its back-off: without that, an IPFS that is down would be asked again and again as fast
-//! as it refuses. [`look`] asks IPFS what it really has and corrects the records by it; [`mend`] also queues what IPFS
-//! turned out to have lost or kept. [`repair`] queues whatever is not as it should be, failures included. All work page by
-//! page: none holds a blocking thread, a read transaction or a lock for the length of a table.
+//! [`adopt`] records the pins that IPFS already has, before anything is queued.
+//!
+//! [`catch_up`] queues work that has not been attempted: at startup, after lost events, every
+//! `state_sync_interval`, and after a queue overflow. It stops when the queue is full and resumes there, so
+//! that a million new pins cost two passes rather than hundreds. It leaves failures to their back-off, or a
+//! node that is down would be retried in a tight loop.
+//!
+//! [`reconcile`] corrects the records from what IPFS really has, and [`mend`] also queues work to undo
+//! external changes. [`repair`] queues all outstanding work, including failures.
+//!
+//! All scans are paged: none holds a blocking thread, a read transaction or a lock for a whole table.
 
 use super::plan::{self, TrackerRecord};
 use super::queue::{EnqueueResult, Key};
@@ -27,34 +31,33 @@ use std::time::Duration;
 
 /// Rows handled in one go on a blocking thread.
 const PAGE: usize = 1_000;
-/// Questions about single CIDs that are asked at once.
+/// Concurrent lookups of single CIDs.
 const CONFIRM_AT_ONCE: usize = 8;
-/// How long pins wait to be queued until IPFS has listed what it has.
-const LISTING: Duration = Duration::from_secs(60);
+/// The longest that queueing waits for IPFS to list its pins.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Listed pins that are looked up among the records in one go.
 const LISTED_PAGE: usize = 1_000;
 
 /// What a scan queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ScanKind {
-    /// What has not been tried since it was last wanted; failures wait for their back-off.
+    /// Work that has not been attempted yet; failures wait for their back-off.
     Unsettled,
-    /// Whatever is not as it should be.
+    /// All outstanding work, including failures.
     Everything,
 }
 
-/// Where scans go on the next time.
+/// Where the next scans resume.
 #[derive(Debug, Default)]
 pub(super) struct ScanCursor {
-    /// [`catch_up`] had no room after this key of this table.
+    /// The table and key after which [`catch_up`] found the queue full.
     unsettled: Option<(Table, Option<Key>)>,
-    /// [`repair`] had no room after this pin: the next one begins there, so that each failure has its turn.
+    /// The pin after which [`repair`] found the queue full. Resuming there gives every failure its turn.
     refused: Option<Key>,
 }
 
-/// What IPFS has pinned of what we have records of, eight bytes for each: what else it has may be any number of pins
-/// of others, and is none of our business. A collision of two hashes can only hide a missing pin until the next
-/// comparison, which hashes differently.
+/// The IPFS pins that we have records of, as 8-byte hashes. Foreign pins are left out, as there may be any
+/// number of them. A collision can hide a missing pin only until the next comparison, which uses a new seed.
 struct PinnedSet {
     hasher: RandomState,
     recursive: HashSet<u64>,
@@ -63,7 +66,7 @@ struct PinnedSet {
 
 impl PinnedSet {
     async fn ask(inner: &Arc<Inner>) -> Result<PinnedSet> {
-        // One list at a time: for a large repository it is the dearest question there is.
+        // One listing at a time: on a large repository it is the most expensive call.
         let _turn = inner.listing.lock().await;
         let mut held =
             PinnedSet { hasher: RandomState::new(), recursive: HashSet::new(), direct: HashSet::new() };
@@ -104,16 +107,16 @@ impl PinnedSet {
 
 #[derive(Default)]
 struct ScanPage {
-    /// The last key, to go on after; `None` at the end of the table.
+    /// The key to resume after; `None` at the end of the table.
     last: Option<Key>,
     queued: Vec<StatusRow>,
     /// Records that IPFS's list contradicts, and those in error, in order.
     suspects: Vec<SuspectRecord>,
-    /// There was no room for the row after this key.
+    /// The queue was full at the row after this key.
     full: Option<Option<Key>>,
 }
 
-/// A record that is worth a look.
+/// A record that needs to be checked.
 struct SuspectRecord {
     key: Key,
     /// IPFS's list contradicts it; otherwise it is only in error.
@@ -121,7 +124,7 @@ struct SuspectRecord {
 }
 
 impl Inner {
-    /// One page of the records, from the one after `after` on: those that IPFS's list contradicts, and those in error.
+    /// Scans the page of records after `after` for those that contradict IPFS's list or are in error.
     fn suspects(&self, mut after: Option<Key>, held: &PinnedSet) -> Result<ScanPage> {
         let mut rows = TableReader::after(self.store.clone(), Table::Local, after.clone());
         let mut page = ScanPage::default();
@@ -142,7 +145,7 @@ impl Inner {
         Ok(page)
     }
 
-    /// One page of a table, from the row after `after` on. A scan for what is unsettled ends where there is no room.
+    /// Queues work for the page of a table after `after`. An `Unsettled` scan stops when the queue is full.
     fn page(&self, table: Table, mut after: Option<Key>, scan: ScanKind) -> Result<ScanPage> {
         let mut rows = TableReader::after(self.store.clone(), table, after.clone());
         let mut page = ScanPage::default();
@@ -153,7 +156,7 @@ impl Inner {
             };
             let offer = match table {
                 Table::Local => {
-                    // What belongs here is found by its pin.
+                    // The scan of the pin table covers CIDs that are allocated here.
                     match self.pin(&key)?.is_some_and(|p| plan::is_here(&p, &self.me)) {
                         true => None,
                         false => self.requeue(&key, scan)?,
@@ -180,19 +183,20 @@ impl Inner {
     }
 }
 
-/// Takes in what IPFS has already of what is wanted here, so that only the rest is queued: after a move from another
-/// cluster that is nearly everything. A node that does not answer is asked again by the next comparison.
+/// Records the wanted pins that IPFS already has, so that only the rest is queued. After a migration from
+/// another cluster, it has nearly all of them. If the node does not answer, the next comparison does this.
 pub(super) async fn adopt(inner: &Arc<Inner>) {
     if inner.store.count(Table::Local) < inner.store.count(Table::Pins) {
-        if let Err(error) = runtime::timeout(LISTING, "the list of pins", PinnedSet::ask(inner)).await {
+        if let Err(error) = runtime::timeout(LISTING_TIMEOUT, "the list of pins", PinnedSet::ask(inner)).await
+        {
             log::debug!(target: "pintracker", "IPFS does not list its pins yet: {error}");
         }
     }
 }
 
-/// Queues what no attempt has settled, as far as there is room.
+/// Queues work that has not been attempted, until the queue is full.
 pub(super) async fn catch_up(inner: &Arc<Inner>) -> Result<()> {
-    let begin = inner.spot.lock().unsettled.take();
+    let begin = inner.cursor.lock().unsettled.take();
     let in_the_middle = begin.is_some();
     let (table, mut after) = begin.unwrap_or((Table::Local, None));
     let tables: &[Table] = if table == Table::Local { &[Table::Local, Table::Pins] } else { &[Table::Pins] };
@@ -201,8 +205,8 @@ pub(super) async fn catch_up(inner: &Arc<Inner>) -> Result<()> {
             let (worker, from) = (inner.clone(), after.take());
             let page = runtime::unblock(move || worker.page(table, from, ScanKind::Unsettled)).await?;
             start_jobs(inner);
-            if let Some(spot) = page.full {
-                inner.spot.lock().unsettled = Some((table, spot));
+            if let Some(cursor) = page.full {
+                inner.cursor.lock().unsettled = Some((table, cursor));
                 // There may be room again by now.
                 inner.wake();
                 return Ok(());
@@ -214,20 +218,23 @@ pub(super) async fn catch_up(inner: &Arc<Inner>) -> Result<()> {
         }
     }
     if in_the_middle {
-        // What did not fit while this was under way may lie before where it began.
+        // Keys before the resume point may have overflowed in the meantime.
         inner.queue.lock().ask_for_scan();
         inner.wake();
     }
     Ok(())
 }
 
-/// Compares the records with what IPFS really has, and corrects them. Those that were corrected, and those in error,
-/// are told to `found` in order; when it is closed, the comparison ends.
-pub(super) async fn look(inner: &Arc<Inner>, found: Option<&async_channel::Sender<StatusRow>>) -> Result<()> {
+/// Corrects the records from what IPFS really has. Sends corrected and failed rows to `found` in order, and
+/// stops if it is closed.
+pub(super) async fn reconcile(
+    inner: &Arc<Inner>,
+    found: Option<&async_channel::Sender<StatusRow>>,
+) -> Result<()> {
     compare(inner, found, false).await
 }
 
-/// Compares, and puts right at once what others have changed in IPFS. What failed waits for its turn.
+/// Compares with IPFS and undoes external changes at once. Failures keep their back-off.
 pub(super) async fn mend(inner: &Arc<Inner>) -> Result<()> {
     compare(inner, None, true).await
 }
@@ -242,13 +249,13 @@ async fn compare(
     loop {
         let (worker, held) = (inner.clone(), held.clone());
         let page = runtime::unblock(move || worker.suspects(after, &held)).await?;
-        let looks = page.suspects.into_iter().map(|suspect| confirm(inner, suspect));
-        let mut looks = futures::stream::iter(looks).buffered(CONFIRM_AT_ONCE);
-        while let Some(looked) = looks.next().await {
-            let Some((row, corrected)) = looked? else { continue };
+        let checks = page.suspects.into_iter().map(|suspect| confirm(inner, suspect));
+        let mut checks = futures::stream::iter(checks).buffered(CONFIRM_AT_ONCE);
+        while let Some(checked) = checks.next().await {
+            let Some((row, corrected)) = checked? else { continue };
             let is_missing = row.status == TrackerStatus::UnexpectedlyUnpinned;
             missing += u64::from(corrected && is_missing);
-            // Missing it may have been found by a question about its status, too.
+            // A status query may already have marked it as missing.
             if mends && (corrected || is_missing) {
                 inner.requeue(&row.key, ScanKind::Everything)?;
             }
@@ -258,7 +265,7 @@ async fn compare(
                 }
             }
         }
-        drop(looks);
+        drop(checks);
         if mends {
             start_jobs(inner);
         }
@@ -272,16 +279,16 @@ async fn compare(
     }
 }
 
-/// Looks, and then queues everything that is not as it should be. Each pin that is queued is told to `found`.
+/// Compares with IPFS, then queues all outstanding work. Sends each queued pin to `found`.
 pub(super) async fn repair(
     inner: &Arc<Inner>,
     found: Option<&async_channel::Sender<StatusRow>>,
 ) -> Result<()> {
-    look(inner, None).await?;
+    reconcile(inner, None).await?;
     retry(inner, found).await
 }
 
-/// The same from the records alone.
+/// Like [`repair`], but without comparing with IPFS first.
 pub(super) async fn retry(
     inner: &Arc<Inner>,
     found: Option<&async_channel::Sender<StatusRow>>,
@@ -296,9 +303,8 @@ pub(super) async fn retry(
             break;
         }
     }
-    // From where there was no room the last time to the end, then from the beginning to there; but whoever reads what
-    // was found wants it in order.
-    let refused = inner.spot.lock().refused.take();
+    // Resume where the queue was last full and wrap around, unless a reader needs the rows in key order.
+    let refused = inner.cursor.lock().refused.take();
     let middle = refused.filter(|_| found.is_none());
     let mut ranges = vec![(middle.clone(), None)];
     if middle.is_some() {
@@ -308,8 +314,8 @@ pub(super) async fn retry(
         loop {
             let (worker, from) = (inner.clone(), after);
             let page = runtime::unblock(move || worker.page(Table::Pins, from, ScanKind::Everything)).await?;
-            if let Some(spot) = page.full {
-                inner.spot.lock().refused.get_or_insert(spot.unwrap_or_default());
+            if let Some(cursor) = page.full {
+                inner.cursor.lock().refused.get_or_insert(cursor.unwrap_or_default());
             }
             start_jobs(inner);
             for row in page.queued {
@@ -326,8 +332,8 @@ pub(super) async fn retry(
     Ok(())
 }
 
-/// The list is older than the record when a pin ended while it was read: asks again about this one CID. Its row, if it
-/// was corrected (and whether it was) or is in error.
+/// Looks up a contradicted CID again, because a job may have finished during the listing. If the record was
+/// corrected or is in error, returns its row and whether it was corrected.
 async fn confirm(inner: &Arc<Inner>, suspect: SuspectRecord) -> Result<Option<(StatusRow, bool)>> {
     let SuspectRecord { key, contradicted } = suspect;
     let Ok(cid) = Cid::try_from(key.as_slice()) else { return Ok(None) };

@@ -1,14 +1,14 @@
-//! When the tracker compares: the schedule of the scans.
+//! Schedules the tracker's scans.
 //!
-//! Three clocks and one signal. Every `state_sync_interval` state and records are compared ([`StateComparison`]). Every
-//! `ipfs_sync_interval` the records are compared with IPFS, and what others have changed there is put right; every
-//! `pin_recover_interval` whatever is not as it should be is tried again, too. The signal is the IPFS node itself: when it was away, was restarted, or is
-//! another one now, everything is compared and tried again at once, for a node that was wiped holds nothing of what it
-//! held, and whatever failed while it was away need not wait for its back-off. The embedded node is asked for its pins only
-//! on that signal.
+//! Every `state_sync_interval`, the state is compared with the records ([`StateComparison`]). Every
+//! `ipfs_sync_interval`, the records are compared with IPFS and external changes are undone. Every
+//! `pin_recover_interval`, all outstanding work is retried too.
 //!
-//! The keeper must never ask in circles: two comparisons have a distance, and one that fails is tried again with a
-//! growing one.
+//! When the IPFS node comes back, restarts or is replaced, everything is compared and retried at once: it may
+//! have been wiped, and failures from the outage need not wait for their back-off. The embedded node's pins
+//! are listed only then.
+//!
+//! Comparisons never run in a tight loop: they keep a minimum gap, and back off after a failure.
 
 use super::runner::{log_error, report, Inner};
 use super::scan;
@@ -21,25 +21,26 @@ use pinfold_state::Applied;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Between the start and the first comparison with IPFS: let it come up first.
-const FIRST_COMPARISON: Duration = Duration::from_secs(2);
+/// Delay before the first comparison, which gives IPFS time to start.
+const STARTUP_DELAY: Duration = Duration::from_secs(2);
 /// First wait after a comparison that failed; doubles up to the interval of repairs.
-const COMPARE_AGAIN: Duration = Duration::from_secs(10);
-/// Between two looks at whether an IPFS node that is away is back.
-const LOOK_FOR_NODE: Duration = Duration::from_secs(2);
-/// Least time between two repairs because of the node: one that comes and goes must not be made to list its pins all
-/// the time.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Poll interval while the IPFS node is down.
+const NODE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Minimum gap between repairs that the node triggers, so that a flapping node is not constantly asked to
+/// list its pins.
 const REPAIR_GAP: Duration = Duration::from_secs(3);
-/// The same for a node that closed its connection and does not tell when it began: it may only have been idle.
+/// The gap for a node that closed its connection and reports no start time. The connection may just have been
+/// idle.
 const UNSURE_GAP: Duration = Duration::from_secs(60);
 
 struct ScanSchedule {
-    /// A comparison that tries again what is not as it should be.
+    /// The next comparison that also retries all outstanding work.
     repair: Instant,
-    /// A comparison that puts right what others have changed.
-    look: Option<Instant>,
-    /// Wait after a failure.
-    again: Backoff,
+    /// The next comparison that only undoes external changes.
+    next_sync: Option<Instant>,
+    /// Back-off after a failed comparison.
+    backoff: Backoff,
     /// The end of the last repair.
     repaired: Option<Instant>,
 }
@@ -56,7 +57,7 @@ struct NodeState {
 /// Compares the records with IPFS whenever it is time to.
 pub(super) struct IpfsComparison {
     inner: Arc<Inner>,
-    calendar: ScanSchedule,
+    schedule: ScanSchedule,
     known: NodeState,
     /// The run of the embedded node whose pins have been compared.
     compared: Option<NodeRun>,
@@ -65,9 +66,9 @@ pub(super) struct IpfsComparison {
 impl IpfsComparison {
     pub(super) fn new(inner: Arc<Inner>) -> Self {
         let recover = inner.cluster.pin_recover_interval;
-        let again = Backoff::new(COMPARE_AGAIN.min(recover), recover);
-        let calendar = ScanSchedule { repair: Instant::now(), look: None, again, repaired: None };
-        IpfsComparison { inner, calendar, known: NodeState::default(), compared: None }
+        let backoff = Backoff::new(FIRST_RETRY_DELAY.min(recover), recover);
+        let schedule = ScanSchedule { repair: Instant::now(), next_sync: None, backoff, repaired: None };
+        IpfsComparison { inner, schedule, known: NodeState::default(), compared: None }
     }
 
     /// Waits until the node answers, and plans a repair if it may have lost pins meanwhile.
@@ -76,27 +77,27 @@ impl IpfsComparison {
             match self.inner.ipfs.current_run().await {
                 Ok(run) => break run,
                 Err(error) => {
-                    self.inner.presence.is_looked_for(&error);
+                    self.inner.presence.mark_down(&error);
                     if !std::mem::replace(&mut self.known.away, true) {
                         log::warn!(target: "pintracker", "cannot reach the IPFS node: {error}");
                     }
-                    runtime::sleep(LOOK_FOR_NODE).await;
+                    runtime::sleep(NODE_POLL_INTERVAL).await;
                 }
             }
         };
         self.inner.presence.answers();
-        // What waited for a node that was away is not started by anybody else.
+        // Nothing else would start the jobs that waited for the node.
         self.inner.wake();
         if let Some(gap) = self.known.take(run, hung_up) {
-            let earliest = self.calendar.repaired.map_or_else(Instant::now, |last| last + gap);
-            self.calendar.repair = self.calendar.repair.min(earliest);
+            let earliest = self.schedule.repaired.map_or_else(Instant::now, |last| last + gap);
+            self.schedule.repair = self.schedule.repair.min(earliest);
         }
     }
 
     /// Whether the node hangs up before the next comparison is due.
     async fn hangs_up(&self) -> bool {
-        let repair = self.calendar.repair;
-        let next = self.calendar.look.map_or(repair, |look| look.min(repair));
+        let repair = self.schedule.repair;
+        let next = self.schedule.next_sync.map_or(repair, |next_sync| next_sync.min(repair));
         let due = async {
             runtime::sleep(next.saturating_duration_since(Instant::now())).await;
             false
@@ -119,14 +120,16 @@ impl Worker for IpfsComparison {
         if last.is_none() {
             let _ = self.inner.ipfs.opened().await;
             scan::adopt(&self.inner).await;
-            // What was left undone by the last run, from records alone; then, with IPFS up, against IPFS.
+            // Resume the previous run's work from the records alone. The comparison with IPFS follows once it
+            // is up.
             report(scan::catch_up(&self.inner).await);
-            // The embedded node is up, and a crash may have cost it its latest pins.
+            // The embedded node is compared at once: it is already up, and a crash may have lost its latest
+            // pins.
             if self.inner.ipfs.embedded().is_none() {
-                runtime::sleep(FIRST_COMPARISON).await;
+                runtime::sleep(STARTUP_DELAY).await;
             }
         }
-        // A node that went away during a comparison made it fail.
+        // The last comparison may have failed because the node went down.
         if last.is_none_or(|last| last.failed) {
             self.reach_node(false).await;
         }
@@ -136,7 +139,7 @@ impl Worker for IpfsComparison {
     }
 
     async fn work(&mut self) -> Result<()> {
-        let repairs = self.calendar.repair <= Instant::now();
+        let repairs = self.schedule.repair <= Instant::now();
         let embedded_run = self.known.run.clone().filter(|_| self.inner.ipfs.embedded().is_some());
         // No other program changes its pins, so listing them again would only keep its disk awake.
         let is_compared = embedded_run.is_some() && embedded_run == self.compared;
@@ -148,17 +151,18 @@ impl Worker for IpfsComparison {
         };
         self.compared = embedded_run.filter(|_| done.is_ok());
         let cluster = &self.inner.cluster;
-        self.calendar.note(repairs, &done, cluster.pin_recover_interval, cluster.ipfs_sync_interval);
+        self.schedule.note(repairs, &done, cluster.pin_recover_interval, cluster.ipfs_sync_interval);
         done
     }
 }
 
 impl NodeState {
-    /// Takes in who answers now; when that calls for a repair, how long after the last one.
+    /// Records the run that answers now. If that calls for a repair, returns the minimum gap since the last
+    /// one.
     fn take(&mut self, run: NodeRun, hung_up: bool) -> Option<Duration> {
         let was_away = std::mem::replace(&mut self.away, false);
         let before = self.run.replace(run.clone());
-        // The first one is compared with anyway.
+        // The first run is compared anyway.
         let before = before?;
         if before.id != run.id {
             log::warn!(target: "pintracker", "the IPFS node has changed: {}, before {}; pinning what it lacks again", run.id, before.id);
@@ -174,33 +178,33 @@ impl NodeState {
 }
 
 impl ScanSchedule {
-    /// Enters what comes next.
+    /// Schedules the next comparisons after one has ended.
     fn note(&mut self, repairs: bool, done: &Result<()>, recover: Duration, sync: Duration) {
         let now = Instant::now();
-        self.look = (!sync.is_zero()).then(|| now + sync);
+        self.next_sync = (!sync.is_zero()).then(|| now + sync);
         match done {
             Ok(()) => {
                 log::debug!(target: "pintracker", "compared the pins with IPFS");
-                self.again.reset();
+                self.backoff.reset();
                 if repairs {
                     self.repair = now + recover;
                     self.repaired = Some(now);
                 }
             }
             Err(error) => {
-                let wait = self.again.pause();
+                let wait = self.backoff.pause();
                 log::warn!(target: "pintracker", "cannot compare with IPFS now, next attempt in {wait:?}: {error}");
-                self.again.failed();
-                // It is also what the next try waits for when the node turns out to have been away.
+                self.backoff.failed();
+                // The next attempt is a repair, as the node may have been down.
                 self.repair = now + wait;
-                self.look = None;
+                self.next_sync = None;
             }
         }
     }
 }
 
-/// Compares state and records, for what was lost between the two. A state in which nothing has happened since needs no
-/// other look: an idle board stays idle.
+/// Compares the state with the records to find missed work. Skips an unchanged state, so that an idle board
+/// stays idle.
 pub(super) struct StateComparison {
     pub(super) inner: Arc<Inner>,
     pub(super) compared: Option<Applied>,

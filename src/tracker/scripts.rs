@@ -14,10 +14,11 @@ use std::error::Error;
 /// Two workers for pins, one for unpins.
 const LIMITS: QueueLimits = QueueLimits { pins: 2, unpins: 1, queued: MAX_QUEUED };
 
-/// Commands: `pin a [here=no] [mode=direct]`, `unpin a`, `plan a`, `offer a [unpin] [priority] [attempt=2]`, `take`,
-/// `done`, `fail text`, `stall a`, `moves a`, `cut a` (its end was not heard), `look [has=recursive]` (at what settles and
-/// is due), `needs a [has=recursive]` (whether a pin is asked for when IPFS has that),
-/// `ipfs a [has=recursive]` (what a comparison would correct), `later`, `due`, `forget a` (a restart loses the queue, not the records), `after 10s`, `status`.
+/// Commands: `pin a [here=no] [mode=direct]`, `unpin a`, `plan a`, `offer a [unpin] [priority] [attempt=2]`,
+/// `take`, `done a`, `fail a text`, `stall a`, `moves a`, `missing a`, `cut a` (abandons its call),
+/// `look [has=recursive]` (rechecks a settling job), `needs a [has=recursive]` (whether IPFS must be asked to
+/// pin), `ipfs a [has=recursive]` (what a comparison would correct), `due`, `restart` (loses the queue, not
+/// the records), `after 10s`, `status`.
 struct Script {
     me: PeerId,
     pins: BTreeMap<String, Pin>,
@@ -106,7 +107,7 @@ fn has(value: Option<&str>) -> IpfsPin {
 }
 
 impl Script {
-    /// IPFS has this of what settles and is due.
+    /// Rechecks the next due settling job against the pin `state` in IPFS.
     fn look(&mut self, state: IpfsPin) -> String {
         let Some(job) = self.queue.look(self.now) else { return "nothing is due".into() };
         let name = name(&job.key);

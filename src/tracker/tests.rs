@@ -1,4 +1,4 @@
-//! The runner on a state in memory and an IPFS node that does as it is told.
+//! Tests of the runner with an in-memory state and a scripted IPFS node.
 
 use super::plan::{AttemptOutcome, TrackerRecord};
 use super::queue::{EnqueueResult, JobQueue, Op, QueueLimits, MAX_QUEUED, RETRY_FIRST_MS};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A condition must hold within this time.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One peer's tracker and the world around it.
 struct Bench {
@@ -41,7 +41,7 @@ fn config() -> PinTrackerSection {
     }
 }
 
-/// Nothing is compared by itself.
+/// Settings under which no periodic comparison runs.
 fn cluster() -> ClusterConfig {
     ClusterConfig {
         pin_recover_interval: Duration::from_secs(24 * 3600),
@@ -109,7 +109,7 @@ impl Bench {
         pin
     }
 
-    /// Into the state without an event.
+    /// Writes a pin to the state without sending an event.
     fn pin_unseen(&self, n: u32, mode: PinMode) -> Pin {
         let pin = Pin { mode, ..Pin::new(cid(n), Timestamp::now()) };
         self.put(pin.cid.to_bytes(), Table::Pins, Some(pin.encode()));
@@ -132,9 +132,9 @@ impl Bench {
     }
 
     fn wait(&self, what: &str, condition: impl Fn() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !condition() {
-            testkit::assert_in_time!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
+            testkit::assert_in_time!(Instant::now() < deadline, "{what}: not within {WAIT_TIMEOUT:?}");
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -198,14 +198,14 @@ fn a_failure_is_tried_again_with_back_off() {
     let row = bench.wait_status(1, TrackerStatus::PinError);
     assert_eq!(row.attempts, 1);
     assert!(row.error.contains("nobody has"), "{}", row.error);
-    // Not before its time.
+    // No retry before the back-off has passed.
     bench.skip(RETRY_FIRST_MS / 2);
     assert_eq!(bench.row(1).attempts, 1);
     bench.skip(RETRY_FIRST_MS / 2);
     bench.wait("the second attempt", || {
         bench.row(1).attempts == 2 && bench.row(1).status == TrackerStatus::PinError
     });
-    // Twice as long after the second.
+    // The back-off doubles after the second attempt.
     bench.ipfs.script().failing.clear();
     bench.skip(RETRY_FIRST_MS);
     assert_eq!(bench.row(1).status, TrackerStatus::PinError);
@@ -277,7 +277,7 @@ fn what_was_never_pinned_here_is_never_unpinned() {
     bench.pin(1, PinMode::Recursive);
     bench.wait("the pin in the queue", || bench.tracker.waiting_pins() == 1);
     bench.unpin(1);
-    // Somebody has it in IPFS. Not earlier: a comparison would adopt it.
+    // Pin it in IPFS by hand. Any earlier, a comparison would adopt it.
     bench.ipfs.script().pins.insert(cid(1), PinMode::Recursive);
     // Events are taken in order, so the unpin is done with once this one is in the queue.
     bench.pin(2, PinMode::Recursive);
@@ -311,7 +311,7 @@ fn a_restart_keeps_errors_and_goes_on_with_the_rest() {
     let row = bench.row(1);
     assert_eq!((row.status, row.attempts), (TrackerStatus::PinError, 1));
     assert!(row.error.contains("nobody has"), "{}", row.error);
-    // Asked by hand, everything is tried again.
+    // A manual recover retries everything.
     bench.ipfs.script().down = false;
     bench.ipfs.script().failing.clear();
     assert_eq!(bench.recover_all().len(), 3);
@@ -331,7 +331,7 @@ fn a_pin_that_ipfs_lost_is_noticed_and_repaired() {
         let mut script = bench.ipfs.script();
         script.pins.remove(&cid(1));
         script.pins.remove(&cid(2));
-        // Only the one block is protected now.
+        // Only the root block is protected now.
         script.pins.insert(cid(3), PinMode::Direct);
     }
     for n in 1..=3 {
@@ -346,7 +346,7 @@ fn a_pin_that_ipfs_lost_is_noticed_and_repaired() {
         "{recovered:?}"
     );
     bench.wait_status(1, TrackerStatus::Pinned);
-    // The comparison finds the others, and one that nobody has looked at.
+    // The comparison finds the others, including a loss that no status query has noticed.
     bench.ipfs.script().pins.remove(&cid(4));
     assert_eq!(bench.recover_all().len(), 3);
     for n in 1..=4 {
@@ -386,7 +386,6 @@ fn what_does_not_fit_into_the_queue_is_found_by_scans() {
     bench.wait("the last one", || bench.ipfs.script().pins.len() as u32 == many);
     let once = bench.ipfs.script().ended.len() as u32;
     assert!(once <= many + many / 10, "{once} jobs for {many} pins");
-    // And back.
     for n in 0..many {
         bench.unpin(n);
     }
@@ -399,7 +398,7 @@ fn an_outdated_pin_in_the_queue_does_not_swallow_the_unpin() {
     let bench = Bench::new(config());
     bench.pin(1, PinMode::Recursive);
     bench.wait_status(1, TrackerStatus::Pinned);
-    // Keeps the keeper's first comparison from repairing it.
+    // Keeps the first comparison from repairing it.
     let _listing = block_on(bench.tracker.inner.listing.lock());
     bench.put(cid(1).to_bytes(), Table::Pins, None);
     bench.tracker.inner.queue.lock().offer(cid(1).to_bytes(), Op::Pin, false, 1, 0);
@@ -434,7 +433,7 @@ fn an_ipfs_that_is_down_is_not_asked_in_circles() {
     std::thread::sleep(Duration::from_millis(100));
     let failed = rows();
     assert!(failed == many || began.elapsed() >= Duration::from_millis(RETRY_FIRST_MS), "{failed} of {many}");
-    // What failed leaves room for what is new.
+    // Retries leave room for new pins.
     bench.skip(RETRY_FIRST_MS);
     bench.ipfs.script().down = false;
     bench.pin(many, PinMode::Recursive);
@@ -496,7 +495,7 @@ fn a_job_whose_pin_has_left_meanwhile_keeps_the_record_for_the_unpin() {
     bench.wait_status(2, TrackerStatus::Pinning);
     bench.pin(1, PinMode::Recursive);
     bench.wait_status(1, TrackerStatus::PinQueued);
-    // The state is ahead of the events: the job begins before the unpin is heard of.
+    // The state is ahead of the events: the job starts before the unpin event arrives.
     bench.put(cid(1).to_bytes(), Table::Pins, None);
     bench.ipfs.script().hanging.clear();
     bench.wait("the end of the jobs", || bench.tracker.inner.queue.lock().is_empty());
@@ -531,7 +530,7 @@ fn a_comparison_corrects_records_both_ways_and_queues_nothing() {
         let mut script = bench.ipfs.script();
         script.pins.remove(&cid(1));
         script.pins.insert(cid(2), PinMode::Recursive);
-        // Others' pins are none of our business, however many.
+        // Foreign pins are ignored, however many there are.
         script.pins.extend((100..3_000).map(|n| (cid(n), PinMode::Recursive)));
     }
     let told: Vec<_> = sync_all(&bench).into_iter().map(|row| (row.key, row.status)).collect();
@@ -543,9 +542,9 @@ fn a_comparison_corrects_records_both_ways_and_queues_nothing() {
         ]
     );
     assert!(!bench.ipfs.script().pins.contains_key(&cid(1)));
-    // What is in error stays in the answer, what was put right does not.
+    // Failed rows are reported again; corrected ones are not.
     assert_eq!(sync_all(&bench).len(), 1);
-    // What is missing is for a recover to repair, not for a comparison of state and records.
+    // A missing pin is repaired by a recover, not by a comparison of the state with the records.
     bench.events.try_send(Event::Replaced).expect("followed");
     bench.pin(4, PinMode::Recursive);
     bench.wait_status(4, TrackerStatus::Pinned);
@@ -631,7 +630,7 @@ fn an_ipfs_that_comes_back_is_made_up_with_at_once() {
     std::thread::sleep(Duration::from_secs(3));
     bench.ipfs.script().pins.clear();
     bench.ipfs.script().down = false;
-    // No time is skipped here: neither back-off nor interval would have brought them by now.
+    // No time is skipped, so neither the back-off nor the interval can be what repins them.
     for n in 1..=2 {
         bench.wait(&format!("{n} again"), || bench.ipfs.script().pins.contains_key(&cid(n)));
     }
@@ -689,7 +688,7 @@ fn after_a_crash_nothing_is_unpinned_until_the_log_is_replayed() {
     restore_intents(&bench.store, &bench.me, &WriteBatch::new(vec![row(1), row(2)], None)).expect("restored");
     bench.restart_before(end);
     bench.wait_status(1, TrackerStatus::Unpinning);
-    // The log goes on to remove the second pin. Pinning the first one anew would not end.
+    // The rest of the log removes the second pin. Pinning the first one again would hang.
     bench.ipfs.script().hanging.insert(cid(1));
     bench.store.write(WriteBatch::new(vec![row(1)], Some(end))).expect("applied");
     bench.wait_status(2, TrackerStatus::Unpinned);
