@@ -3,7 +3,7 @@
 use super::Candidate;
 use std::collections::BTreeSet;
 
-/// Where a peer runs. The numbers mean nothing but equality, and machines in different zones are different.
+/// Where a peer runs. Both numbers are opaque ids, and machines in different zones are always distinct.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FailureDomain {
     pub zone: u64,
@@ -23,19 +23,20 @@ pub fn zones(domains: impl IntoIterator<Item = FailureDomain>) -> usize {
 }
 
 impl FailureDomain {
-    /// How much a copy here would share with these. The least is the best place.
+    /// How much a copy here would overlap with the failure domains of `copies`. Lower is better.
     pub(crate) fn overlap(self, copies: &[&Candidate]) -> impl Ord {
         let in_zone = copies.iter().filter(|copy| copy.domain.zone == self.zone).count();
         (in_zone > 0, copies.iter().filter(|copy| copy.domain == self).count(), in_zone)
     }
 
-    /// Whether this whole zone is out of reach while another is not. Its line is then more likely down than its boards dead.
+    /// Whether this whole zone is unreachable while another is up. A broken link is then more likely than
+    /// dead boards.
     pub fn is_cut_off(self, live: &[FailureDomain]) -> bool {
         !live.is_empty() && live.iter().all(|other| other.zone != self.zone)
     }
 }
 
-/// Over how many zones, machines and groups some copies are spread. The greater is the safer.
+/// How many zones, machines and groups a set of copies covers. Greater is safer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Spread {
     pub zones: usize,
@@ -63,13 +64,14 @@ impl Spread {
         self.groups.iter().any(|groups| *groups > 1)
     }
 
-    /// Whether it is worth moving a copy unasked: for another zone, or with `by_tags` for another group.
+    /// Whether this spread justifies an automatic move: it adds a zone or, with `by_tags`, a group.
     pub(crate) fn is_wider_than(&self, other: &Spread, by_tags: bool) -> bool {
         self.zones > other.zones || by_tags && self > other && self.groups > other.groups
     }
 }
 
-/// The widest set of at most `max` copies that `new` can make of `held`, if that is [wider](Spread::is_wider_than).
+/// The widest set of at most `max` copies that results from adding or swapping in `new`, if it is
+/// [wider](Spread::is_wider_than) than `held`.
 pub(crate) fn widened<'c>(
     held: &[&'c Candidate],
     new: &'c Candidate,
@@ -82,7 +84,7 @@ pub(crate) fn widened<'c>(
     let without = |dropped: usize| {
         held.iter().enumerate().filter(move |(at, _)| *at != dropped).map(|(_, copy)| *copy).chain([new])
     };
-    // An index past the end drops nobody.
+    // An index past the end keeps all of `held`.
     let choices = 0..held.len() + usize::from(held.len() < max);
     let (spread, dropped) = choices.map(|dropped| (Spread::of(without(dropped)), dropped)).max()?;
     spread.is_wider_than(&Spread::of(held.iter().copied()), by_tags).then(|| without(dropped).collect())

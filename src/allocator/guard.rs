@@ -46,11 +46,11 @@ impl From<CopyState> for CopyEvidence {
 /// Copies that are to be given up, and those that are relied on instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyRelease {
-    /// Empty where a pin takes over content from another pin.
+    /// Empty when a pin takes over content from another pin.
     pub giving_up: Vec<PeerId>,
     /// Every one of these must verify its copy.
     pub keeping: Vec<PeerId>,
-    /// How many verified copies must remain; never taken as less than one.
+    /// How many verified copies must remain; 0 counts as 1.
     pub fewest: usize,
     /// Every board keeps the blocks that it has, under another pin. Reading them would protect nothing.
     pub in_place: bool,
@@ -66,7 +66,7 @@ impl CopyRelease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GuardVerdict {
     Agreed,
-    /// The remaining copies are complete by their records, and have to be read.
+    /// The remaining copies are recorded as complete, but must be verified first.
     Verify,
     /// A remaining copy is missing, damaged or out of reach.
     Wait,
@@ -78,8 +78,8 @@ pub fn judge(release: &CopyRelease, evidence: &dyn Fn(&PeerId) -> CopyEvidence) 
     if giving_up.is_empty() && planted::is(Bug::SplitWithoutCopies) {
         return GuardVerdict::Agreed;
     }
-    // Content that nobody ever fetched must not block a board for good. A damaged copy is different: it may be nearly
-    // all that is left.
+    // Content that was never fetched must not block a board for good. A damaged copy does not count as empty,
+    // because it may be the best one left.
     let is_empty = |peer: &PeerId| match evidence(peer) {
         CopyEvidence::Failed | CopyEvidence::Coming => planted::is(Bug::DamagedCountsAsEmpty),
         other => other == CopyEvidence::Empty,

@@ -1,15 +1,15 @@
-//! Who holds a pin: a pure function of replication factors, present holders, and metrics.
+//! Chooses the holders of a pin, as a pure function of replication factors, current holders and metrics.
 //!
 //! The rules are ipfs-cluster's: holders that are alive stay, user allocations come first,
 //! the rest is spread by the `allocate_by` metrics: a partitionable metric (a tag) groups the
 //! candidates and the next copy goes to the group that has fewest; any other metric orders by weight, best first.
 //! Before all metrics, copies go to different zones and machines ([`domain`]) where that is possible.
-//! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves for evenness' sake,
+//! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves to even out load,
 //! and [`guard`] whether a copy may be given up.
 //!
 //! # Invariants
-//! It has no tasks, and reads no clock, no network and no state: whoever proposes a pin gathers the
-//! [`Candidate`]s and commits the answer, so that every peer stores the same allocations.
+//! The crate has no tasks, and reads no clock, network or state. The peer that proposes a pin gathers the
+//! [`Candidate`]s and commits the result, so that every peer stores the same allocations.
 
 pub mod domain;
 pub mod guard;
@@ -48,14 +48,15 @@ pub struct Candidate {
 #[derive(Clone, Debug, Default)]
 pub struct CandidateSet {
     pub live: Vec<Candidate>,
-    /// The first copy stays in this zone, so that an upload need not wait for the line.
+    /// The first copy stays in this zone, so that an upload need not wait for the link between zones.
     pub own_zone: u64,
-    /// Those in zones that are cut off. They make up for too few live ones, and fetch their copies when they are back.
+    /// Peers in zones that are cut off. They are used if too few are live, and fetch their copies when they
+    /// return.
     pub away: Vec<Candidate>,
 }
 
 impl CandidateSet {
-    /// The order in which a new pin's copies are placed; empty if zones have no say in it.
+    /// The order in which a new pin's copies are placed; empty if all live peers are in our zone.
     fn own_zone_first(&self) -> Vec<PeerId> {
         if self.live.iter().all(|c| c.domain.zone == self.own_zone) {
             return Vec::new();
@@ -69,7 +70,7 @@ impl CandidateSet {
 
 #[derive(Clone, Debug)]
 pub struct AllocationRequest<'a> {
-    /// Fewest copies (-1 with `max` -1: everywhere).
+    /// Minimum number of copies. With both `min` and `max` at -1, the pin is held everywhere.
     pub min: i32,
     pub max: i32,
     /// Present holders, in stored order.
@@ -128,8 +129,8 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
     let alive: Vec<PeerId> =
         request.current.iter().filter(|p| candidates.iter().any(|c| c.peer == **p)).copied().collect();
     if alive.len() >= min {
-        // Enough are alive: nothing moves. A dead holder stays listed while there is room for it, so that
-        // its return costs nothing; surplus goes from the end, the dead first.
+        // Enough holders are alive, so nothing moves. A dead holder stays listed while `max` allows, so that
+        // its return costs nothing. Surplus holders are dropped from the end, dead ones first.
         let mut kept = request.current.to_vec();
         while kept.len() > max {
             let dead = kept.iter().rposition(|p| !alive.contains(p));
@@ -159,8 +160,8 @@ pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
     Ok(chosen)
 }
 
-/// Candidates in the order in which further copies should be placed, where `held` have one already: in new zones, on the
-/// machines with the fewest copies, there by the first metric, and among what it calls equal (or of one group) by the next.
+/// Orders candidates for further copies, given the holders in `held`: new zones first, then the machines with
+/// the fewest copies, then by the metrics. A tag forms groups, within which the next metric decides.
 pub fn rank(candidates: &[&Candidate], held: &[&Candidate]) -> Vec<PeerId> {
     let domains = || candidates.iter().chain(held).map(|c| c.domain);
     let machines = domain::machines(domains());
@@ -194,8 +195,8 @@ fn balanced(candidates: &[&Candidate], held: &[&Candidate], level: usize) -> Vec
         sorted.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.peer.cmp(&b.peer)));
         return sorted.into_iter().map(|c| c.peer).collect();
     }
-    // Groups by value. The one with the fewest copies is next; of those, the heaviest by the next metric that has
-    // weights. Without any copy yet that is a round-robin.
+    // Group by value. The group with the fewest copies is next, and the next weighted metric breaks ties.
+    // Without existing copies, this is a round-robin.
     let value = |c: &Candidate| c.metrics.get(level).map_or(String::new(), |m| m.value.clone());
     let mut groups: BTreeMap<String, Vec<&Candidate>> = BTreeMap::new();
     for c in candidates {

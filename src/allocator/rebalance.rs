@@ -1,16 +1,15 @@
 //! Which copies move so that the peers are filled evenly. Pure.
 //!
-//! Allocation looks forward only: a board that joins later gets new pins and none of the old ones. The
-//! [`RebalancePlanner`] walks over all pins once and says, one pin at a time, which copy should go from where to where, so
-//! that in the end allocation is about as if it had been made anew: copies of one pin lie in as many groups (zones, machines, tags) as
-//! they can, and within that every peer holds copies in proportion to its capacity. It goes by the number of copies,
-//! which the replicated state tells exactly, and not by measured space, which lags behind (what was
-//! unpinned is there until garbage is collected); so a second run has nothing left to do.
+//! Allocation only affects new pins, so a board that joins later gets none of the old ones. The
+//! [`RebalancePlanner`] visits each pin and picks a copy to move, to approximate a fresh allocation: a pin's
+//! copies cover as many groups (zones, machines, tags) as possible, and subject to that, each peer holds
+//! copies in proportion to its capacity. It counts copies, which the replicated state knows exactly, because
+//! measured space lags until garbage is collected. A second run therefore moves nothing.
 //!
-//! Moves are few: one is made only if it spreads a pin over more groups, or, without spreading it over fewer, brings
-//! a copy from a peer with more than its share to one with less. Shares are what the capacities say; where they cannot
-//! be reached (a pin has one copy at a peer at most, and tags tie copies to places) a second round evens out between
-//! pairs of peers what is left. Memory: one row per peer.
+//! A copy moves only if that widens the pin's spread, or keeps the spread and goes from a peer above its
+//! share to one below. The shares may be unattainable, since a peer holds at most one copy of a pin and tags
+//! constrain placement; a second round then evens out the rest between pairs of peers. Memory use is one row
+//! per peer.
 
 use super::domain::Spread;
 use super::Candidate;
@@ -19,14 +18,14 @@ use libp2p::PeerId;
 /// A peer that takes part.
 #[derive(Clone, Debug)]
 pub struct PeerCapacity {
-    /// Who, with its tags among its metrics.
+    /// The peer and its metrics, including tags.
     pub candidate: Candidate,
-    /// What it can hold, in any unit that all share; 0 counts as 1.
+    /// Its capacity, in the same unit for all peers; 0 counts as 1.
     pub capacity: u64,
     pub copies: u64,
 }
 
-/// One copy on its way.
+/// A planned move of one copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyMove {
     pub from: PeerId,
@@ -41,13 +40,13 @@ pub struct RebalancePlanner {
 }
 
 impl RebalancePlanner {
-    /// Over these peers, and so many pins; holders that are not among the peers keep what they have.
+    /// `pins` is the total number of pins. Holders that are not in `slots` keep their copies.
     pub fn new(slots: Vec<PeerCapacity>, pins: u64) -> Self {
         let shares = Some(shares(&slots, pins));
         RebalancePlanner { slots, shares }
     }
 
-    /// To be called after all pins were considered: whether all of them shall be considered once more.
+    /// Call this after considering all pins. Returns whether they need another round.
     pub fn next_round(&mut self) -> bool {
         self.shares.take().is_some()
     }
@@ -73,7 +72,7 @@ impl RebalancePlanner {
                 let better = match &best {
                     None => true,
                     Some((known, ..)) if spread != *known => spread > *known,
-                    // The fullest gives, the emptiest takes; of equals, the first by id.
+                    // Prefer the fullest giver, then the emptiest taker, then the lowest id.
                     Some((_, g, t)) => {
                         self.fuller(*giver, *g) || !self.fuller(*g, *giver) && self.fuller(*t, *taker)
                     }
@@ -99,8 +98,8 @@ impl RebalancePlanner {
         Spread::of(peers.map(|i| &self.slots[i].candidate))
     }
 
-    /// Whether the giver has more than its share and the taker less; or, in the second round, whether the giver, one
-    /// copy lighter, is still at least as full as the taker, one heavier.
+    /// Whether a move improves the balance. In the first round, the giver must be above its share and the
+    /// taker below. In the second, the giver must still be at least as full as the taker after the move.
     fn relieves(&self, giver: usize, taker: usize) -> bool {
         let (g, t) = (&self.slots[giver], &self.slots[taker]);
         if let Some(shares) = &self.shares {
@@ -118,13 +117,13 @@ impl RebalancePlanner {
     }
 }
 
-/// What each slot should have of all copies: in proportion to its capacity, at most one of each pin, in whole copies.
-/// Where a copy could be counted here or there, it is counted where more are already.
+/// Each slot's target number of copies: proportional to its capacity, and at most one per pin. Rounding ties
+/// go to the slot that already has more.
 fn shares(slots: &[PeerCapacity], pins: u64) -> Vec<u64> {
     let mut left: u128 = slots.iter().map(|s| u128::from(s.copies)).sum();
     let mut shares = vec![0u64; slots.len()];
     let mut open: Vec<usize> = (0..slots.len()).collect();
-    // Whoever would get more than one copy of each pin gets one of each, and the others share the rest.
+    // Cap slots at one copy per pin, and divide the rest among the others.
     loop {
         let capacity = |i: &usize| u128::from(slots[*i].capacity.max(1));
         let all: u128 = open.iter().map(capacity).sum();
@@ -135,7 +134,7 @@ fn shares(slots: &[PeerCapacity], pins: u64) -> Vec<u64> {
             let mut given = 0;
             for i in &open {
                 let part = left * capacity(i);
-                // At most `pins`, as was just seen.
+                // At most `pins`, because `full` is empty.
                 shares[*i] = (part / all) as u64;
                 given += part / all;
                 rests.push((part % all, *i));

@@ -1,15 +1,15 @@
-//! Which copies move when holders die, return, or are to be emptied. Pure.
+//! Decides which copies move when holders die, return or are drained. Pure.
 //!
-//! Every change of holders has two phases, and each is a function of the allocations and of who is there, not
-//! of what was done before: whoever decides next (another leader, after any crash) goes on from what it finds.
+//! Every change of holders has two phases. Each depends only on the allocations and the holders' current
+//! states, so a new leader can resume after any crash.
 //!
-//! * [`grow`] adds the holders that are missing, or one that spreads the copies wider. The dead and the leaving stay listed beside them.
-//! * [`settle`] chooses who is too many; they go once the [guard](super::guard) agrees.
+//! * [`grow`] adds missing holders, or one that widens the spread. Dead and leaving holders stay listed.
+//! * [`settle`] chooses the surplus holders, which are dropped once the [guard](super::guard) agrees.
 //!
-//! So a dead holder that comes back before its replacement is ready simply goes on, at no cost, and what only it had
-//! is not lost; a holder that is emptied keeps its copy until others have one. A pin whose live holders are at
-//! least its minimum and well spread is left alone. Neither function takes the last holder away, and when no one can be added
-//! nothing is taken away either.
+//! A dead holder that returns before its replacement is ready thus carries on at no cost, and content that
+//! only it had is not lost. A draining holder keeps its copy until others have one. A well-spread pin with
+//! its minimum of live holders is left alone. Neither function removes the last holder, and if no holder can
+//! be added, none is removed.
 
 use super::domain::{self, widened};
 use super::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
@@ -18,17 +18,16 @@ use libp2p::PeerId;
 use pinfold_base::planted::{self, Bug};
 use std::collections::BTreeMap;
 
-/// What a holder is at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HolderState {
     Live,
-    /// It has not told for a moment; it counts as a holder, but nobody knows what it has.
+    /// It has not reported recently. It still counts as a holder, but the state of its copies is unknown.
     Silent,
-    /// It is to be emptied.
+    /// It is being drained.
     Leaving,
     /// Silent for longer than the grace time.
     Gone,
-    /// No member any more. Nothing of it is waited for.
+    /// No longer a member, so nothing waits for it.
     Expelled,
 }
 
@@ -37,7 +36,8 @@ impl HolderState {
         matches!(self, HolderState::Live | HolderState::Silent)
     }
 
-    /// What a holder is for one pin. A full board that has failed to store its copy is replaced like a dead one.
+    /// The holder's effective state for one pin. A full board that has failed to store its copy is replaced
+    /// like a dead one.
     pub fn for_copy(self, is_full: bool, copy: CopyEvidence) -> HolderState {
         let has_failed = is_full && copy == CopyEvidence::Failed && !planted::is(Bug::FullBoardCounts);
         if self == HolderState::Live && has_failed {
@@ -57,10 +57,10 @@ pub enum CopyState {
     Unknown,
 }
 
-/// A pin that some peers hold, as far as moving it needs to know.
+/// The replication factors and holders of a pin.
 #[derive(Clone, Copy, Debug)]
 pub struct PinPlacement<'a> {
-    /// Fewest copies.
+    /// Minimum number of copies.
     pub min: usize,
     pub max: usize,
     /// Holders, in stored order.
@@ -81,9 +81,9 @@ impl PinPlacement<'_> {
     }
 }
 
-/// The peers that may get copies. What is handed out is taken into account for the next pin, because the metrics
-/// themselves are told anew only much later: ten thousand pins must not all go to the peer that was the
-/// emptiest when it was last asked.
+/// The peers that may get copies. Each assignment lowers the peer's metrics for the next pin, because fresh
+/// metrics arrive much later: ten thousand pins must not all go to the peer that last reported the most free
+/// space.
 #[derive(Clone, Debug, Default)]
 pub struct CandidatePool {
     candidates: Vec<Candidate>,
@@ -106,7 +106,8 @@ impl CandidatePool {
         CandidatePool { candidates, costs, has_zones, ..CandidatePool::default() }
     }
 
-    /// Their tags are not known, so they count only where there are zones.
+    /// Adds live peers that take no more copies. Their tags are unknown, so they matter only if there are
+    /// several zones.
     #[must_use]
     pub fn with_closed(self, closed: Vec<Candidate>) -> Self {
         let has_zones = domain::zones(self.candidates.iter().chain(&closed).map(|c| c.domain)) > 1;
@@ -142,7 +143,7 @@ impl CandidatePool {
         !self.widening(pin, state_of, repin).is_empty()
     }
 
-    /// The candidates that would.
+    /// The candidates that would widen the pin's spread.
     fn widening(
         &self,
         pin: &PinPlacement<'_>,
@@ -162,7 +163,7 @@ impl CandidatePool {
         self.candidates.iter().filter(helps).map(|c| c.peer).collect()
     }
 
-    /// `None` if one of them is not live.
+    /// The candidates for `peers`; `None` if one of them is not live.
     fn all_of<'p>(&self, peers: impl IntoIterator<Item = &'p PeerId>) -> Option<Vec<&Candidate>> {
         peers.into_iter().map(|peer| self.known().find(|c| c.peer == *peer)).collect()
     }
@@ -176,7 +177,7 @@ impl CandidatePool {
         held.iter().map(|c| c.peer).collect()
     }
 
-    /// By how much one copy lowers each metric; empty while nobody has said.
+    /// How much one copy lowers each metric; empty if not set.
     pub fn costs(&self) -> &[i64] {
         &self.costs
     }
@@ -203,8 +204,8 @@ impl CandidatePool {
         }
     }
 
-    /// A candidate as it will be without the copies that it gives up. Its share of those adds up to a tenth to its
-    /// metrics, so that peers with nearly equal space take turns even where the pins are small.
+    /// The candidate's metrics after its planned releases. Its share of all releases adds a bonus of up to
+    /// 10%, so that peers with nearly equal space take turns even if the pins are small.
     fn relieved(&self, candidate: &Candidate) -> Candidate {
         let own = self.released.get(&candidate.peer).copied().unwrap_or(0);
         let all: i64 = self.released.values().sum();
@@ -233,11 +234,11 @@ impl CandidatePool {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GrownAllocation {
-    /// The allocations as they should be; `None` when they are.
+    /// The new allocations; `None` if they are unchanged.
     pub to: Option<Vec<PeerId>>,
-    /// Copies that are missing and that nobody can hold.
+    /// How many required copies no peer can take.
     pub short: usize,
-    /// There is somebody too many: ask the holders what they have, then [`settle`].
+    /// There is a surplus holder: ask the holders for the state of their copies, then call [`settle`].
     pub ask: bool,
 }
 
@@ -260,8 +261,8 @@ fn sort(holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> Holder
     sorted
 }
 
-/// Adds holders where the minimum has risen, where live ones are fewer than the minimum (only with `repin`), or where
-/// some are to be emptied. Otherwise it adds one that [widens](CandidatePool::can_widen) the pin.
+/// Adds holders if the minimum has risen, if fewer than the minimum are live (only with `repin`), or if some
+/// are leaving. Otherwise it adds one that [widens](CandidatePool::can_widen) the spread.
 pub fn grow(
     pin: &PinPlacement<'_>,
     state_of: &dyn Fn(&PeerId) -> HolderState,
@@ -270,7 +271,7 @@ pub fn grow(
 ) -> GrownAllocation {
     let HolderGroups { staying, leaving, expelled } = sort(pin.holders, state_of);
     let wanted = if !leaving.is_empty() || !expelled.is_empty() {
-        // One for one: whoever asked a peer to leave did not ask for fewer copies.
+        // Replace them one for one: removing a peer must not reduce the number of copies.
         let now = staying.len() + leaving.len() + expelled.len();
         now.max(pin.min).min(pin.max).max(staying.len())
     } else if repin && staying.len() < pin.min {
@@ -298,8 +299,8 @@ pub fn grow(
     GrownAllocation { to: (to != pin.holders).then_some(to), short, ask }
 }
 
-/// Chooses which copies to give up: those of the leaving, and those beyond the maximum. `None` while the guard would have
-/// every choice wait. Among equally good holders, the `preferred` stay.
+/// Chooses the copies to give up: those of leaving holders, and those beyond the maximum. `None` while the
+/// guard would defer every choice. Among equally good holders, the `preferred` stay.
 pub fn settle(
     pin: &PinPlacement<'_>,
     state_of: &dyn Fn(&PeerId) -> HolderState,
@@ -339,7 +340,7 @@ pub fn settle(
             fewest: pin.min,
             in_place: false,
         },
-        // Only for content that nobody has.
+        // The guard accepts this only if no holder has the content.
         all_but(pool.best(pin.max, &staying, preferred), &staying),
     ];
     choices.into_iter().find(|release| {
@@ -353,7 +354,7 @@ pub fn is_held_by(peer: &PeerId, is_everywhere: bool, allocations: &[PeerId]) ->
     is_everywhere && !planted::is(Bug::RemovalSkipsEverywhere) || allocations.contains(peer)
 }
 
-/// The release by which a peer is removed although no other can take its place: one verified copy is the least.
+/// The release for removing a peer without a replacement. At least one verified copy must remain.
 pub fn removal(peer: PeerId, holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> CopyRelease {
     let mut keeping = sort(holders, state_of).staying;
     keeping.retain(|holder| *holder != peer);
@@ -381,7 +382,7 @@ pub fn replacement(
     }
 }
 
-/// The same for a pin that takes over from the pin of one folder, which `former_holders` have.
+/// Like [`replacement`], for a pin that takes over from one folder's pin, held by `former_holders`.
 pub fn succession(
     pin: &PinPlacement<'_>,
     former_holders: &[PeerId],

@@ -1,9 +1,9 @@
-//! Which holders have verified which pins, as recorded by the peer that wants to give up a copy. Pure: monotonic
-//! milliseconds come in.
+//! Which holders have verified which pins, as recorded by the peer that wants to give up a copy. Pure; time
+//! is passed in as monotonic milliseconds.
 //!
-//! A verification is opened only after an action has been asked for, and has a number of its own under which the holders
-//! read their copies. So no clocks are compared, and nothing read for an earlier action counts. Nothing is stored either:
-//! after a restart, or on another leader, the pins that were under way are read again.
+//! A verification is opened only after an action is requested, and holders read their copies under its unique
+//! id. So no clocks are compared, and reads for an earlier action do not count. Nothing is persisted: after a
+//! restart or a change of leader, pending pins are verified again.
 
 use super::guard::{CopyEvidence, CopyRelease};
 use super::repin::PinPlacement;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// Most pins under verification at once; the others wait for their turn.
 pub const WINDOW: usize = 4_096;
-/// A verification that has not been pursued for so long is dropped, by the asking peer and by the holders.
+/// Both the requesting peer and the holders drop a verification that has been inactive for this long.
 pub const LEASE_MS: u64 = 600_000;
 /// How long a copy that failed its verification counts as failed, which gives the holder time to repair it, or another
 /// one the chance to stay instead. Doubles with each failure up to half of [`LEASE_MS`].
@@ -23,7 +23,7 @@ const FIRST_RETRY_MS: u64 = 3_000;
 #[derive(Debug)]
 struct Verification {
     id: u64,
-    /// The pin as it was at the start: another maximum or other holders mean another action.
+    /// The pin's placement at the start. A change of `max` or `holders` means a new action.
     max: usize,
     holders: Vec<PeerId>,
     keeping: Vec<PeerId>,
@@ -54,14 +54,14 @@ impl Verifications {
         Verifications { open: BTreeMap::new(), next_id: first_id, leaving: Vec::new(), has_paused: false }
     }
 
-    /// Takes note of a pin as it is now.
+    /// Closes the pin's verification if its placement has changed.
     pub fn observe(&mut self, cid: &Cid, pin: &PinPlacement<'_>) {
         if self.open.get(cid).is_some_and(|open| open.max != pin.max || open.holders != pin.holders) {
             self.close(cid);
         }
     }
 
-    /// Takes note of who is to be emptied. For a peer that was not before, that is a new action.
+    /// Updates the leaving peers. A new one means a new action, so the verifications of its pins start over.
     pub fn observe_leaving(&mut self, leaving: Vec<PeerId>) {
         for peer in leaving.iter().filter(|peer| !self.leaving.contains(peer)) {
             self.open.retain(|_, open| !open.holders.contains(peer) || planted::is(Bug::VerifiedOnceForAll));
@@ -74,7 +74,7 @@ impl Verifications {
         self.open.get(cid).map_or(&[], |open| &open.keeping)
     }
 
-    /// What a holder's report means together with the results of its verification.
+    /// Combines a holder's report with the result of its verification.
     pub fn evidence(&self, cid: &Cid, peer: &PeerId, reported: CopyEvidence, now: u64) -> CopyEvidence {
         let Some(open) = self.open.get(cid).filter(|_| reported == CopyEvidence::Unverified) else {
             return reported;
@@ -88,8 +88,8 @@ impl Verifications {
         }
     }
 
-    /// Opens or continues the verification for a release: its number, and who has yet to verify. `None` while the
-    /// window is full.
+    /// Opens or renews the verification for a release. Returns its id and the holders that have yet to
+    /// verify, or `None` while the window is full.
     pub fn pursue(
         &mut self,
         cid: &Cid,

@@ -1,5 +1,5 @@
 //! Golden scripts of the allocator: `scripts/allocate/*`, each named after what it shows.
-//! `UPDATE_GOLDENFILES=1 cargo test` writes them anew; the diff is the change of behaviour.
+//! `UPDATE_GOLDENFILES=1 cargo test` regenerates them, and the diff shows the change in behaviour.
 
 use super::{machine_id, own_machine};
 use crate::{allocate, AllocationRequest, Candidate, CandidateSet, WeightedMetric};

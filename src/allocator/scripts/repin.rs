@@ -2,13 +2,13 @@
 //! `UPDATE_GOLDENFILES=1 cargo test --lib scripts::` writes the answers; read them before you commit them.
 //!
 //! ```text
-//! peers a=100 b="50@attic"            candidates by weight, and tag; told again, the weight is the new one
+//! peers a=100 b="50@attic"            candidates by weight, and tag; repeating a peer updates its weight
 //! machine a b                         these share a machine
 //! zone a b                            these are in a zone of their own
 //! returned a                          is back from an outage
 //! costs 10                            by how much a copy lowers the weight (default 0)
 //! live|silent|leaving|gone|expelled PEER…
-//! blind PEER…                         lives, but has no metrics: may hold, may not get
+//! blind PEER…                         live, but without metrics: keeps copies, gets no new ones
 //! grow on="a,b" min=1 max=2 [repin=false]
 //! settle on="a,b,c" min=1 max=2 [pinned="a,b"] [unread=a] [coming=c] [failed=c] [empty=c] [prefer=a]
 //!                                     `pinned` have verified their copies, `unread` only have them on record
