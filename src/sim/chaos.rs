@@ -1,11 +1,11 @@
-//! A cluster under misfortune, and what must be true afterwards.
+//! Runs a cluster under injected faults.
 //!
-//! The cluster is formed, then its [schedule] happens to it: everything that can go wrong does, while
-//! callers go on asking. What must be true when it is over is in [`super::final_checks`].
+//! The cluster is formed, then its [schedule] of faults and client requests is played.
+//! [`super::final_checks`] has the checks that follow.
 //!
-//! The misfortune stays within what a cluster promises to survive, and no more: at any time at most one voter is lost for
-//! good or on its way out, and only where the others are a majority without it ([`ChaosRun::may_lose`]). Everything else
-//! (crashes, partitions, broken disks) may strike everybody at once, because it passes.
+//! The faults stay within what a cluster promises to survive: at most one voter at a time is permanently lost
+//! or being removed, and only if the others are a majority without it ([`ChaosRun::may_lose`]). Transient
+//! faults (crashes, partitions, disk errors) may hit all peers at once.
 
 use super::check::{broken, Violation};
 use super::client::{Request, RequestTicket};
@@ -29,15 +29,16 @@ pub(super) const ELECTION: u64 = 16 * TICK;
 /// Ticks in which the cluster must form.
 const FORM_WITHIN: u64 = 4_000;
 /// Ticks that a caller waits.
-pub(super) const PATIENCE: u64 = 300;
-/// Requests that are open at one time; more callers go away.
+pub(super) const REQUEST_TICKS: u64 = 300;
+/// Maximum open requests; further ones are skipped.
 const MAX_OPEN: usize = 40;
 
 pub(super) struct ChaosRun {
     pub(super) sim: Sim,
     pub(super) report: Report,
     pub(super) knobs: Knobs,
-    /// Peers that are no members under the Raft id that they have now, and when to ask for them again.
+    /// Peers whose current Raft id is not a member, each with its pending join request and the time of the
+    /// next attempt.
     pub(super) outside: BTreeMap<Peer, (Option<RequestTicket>, u64)>,
     /// The voter that is lost, or on its way out.
     pub(super) going: Option<RaftId>,
@@ -45,7 +46,7 @@ pub(super) struct ChaosRun {
     demotable: BTreeSet<Peer>,
     /// Removed Raft ids that have asked to be let in again.
     pub(super) returned: BTreeSet<RaftId>,
-    /// Raft ids of whose removal somebody was told by the cluster.
+    /// Raft ids whose removal the cluster has confirmed to a caller.
     pub(super) gone: BTreeSet<RaftId>,
     pub(super) history: BTreeMap<String, Vec<(RequestTicket, Operation)>>,
 }
@@ -55,7 +56,7 @@ pub fn run(seed: u64, knobs: &Knobs) -> Result<Report, Failure> {
     run_events(seed, knobs, &schedule::draw(seed, knobs), None)
 }
 
-/// Runs one seed with a schedule that may be a part of its own, and tells everything to `trace`.
+/// Runs one seed with the given events, which may be a subset of its schedule, and logs to `trace`.
 pub fn run_events(
     seed: u64,
     knobs: &Knobs,
@@ -64,7 +65,7 @@ pub fn run_events(
 ) -> Result<Report, Failure> {
     let mut chaos = ChaosRun::new(seed, knobs);
     chaos.sim.trace = trace;
-    // raft-rs answers an impossible state with a panic, and so does any mistake of ours.
+    // raft-rs panics on an impossible state, and so may our own bugs.
     let ended = std::panic::catch_unwind(AssertUnwindSafe(|| chaos.all(events)));
     let ended = ended.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -75,7 +76,7 @@ pub fn run_events(
     match ended {
         Ok(()) => Ok(chaos.report),
         Err(Violation { kind, sentence }) => {
-            // A driver that panicked is in no state to be taken apart.
+            // A driver that has panicked cannot be dropped safely.
             std::mem::forget(chaos);
             Err(Failure { seed, kind, sentence, at })
         }
@@ -100,7 +101,7 @@ impl ChaosRun {
         sim.turn_bytes = knobs.turn_bytes;
         sim.flushes_promptly = knobs.flushes_promptly;
         sim.disk = DiskLatency { append: knobs.append, install: knobs.install, flush: knobs.flush };
-        sim.network.ways =
+        sim.network.profile =
             LinkProfile { latency: knobs.latency, in_order: knobs.in_order, silent: knobs.silent };
         ChaosRun {
             sim,
@@ -121,15 +122,15 @@ impl ChaosRun {
         for event in events {
             self.until(begin + event.at)?;
             self.sim.note(|| format!("-- {event}"));
-            self.strike(&event.what)?;
+            self.inject(&event.what)?;
         }
         self.until(begin + self.knobs.trouble)?;
         self.repair()?;
-        self.last_words()?;
+        self.final_reads()?;
         self.verify()
     }
 
-    /// Lets time pass, tick by tick, and looks after who wants to be a member.
+    /// Advances tick by tick, retrying joins and collecting answers.
     pub(super) fn until(&mut self, end: u64) -> Result<(), Violation> {
         while self.sim.ms < end {
             self.call_outsiders();
@@ -171,7 +172,7 @@ impl ChaosRun {
         }
     }
 
-    fn strike(&mut self, what: &EventKind) -> Result<(), Violation> {
+    fn inject(&mut self, what: &EventKind) -> Result<(), Violation> {
         let sim = &mut self.sim;
         let up = |sim: &Sim, peer: &Peer| sim.is_up(*peer);
         let count = &mut self.report;
@@ -181,7 +182,7 @@ impl ChaosRun {
                 if known && up(sim, peer) && sim.open_requests() < MAX_OPEN {
                     self.demotable
                         .extend((1..=self.knobs.peers).filter(|peer| zones::demotes(request, *peer)));
-                    sim.ask(*peer, request.clone(), PATIENCE);
+                    sim.ask(*peer, request.clone(), REQUEST_TICKS);
                 }
             }
             EventKind::Faults(faults) => {
@@ -279,7 +280,7 @@ impl ChaosRun {
             EventKind::Join(peer) => self.join(*peer)?,
             EventKind::HandOver(whom) => {
                 if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
-                    self.sim.ask(peer, Request::HandOver, PATIENCE);
+                    self.sim.ask(peer, Request::HandOver, REQUEST_TICKS);
                     self.report.count("leadership handed over", 1);
                 }
             }
@@ -300,7 +301,7 @@ impl ChaosRun {
         Ok(())
     }
 
-    /// The leader removes the pins that have ended by its own clock, whatever that says.
+    /// The leader removes the pins that have expired by its own clock, which may be wrong.
     fn sweep(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.sim.leader() else { return Ok(()) };
         let ahead = self.sim.nodes.get(&leader).map_or(0, |n| n.clock);
@@ -308,7 +309,7 @@ impl ChaosRun {
         let pins = self.sim.pinned(leader).map_err(|e| broken("unreadable", e.to_string()))?;
         for pin in pins.into_iter().filter(|p| !p.expire_at.is_zero() && p.expire_at <= now) {
             if self.sim.open_requests() < MAX_OPEN {
-                self.sim.ask(leader, Request::Expire(pin.name, pin.expire_at.secs), PATIENCE);
+                self.sim.ask(leader, Request::Expire(pin.name, pin.expire_at.secs), REQUEST_TICKS);
             }
         }
         self.report.count("sweep", 1);
@@ -347,15 +348,15 @@ impl ChaosRun {
         }
     }
 
-    /// Whether this peer's vote may be lost for good (`dead`), or leave with all it has: nobody else's is, the other
-    /// voters are a majority without it, and all of them know who votes. One that may be promoted at any moment counts
-    /// as a voter, and another that may be demoted does not.
+    /// Whether this peer may be wiped (`dead`) or removed. No other member may be on its way out. For a wipe,
+    /// the other voters must also be a majority, and all other members must know the current membership. The
+    /// peer itself counts as a voter, as it may be promoted at any moment; others that may be demoted do not.
     fn may_lose(&mut self, id: RaftId, dead: bool) -> bool {
         let Some(members) = self.sim.checks.model.members() else { return false };
         if self.going.is_some_and(|going| members.contains_key(&going)) {
             return false;
         }
-        // Whoever does not know of the last change of members may still need a vote that has become worth nothing.
+        // A member that has missed the last membership change may still depend on this peer's vote.
         let since = self.sim.checks.model.members_since();
         let knows = |id: &RaftId| {
             let peer = self.sim.who(*id).and_then(|peer| self.sim.nodes.get(&peer));
@@ -394,22 +395,23 @@ impl ChaosRun {
         let members = self.sim.checks.model.members().map_or(0, |m| m.len());
         if members > 1 && self.sim.is_up(at) && self.may_lose(id, false) {
             self.going = Some(id);
-            self.sim.ask(at, Request::Remove(peer), PATIENCE);
+            self.sim.ask(at, Request::Remove(peer), REQUEST_TICKS);
             self.report.count("removal", 1);
         }
     }
 
-    /// A peer that was removed, or was never there, begins anew: as soon as it says so itself, or somebody who wanted its
-    /// removal or its return was told so.
+    /// Joins a new or removed peer with empty disks. A removed one is wiped only once its own status, or the
+    /// reply to a request, has confirmed the removal.
     pub(super) fn join(&mut self, peer: Peer) -> Result<(), Violation> {
         let id = self.sim.raft_id(peer);
         let outside = id.is_none_or(|id| self.sim.checks.model.is_removed(id));
         if outside && peer <= self.knobs.peers {
             if let Some(id) = id.filter(|id| self.sim.is_up(peer) && !self.returned.contains(id)) {
-                // First it tries to come back with what it has; that is refused, or the members will tell.
+                // First try to rejoin with the old data. The request is refused, or the members report the
+                // removal.
                 self.returned.insert(id);
                 let at = self.sim.leader().unwrap_or(peer);
-                self.sim.ask(at, Request::Add(peer), PATIENCE);
+                self.sim.ask(at, Request::Add(peer), REQUEST_TICKS);
                 return Ok(());
             }
             if id.is_some_and(|id| {
@@ -423,7 +425,7 @@ impl ChaosRun {
         Ok(())
     }
 
-    /// Asks for those that are outside to be let in.
+    /// Sends join requests for the peers in `outside`.
     pub(super) fn call_outsiders(&mut self) {
         let now = self.sim.ms;
         let members = self.sim.checks.model.members();
@@ -440,7 +442,7 @@ impl ChaosRun {
                 self.sim.peers().into_iter().filter(|p| *p != peer && self.sim.is_up(*p)).collect();
             let at = self.sim.leader().or(others.get(now as usize / 100 % others.len().max(1)).copied());
             if let Some(at) = at.filter(|_| self.sim.is_up(peer)) {
-                let ticket = self.sim.ask(at, Request::Add(peer), PATIENCE);
+                let ticket = self.sim.ask(at, Request::Add(peer), REQUEST_TICKS);
                 self.outside.insert(peer, (Some(ticket), now));
             }
         }

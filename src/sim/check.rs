@@ -1,8 +1,8 @@
-//! What must never be false, looked at whenever a peer has done something.
+//! Invariants that are checked after every turn of a peer.
 //!
-//! Every check costs what has changed since the last look, not what there is: entries that were appended, committed
-//! or applied since. What a peer says is believed only when its turn is over; while it waits for its disk, what it
-//! has in memory may still be lost with the power.
+//! The checks are incremental: they cover the entries appended, committed or applied since the last check. A
+//! peer is inspected only after its turn, because a power cut during its disk wait may still lose what it has
+//! in memory.
 
 use super::client::{ReadResult, Request, RequestTicket};
 use super::cluster::SimNode;
@@ -16,10 +16,10 @@ use raft::eraftpb::{Message, MessageType};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
-/// A promise that was broken.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which: the same word for the same promise.
+    /// A stable name for the invariant.
     pub kind: &'static str,
     pub sentence: String,
 }
@@ -36,7 +36,7 @@ pub(super) fn broken(kind: &'static str, sentence: impl Into<String>) -> Violati
     Violation { kind, sentence: sentence.into() }
 }
 
-/// What a peer was seen at last.
+/// A peer's status at its last check.
 #[derive(Clone, Copy, Default)]
 struct LastObserved {
     life: u64,
@@ -45,28 +45,27 @@ struct LastObserved {
     applied: u64,
 }
 
-/// What was seen so far.
 #[derive(Default)]
 pub(super) struct InvariantChecker {
     pub(super) model: Model,
     leaders: BTreeMap<u64, RaftId>,
     stamps: HashMap<(u64, u64), EntryStamp>,
-    /// In which term a committed entry was seen committed first.
+    /// The term in which each entry was first seen committed.
     committed_in: Vec<u64>,
     votes: HashMap<(u64, RaftId), RaftId>,
     granted: HashMap<(u64, RaftId), BTreeSet<RaftId>>,
     digests: HashMap<u64, (u128, Peer)>,
     seen: BTreeMap<Peer, LastObserved>,
-    /// Answers that left in the middle of a turn, before anybody could see the commit.
+    /// Replies sent in the middle of a turn, before the checker could see the commit.
     early: Vec<(RequestTicket, u64)>,
     early_refusals: Vec<(RequestTicket, Kind)>,
-    /// Entries that some peer has installed as a snapshot or replayed, counted for the report.
+    /// The number of comparisons with the model, for the report.
     pub(super) compared: u64,
 }
 
-/// Who has what on which disk, for those that ask whether an entry is safe.
+/// Access to the durable contents of every peer's log.
 pub(super) trait Disks {
-    /// Whether the disk of this Raft id has the entry for good.
+    /// Whether this Raft id has the entry durably.
     fn has(&self, id: RaftId, index: u64, term: u64) -> bool;
 }
 
@@ -76,7 +75,8 @@ impl InvariantChecker {
         self.leaders.len() as u64
     }
 
-    /// Entries went into a log: everywhere the same entry at the same index and term, and after the same one.
+    /// Checks log matching: entries with the same index and term are identical, and have the same
+    /// predecessor.
     pub(super) fn stamped(&mut self, peer: Peer, stamps: &[EntryStamp]) -> Result<(), Violation> {
         for stamp in stamps {
             let known = self.stamps.entry((stamp.index, stamp.term)).or_insert(*stamp);
@@ -106,7 +106,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// A message arrives: nobody votes for two in one term.
+    /// Checks that no peer votes for two candidates in one term.
     pub(super) fn heard(&mut self, message: &Message) -> Result<(), Violation> {
         if message.get_msg_type() != MessageType::MsgRequestVoteResponse || message.reject {
             return Ok(());
@@ -123,7 +123,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Looks at a peer whose turn is over.
+    /// Checks a peer after its turn.
     pub(super) fn see(&mut self, peer: Peer, node: &SimNode, disks: &dyn Disks) -> Result<(), Violation> {
         let Some(driver) = &node.driver else { return Ok(()) };
         let status = driver.status();
@@ -173,7 +173,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// What a peer takes for committed is committed, and the same for all.
+    /// Checks that a peer's newly committed entries are really committed, and are the same on all peers.
     fn commits(
         &mut self,
         peer: Peer,
@@ -223,7 +223,7 @@ impl InvariantChecker {
         }
         if leads && committed > known {
             self.is_safe(peer, node, driver, known, disks)?;
-            // One that has just become leader may have heard of it from the leader before.
+            // A new leader may have learned of this commit from its predecessor.
             let led = self.leaders.get(&term) == Some(&driver.status().raft_id);
             if led && self.model.stamp(committed).is_some_and(|stamp| stamp.term < term) {
                 return Err(broken(
@@ -235,7 +235,7 @@ impl InvariantChecker {
         self.early_answers()
     }
 
-    /// A leader calls committed what a majority of the voters has on its disks.
+    /// Checks that the entry at a leader's commit index is durable on a majority of the voters.
     fn is_safe(
         &self,
         peer: Peer,
@@ -253,7 +253,7 @@ impl InvariantChecker {
                 voters.fold((0, 0), |(all, with), (id, _)| (all + 1, with + usize::from(has(*id))));
             with > all / 2
         };
-        // The configuration may have changed among these entries: the commit was by one of them.
+        // The configuration may have changed within these entries, so a majority of any of them is enough.
         let from = self.seen.get(&peer).filter(|s| s.life == node.life).map_or(0, |s| s.applied.min(known));
         if self.model.members_between(from, driver.status().applied).any(safe) {
             return Ok(());
@@ -266,7 +266,7 @@ impl InvariantChecker {
         ))
     }
 
-    /// A new leader has a majority of votes, of members, and every entry that was committed before its term.
+    /// Checks that a new leader has a majority of the votes, and every entry committed before its term.
     fn elected(&self, peer: Peer, node: &SimNode, driver: &Driver, applied: u64) -> Result<(), Violation> {
         let status = driver.status();
         let none = BTreeSet::new();
@@ -287,7 +287,7 @@ impl InvariantChecker {
         let (first, last) = (node.log.first_index(), node.log.last_index());
         let base = self.model.last() - self.committed_in.len() as u64;
         let before = self.committed_in.partition_point(|term| *term < status.term) as u64;
-        // Terms of commits do not fall with the index, so this is the last one that was committed before.
+        // Commit terms never decrease, so this is the last entry committed in an earlier term.
         let must = base + before;
         if last < must {
             return Err(broken(
@@ -310,7 +310,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// What a peer has applied is what the model says.
+    /// Checks a peer's applied state against the model.
     fn applies(
         &mut self,
         peer: Peer,
@@ -330,7 +330,7 @@ impl InvariantChecker {
             return Ok(());
         }
         if fresh || node.state.installed().index > before {
-            // Everything may be different: look at everything.
+            // After a restart or a snapshot, compare the whole state.
             self.compare(peer, node, at)?;
         } else {
             for index in before + 1..=at {
@@ -446,7 +446,7 @@ impl InvariantChecker {
                 self.early.push((ticket, *index));
                 self.early_answers()
             }
-            // One that was asked more than once may be in conflict with what nobody can tell any more.
+            // After a retry, `Conflict` may mean an unknown outcome rather than a refusal.
             Err(e) if e.kind() == Kind::NotFound || e.kind() == Kind::Conflict && asks <= 1 => {
                 self.early_refusals.push((ticket, e.kind()));
                 self.early_answers()
@@ -459,7 +459,7 @@ impl InvariantChecker {
         let last = self.model.last();
         for (ticket, index) in &self.early {
             if *index <= last {
-                self.model.is_so(*ticket, *index).map_err(|why| {
+                self.model.check_applied(*ticket, *index).map_err(|why| {
                     broken("false acknowledgement", format!("request {ticket} was acknowledged, but {why}"))
                 })?;
             }
@@ -476,13 +476,13 @@ impl InvariantChecker {
         }
     }
 
-    /// A request whose answer nobody has seen committed.
+    /// A request that was answered, but whose entry was never seen committed.
     pub(super) fn told_too_early(&self) -> Option<RequestTicket> {
         let done = self.early.first().map(|(ticket, _)| *ticket);
         done.or(self.early_refusals.first().map(|(ticket, _)| *ticket))
     }
 
-    /// The stores of a peer agree with each other, as they are on the disk.
+    /// Checks that a peer's durable log and durable state are consistent.
     pub(super) fn durable(&self, peer: Peer, node: &SimNode) -> Result<(), Violation> {
         let (state, log) = (node.state.durable(), node.log.durable_mark());
         if log.index > state.index.max(node.state.installed().index) {
@@ -518,7 +518,7 @@ impl InvariantChecker {
     }
 }
 
-/// A pin out of its record.
+/// Decodes a pin record into its name and value.
 fn named(record: &[u8]) -> Result<(String, Value), Violation> {
     let pin = Pin::decode(record).map_err(|e| broken("unreadable", e.to_string()))?;
     let value = Value::of(&pin);

@@ -1,10 +1,9 @@
 //! Simulated callers: they ask a peer, which follows the request to the leader and tries again with the same proposal
 //! id, as the handle does in the daemon.
 //!
-//! A request travels like everything else: to the leader and back with the network's delays and losses, into the
-//! inbox of a peer that may stand still, and it is answered to the caller only when the peer that was asked has
-//! applied the change. What the caller knows in the end is one of three things: done, refused by the state itself, or
-//! nothing (it may have happened, or may still).
+//! Requests and replies are subject to network delay and loss, and wait in the inbox of a paused peer. The
+//! caller is answered only once the contacted peer has applied the change. There are three outcomes: done,
+//! refused by the state machine, or unknown (the change may have been made, or may be made later).
 
 use super::cluster::{cid_of, peer_id, Sim};
 use super::model::{Op, Value, VERSION_KEY};
@@ -21,10 +20,10 @@ use pinfold_state::{
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The mark of a request; also the id of its proposal.
+/// Identifies a request, and is also the id of its proposal.
 pub type RequestTicket = u64;
 
-/// A pin that somebody wants.
+/// A requested pin.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PinSpec {
     /// Its name, from which its CID follows.
@@ -32,7 +31,7 @@ pub struct PinSpec {
     /// Whether only the root is to be pinned.
     pub direct: bool,
     pub holder: Peer,
-    /// When it ends, in seconds; 0 for never.
+    /// The expiry time in seconds; 0 for never.
     pub expires: i64,
 }
 
@@ -45,19 +44,19 @@ pub enum Request {
     Unpin(String),
     /// Move it from one holder to another, if it is at the first.
     Move(String, Peer, Peer),
-    /// Unpin it if it ends exactly then.
+    /// Unpin it if it has exactly this expiry time.
     Expire(String, i64),
     /// Give a peer's record this name.
     Refresh(Peer, String),
     /// Raise the cluster version.
     Raise(u16),
-    /// Agree on what only members know.
+    /// Set the membership key.
     MembershipKey,
-    /// Any other command; what it means, its family says ([`pinfold_state::ReferenceModel`]).
+    /// Any other command, modelled by its family's [`pinfold_state::ReferenceModel`].
     Change(Command),
     Add(Peer),
     Remove(Peer),
-    /// Read a pin as fresh as now.
+    /// A linearizable read of a pin.
     Read(String),
     /// Let another voter lead.
     HandOver,
@@ -73,7 +72,7 @@ impl Request {
         matches!(self, Request::Read(_) | Request::HandOver)
     }
 
-    /// Whether it brings something new, which a full disk refuses.
+    /// Whether it adds data, so that a full disk refuses it.
     fn needs_room(&self) -> bool {
         match self {
             Request::Pin(_) | Request::PinMany(_) => true,
@@ -99,13 +98,13 @@ pub struct ReadResult {
 pub struct Answer {
     pub request: Rc<Request>,
     pub at: Peer,
-    /// When it was asked and when it was answered, on a clock that counts what happens.
+    /// The logical times of the request and the answer.
     pub span: (u64, u64),
     pub attempts: u64,
-    /// The log index where it happened (0 where there is none), or why not.
+    /// The log index of the change (0 if there is none), or the error.
     pub result: Result<u64>,
     pub reading: Option<ReadResult>,
-    /// The highest entry that somebody was told of before this was asked.
+    /// The highest index acknowledged to any caller before this request.
     pub floor: u64,
 }
 
@@ -125,7 +124,7 @@ enum WaitKind {
     Nothing(async_channel::Receiver<Result<()>>, u64),
 }
 
-/// Somebody who waits for a driver.
+/// A call that waits for a driver's reply.
 pub(super) struct PendingCall {
     ticket: RequestTicket,
     attempt: u64,
@@ -159,7 +158,7 @@ impl PendingCall {
 }
 
 impl PendingCall {
-    /// What whoever asked elsewhere learns when this peer goes down: that the connection broke.
+    /// The error that a remote caller gets when `peer` goes down.
     pub(super) fn lost(self, peer: Peer) -> Option<ReplyInFlight> {
         let PendingCall { ticket, attempt, asked_at, .. } = self;
         (asked_at != peer).then(|| ReplyInFlight {
@@ -195,7 +194,7 @@ struct OpenRequest {
     attempt: u64,
     /// Whether an attempt is under way.
     waits: bool,
-    /// It is committed there, and this peer has not applied it yet.
+    /// The leader has committed it, but the contacted peer has not applied it yet.
     applying: bool,
     /// How often a leader was asked.
     asks: u64,
@@ -207,21 +206,22 @@ pub(super) struct Client {
     next: RequestTicket,
     open: BTreeMap<RequestTicket, OpenRequest>,
     answers: BTreeMap<RequestTicket, Answer>,
-    /// The highest entry that somebody was told of.
+    /// The highest index acknowledged to any caller.
     told: u64,
-    /// What its peer knew to be committed before a change was asked for; kept, as its questions may arrive late.
+    /// The contacted peer's commit index before the first attempt. Kept after the answer, because delayed
+    /// attempts may still arrive.
     since: BTreeMap<RequestTicket, u64>,
 }
 
-/// Before a request is tried again.
-const PAUSE: u64 = 2 * TICK;
-/// How long one attempt may take before it is taken for lost.
-const ATTEMPT: u64 = 60 * TICK;
-/// The version that peers tell of themselves.
+/// Delay before a retry.
+const RETRY_DELAY: u64 = 2 * TICK;
+/// An attempt is considered lost after this long.
+const ATTEMPT_TIMEOUT: u64 = 60 * TICK;
+/// The release that peers report.
 const RELEASE: &str = pinfold_base::VERSION;
 
 impl Sim {
-    /// Asks at a peer, for at most `limit` ticks.
+    /// Sends a request to a peer, with a time limit of `limit` ticks.
     pub fn ask(&mut self, at: Peer, request: Request, limit: u64) -> RequestTicket {
         self.client.next += 1;
         let ticket = self.client.next;
@@ -294,8 +294,8 @@ impl Sim {
         Ok(())
     }
 
-    /// The peer went down: whoever asked there knows nothing.
-    pub(super) fn forsake(&mut self, at: Peer) -> Result<(), super::Violation> {
+    /// Ends the open requests at a peer that has gone down, with an unknown outcome.
+    pub(super) fn fail_requests_at(&mut self, at: Peer) -> Result<(), super::Violation> {
         let life = self.lives(at);
         let lost = self.client.open.iter().filter(|(_, o)| o.at == at && o.life == life);
         let lost: Vec<RequestTicket> = lost.map(|(ticket, _)| *ticket).collect();
@@ -305,7 +305,7 @@ impl Sim {
         Ok(())
     }
 
-    /// Tries a request (again), unless something happened to it since this was planned.
+    /// Makes the next attempt, unless the request has progressed since it was scheduled.
     pub(super) fn again(&mut self, ticket: RequestTicket, attempt: u64) -> Result<(), super::Violation> {
         let now = self.ms;
         let Some(open) = self.client.open.get_mut(&ticket).filter(|o| o.attempt == attempt) else {
@@ -332,11 +332,11 @@ impl Sim {
             }
         }
         let target = self.target(at, &request);
-        let way = target.and_then(|to| if to == at { Some(0) } else { self.network.takes(at, to) });
+        let latency = target.and_then(|to| if to == at { Some(0) } else { self.network.takes(at, to) });
         let committed = self.status(at).map_or(0, |s| s.committed);
         let Some(open) = self.client.open.get_mut(&ticket) else { return Ok(()) };
         let Some(to) = target else {
-            self.network.launch(now + PAUSE, InFlight::Again { ticket, attempt });
+            self.network.launch(now + RETRY_DELAY, InFlight::Again { ticket, attempt });
             return Ok(());
         };
         open.attempt += 1;
@@ -346,13 +346,14 @@ impl Sim {
         if open.asks == 1 && request.is_command() {
             self.client.since.insert(ticket, committed);
         }
-        let patience = if request.is_local() { open.deadline } else { open.deadline.min(now + ATTEMPT) };
-        self.network.launch(patience, InFlight::Again { ticket, attempt });
-        if let Some(way) = way {
-            if way == 0 {
+        let retry_at =
+            if request.is_local() { open.deadline } else { open.deadline.min(now + ATTEMPT_TIMEOUT) };
+        self.network.launch(retry_at, InFlight::Again { ticket, attempt });
+        if let Some(latency) = latency {
+            if latency == 0 {
                 return self.asked(ticket, attempt, at, to, &request);
             }
-            self.network.launch(now + way, InFlight::Ask { ticket, attempt, from: at, to, request });
+            self.network.launch(now + latency, InFlight::Ask { ticket, attempt, from: at, to, request });
         }
         Ok(())
     }
@@ -367,7 +368,7 @@ impl Sim {
         (leader == at || self.network.is_open(at, leader) && self.is_up(leader)).then_some(leader)
     }
 
-    /// A request arrives at the peer that was taken for the leader.
+    /// Delivers a request to the presumed leader.
     pub(super) fn asked(
         &mut self,
         ticket: RequestTicket,
@@ -390,7 +391,7 @@ impl Sim {
                 let reads = if let Request::Read(name) = request { Some(name.clone()) } else { None };
                 let waiting = PendingCall { ticket, attempt, asked_at: from, wait, reads };
                 if let Some(node) = self.nodes.get(&to) {
-                    node.shared.tape().waiting.push(waiting);
+                    node.shared.effect_log().waiting.push(waiting);
                 }
                 self.drive(to, Some(input))
             }
@@ -403,19 +404,19 @@ impl Sim {
         }
     }
 
-    /// An answer leaves the peer that has it.
+    /// Sends a reply back to the contacted peer.
     pub(super) fn tell(&mut self, from: Peer, told: ReplyInFlight) {
         let to = told.asked_at;
-        let way = if from == to { Some(0) } else { self.network.takes(from, to) };
-        if let Some(way) = way.filter(|_| self.network.is_open(from, to)) {
-            self.network.launch(self.ms + way, InFlight::Told { from, told });
+        let latency = if from == to { Some(0) } else { self.network.takes(from, to) };
+        if let Some(latency) = latency.filter(|_| self.network.is_open(from, to)) {
+            self.network.launch(self.ms + latency, InFlight::Told { from, told });
         }
     }
 
-    /// An answer arrives at the peer where its question was asked.
+    /// Handles a reply that arrives at the contacted peer.
     pub(super) fn told(&mut self, from: Peer, told: ReplyInFlight) -> Result<(), super::Violation> {
         let ReplyInFlight { ticket, attempt, result, reading, .. } = told;
-        let (now, pause) = (self.ms, self.ms + PAUSE);
+        let (now, pause) = (self.ms, self.ms + RETRY_DELAY);
         let Some(open) = self.client.open.get_mut(&ticket).filter(|o| o.attempt == attempt && o.waits) else {
             return Ok(());
         };
@@ -427,7 +428,7 @@ impl Sim {
                 self.network.launch(pause, InFlight::Again { ticket, attempt });
                 Ok(())
             }
-            // Asked once and refused, as by the handle: it is in no log, and is asked anew.
+            // Like the real handle, start over if the only attempt was refused: the proposal is in no log.
             Err(e) if e.kind() == Kind::Conflict && open.request.is_command() && open.asks == 1 => {
                 (open.waits, open.asks) = (false, 0);
                 open.attempt += 1;
@@ -451,7 +452,7 @@ impl Sim {
                 let wait = WaitKind::Nothing(answer, index);
                 let waiting = PendingCall { ticket, attempt, asked_at: at, wait, reads: None };
                 if let Some(node) = self.nodes.get(&at) {
-                    node.shared.tape().waiting.push(waiting);
+                    node.shared.effect_log().waiting.push(waiting);
                 }
                 self.drive(at, Some(Input::WaitApplied(index, reply)))
             }
@@ -485,7 +486,7 @@ impl Sim {
         })
     }
 
-    /// What a driver is to do, and where its answer will be.
+    /// The driver input for a request, and the receiver of its reply.
     fn offer(&self, ticket: RequestTicket, to: Peer, request: &Request) -> Result<(Input, WaitKind)> {
         let command = match request {
             Request::Pin(spec) => Command::Pin(PinChange::Put(Box::new(pin_of(ticket, spec)))),
@@ -502,7 +503,7 @@ impl Sim {
                 Command::Pin(PinChange::Expire(cid_of(name), Timestamp::from_secs(*expires)))
             }
             Request::Refresh(peer, name) => {
-                // The record as it was meant when it was asked: the peer may be another one by now.
+                // Use the ids from the time of the request: the peer may have a new Raft id by now.
                 let known = self.checks.model.refreshed(ticket);
                 let (raft_id, peer_id) = known.ok_or_else(|| Error::not_found(format!("no peer {peer}")))?;
                 Command::Member(UpdateMember(Member {

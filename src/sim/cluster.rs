@@ -1,8 +1,7 @@
 //! The simulated cluster: peers with their disks and clocks, moved from one event to the next.
 //!
-//! A peer takes inputs like the Raft loop in the daemon does: while it works on a turn (because its disk takes its time) or
-//! stands still, what arrives waits in its inbox; then everything is taken at once and the driver turns once.
-//! Ticks that were missed meanwhile count as one.
+//! A peer handles inputs as the daemon's Raft loop does. While it is paused or waits for its disk, they queue
+//! in its inbox; it then takes them all and runs one turn. Ticks that were missed meanwhile count as one.
 
 use super::check::{broken, Disks, InvariantChecker, Violation};
 use super::client::Client;
@@ -29,18 +28,18 @@ use std::io::Write;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Things that happen in one millisecond, beyond which the cluster is talking in circles.
+/// More events than this in one millisecond indicate a livelock.
 const MAX_AT_ONCE: u64 = 100_000;
 /// The cluster id of every simulated cluster.
 pub(super) const CLUSTER: u64 = 0xc1;
-/// How many numbers the Raft ids of one peer's lives are apart.
+/// The increment of a peer's Raft id each time it gets new disks.
 pub(super) const LIFE_STEP: u64 = 100;
-/// Inputs that wait for a peer; more frames are lost, as at the Raft loop.
+/// Inbox capacity. Further frames are dropped, as in the real Raft loop.
 pub(super) const INBOX: usize = 4_096;
 /// Ticks in a heartbeat interval.
 pub(super) const HEARTBEAT: u64 = 4;
 pub(super) const MOST_PEERS: u64 = 64;
-/// What the error of a simulated disk says.
+/// The text by which simulated disk errors are recognised.
 pub(super) const SIMULATED: &str = "simulated disk";
 
 /// Whether a peer runs.
@@ -49,11 +48,11 @@ pub enum RunState {
     Up,
     /// It was stopped or crashed.
     Down,
-    /// Its consensus ended with this sentence.
+    /// Its consensus stopped with this error.
     Failed(String),
 }
 
-/// How long a peer's disk takes, in milliseconds, least and most.
+/// Minimum and maximum disk latencies, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DiskLatency {
     pub(super) append: (u64, u64),
@@ -61,7 +60,7 @@ pub(super) struct DiskLatency {
     pub(super) flush: (u64, u64),
 }
 
-/// What the disk is still working on for a turn.
+/// A disk operation that a turn is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PendingIo {
     Append,
@@ -76,25 +75,25 @@ pub(super) struct SimNode {
     pub(super) shared: SharedEffects,
     pub(super) driver: Option<Driver>,
     pub(super) failed: Option<String>,
-    /// Counts starts and stops, so that what belongs to an earlier life does not reach a later one.
+    /// Counts starts and stops, so that events from before a restart are ignored.
     pub(super) life: u64,
     pub(super) inbox: VecDeque<Input>,
     pub(super) tick_due: bool,
-    /// Ticks that came, and ticks that the driver took.
-    pub(super) came: u64,
+    /// Ticks that have elapsed, and ticks that the driver has processed.
+    pub(super) elapsed_ticks: u64,
     pub(super) ticks: u64,
-    /// What is said for it while it has no time for its ticks, and who looks at that.
+    /// What to announce while the driver misses ticks, and the monitor that detects that.
     pub(super) presence: Presence,
     pub(super) watch: PresenceMonitor,
     /// Whether its last turn left something to be done at once.
     pub(super) more: bool,
-    /// Whether a turn waits for the disk; what the disk has to do for it, oldest first.
+    /// Whether a turn waits for the disk, and its pending operations, oldest first.
     pub(super) busy: bool,
     pub(super) work: VecDeque<PendingIo>,
     pub(super) flushing: bool,
-    /// Whether commits wait for entries to travel with.
+    /// Whether a `TellCommits` input is scheduled.
     pub(super) has_news: bool,
-    /// It stands still until then.
+    /// It is paused until this time.
     pub(super) paused: u64,
     /// Milliseconds between its ticks.
     pub(super) every: u64,
@@ -113,8 +112,9 @@ pub struct Sim {
     pub(super) nodes: BTreeMap<Peer, SimNode>,
     /// Peers that vote and hold no content.
     pub(super) witnesses: BTreeSet<Peer>,
-    /// Disks that were lost or given up, by Raft id: what was on them was there when it counted.
-    attic: BTreeMap<RaftId, MemoryLog>,
+    /// The logs of wiped or replaced disks, by Raft id. They still count for the commits that they took part
+    /// in.
+    retired_logs: BTreeMap<RaftId, MemoryLog>,
     pub(super) network: Network,
     pub(super) client: Client,
     pub(super) checks: InvariantChecker,
@@ -122,27 +122,27 @@ pub struct Sim {
     pub(super) disk: DiskLatency,
     /// How long a snapshot's stream takes.
     pub(super) transfer: (u64, u64),
-    /// Streams that each peer gives at present.
+    /// The number of snapshot streams that each peer is sending.
     pub(super) streams: BTreeMap<Peer, usize>,
     pub(super) longest_append: usize,
-    /// Bytes of commands after which a turn ends, if not as usual.
+    /// Overrides the bytes of commands applied per turn.
     pub(super) turn_bytes: Option<usize>,
     pub(super) flushes_promptly: bool,
-    /// Everything that happened, counted and hashed.
+    /// The event counter and the hash of the run.
     pub(super) happened: u64,
     pub(super) hash: u64,
-    /// Crashes in the middle of a turn or flush, and how many of them found it done.
+    /// Crashes during a turn or flush, and in how many of them the write survived.
     pub(super) torn: (u64, u64),
-    /// A peer that stops by itself, but for a broken disk, is a failure.
+    /// Whether it is a violation if a peer stops for any reason but a simulated disk error.
     pub(super) strict: bool,
-    /// Where everything is told, if it is.
+    /// Optional trace output.
     pub(super) trace: Option<Box<dyn Write>>,
 }
 
 impl Disks for Sim {
     fn has(&self, id: RaftId, index: u64, term: u64) -> bool {
         let there = self.nodes.values().find(|n| n.raft_id == id).map(|n| &n.log);
-        there.or_else(|| self.attic.get(&id)).is_some_and(|log| log.has_durably(index, term))
+        there.or_else(|| self.retired_logs.get(&id)).is_some_and(|log| log.has_durably(index, term))
     }
 }
 
@@ -155,7 +155,7 @@ impl Sim {
             seed,
             nodes: BTreeMap::new(),
             witnesses: BTreeSet::new(),
-            attic: BTreeMap::new(),
+            retired_logs: BTreeMap::new(),
             network: Network::new(seed),
             client: Client::default(),
             checks: InvariantChecker::default(),
@@ -181,7 +181,7 @@ impl Sim {
                 commit_retry_delay: Duration::from_millis(200),
                 commit_timeout: Duration::from_millis(50),
                 lease: Duration::from_millis(800),
-                // Few, so that every run shows that cut messages do no harm.
+                // Small, so that every run exercises split append messages.
                 max_append_entries: 3,
                 trailing_logs: 8,
                 snapshot_threshold: 8,
@@ -207,7 +207,7 @@ impl Sim {
         self.start(peer, &StartMode::Found)
     }
 
-    /// Makes several peers with empty disks found a cluster together, that speaks this version.
+    /// Founds a cluster of this version with several peers that have empty disks.
     pub(super) fn found_together(&mut self, peers: &[Peer], version: u16) -> Result<()> {
         peers.iter().for_each(|peer| self.create(*peer));
         let members: Vec<Member> = peers
@@ -226,15 +226,15 @@ impl Sim {
         self.checks.model.found(status.applied, members, status.cluster_version);
     }
 
-    /// Makes a peer with empty disks wait to be called; [`super::Request::Add`] lets it be called. A peer that was there
-    /// before loses its disks and comes under a new Raft id.
+    /// Starts a peer with empty disks, which waits to be added by [`super::Request::Add`]. An existing peer
+    /// loses its disks and gets a new Raft id.
     pub fn join(&mut self, peer: Peer) -> Result<()> {
         self.create(peer);
         self.start(peer, &StartMode::Join { cluster_id: CLUSTER })
     }
 
     fn create(&mut self, peer: Peer) {
-        // Every data folder draws its own id; the planted bug is one that takes it from the peer.
+        // Every data folder gets a new id. The planted bug reuses the old one.
         let step = if planted::is(Bug::WipedKeepsItsId) { 0 } else { LIFE_STEP };
         let old = self.nodes.remove(&peer);
         let (raft_id, life) = old.as_ref().map_or((peer, 0), |n| (n.raft_id + step, n.life + 1));
@@ -251,7 +251,7 @@ impl Sim {
             life,
             inbox: VecDeque::new(),
             tick_due: false,
-            came: 0,
+            elapsed_ticks: 0,
             ticks: 0,
             presence: Presence::default(),
             watch: PresenceMonitor::new(0, Duration::ZERO),
@@ -269,7 +269,7 @@ impl Sim {
         };
         self.nodes.insert(peer, node);
         if let Some(old) = old {
-            self.attic.insert(old.raft_id, old.log);
+            self.retired_logs.insert(old.raft_id, old.log);
         }
     }
 
@@ -296,12 +296,12 @@ impl Sim {
             settings.lazy_flush = settings.prompt_flush;
         }
         node.watch = PresenceMonitor::new(settings.heartbeat_ticks, config.heartbeat);
-        (node.came, node.ticks) = (0, 0);
+        (node.elapsed_ticks, node.ticks) = (0, 0);
         node.driver = Some(Driver::open(settings, log, state, Arc::default())?);
         node.failed = None;
         node.life += 1;
-        // What preparing wrote is on the disk; the crash of a starting peer is the crash images' business.
-        node.shared.tape().marks.clear();
+        // Treat the writes of `prepare` as durable. The crash image tests cover crashes during startup.
+        node.shared.effect_log().effects.clear();
         node.log.settle(usize::MAX);
         node.state.settle();
         let (life, every) = (node.life, node.every);
@@ -315,12 +315,12 @@ impl Sim {
     }
 
     pub fn crash(&mut self, peer: Peer) {
-        // A caller who is forsaken learns nothing, so nothing can be wrong with what he learns.
-        let _ = self.forsake(peer);
+        // These callers get an unknown outcome, which cannot violate an invariant.
+        let _ = self.fail_requests_at(peer);
         let (now, mut told) = (self.ms, Vec::new());
         let Some(node) = self.nodes.get_mut(&peer) else { return };
         if !node.work.is_empty() || node.flushing {
-            // The disk was at work: the one thing it was at is there or not.
+            // The disk operation in progress either completes or is lost entirely.
             let lucky = node.rng.chance(50);
             let appends = node.work.iter().filter(|w| **w == PendingIo::Append).count();
             let (mut appended, mut installed) = (usize::MAX, true);
@@ -340,7 +340,7 @@ impl Sim {
             node.log.crash();
             node.state.crash();
         }
-        told.append(&mut node.shared.tape().waiting);
+        told.append(&mut node.shared.effect_log().waiting);
         node.driver = None;
         node.life += 1;
         node.reset();
@@ -351,7 +351,7 @@ impl Sim {
         self.note(|| format!("peer {peer} crashes"));
     }
 
-    /// Lets a peer stand still for a while; it goes on with what has piled up.
+    /// Pauses a peer. Its inputs queue up until it resumes.
     pub(super) fn pause(&mut self, peer: Peer, long: u64) {
         let until = self.ms + long;
         let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.driver.is_some()) else { return };
@@ -370,14 +370,14 @@ impl Sim {
         self.trouble_disk(peer, if failing { DiskFaults::Fails } else { DiskFaults::None });
     }
 
-    /// Lets whatever a peer's disks do take so many milliseconds, least and most.
+    /// Sets the minimum and maximum latency of all of a peer's disk operations, in milliseconds.
     pub fn slow_disk(&mut self, peer: Peer, takes: (u64, u64)) {
         if let Some(node) = self.nodes.get_mut(&peer) {
             node.disk = DiskLatency { append: takes, install: takes, flush: takes };
         }
     }
 
-    /// Lets a peer's disks meet this trouble.
+    /// Injects a fault into both of a peer's stores.
     pub(super) fn trouble_disk(&mut self, peer: Peer, trouble: DiskFaults) {
         if let Some(node) = self.nodes.get_mut(&peer) {
             node.log.set_trouble(trouble);
@@ -385,7 +385,7 @@ impl Sim {
         }
     }
 
-    /// Lets a peer's disk give back other bytes for this entry of the log than were written.
+    /// Corrupts an entry in a peer's log.
     pub fn damage_entry(&self, peer: Peer, index: u64) {
         if let Some(node) = self.nodes.get(&peer) {
             node.log.damage(index);
@@ -398,7 +398,7 @@ impl Sim {
         self.network.cut(b, a);
     }
 
-    /// Lets `to` hear nothing of `from` any more; what it says itself still arrives.
+    /// Cuts the link from `from` to `to`, in that direction only.
     pub fn mute(&mut self, from: Peer, to: Peer) {
         self.network.cut(from, to);
     }
@@ -429,7 +429,7 @@ impl Sim {
         (0..n).try_for_each(|_| self.tick())
     }
 
-    /// Lets ticks pass until `done`, at most `limit`; whether it came true.
+    /// Runs for at most `limit` ticks until `done` holds, and returns whether it does.
     pub fn run_until(&mut self, limit: u64, done: impl Fn(&Sim) -> bool) -> Result<bool, Violation> {
         for _ in 0..limit {
             if done(self) {
@@ -440,7 +440,7 @@ impl Sim {
         Ok(done(self))
     }
 
-    /// Lets time pass until then.
+    /// Processes all events up to the time `until`.
     pub(super) fn advance(&mut self, until: u64) -> Result<(), Violation> {
         let mut at_once = 0;
         while let Some((due, flight)) = self.network.arrive(until) {
@@ -471,12 +471,12 @@ impl Sim {
                 self.drive(peer, None)
             }
             InFlight::Frame { from, to, raft_id, bytes } => self.arrive(from, to, raft_id, &bytes),
-            InFlight::Leave { peer, life, mark } => {
+            InFlight::Leave { peer, life, effect } => {
                 let Some(node) = self.nodes.get(&peer).filter(|n| n.life == life) else { return Ok(()) };
                 if node.paused > now {
-                    self.network.launch(node.paused, InFlight::Leave { peer, life, mark });
+                    self.network.launch(node.paused, InFlight::Leave { peer, life, effect });
                 } else {
-                    self.leave(peer, mark);
+                    self.leave(peer, effect);
                 }
                 Ok(())
             }
@@ -537,7 +537,7 @@ impl Sim {
     fn arrive(&mut self, from: Peer, to: Peer, raft_id: RaftId, bytes: &[u8]) -> Result<(), Violation> {
         let open = self.network.is_open(from, to);
         if !open || !self.is_up(to) {
-            if open || !self.network.ways.silent {
+            if open || !self.network.profile.silent {
                 return self.drive(from, Some(Input::Unreachable(raft_id)));
             }
             return Ok(());
@@ -557,7 +557,7 @@ impl Sim {
         self.drive(to, Some(Input::Frame(peer_id(from), frame)))
     }
 
-    /// A vote that arrives stands on its voter's disk: a power cut there would not make it vote again.
+    /// Checks that a granted vote is durable, so that the voter cannot vote again after a power cut.
     fn promised(&self, m: &Message) -> Result<(), Violation> {
         let voter = self.nodes.values().find(|node| node.raft_id == m.from);
         let Some(voter) = voter.filter(|_| m.get_msg_type() == MessageType::MsgRequestVoteResponse) else {

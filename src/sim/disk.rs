@@ -1,13 +1,13 @@
-//! What a turn of the driver does, in the order in which it does it, and what of it the disk has finished.
+//! Records the effects of a driver turn in order, so that disk latency can be simulated between them.
 //!
-//! A turn is one call; on a real machine it is a while, because it waits for its disk in the middle. So the driver works
-//! on stores ([`SlowLog`], [`SlowState`]) and an output ([`Recorder`]) that write down on one [`EffectLog`] what it asked
-//! for: a frame, an append, more frames, the answer to a caller … The simulator then gives each append and install the
-//! time that the disk takes, and lets what comes after it in that log happen after it. A crash in between finds the
-//! frames before the append sent, those after it never sent, and of the append itself either all or nothing.
+//! A turn is a single call, but on a real machine it waits for the disk partway through. So the driver's
+//! stores ([`SlowLog`], [`SlowState`]) and output ([`Recorder`]) record every frame, append and reply in one
+//! [`EffectLog`]. The simulator gives each append and install a duration, which delays all later effects.
+//! After a crash during an append, the earlier frames have been sent, the later ones have not, and the append
+//! is either complete or lost.
 //!
-//! Answers to callers are found by looking: before each append and at the end of the turn. So an answer that left
-//! before the append that it depends on is seen to do so.
+//! Replies to callers are polled before each append and at the end of the turn, which exposes a reply that
+//! precedes the append that it depends on.
 
 use super::client::{PendingCall, ReplyInFlight};
 use super::model::EntryStamp;
@@ -39,7 +39,7 @@ pub(super) enum Effect {
     },
     /// The state is to be flushed.
     Flush,
-    /// What may be said for the driver from here on, while it waits for the disk.
+    /// What may be announced on the driver's behalf from here on, while it waits for the disk.
     Step(Presence),
     /// An append: what follows waits for the disk.
     Append,
@@ -49,32 +49,32 @@ pub(super) enum Effect {
     Told(Vec<ReplyInFlight>),
 }
 
-/// What a turn did so far, and who waits for answers of this peer.
+/// The effects of the current turn, and the calls that wait for this peer.
 #[derive(Default)]
 pub(super) struct EffectLog {
-    pub(super) marks: Vec<Effect>,
-    /// Entries that went into the log, with the term of what is before the first.
+    pub(super) effects: Vec<Effect>,
+    /// The appended entries, each with its predecessor's term.
     pub(super) stamps: Vec<EntryStamp>,
     pub(super) waiting: Vec<PendingCall>,
 }
 
-/// The effect log as its writers share it; they are all in one thread, the stores' traits do not know it.
+/// The shared effect log. The simulator has one thread; the mutex only satisfies the store traits.
 #[derive(Clone, Default)]
 pub(super) struct SharedEffects(Arc<Mutex<EffectLog>>);
 
 impl SharedEffects {
-    pub(super) fn tape(&self) -> MutexGuard<'_, EffectLog> {
+    pub(super) fn effect_log(&self) -> MutexGuard<'_, EffectLog> {
         self.0.lock()
     }
 
-    /// Notes the answers that are there by now.
+    /// Records the replies that are ready.
     pub(super) fn listen(&self, state: &MemoryState) {
-        let mut tape = self.tape();
-        if tape.waiting.is_empty() {
+        let mut effect_log = self.effect_log();
+        if effect_log.waiting.is_empty() {
             return;
         }
         let mut told = Vec::new();
-        tape.waiting.retain(|waiting| match waiting.poll(state) {
+        effect_log.waiting.retain(|waiting| match waiting.poll(state) {
             Some(answer) => {
                 told.push(answer);
                 false
@@ -82,12 +82,12 @@ impl SharedEffects {
             None => true,
         });
         if !told.is_empty() {
-            tape.marks.push(Effect::Told(told));
+            effect_log.effects.push(Effect::Told(told));
         }
     }
 }
 
-/// A peer's log as its driver has it.
+/// A log store that records appends as effects.
 pub(super) struct SlowLog {
     pub(super) log: MemoryLog,
     pub(super) state: MemoryState,
@@ -131,12 +131,12 @@ impl LogStore for SlowLog {
             (None, _) => None,
         };
         {
-            let mut tape = self.shared.tape();
+            let mut effect_log = self.shared.effect_log();
             for entry in &batch.entries {
-                tape.stamps.push(EntryStamp::of(entry, before));
+                effect_log.stamps.push(EntryStamp::of(entry, before));
                 before = Some(entry.term);
             }
-            tape.marks.push(Effect::Append);
+            effect_log.effects.push(Effect::Append);
         }
         self.log.append(batch)
     }
@@ -146,7 +146,7 @@ impl LogStore for SlowLog {
     }
 }
 
-/// A peer's state as its driver has it.
+/// A state store that records snapshot installations as effects.
 pub(super) struct SlowState {
     pub(super) state: MemoryState,
     pub(super) shared: SharedEffects,
@@ -199,7 +199,7 @@ impl StateStore for SlowState {
 
     fn install(&self, sink: Box<dyn SnapshotSink>, applied: Applied) -> Result<()> {
         self.shared.listen(&self.state);
-        self.shared.tape().marks.push(Effect::Install);
+        self.shared.effect_log().effects.push(Effect::Install);
         self.state.install(sink, applied)
     }
 }
@@ -211,22 +211,22 @@ pub(super) struct Recorder {
 
 impl DriverOutput for Recorder {
     fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
-        self.shared.tape().marks.push(Effect::Send { to: to.peer_id, raft_id, frame });
+        self.shared.effect_log().effects.push(Effect::Send { to: to.peer_id, raft_id, frame });
     }
 
     fn fetch_snapshot(&mut self, from: Member, request: SnapshotRequest) {
-        self.shared.tape().marks.push(Effect::Fetch { from: from.peer_id, request });
+        self.shared.effect_log().effects.push(Effect::Fetch { from: from.peer_id, request });
     }
 
     fn flush(&mut self) {
-        self.shared.tape().marks.push(Effect::Flush);
+        self.shared.effect_log().effects.push(Effect::Flush);
     }
 
     fn step(&mut self, presence: Presence) {
-        self.shared.tape().marks.push(Effect::Step(presence));
+        self.shared.effect_log().effects.push(Effect::Step(presence));
     }
 
-    // The simulator looks at the driver's own members, and nobody in it listens to events.
+    // The simulator reads the members from the driver, and does not use events.
     fn show_members(&mut self, _: &BTreeMap<RaftId, Member>) {}
 
     fn emit(&mut self, _: Vec<Event>) {}

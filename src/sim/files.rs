@@ -10,7 +10,7 @@ use pinfold_state::{version, Command};
 /// Half of them are folders.
 const ENTRIES: u64 = 6;
 const CHANGES: usize = 60;
-/// Percent of the runs that have any; the others stay at older cluster versions for longer.
+/// The percentage of runs with file changes; the others stay at older cluster versions for longer.
 const RUNS: u64 = 30;
 
 pub(super) fn draw(rng: &mut Rng, knobs: &Knobs) -> Vec<Event> {

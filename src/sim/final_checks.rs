@@ -1,10 +1,10 @@
 //! What must be true once the faults of a run have ended.
 //!
-//! All is repaired; then, within a bounded time, a change is accepted again and all peers agree, everybody who lost a
-//! disk or was removed is back as a new member, and what the callers saw from first to last can be put into one
-//! order ([`super::linear`]).
+//! All faults are repaired. Within a bounded time, the cluster must then accept a change, all peers must
+//! agree, and every wiped or removed peer must have rejoined. The callers' whole history must be linearizable
+//! ([`super::linear`]).
 
-use super::chaos::{ChaosRun, ELECTION, PATIENCE};
+use super::chaos::{ChaosRun, ELECTION, REQUEST_TICKS};
 use super::check::{broken, Violation};
 use super::client::{Answer, Request, RequestTicket};
 use super::linear::{self, Operation, OperationEnd, OperationKind, Verdict};
@@ -19,11 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const ACCEPT_WITHIN: u64 = 40;
 /// Election timeouts in which all peers of a repaired cluster must be members again and agree.
 const AGREE_WITHIN: u64 = 250;
-/// Ticks that the last readers wait.
-const LAST_WORDS: u64 = 400;
-/// Where in the order a change is tried that is in no log: last.
+/// Time limit for the final reads, in ticks.
+const FINAL_READ_TICKS: u64 = 400;
+/// The ordering hint for a change that is in no log, which is tried last.
 const NOWHERE: u64 = u64::MAX;
-/// Between two tries to make a peer a member.
+/// Delay between join attempts.
 const JOIN_AGAIN: u64 = 8 * TICK;
 
 impl ChaosRun {
@@ -66,12 +66,12 @@ impl ChaosRun {
                 OperationEnd::Unknown => report.unknown += 1,
             }
         }
-        // Refused before it was offered to anybody: nothing can have happened.
+        // Refused before the first attempt, so it had no effect.
         if answer.result.as_ref().is_err_and(|e| e.kind() == Kind::Full) && answer.attempts == 0 {
             return;
         }
-        // A batch is refused for the sake of one of its pins; of the others that says nothing. Whether it was rightly
-        // refused is the model's to say.
+        // A batch is refused because of one pin, which says nothing about the others. The model checks the
+        // refusal.
         if known == OperationEnd::Refused && matches!(*answer.request, Request::PinMany(_)) {
             return;
         }
@@ -92,7 +92,7 @@ impl ChaosRun {
         }
     }
 
-    /// The operations on one pin, with the log as an idea of their order.
+    /// The operations on one pin, with their log positions as ordering hints.
     fn operations(&self, history: &[(RequestTicket, Operation)]) -> Vec<Operation> {
         let mut used: BTreeMap<RequestTicket, usize> = BTreeMap::new();
         let hinted = history.iter().map(|(ticket, operation)| {
@@ -140,7 +140,7 @@ impl ChaosRun {
                 self.join(peer)?;
             }
             if probe.is_none() {
-                probe = self.sim.leader().map(|at| self.sim.ask(at, Request::pin("probe"), PATIENCE));
+                probe = self.sim.leader().map(|at| self.sim.ask(at, Request::pin("probe"), REQUEST_TICKS));
             }
             self.call_outsiders();
             self.sim.advance(now + TICK)?;
@@ -162,7 +162,8 @@ impl ChaosRun {
         Ok(())
     }
 
-    /// Whether everybody is back, as many vote as may, all agree, and no witness leads in place of a peer with content.
+    /// Whether all peers are members and agree, the voters are at full strength, and no witness leads in
+    /// place of a peer with content.
     fn is_whole(&self) -> bool {
         let Some(members) = self.sim.checks.model.members() else { return false };
         let ids: BTreeSet<RaftId> = self.sim.nodes.values().map(|n| n.raft_id).collect();
@@ -176,14 +177,14 @@ impl ChaosRun {
     }
 
     /// Every pin is read at every peer once more.
-    pub(super) fn last_words(&mut self) -> Result<(), Violation> {
+    pub(super) fn final_reads(&mut self) -> Result<(), Violation> {
         let names: Vec<String> = self.history.keys().cloned().collect();
         for peer in self.sim.peers() {
             for name in &names {
-                self.sim.ask(peer, Request::Read(name.clone()), LAST_WORDS);
+                self.sim.ask(peer, Request::Read(name.clone()), FINAL_READ_TICKS);
             }
         }
-        let limit = self.sim.ms + LAST_WORDS * TICK;
+        let limit = self.sim.ms + FINAL_READ_TICKS * TICK;
         while self.sim.open_requests() > 0 && self.sim.ms < limit {
             self.until(self.sim.ms + TICK)?;
         }
@@ -239,7 +240,7 @@ impl ChaosRun {
     }
 }
 
-/// What an answer says about single pins.
+/// Splits an answer into operations on single pins.
 fn acts(ticket: RequestTicket, answer: &Answer) -> Vec<(String, OperationKind)> {
     let value = |spec: &super::PinSpec| super::Value {
         version: ticket,
@@ -250,7 +251,7 @@ fn acts(ticket: RequestTicket, answer: &Answer) -> Vec<(String, OperationKind)> 
     match &*answer.request {
         Request::Pin(spec) => vec![(spec.name.clone(), OperationKind::Put(value(spec)))],
         Request::PinMany(specs) => {
-            // Of two under one name the later is left; all are recursive, so that none is refused.
+            // If a name occurs twice, the later pin wins.
             let last: BTreeMap<&String, OperationKind> =
                 specs.iter().map(|spec| (&spec.name, OperationKind::Put(value(spec)))).collect();
             last.into_iter().map(|(name, act)| (name.clone(), act)).collect()

@@ -1,11 +1,11 @@
-//! The founding on virtual time, over a network that loses, doubles and delays, between peers that crash and come
-//! back: never two initial configurations, and one in the end.
+//! Simulates founding with crashing peers and a network that drops, duplicates and delays messages. There
+//! must never be two initial configurations, and eventually there must be one.
 //!
-//! Two ways to make trouble, each a function of its seed: [`storm`] is a bad day, with crashes, losses and peers that
-//! come and go, after which everybody must know what was chosen; [`disorder`] lets ballots and their answers arrive
-//! in any order whatever, by whatever life of a peer they were sent. The peers are [`Founding`]s, the very code that
-//! ships; their disks are [`FoundingRecord`]s. Whatever more than half have durably accepted is chosen, whether
-//! anybody knows it or not: two such plans, or one that breaks the rules, end the run with a sentence.
+//! There are two seeded scenarios. [`storm`] injects crashes, restarts and message loss, after which every
+//! peer must learn the chosen plan. [`disorder`] delivers ballots and replies in any order, even across
+//! restarts. The peers are production [`Founding`]s, and their disks are [`FoundingRecord`]s. A plan is
+//! chosen once a majority has durably accepted it, even if no peer knows that. Two chosen plans, or an
+//! invalid one, fail the run.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// One step of virtual time, ms.
 const STEP: u64 = 50;
 /// A call without an answer fails after this long, ms.
-const CALL: u64 = 3_000;
+const CALL_TIMEOUT: u64 = 3_000;
 
 pub(crate) fn peer(n: usize) -> String {
     // Real ids, so that the plan can be checked like one from the network.
@@ -59,7 +59,7 @@ pub(crate) struct Node {
     /// What survives a crash.
     pub(crate) disk: FoundingRecord,
     pub(crate) alive: Option<Founding>,
-    /// Calls without an answer: to whom, what, since when.
+    /// Pending calls: recipient, kind and start time.
     calls: VecDeque<(String, AskKind, u64)>,
 }
 
@@ -70,10 +70,11 @@ pub(crate) struct FoundingSim {
     pub(crate) wire: Vec<(u64, usize, usize, Packet)>,
     loss: u64,
     crashes: u64,
-    /// Of a hundred messages that tell what was chosen, so many get lost besides: the fewer know, the more propose.
+    /// The extra percentage of `Chosen` messages that are lost. The fewer peers know the result, the more
+    /// propose.
     blind: u64,
     broken: Option<String>,
-    /// Who has durably accepted what, by ballot: whatever more than half have accepted is chosen, known or not.
+    /// The plan of each ballot, and the peers that have durably accepted it.
     accepts: BTreeMap<Ballot, (FoundingPlan, BTreeSet<usize>)>,
 }
 
@@ -111,7 +112,7 @@ impl FoundingSim {
         node.alive = Some(Founding::new(us, node.disk.clone(), 7, seed));
     }
 
-    /// The plug is pulled: what was not on the disk is gone, and so is most of what was not on the wire yet.
+    /// A power cut, which loses the peer's unsaved state and most of its messages in flight.
     pub(crate) fn crash(&mut self, i: usize) {
         self.nodes[i].alive = None;
         self.nodes[i].calls.clear();
@@ -119,7 +120,8 @@ impl FoundingSim {
         self.wire.retain(|(_, from, _, _)| *from != i || rng.chance(30));
     }
 
-    /// What the caller of [`Founding`] owes it: the record first. Now and then the power goes before or right after.
+    /// Saves the record, as the caller of [`Founding`] must. Sometimes the power fails just before or after
+    /// that; returns whether the peer survived.
     fn save(&mut self, i: usize) -> bool {
         let Some(record) = self.nodes[i].alive.as_mut().and_then(Founding::unsaved) else { return true };
         let cut = self.rng.chance(self.crashes);
@@ -155,8 +157,8 @@ impl FoundingSim {
         }
     }
 
-    fn send(&mut self, from: usize, mail: OutgoingRequests) {
-        for (to, ask) in mail {
+    fn send(&mut self, from: usize, requests: OutgoingRequests) {
+        for (to, ask) in requests {
             let to_index = self.nodes.iter().position(|n| n.peer == to).expect("a listed peer");
             self.nodes[from].calls.push_back((to, ask.kind.clone(), self.now));
             self.post(from, to_index, || Packet::Ask(ask.clone()));
@@ -168,14 +170,14 @@ impl FoundingSim {
         for i in 0..self.nodes.len() {
             let now = self.now;
             let Some(founding) = self.nodes[i].alive.as_mut() else { continue };
-            let mut mail = founding.tick(now);
-            while self.nodes[i].calls.front().is_some_and(|(_, _, since)| now >= since + CALL) {
+            let mut requests = founding.tick(now);
+            while self.nodes[i].calls.front().is_some_and(|(_, _, since)| now >= since + CALL_TIMEOUT) {
                 let (to, kind, _) = self.nodes[i].calls.pop_front().expect("just seen");
                 let founding = self.nodes[i].alive.as_mut().expect("alive");
-                mail.extend(founding.heard(now, &to, &kind, Err("no answer".into())));
+                requests.extend(founding.heard(now, &to, &kind, Err("no answer".into())));
             }
             if self.save(i) {
-                self.send(i, mail);
+                self.send(i, requests);
             }
         }
         let mut due = Vec::new();
@@ -202,11 +204,11 @@ impl FoundingSim {
                     if let Some(open) = open {
                         self.nodes[to].calls.remove(open);
                     }
-                    // Also those that come twice, or after the caller gave up: they must do no harm.
+                    // Deliver duplicate and late replies too: they must be harmless.
                     let founding = self.nodes[to].alive.as_mut().expect("alive");
-                    let mail = founding.heard(now, &sender, &kind, Ok(answer));
+                    let requests = founding.heard(now, &sender, &kind, Ok(answer));
                     if self.save(to) {
-                        self.send(to, mail);
+                        self.send(to, requests);
                     }
                 }
             }
@@ -234,7 +236,7 @@ impl FoundingSim {
         on_disk.chain(in_memory).collect()
     }
 
-    /// What must never be false.
+    /// Checks the safety invariants.
     pub(crate) fn check(&self, seed: u64) -> Result<(), String> {
         if let Some(broken) = &self.broken {
             return Err(format!("seed {seed}: {broken}"));
@@ -251,10 +253,10 @@ impl FoundingSim {
 }
 
 impl FoundingSim {
-    /// Sends without time: questions about who is there are answered on the spot, so that everybody always proposes;
-    /// ballots wait in the pool, in no order.
-    fn throw(&mut self, from: usize, mail: OutgoingRequests) {
-        for (to, ask) in mail {
+    /// Sends without timing. Probes are answered at once, so that every peer keeps proposing; ballots go into
+    /// an unordered pool.
+    fn send_unordered(&mut self, from: usize, requests: OutgoingRequests) {
+        for (to, ask) in requests {
             let to = self.nodes.iter().position(|n| n.peer == to).expect("a listed peer");
             match ask.kind {
                 AskKind::Hello => {
@@ -277,9 +279,9 @@ impl FoundingSim {
     fn hear_now(&mut self, at: usize, from: usize, kind: &AskKind, answer: Result<FoundingReply, String>) {
         let (now, sender) = (self.now, self.nodes[from].peer.clone());
         let Some(founding) = self.nodes[at].alive.as_mut() else { return };
-        let mail = founding.heard(now, &sender, kind, answer);
+        let requests = founding.heard(now, &sender, kind, answer);
         if self.save(at) {
-            self.throw(at, mail);
+            self.send_unordered(at, requests);
         }
     }
 
@@ -326,16 +328,16 @@ impl FoundingSim {
                 }
                 self.now += self.rng.below(400);
                 let founding = self.nodes[i].alive.as_mut().expect("just started");
-                let mail = founding.tick(self.now);
+                let requests = founding.tick(self.now);
                 if self.save(i) {
-                    self.throw(i, mail);
+                    self.send_unordered(i, requests);
                 }
             }
         }
     }
 }
 
-/// A bad day; whether anything was decided during it.
+/// Runs with crashes and message loss. Returns whether a plan was chosen while they lasted.
 pub fn storm(seed: u64) -> Result<bool, String> {
     let mut rng = Rng::new(seed);
     let n = 2 + rng.below(6) as usize;
@@ -355,7 +357,7 @@ pub fn storm(seed: u64) -> Result<bool, String> {
         world.check(seed)?;
     }
     let decided = world.decided().next().is_some();
-    // The storm is over: in the end everybody knows.
+    // Once the faults end, every peer must learn the result.
     (world.loss, world.crashes, world.blind) = (0, 0, 0);
     for i in (0..n).filter(|i| world.nodes[*i].alive.is_none()).collect::<Vec<_>>() {
         world.start(i);
@@ -368,7 +370,7 @@ pub fn storm(seed: u64) -> Result<bool, String> {
     Ok(decided)
 }
 
-/// Ballots in no order; whether anything was decided.
+/// Delivers ballots in random order. Returns whether a plan was chosen.
 pub fn disorder(seed: u64) -> Result<bool, String> {
     let mut world = FoundingSim::new(3 + 2 * (seed % 2) as usize, seed);
     world.crashes = 4;

@@ -1,8 +1,8 @@
-//! What one seed turns: how large its cluster is and how bad its days are.
+//! The parameters that a seed selects: cluster size, workload and fault rates.
 //!
-//! Swarm testing: each seed draws its own mixture, and leaves whole kinds of misfortune out, because what is always
-//! on can hide what it always interrupts. A cluster whose disks never fail gets into states that one with broken
-//! disks never lives to see.
+//! This is swarm testing: each seed draws its own mix and omits whole kinds of faults, because a fault that
+//! is always on can mask the bugs in whatever it interrupts. A cluster whose disks never fail reaches states
+//! that one with failing disks never does.
 
 use super::network::TICK;
 use super::schedule::KINDS;
@@ -10,24 +10,24 @@ use super::Rng;
 
 pub const MOST_PEERS: u64 = 9;
 
-/// See the module. Times are in milliseconds, ranges from the least to the most.
+/// Times are in milliseconds, and ranges are `(min, max)`.
 #[derive(Clone, Debug)]
 pub struct Knobs {
     pub peers: u64,
-    /// Of those, how many found the cluster together; 1 founds alone and calls the others.
+    /// How many peers found the cluster together. A single founder adds the others.
     pub founders: u64,
-    /// Of those, how many come only later, by the schedule.
+    /// How many peers join later, as part of the schedule.
     pub late: u64,
     pub max_voters: usize,
     /// Whether the second peer is a witness.
     pub witness: bool,
-    /// How long the misfortune lasts.
+    /// How long faults are injected.
     pub trouble: u64,
-    /// Between two misfortunes, on average.
+    /// The mean time between faults.
     pub woe_every: u64,
-    /// Between two requests, on average.
+    /// The mean time between requests.
     pub request_every: u64,
-    /// Different pins.
+    /// The number of distinct pins.
     pub names: u64,
     /// Weights of the kinds of requests, in the order of [`REQUESTS`].
     pub requests: Vec<u64>,
@@ -37,27 +37,27 @@ pub struct Knobs {
     pub in_order: bool,
     /// Whether cut links swallow frames silently.
     pub silent: bool,
-    /// What an append to the log takes.
+    /// The duration of a log append.
     pub append: (u64, u64),
-    /// What installing a snapshot takes.
+    /// The duration of a snapshot installation.
     pub install: (u64, u64),
-    /// What a flush of the state takes.
+    /// The duration of a state flush.
     pub flush: (u64, u64),
-    /// What a snapshot's stream takes.
+    /// The duration of a snapshot transfer.
     pub transfer: (u64, u64),
     /// Entries in one message.
     pub max_append_entries: usize,
-    /// Bytes of commands after which a peer looks after its ticks and messages, if not as usual.
+    /// Overrides the bytes of commands applied per turn.
     pub turn_bytes: Option<usize>,
     /// Whether content is flushed as promptly as all else. A run is too short for many lazy flushes.
     pub flushes_promptly: bool,
-    /// Entries that stay behind a truncation.
+    /// Entries kept after a truncation.
     pub trailing_logs: u64,
-    /// Entries that make a truncation worth while.
+    /// Superfluous entries that trigger a truncation.
     pub snapshot_threshold: u64,
-    /// Between two looks at the log.
+    /// The interval between truncation checks.
     pub snapshot_interval: u64,
-    /// The cluster version at the founding, where a set founds.
+    /// The initial cluster version, if there are several founders.
     pub version: u16,
 }
 
@@ -68,7 +68,7 @@ pub const REQUESTS: [&str; 10] =
 impl Knobs {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        // Not the sequence that the run itself draws from.
+        // Independent of the sequence that the run itself draws from.
         let mut rng = Rng::new(!seed);
         let peers = match rng.below(10) {
             0 => 1,
@@ -86,7 +86,7 @@ impl Knobs {
         let kinds: Vec<&'static str> = KINDS.iter().copied().filter(|_| rng.chance(often)).collect();
         let requests = REQUESTS.iter().map(|_| if rng.chance(75) { rng.between((1, 10)) } else { 0 });
         let mut requests: Vec<u64> = requests.collect();
-        // Something to look at, and somebody who looks.
+        // Always include pins and reads.
         requests[0] += 4;
         requests[7] += 3;
         Knobs {

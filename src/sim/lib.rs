@@ -1,9 +1,8 @@
-//! Whole clusters in one thread, with time, network and disks that obey.
+//! Deterministic simulation of whole clusters in one thread, with controlled time, network and disks.
 //!
-//! A [`Sim`] runs the very [`Driver`](pinfold_raft::driver::Driver) that ships, on disks in memory that lose what was
-//! not flushed, over a network that drops, delays, repeats, reorders and partitions frames as told, under clocks
-//! that only move when asked. Everything random follows from one seed: the same seed is the same run, so that
-//! a failure found once can be looked at as often as needed.
+//! A [`Sim`] runs the production [`Driver`](pinfold_raft::driver::Driver) with virtual clocks, in-memory
+//! disks that lose unflushed writes, and a network that drops, delays, duplicates, reorders and partitions
+//! frames. All randomness derives from one seed, so every failure is reproducible.
 //!
 //! ```text
 //!  knobs ──> schedule ──> chaos ──> Sim: cluster (peers, turns, time) ── network, disk, transfer, client
@@ -12,7 +11,7 @@
 //!  a failure ──> shrink: the same seed with less and less of its schedule
 //! ```
 //!
-//! [`run`] lets one seed happen. The checks ([`check`]) look at every step, against a [`model`] of the committed log that
+//! [`run`] runs one seed. The checks ([`check`]) look at every step, against a [`model`] of the committed log that
 //! shares no code with the state machine. Golden scripts drive a [`Sim`] by hand (`tests/suite/library/consensus_scripts.rs`);
 //! `tests/sim.rs` runs seeds on all cores.
 //!
@@ -78,7 +77,7 @@ impl Rng {
         self.draw() % n.max(1)
     }
 
-    /// A number from the least to the most of a range, both included.
+    /// A number in the inclusive range.
     pub fn between(&mut self, (least, most): (u64, u64)) -> u64 {
         if most <= least {
             return least;
@@ -99,7 +98,7 @@ impl Rng {
     }
 }
 
-/// Folds bytes into a hash; quick, and the same everywhere.
+/// A fast hash that is the same on every platform.
 fn hash(start: u64, bytes: &[u8]) -> u64 {
     bytes.chunks(8).fold(start ^ bytes.len() as u64, |hash, chunk| {
         let mut word = [0; 8];

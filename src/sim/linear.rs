@@ -1,18 +1,18 @@
-//! Whether what callers saw of one pin can be put into one order.
+//! Checks that the callers' history of one pin is linearizable.
 //!
-//! Each pin by itself: operations on different pins do not touch each other. An operation takes effect at one moment
-//! between its question and its answer; one without an answer at any moment after its question, or never. The
-//! checker (Wing and Gong's, with Lowe's memory of what was tried) looks for an order of such moments in which every
-//! answer is the true one. It knows nothing of logs, leaders and terms: it sees what a person with a stopwatch sees. Whoever
-//! has an idea of the order may say so ([`Operation::hint`]); the idea only says what is tried first.
+//! Pins are independent, so each is checked separately. An operation takes effect at one moment between its
+//! request and its reply; an unanswered one at any moment after its request, or never. The checker (Wing and
+//! Gong's, with Lowe's memoisation) searches for an order that explains every reply. It sees only what
+//! callers see, and knows nothing of logs, leaders or terms. [`Operation::hint`] only affects which order is
+//! tried first.
 
 use super::model::Value;
 use libp2p::PeerId;
 use std::collections::HashSet;
 
-/// Most operations on one pin that are looked at; a longer history is left out and counted.
+/// The longest history that is checked. Longer ones count as undecided.
 pub const MAX_OPERATIONS: usize = 128;
-/// Most steps of one search; where they do not suffice, nothing is said.
+/// The search budget, beyond which the verdict is undecided.
 const MAX_STEPS: usize = 30_000;
 /// The end of an operation that was never answered.
 pub const NEVER: u64 = u64::MAX;
@@ -21,11 +21,11 @@ pub const NEVER: u64 = u64::MAX;
 pub enum OperationKind {
     /// Put this; a direct pin does not replace a recursive one.
     Put(Value),
-    /// Take it away; only one that is there.
+    /// Remove the pin, which must exist.
     Remove,
-    /// Take it away if it ends exactly then.
+    /// Remove the pin if it has exactly this expiry time.
     Expire(i64),
-    /// Move it, if it is there where the move says.
+    /// Move the pin to the second peer if the first holds it.
     Move(PeerId, PeerId),
     Read(Option<Value>),
 }
@@ -35,7 +35,7 @@ pub enum OperationEnd {
     Done,
     /// Refused by the state.
     Refused,
-    /// Nobody knows; it may never happen.
+    /// The outcome is unknown; it may never take effect.
     Unknown,
 }
 
@@ -46,21 +46,21 @@ pub struct Operation {
     pub end: u64,
     pub act: OperationKind,
     pub known: OperationEnd,
-    /// What is lower is tried earlier.
+    /// Operations with a lower hint are tried first.
     pub hint: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is an order.
+    /// The history is linearizable.
     Fine,
-    /// There is none.
+    /// The history is not linearizable.
     Impossible,
-    /// Too long to say.
+    /// The history or the search was too long.
     Undecided,
 }
 
-/// What is there after `act`; `None` when it cannot have ended like this.
+/// The value after `act`; `None` if the outcome `known` is impossible from `before`.
 fn after(before: &Option<Value>, act: &OperationKind, known: OperationEnd) -> Option<Option<Value>> {
     let (value, good) = match act {
         OperationKind::Put(value) if value.direct && before.as_ref().is_some_and(|v| !v.direct) => {
@@ -84,7 +84,7 @@ fn after(before: &Option<Value>, act: &OperationKind, known: OperationEnd) -> Op
     }
 }
 
-/// Looks for an order, beginning without the pin.
+/// Searches for a linearization, starting from an absent pin.
 pub fn check(operations: &[Operation]) -> Verdict {
     if operations.len() > MAX_OPERATIONS {
         return Verdict::Undecided;
@@ -108,7 +108,7 @@ pub fn check(operations: &[Operation]) -> Verdict {
             return Verdict::Undecided;
         }
         let left = || (0..ops.len()).filter(|n| done & 1 << n == 0);
-        // Nothing that begins after another's end comes before it.
+        // An operation that starts after another has ended cannot precede it.
         let first_end = left().filter(|n| must(*n)).map(|n| ops[n].end).min().unwrap_or(NEVER);
         let last_start =
             (0..ops.len()).filter(|n| done & 1 << n != 0).map(|n| ops[n].start).max().unwrap_or(0);

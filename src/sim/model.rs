@@ -1,9 +1,8 @@
-//! What the committed log means: a second, small state machine of plain maps.
+//! A reference model of the committed log: a second, small state machine of plain maps.
 //!
-//! It shares nothing with [`pinfold_state::StateMachine`] but the commands' meaning: it does not decode what is in the log but
-//! knows each proposal by its id, keeps every key's whole history by log index, and says for any index what a
-//! peer that has applied it must show, and what the proposer must have been told. Only changes of membership are read
-//! from the entries: the leaders make those by themselves.
+//! It shares only the commands' semantics with [`pinfold_state::StateMachine`]. It looks proposals up by id
+//! instead of decoding them, and keeps every key's history, so it knows the expected state and reply at any
+//! index. Only membership changes are decoded from the entries, because leaders generate those themselves.
 
 use libp2p::PeerId;
 use pinfold_base::error::Kind;
@@ -15,14 +14,14 @@ use pinfold_state::{
 use raft::eraftpb::{Entry, EntryType};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A pin as the simulator looks at it.
+/// The fields of a pin that the simulator checks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Value {
     /// The request that put it.
     pub version: u64,
     pub direct: bool,
     pub holders: Vec<PeerId>,
-    /// When it ends, in seconds; 0 for never.
+    /// The expiry time in seconds; 0 for never.
     pub expires: i64,
 }
 
@@ -53,7 +52,7 @@ pub(super) enum Op {
     Change(Command),
 }
 
-/// One entry in somebody's log, by which logs are compared.
+/// A fingerprint of a log entry, for comparing logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryStamp {
     pub(super) index: u64,
@@ -97,7 +96,7 @@ struct CommittedEntry {
 
 #[derive(Default)]
 pub(super) struct Model {
-    /// The mark that the cluster was founded at.
+    /// The log index at which the cluster was founded.
     founded: u64,
     entries: Vec<CommittedEntry>,
     ops: BTreeMap<u64, Op>,
@@ -106,7 +105,7 @@ pub(super) struct Model {
     members: Vec<(u64, Members)>,
     removed: BTreeSet<RaftId>,
     version: Vec<(u64, u16)>,
-    /// What the families know that have models of their own.
+    /// The history of the command families that have their own models.
     others: Vec<(u64, Models)>,
 }
 
@@ -178,7 +177,7 @@ impl Model {
     fn apply(&mut self, at: u64, op: Op, keys: &mut Vec<String>, pins: &mut u64) -> Result<(), Kind> {
         match op {
             Op::Put(puts) => {
-                // All or none; an earlier one of the same batch counts.
+                // The batch is atomic, and a pin can conflict with an earlier one in it.
                 let mut seen: BTreeMap<&String, &Value> = BTreeMap::new();
                 for (key, value) in &puts {
                     let old = seen.get(key).copied().or_else(|| self.pin(key, at));
@@ -227,7 +226,7 @@ impl Model {
                     self.version.push((at, to));
                 }
             }
-            // Nobody reads it but the peers themselves.
+            // Not visible to callers.
             Op::MembershipKey => (),
             Op::Change(command) => {
                 let mut others = self.others_at(at).cloned().unwrap_or_default();
@@ -260,7 +259,7 @@ impl Model {
                 members.remove(&id);
             }
         }
-        // Nobody would be left to decide anything.
+        // A change that would leave no voter is refused.
         if !members.values().any(|m| m.role == RaftRole::Voter) {
             return;
         }
@@ -270,12 +269,12 @@ impl Model {
         self.members.push((at, members));
     }
 
-    /// What is pinned under this key for whoever has applied `at`.
+    /// The pin under `key` as of index `at`.
     pub(super) fn pin(&self, key: &str, at: u64) -> Option<&Value> {
         last(self.pins.get(key)?, at)?.as_ref()
     }
 
-    /// All pins for whoever has applied `at`.
+    /// All pins as of index `at`.
     pub(super) fn all_pins(&self, at: u64) -> BTreeMap<String, Value> {
         self.pins.keys().filter_map(|key| Some((key.clone(), self.pin(key, at)?.clone()))).collect()
     }
@@ -289,12 +288,12 @@ impl Model {
         self.entry(at).map_or(&[], |e| &e.keys)
     }
 
-    /// The members for whoever has applied `at`.
+    /// The members as of index `at`.
     pub(super) fn members_at(&self, at: u64) -> Option<&Members> {
         last(&self.members, at)
     }
 
-    /// Each set of members that held somewhere from `from` up to `to`.
+    /// Every membership that was in effect between `from` and `to`.
     pub(super) fn members_between(&self, from: u64, to: u64) -> impl Iterator<Item = &Members> {
         let inside = self.members.iter().filter(move |(index, _)| *index > from && *index <= to);
         self.members_at(from).into_iter().chain(inside.map(|(_, members)| members))
@@ -313,12 +312,12 @@ impl Model {
         self.removed.contains(&id)
     }
 
-    /// The cluster version for whoever has applied `at`.
+    /// The cluster version as of index `at`.
     pub(super) fn version_at(&self, at: u64) -> u16 {
         last(&self.version, at).copied().unwrap_or_default()
     }
 
-    /// What the other families show at whoever has applied `at`; `None` where nothing was ever asked of them.
+    /// The other families' state as of index `at`; `None` before their first successful command.
     pub(super) fn others_at(&self, at: u64) -> Option<&Models> {
         last(&self.others, at)
     }
@@ -328,8 +327,8 @@ impl Model {
         self.places.get(&proposal).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a proposer was told the truth: that its change is at `index`.
-    pub(super) fn is_so(&self, proposal: u64, index: u64) -> Result<(), String> {
+    /// Checks that the proposal was applied successfully at `index`.
+    pub(super) fn check_applied(&self, proposal: u64, index: u64) -> Result<(), String> {
         match self.entry(index) {
             None => Err(format!("entry {index} is not committed")),
             Some(e) if e.proposal != Some(proposal) => Err(format!("entry {index} is of another proposal")),
@@ -340,7 +339,7 @@ impl Model {
         }
     }
 
-    /// Whether a proposer was told the truth: that its change was refused like this.
+    /// Whether the proposal was committed and then refused with `kind`.
     pub(super) fn is_refused(&self, proposal: u64, kind: Kind) -> bool {
         self.places(proposal).iter().filter_map(|at| self.entry(*at)).any(|e| e.answer == Err(kind))
     }

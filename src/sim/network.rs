@@ -1,8 +1,8 @@
-//! The simulated network, and what else takes time: frames, requests, transfers, turns and flushes on their way.
+//! The simulated network and the event queue: frames, requests, transfers, turns and flushes in flight.
 //!
-//! What is due at the same millisecond happens in the order in which it was sent off (ticks first, by peer), so that
-//! equal seeds give equal orders. Each link draws from a sequence of its own: what happens on one does not change
-//! what happens on another, which lets a failing run be shortened without becoming a different one.
+//! Events due in the same millisecond run in the order in which they were scheduled (ticks first, by peer),
+//! so runs are deterministic. Each link has its own random sequence and does not affect the others, which
+//! lets a failing run be shrunk without turning into a different one.
 
 use super::client::{ReplyInFlight, Request, RequestTicket};
 use super::disk::Effect;
@@ -16,7 +16,7 @@ pub type Peer = u64;
 
 /// Milliseconds of a driver's tick with the simulator's settings.
 pub(super) const TICK: u64 = 25;
-/// Where the running numbers begin; below are the ticks, by peer.
+/// The first sequence number for events. Lower ones order the ticks, by peer.
 const FIRST_ORDER: u64 = 1 << 16;
 
 /// How badly the network behaves.
@@ -26,20 +26,20 @@ pub struct NetworkFaults {
     pub drop: u64,
     /// Percent of frames that arrive twice.
     pub duplicate: u64,
-    /// Most ticks that a frame takes on top; each draws its own, so frames overtake each other.
+    /// The maximum extra delay in ticks. It is drawn per frame, so frames can overtake each other.
     pub delay: u64,
     /// Percent of snapshot transfers that break in the middle.
     pub break_snapshot: u64,
 }
 
-/// How the network is on its good days.
+/// The network's behaviour without faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LinkProfile {
-    /// Least and most milliseconds that anything takes.
+    /// Minimum and maximum latency, in milliseconds.
     pub(super) latency: (u64, u64),
     /// Whether frames from one peer to another always arrive in the order in which they were sent.
     pub(super) in_order: bool,
-    /// Whether a cut link swallows frames without a word; else the sender learns that the peer cannot be reached.
+    /// Whether a cut link drops frames silently. Otherwise the sender is told that the peer is unreachable.
     pub(super) silent: bool,
 }
 
@@ -54,13 +54,13 @@ pub(super) enum InFlight {
         raft_id: u64,
         bytes: Vec<u8>,
     },
-    /// Something that a turn did, after it waited for the disk.
+    /// An effect of a turn that was delayed by the disk.
     Leave {
         peer: Peer,
         life: u64,
-        mark: Effect,
+        effect: Effect,
     },
-    /// The disk has finished the oldest thing under way.
+    /// The oldest pending disk operation completes.
     Settled {
         peer: Peer,
         life: u64,
@@ -70,7 +70,7 @@ pub(super) enum InFlight {
         peer: Peer,
         life: u64,
     },
-    /// A peer that stood still goes on.
+    /// A paused peer resumes.
     Resume {
         peer: Peer,
         life: u64,
@@ -79,7 +79,7 @@ pub(super) enum InFlight {
         peer: Peer,
         life: u64,
     },
-    /// Commits that nobody was told of have waited for entries to travel with.
+    /// A new commit index has waited long enough for entries to carry it.
     News {
         peer: Peer,
         life: u64,
@@ -127,7 +127,7 @@ pub(super) enum InFlight {
 
 pub(super) struct Network {
     pub(super) faults: NetworkFaults,
-    pub(super) ways: LinkProfile,
+    pub(super) profile: LinkProfile,
     seed: u64,
     cuts: BTreeSet<(Peer, Peer)>,
     links: BTreeMap<(Peer, Peer), Link>,
@@ -147,7 +147,7 @@ impl Network {
     pub(super) fn new(seed: u64) -> Self {
         Network {
             faults: NetworkFaults::default(),
-            ways: LinkProfile::default(),
+            profile: LinkProfile::default(),
             seed,
             cuts: BTreeSet::new(),
             links: BTreeMap::new(),
@@ -179,15 +179,15 @@ impl Network {
         self.links.entry((from, to)).or_insert_with(|| Link { rng: Rng::new(seed), last: 0 })
     }
 
-    /// How long something takes from one peer to another; `None` when it is lost.
+    /// Draws the latency of one message; `None` if it is lost.
     pub(super) fn takes(&mut self, from: Peer, to: Peer) -> Option<u64> {
-        let (faults, ways) = (self.faults, self.ways);
+        let (faults, profile) = (self.faults, self.profile);
         let rng = &mut self.link(from, to).rng;
         if faults.drop > 0 && rng.chance(faults.drop) {
             self.lost += 1;
             return None;
         }
-        let mut takes = rng.between(ways.latency);
+        let mut takes = rng.between(profile.latency);
         if faults.delay > 0 {
             let more = rng.below(faults.delay * TICK + 1);
             takes += more;
@@ -198,7 +198,7 @@ impl Network {
 
     /// Sends a frame as the faults allow.
     pub(super) fn send(&mut self, now: u64, from: Peer, to: Peer, raft_id: u64, bytes: Vec<u8>) {
-        let (duplicate, in_order) = (self.faults.duplicate, self.ways.in_order);
+        let (duplicate, in_order) = (self.faults.duplicate, self.profile.in_order);
         let again = duplicate > 0 && self.link(from, to).rng.chance(duplicate);
         let copies = if again { vec![bytes.clone(), bytes] } else { vec![bytes] };
         self.doubled += u64::from(again);
@@ -211,7 +211,7 @@ impl Network {
         }
     }
 
-    /// Lets something happen at a time.
+    /// Schedules an event.
     pub(super) fn launch(&mut self, due: u64, flight: InFlight) {
         let order = if let InFlight::Tick { peer, .. } = flight {
             peer
@@ -222,7 +222,7 @@ impl Network {
         self.flights.insert((due, order), flight);
     }
 
-    /// The next thing that is due, and when.
+    /// Takes the next event that is due by `until`, with its time.
     pub(super) fn arrive(&mut self, until: u64) -> Option<(u64, InFlight)> {
         let first = self.flights.first_entry()?;
         let due = first.key().0;

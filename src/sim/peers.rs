@@ -1,4 +1,4 @@
-//! What can be asked about a simulated cluster.
+//! Queries on a simulated cluster.
 
 use super::cluster::{peer_id, RunState, Sim, SimNode};
 use super::network::{Peer, TICK};
@@ -41,7 +41,7 @@ impl Sim {
         self.nodes.get(&peer).is_some_and(|n| n.driver.is_some())
     }
 
-    /// How often a peer was started or stopped: tells one life from the next.
+    /// How often a peer was started or stopped, which identifies its current run.
     pub fn lives(&self, peer: Peer) -> u64 {
         self.nodes.get(&peer).map_or(0, |n| n.life)
     }
@@ -120,7 +120,7 @@ impl Sim {
             .all(|s| s.leader == status.leader && s.applied == status.committed && s.term == status.term)
     }
 
-    /// One line for each peer: who it is, what it thinks, why it stopped.
+    /// Each peer's Raft status, or why it stopped.
     pub(super) fn describe(&self) -> String {
         let each = self.peers().into_iter().map(|p| match self.status(p) {
             Some(s) => format!(

@@ -1,4 +1,4 @@
-//! What runs did, and how one failed.
+//! Statistics and failures of simulation runs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub seed: u64,
-    /// Which promise was broken: the same word for the same promise, so that a shortened run can be compared.
+    /// A stable name for the violated invariant, by which a shrunk run is matched to the original.
     pub kind: &'static str,
     pub sentence: String,
     /// When, in milliseconds of the simulated clock.
@@ -20,11 +20,11 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What a run did, or many: the reader of a test's output sees that they were no quiet ones.
+/// Statistics of one or more runs, which show whether they exercised enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     pub runs: u64,
-    /// Everything that happened, counted.
+    /// The number of simulated events.
     pub steps: u64,
     /// Simulated milliseconds.
     pub millis: u64,
@@ -32,10 +32,10 @@ pub struct Report {
     pub acknowledged: u64,
     /// Changes that the state refused.
     pub refused: u64,
-    /// Changes of which nobody knows whether they happened.
+    /// Changes with an unknown outcome.
     pub unknown: u64,
     pub reads: u64,
-    /// Operations that went through the search for an order.
+    /// Operations that passed the linearizability check.
     pub ordered: u64,
     /// Operations whose history was too long for it.
     pub undecided: u64,
@@ -52,15 +52,13 @@ pub struct Report {
     pub hash: u64,
 }
 
-/// Per run on average, less than this is too quiet.
+/// The minimum averages per run. Below them, the runs are too quiet.
 const LEAST_ACKNOWLEDGED: u64 = 40;
-/// Per run on average, less than this is too quiet.
 const LEAST_READS: u64 = 8;
-/// Per run on average, less than this is too quiet.
 const LEAST_LEADERS: u64 = 2;
-/// Runs in which each kind of misfortune must have happened at least once.
+/// With this many runs, every kind of fault must have occurred.
 const RUNS_FOR_ALL: u64 = 100;
-/// At most one in so many operations may be left without a verdict.
+/// At most one in this many operations may be left without a verdict.
 const UNDECIDED: u64 = 20;
 
 impl Report {

@@ -1,8 +1,8 @@
-//! What happens to a cluster, as data: who is asked for what, and which misfortune strikes, at which moment.
+//! The timed requests and faults of a run, as data.
 //!
-//! A run is its seed and its schedule. The schedule follows from the seed, but a run with a part of it left out is a run
-//! too: that is how a failure is shortened. So each event makes sense whatever happened before: it names a peer by
-//! number or by what it is at that moment, and does nothing where it cannot do anything.
+//! A run is defined by its seed and its schedule. The schedule derives from the seed, but any subset of it is
+//! valid too, which is how failures are shrunk. Each event must therefore make sense on its own: it names a
+//! peer by number or by current role, and is a no-op if it does not apply.
 
 use super::client::{PinSpec, Request};
 use super::knobs::{Knobs, REQUESTS};
@@ -18,57 +18,57 @@ pub enum EventTarget {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum EventKind {
-    /// Somebody asks this peer for this.
+    /// A client sends a request to this peer.
     Ask(Peer, Request),
-    /// The network becomes as bad as this.
+    /// Sets the network's fault rates.
     Faults(NetworkFaults),
     Crash(EventTarget),
-    /// The power goes while the disk works on the peer's next turn.
+    /// The power fails during the disk work of the peer's next turn.
     CrashMid(EventTarget),
     /// It starts again, if it is down.
     Restart(Peer),
     /// All that are down start again.
     RestartAll,
-    /// It stands still for so many milliseconds, and then goes on.
+    /// Pauses the peer for this many milliseconds.
     Pause(EventTarget, u64),
     /// A link breaks, in this direction only.
     CutOneWay(Peer, Peer),
     Cut(Peer, Peer),
-    /// Two groups of peers do not hear each other: those whose bit is set, and the others.
+    /// Partitions the peers whose bit is set from the others.
     Split(u64),
-    /// Nobody hears it any more, and it hears nobody.
+    /// Cuts all of the peer's links.
     Isolate(EventTarget),
-    /// It hears the others, but nobody hears it.
+    /// Cuts the peer's outgoing links.
     Mute(EventTarget),
     /// All links are repaired.
     Heal,
-    /// Its disk takes so many times as long.
+    /// Slows the peer's disk by this factor.
     SlowDisk(Peer, u64),
-    /// Its disk is as quick as it was.
+    /// Restores the disk's normal speed.
     QuickDisk(Peer),
-    /// Its next write fails and leaves nothing, or (true) leaves everything and still reports an error.
+    /// The next write fails. With `true`, the data is written despite the error.
     BreakDisk(EventTarget, bool),
-    /// Its disk is nearly full and refuses new work, or (true) takes nothing at all any more.
+    /// The disk is nearly full and refuses new content. With `true`, it refuses all writes.
     FillDisk(Peer, bool),
     /// There is room on its disk again.
     Room(Peer),
     /// Its disk is lost; it comes back with an empty one.
     Wipe(Peer),
-    /// It is removed from the cluster, as somebody asks of this peer.
+    /// The second peer is asked to remove the first.
     Remove(Peer, Peer),
-    /// It begins anew if it was removed or never was a member.
+    /// The peer joins with empty disks, if it was removed or never was a member.
     Join(Peer),
     /// The leader is asked to hand over leadership.
     HandOver(EventTarget),
-    /// Its ticks take so many milliseconds.
+    /// Sets the peer's tick length in milliseconds.
     Skew(Peer, u64),
-    /// Its clock is so many seconds ahead.
+    /// Sets the peer's clock offset in seconds.
     Clock(Peer, i64),
-    /// The leader removes what has ended by its clock.
+    /// The leader removes the pins that have expired by its clock.
     Sweep,
 }
 
-/// The kinds of misfortune and of change, as reports count them.
+/// The kinds of faults and changes, as reports count them.
 pub const KINDS: [&str; 24] = [
     "bad network",
     "crash",
@@ -103,10 +103,10 @@ pub struct Event {
     pub what: EventKind,
 }
 
-/// Seconds at which every clock starts that is right.
+/// The start time of a correct clock, in seconds.
 pub const EPOCH: i64 = 1_000_000;
 
-/// Whom a blow is aimed at: often the leader, who has most to lose.
+/// Picks the target of a fault, with a bias towards the leader, where it has the most impact.
 fn whom(rng: &mut Rng, peers: u64) -> EventTarget {
     if rng.chance(35) {
         EventTarget::Leader
@@ -128,7 +128,8 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
         }
         events.push(Event { at, what: request(&mut rng, knobs) });
     }
-    // As a leader does by itself, early or late; where the cluster version is too low for it, there is none.
+    // Set the membership key at a random time, as a leader would. This fails if the cluster version is too
+    // low.
     let known = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % knobs.trouble;
     events.extend(
         (1..=knobs.peers).map(|peer| Event { at: known, what: EventKind::Ask(peer, Request::MembershipKey) }),
@@ -140,9 +141,9 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
             break;
         }
         if let Some(kind) = rng.pick(&knobs.kinds) {
-            events.push(Event { at, what: woe(kind, &mut rng, knobs.peers) });
+            events.push(Event { at, what: draw_fault(kind, &mut rng, knobs.peers) });
         }
-        // What is broken is mended now and then, or nothing would go on for long.
+        // Repair faults now and then, or the cluster would soon stop making progress.
         if rng.chance(40) {
             let peer = 1 + rng.below(knobs.peers);
             let mend =
@@ -183,7 +184,7 @@ fn request(rng: &mut Rng, knobs: &Knobs) -> EventKind {
         }
         "pin many" => {
             let many = rng.between((1, 12));
-            // Now and then one that is refused in the middle of the others: then none may be there.
+            // Sometimes include a pin that may be refused, which must fail the whole batch.
             let mixed = rng.chance(50);
             let some = |rng: &mut Rng| {
                 let direct = mixed && rng.chance(20);
@@ -202,7 +203,7 @@ fn request(rng: &mut Rng, knobs: &Knobs) -> EventKind {
     EventKind::Ask(at, request)
 }
 
-fn woe(kind: &str, rng: &mut Rng, peers: u64) -> EventKind {
+fn draw_fault(kind: &str, rng: &mut Rng, peers: u64) -> EventKind {
     let peer = 1 + rng.below(peers);
     let other = 1 + rng.below(peers);
     match kind {

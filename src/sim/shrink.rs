@@ -1,8 +1,8 @@
-//! Making a failing run short.
+//! Shrinks a failing run.
 //!
-//! Delta debugging over the schedule: leave out a half, a quarter, … a single event, and keep what is left whenever the
-//! run still breaks the same promise. What remains is a story that a person can read. The seed stays the same, so the
-//! shortened run is said in one line: the seed and the numbers of the events that are left.
+//! Delta debugging over the schedule: drop a half, a quarter, … a single event, and keep the result whenever
+//! the run still violates the same invariant. The seed does not change, so the seed and the indexes of the
+//! remaining events reproduce the shrunk run.
 
 use super::chaos::run_events;
 use super::knobs::Knobs;
@@ -19,7 +19,7 @@ pub struct ShrunkRun {
     /// The numbers of the events that are left.
     pub kept: Vec<usize>,
     pub events: Vec<Event>,
-    /// How many there were.
+    /// The original number of events.
     pub of: usize,
     pub runs: usize,
 }

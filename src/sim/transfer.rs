@@ -1,7 +1,7 @@
 //! Snapshots on their way from one simulated peer to another.
 //!
-//! As in the daemon: the sender reads one moment of its state when the stream opens, and the taker has it when the
-//! stream ends, which may be long after. Meanwhile both go on, and either may crash.
+//! As in the daemon, the sender snapshots its state when the stream opens, and the receiver gets it when the
+//! stream ends, possibly much later. Both keep running meanwhile, and either may crash.
 
 use super::check::Violation;
 use super::cluster::Sim;
@@ -12,7 +12,7 @@ use pinfold_raft::snapshot::{SnapshotChunk, SnapshotReceiver, SnapshotRequest, S
 use pinfold_state::store::StateStore;
 
 impl Sim {
-    /// The taker asks; the sender opens its state.
+    /// Handles a snapshot request at the sender.
     pub(super) fn open_transfer(
         &mut self,
         from: Peer,
@@ -26,7 +26,7 @@ impl Sim {
         }
         let waits = self.nodes.get(&from).filter(|n| n.driver.is_some()).map(|n| (n.is_busy(), n.paused));
         match waits {
-            // What it has in memory in the middle of a turn is not sure yet.
+            // Wait for the end of the turn, as the sender's in-memory state may still be lost.
             Some((true, _)) => {
                 self.network.launch(now + 1, InFlight::Opens { from, to, life, request });
                 return Ok(());
@@ -102,7 +102,7 @@ impl Sim {
         if !taker {
             return Ok(());
         }
-        // It may stand still; the stream waits for it.
+        // The stream waits for a paused receiver.
         if let Some(paused) = self.nodes.get(&to).map(|n| n.paused).filter(|p| *p > self.ms) {
             let flight = InFlight::Ends {
                 from,

@@ -11,7 +11,7 @@ use pinfold_raft::driver::{Driver, Input, NEWS_WAIT};
 use pinfold_raft::presence::Presence;
 
 impl Sim {
-    /// Gives a peer an input and lets it turn, unless it works or stands still.
+    /// Gives a peer an input and runs its turns, unless it is busy or paused.
     pub(super) fn drive(&mut self, peer: Peer, input: Option<Input>) -> Result<(), Violation> {
         let now = self.ms;
         let Some(node) = self.nodes.get_mut(&peer) else { return Ok(()) };
@@ -49,23 +49,23 @@ impl Sim {
         self.play(peer)
     }
 
-    /// Lets what a turn did happen, with the time that the disk takes in between.
+    /// Schedules the effects of a turn, separated by disk latency.
     fn play(&mut self, peer: Peer) -> Result<(), Violation> {
         let now = self.ms;
         let Some(node) = self.nodes.get_mut(&peer) else { return Ok(()) };
-        let (marks, stamps) = {
-            let mut tape = node.shared.tape();
-            (std::mem::take(&mut tape.marks), std::mem::take(&mut tape.stamps))
+        let (effects, stamps) = {
+            let mut effect_log = node.shared.effect_log();
+            (std::mem::take(&mut effect_log.effects), std::mem::take(&mut effect_log.stamps))
         };
         let (life, mut at) = (node.life, now);
-        // What leaves when, and (without a mark) when the disk has finished something.
-        let mut plan = Vec::with_capacity(marks.len());
-        for mark in marks {
-            let (work, takes) = match mark {
+        // The time of each effect; `None` marks the completion of a disk operation.
+        let mut plan = Vec::with_capacity(effects.len());
+        for effect in effects {
+            let (work, takes) = match effect {
                 Effect::Append => (PendingIo::Append, node.disk.append),
                 Effect::Install => (PendingIo::Install, node.disk.install),
-                mark => {
-                    plan.push((at, Some(mark)));
+                effect => {
+                    plan.push((at, Some(effect)));
                     continue;
                 }
             };
@@ -76,10 +76,10 @@ impl Sim {
         let (up, doomed) = (node.driver.is_some(), node.doomed && at > now);
         node.busy = at > now && up;
         let moment = if doomed { now + node.rng.below(at - now + 1) } else { 0 };
-        for (due, mark) in plan {
-            match mark {
-                Some(mark) if due == now => self.leave(peer, mark),
-                Some(mark) => self.network.launch(due, InFlight::Leave { peer, life, mark }),
+        for (due, effect) in plan {
+            match effect {
+                Some(effect) if due == now => self.leave(peer, effect),
+                Some(effect) => self.network.launch(due, InFlight::Leave { peer, life, effect }),
                 None if due == now => self.nodes.get_mut(&peer).into_iter().for_each(SimNode::settle),
                 None => self.network.launch(due, InFlight::Settled { peer, life }),
             }
@@ -89,14 +89,14 @@ impl Sim {
         }
         self.checks.stamped(peer, &stamps)?;
         if !up {
-            // It died by its own hand, after the disk had answered.
+            // The driver stopped on an error rather than a crash, so its disk operations have completed.
             if let Some(node) = self.nodes.get_mut(&peer) {
                 while !node.work.is_empty() {
                     node.settle();
                 }
                 node.reset();
             }
-            return self.forsake(peer);
+            return self.fail_requests_at(peer);
         }
         if at > now {
             self.network.launch(at, InFlight::Free { peer, life });
@@ -126,10 +126,10 @@ impl Sim {
         seen
     }
 
-    /// Something that a turn did gets on its way.
-    pub(super) fn leave(&mut self, peer: Peer, mark: Effect) {
+    /// Carries out one effect of a turn.
+    pub(super) fn leave(&mut self, peer: Peer, effect: Effect) {
         let now = self.ms;
-        match mark {
+        match effect {
             Effect::Send { to, raft_id, frame } => {
                 if let Some(to) = self.number(&to) {
                     self.network.send(now, peer, to, raft_id, frame);
@@ -154,40 +154,40 @@ impl Sim {
                     node.presence = presence;
                 }
             }
-            // The disk's own work is not something that leaves.
+            // `play` handles disk operations.
             Effect::Append | Effect::Install => (),
         }
     }
 
-    /// A tick has come. Once in a heartbeat interval somebody looks whether the driver had time for its ticks, and speaks
-    /// for it when it had not.
+    /// Called on every tick. Once per heartbeat interval, sends heartbeats on the driver's behalf if it has
+    /// missed ticks.
     pub(super) fn watch(&mut self, peer: Peer) {
         let now = self.ms;
         let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.paused <= now) else { return };
-        node.came += 1;
+        node.elapsed_ticks += 1;
         let Some(driver) = &node.driver else { return };
-        if !node.came.is_multiple_of(HEARTBEAT) || !node.watch.look(node.ticks) {
+        if !node.elapsed_ticks.is_multiple_of(HEARTBEAT) || !node.watch.look(node.ticks) {
             return;
         }
         let mut sent = Vec::new();
         node.presence.say((CLUSTER, node.raft_id), driver.members().values(), |to, frame| {
             sent.push(Effect::Send { to: to.peer_id, raft_id: to.raft_id, frame });
         });
-        sent.into_iter().for_each(|mark| self.leave(peer, mark));
+        sent.into_iter().for_each(|effect| self.leave(peer, effect));
     }
 
-    /// Tells what happens, to whoever follows this run.
+    /// Writes a line to the trace, if there is one.
     pub(super) fn note(&mut self, words: impl FnOnce() -> String) {
         let ms = self.ms;
         if let Some(trace) = &mut self.trace {
-            // A reader that went away is no reason to stop.
+            // A closed trace must not stop the run.
             let _ = writeln!(trace, "{:>4}.{:03} {}", ms / 1_000, ms % 1_000, words());
         }
     }
 }
 
 impl SimNode {
-    /// Takes all that has arrived, and turns once.
+    /// Drains the inbox and runs one turn.
     fn turn(&mut self) -> Result<()> {
         self.more = false;
         let Some(driver) = &mut self.driver else { return Ok(()) };
@@ -204,7 +204,7 @@ impl SimNode {
         Ok(())
     }
 
-    /// The disk has finished the oldest thing it was at.
+    /// Completes the oldest pending disk operation.
     pub(super) fn settle(&mut self) {
         match self.work.pop_front() {
             Some(PendingIo::Append) => self.log.settle(1),
@@ -213,7 +213,7 @@ impl SimNode {
         }
     }
 
-    /// Nothing is under way any more.
+    /// Discards all pending work.
     pub(super) fn reset(&mut self) {
         self.inbox.clear();
         self.work.clear();
@@ -222,7 +222,7 @@ impl SimNode {
         self.paused = 0;
     }
 
-    /// Whether it works on a turn.
+    /// Whether a turn is waiting for the disk.
     pub(super) fn is_busy(&self) -> bool {
         self.busy
     }

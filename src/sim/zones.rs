@@ -9,7 +9,7 @@ use pinfold_state::topology::{PlaceOf, Topology, TopologyChange};
 use pinfold_state::{version, Command};
 
 const CHANGES: usize = 12;
-/// Percent of the runs that have any.
+/// The percentage of runs with topology changes.
 const RUNS: u64 = 15;
 
 pub(super) fn draw(rng: &mut Rng, knobs: &Knobs) -> Vec<Event> {
@@ -27,7 +27,7 @@ pub(super) fn draw(rng: &mut Rng, knobs: &Knobs) -> Vec<Event> {
     changes.chain([raise]).collect()
 }
 
-/// Whether a request takes this peer's vote.
+/// Whether a request revokes this peer's vote.
 pub(super) fn demotes(request: &Request, peer: Peer) -> bool {
     let Request::Change(Command::Topology(TopologyChange::Place { of, no_vote, .. })) = request else {
         return false;
@@ -36,7 +36,7 @@ pub(super) fn demotes(request: &Request, peer: Peer) -> bool {
 }
 
 impl Sim {
-    /// How many peers were told not to vote, as the leader has it.
+    /// How many peers were told not to vote, according to the leader.
     pub(super) fn without_vote(&self) -> u64 {
         let topology = self.leader().and_then(|leader| Topology::read(&self.nodes.get(&leader)?.state).ok());
         topology.unwrap_or_default().places.values().filter(|place| place.no_vote).count() as u64

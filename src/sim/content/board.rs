@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Seconds for which a dead board is only silent.
 const GRACE: u64 = 3;
-/// The same while its whole zone is away.
+/// The grace period while its whole zone is unreachable.
 const ZONE_GRACE: u64 = 20;
 
 pub(super) struct Board {
@@ -24,7 +24,7 @@ pub(super) struct Board {
     pub died_at: Option<u64>,
     pub is_drained: bool,
     pub is_full: bool,
-    /// Whether each stored block is good. Nobody knows until it is read.
+    /// Whether each stored block is intact. The board finds out only by reading it.
     pub blocks: BTreeMap<BlockId, bool>,
     pub records: BTreeMap<Content, TrackerRecord>,
     /// When each block was last good, on a live member that had to keep it.
@@ -70,7 +70,7 @@ impl Board {
         here.flat_map(|(content, _)| blocks(*content)).collect()
     }
 
-    /// What its records say.
+    /// The state of its copy according to its records.
     pub(super) fn report(&self, content: Content, pin: &Pin) -> CopyEvidence {
         match plan::settled_status(Some(pin), &self.peer, self.records.get(&content)) {
             _ if !self.is_live() => CopyEvidence::Unknown,
@@ -85,7 +85,8 @@ impl Board {
             && !self.records.get(&content).is_some_and(TrackerRecord::is_damaged)
     }
 
-    /// Reads a block; whether it is good. A damaged one is dropped, and recorded for the copies that need it.
+    /// Reads a block and returns whether it is intact. If not, drops it and marks the copies that need it as
+    /// damaged.
     pub(super) fn read(&mut self, block: BlockId) -> bool {
         if self.has_good(&block) {
             return true;

@@ -1,4 +1,4 @@
-//! The promises, judged by the blocks on the boards and by nothing that the peers believe.
+//! Checks the invariants against the blocks actually on the boards, not against what the peers believe.
 
 use super::board::Board;
 use super::{blocks, BlockId, CheckResult, Content, ContentSim};
@@ -57,7 +57,8 @@ impl ContentSim {
         })
     }
 
-    /// Starts the dead members and scrubs every board; full boards stay full. Returns what has a good copy then.
+    /// Restarts the dead members and scrubs every board; full boards stay full. Returns the content that has
+    /// an intact copy.
     pub(super) fn end_faults(&mut self) -> Vec<Content> {
         for board in &mut self.boards {
             board.died_at = None;

@@ -90,7 +90,8 @@ impl ContentSim {
         self.change_claims(content, command)
     }
 
-    /// The record has the highest number of copies until the last claim ends, and until then it loses no holder.
+    /// Applies a claim change. Checks that the pin has the highest factors of its claims, and loses no holder
+    /// while a claim remains.
     fn change_claims(&mut self, content: Content, command: Result<Command>) -> CheckResult {
         let before = self.records.get(&content).cloned();
         self.commit(command.map_err(|error| error.to_string())?)?;

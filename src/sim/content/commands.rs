@@ -1,4 +1,4 @@
-//! What people and faults do to the cluster.
+//! Random user commands and faults.
 
 use super::board::Board;
 use super::claims::Claim;
@@ -165,7 +165,7 @@ impl ContentSim {
         Ok(())
     }
 
-    /// Only what is in the state remains, and the removals, whose checks begin anew.
+    /// Drops the leader's in-memory state. Removals continue, but restart their checks.
     fn change_leader(&mut self) {
         self.verifications.clear();
         self.flights.clear();

@@ -1,4 +1,5 @@
-//! Passes, removals and splits: the steps of `cluster::repin`, with boards in the place of calls.
+//! Passes, removals and splits: the steps of `cluster::placement::repin`, with direct access to boards
+//! instead of RPCs.
 
 use super::claims::Claim;
 use super::{blocks, cid_of, contents, CheckResult, Content, ContentSim, FOLDER};
@@ -12,7 +13,7 @@ use pinfold_state::{Command, PinChange, Reallocation};
 use std::collections::BTreeSet;
 
 /// Seconds after which a removal or a split gives up.
-const PATIENCE: u64 = 25;
+const GIVE_UP_SECS: u64 = 25;
 
 /// A holder at work on a verification.
 pub(super) struct RunningVerification {
@@ -92,7 +93,7 @@ impl ContentSim {
         self.board(peer).map_or(CopyEvidence::Unknown, |board| board.report(content, &self.records[&content]))
     }
 
-    /// A pin has changed.
+    /// Updates the running actions after a pin has changed.
     pub(super) fn observe(&mut self, content: Content) {
         match self.counted(content) {
             Some(pin) => self.verifications.observe(&cid_of(content), &pin.subject()),
@@ -190,7 +191,7 @@ impl ContentSim {
                 if !growth.ask {
                     continue;
                 }
-            } else if self.now > self.asked_at[&content] + PATIENCE {
+            } else if self.now > self.asked_at[&content] + GIVE_UP_SECS {
                 self.flights.remove(&content);
                 continue;
             }
@@ -228,7 +229,7 @@ impl ContentSim {
             if removal.unchecked.is_empty() && self.members().len() > 1 {
                 self.report.removals += 1;
                 self.giving_up("a removal", removal.asked_at, |world| world.expel(at))?;
-            } else if self.now > removal.asked_at + PATIENCE {
+            } else if self.now > removal.asked_at + GIVE_UP_SECS {
                 self.report.refused_removals += 1;
                 self.boards[at].is_drained = removal.was_drained;
             } else {
@@ -252,7 +253,7 @@ impl ContentSim {
             self.report.splits += 1;
             return self.giving_up("a split", split.asked_at, |world| world.end_claim(FOLDER, Claim::File));
         }
-        self.split = Some(split).filter(|split| self.now <= split.asked_at + PATIENCE);
+        self.split = Some(split).filter(|split| self.now <= split.asked_at + GIVE_UP_SECS);
         Ok(())
     }
 }

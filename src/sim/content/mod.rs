@@ -4,8 +4,9 @@
 //! the guard with its verifications and the tracker's plan are the code that ships; `leader` calls them in the order in
 //! which a peer does, and `board` stands in for disks and IPFS.
 //!
-//! What must hold: content that is claimed, and has a good copy on a live board, never ends with none, and returns to its
-//! number of copies, in as many zones as possible. The one exception is a fault that strikes the remaining copies after the action was asked for.
+//! The invariant: claimed content with an intact copy on a live board never loses its last copy, and returns
+//! to its replication factor in as many zones as possible. The one exception is a fault that hits the
+//! remaining copies after the action was requested.
 
 mod board;
 mod check;
@@ -32,14 +33,14 @@ use std::sync::Arc;
 const FILES: usize = 4;
 const FOLDER: usize = FILES;
 const IN_FOLDER: [usize; 2] = [0, 1];
-/// Seconds with commands and faults, and the most that the cluster may need afterwards.
-const TROUBLE: u64 = 150;
-const CALM: u64 = 120;
+/// Seconds of commands and faults, and the time allowed for recovering afterwards.
+const FAULT_SECS: u64 = 150;
+const RECOVERY_SECS: u64 = 120;
 
 /// A file or the folder.
 type Content = usize;
 type BlockId = usize;
-/// A broken promise.
+/// The error describes a violated invariant.
 type CheckResult<T = ()> = Result<T, String>;
 
 /// What happened in a run.
@@ -91,9 +92,9 @@ struct ContentSim {
     /// What has been asked for.
     claims: BTreeMap<(Content, Claim), ReplicationFactors>,
     boards: Vec<Board>,
-    /// How many zones the boards are dealt into.
+    /// The number of zones.
     zones: u64,
-    /// The leader's, for its passes and its rebalance.
+    /// The leader's verifications, for its passes and its rebalance.
     verifications: Verifications,
     /// Pins that a rebalance is moving, and who gives up its copy.
     flights: BTreeMap<Content, PeerId>,
@@ -108,7 +109,7 @@ struct ContentSim {
 /// Runs one seed.
 ///
 /// # Errors
-/// The seed, the time and the promise that was broken.
+/// The seed, the time and the violated invariant.
 pub fn run(seed: u64) -> Result<Report, String> {
     let mut world = ContentSim::new(seed)?;
     world.run().map_err(|broken| format!("seed {seed}, at {} s: {broken}", world.now))?;
@@ -145,7 +146,7 @@ impl ContentSim {
     }
 
     fn run(&mut self) -> CheckResult {
-        while self.now < TROUBLE {
+        while self.now < FAULT_SECS {
             self.now += 1;
             self.act()?;
             self.work()?;
@@ -155,13 +156,13 @@ impl ContentSim {
             self.now += 1;
             self.work()?;
             match self.check_copies(&intact) {
-                Err(_) if self.now < TROUBLE + CALM => {}
+                Err(_) if self.now < FAULT_SECS + RECOVERY_SECS => {}
                 outcome => return outcome,
             }
         }
     }
 
-    /// One second of what the peers do by themselves.
+    /// One second of background work.
     fn work(&mut self) -> CheckResult {
         self.track();
         self.note_good_blocks();

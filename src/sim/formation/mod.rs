@@ -69,11 +69,11 @@ struct SimCluster {
 struct SimPeer {
     id: String,
     profile: TrustProfile,
-    /// Whom its configuration names.
+    /// The peers that its configuration lists.
     listed: Vec<usize>,
-    /// Those, and whom it has met since.
+    /// The listed peers, and those that it has met since.
     known: BTreeSet<usize>,
-    /// Peers reach each other if this is equal.
+    /// Its network partition. Only peers on the same side reach each other.
     side: u64,
     started: Option<Duration>,
     raft_id: RaftId,

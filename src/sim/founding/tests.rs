@@ -46,7 +46,7 @@ fn all_that_are_there_are_founders_and_a_minority_founds_nothing() {
     world.run(3_000);
     let late = world.nodes[2].alive.as_ref().expect("alive").outcome(world.now);
     assert!(matches!(late, FoundingOutcome::Join(through) if through.len() == 3));
-    // All at once: all of them.
+    // Peers that start together all become founders.
     let mut world = FoundingSim::new(5, 10);
     (0..5).for_each(|i| world.start(i));
     world.run(5_000);
@@ -66,8 +66,8 @@ fn no_more_voters_than_allowed() {
 
 #[test]
 fn the_death_of_the_proposer_at_any_message_changes_nothing() {
-    // Cut the proposer off after each number of steps in turn, with other delays each time; the others agree with what
-    // it may have known when it died, and nothing of what it last said is heard.
+    // Crash the proposer after each possible number of steps, with varying delays, and drop its messages in
+    // flight. The others must agree with any result that it may have known.
     for steps in (1..40).cycle().take(400).enumerate().map(|(n, steps)| steps + ((n as u64) << 8)) {
         let mut world = FoundingSim::new(3, steps);
         (0..3).for_each(|i| world.start(i));
@@ -108,7 +108,7 @@ fn what_is_promised_or_accepted_is_to_be_saved_before_it_is_said() {
     assert!(founding.unsaved().is_none());
     assert!(matches!(founding.answer(0, &list[1], &accept(5)), FoundingReply::Accepted(_)));
     assert_eq!(founding.unsaved().expect("a vote").accepted.expect("accepted").1, plan);
-    // The same again is said again, and costs no flush.
+    // A repeated request is answered again without another flush.
     assert!(matches!(founding.answer(0, &list[1], &prepare), FoundingReply::Promise(_, _, Some(_))));
     assert!(founding.unsaved().is_none());
 }
@@ -124,12 +124,12 @@ fn another_list_is_refused_with_the_difference() {
     assert_eq!(founding.answer(0, &list[1], &ask), FoundingReply::OtherList(list.clone()));
     let why = founding.missing(0);
     assert!(why.iter().any(|(p, why)| *p == list[1] && why.contains("lacks") && why.contains(&list[2])));
-    // A ballot under another list is not heard either.
+    // A ballot with a different list is refused too.
     let ballot = Ballot { round: 5, peer: list[1].clone() };
     let ask =
         FoundingRequest { list: vec![list[1].clone()], raft_id: 2, kind: AskKind::Prepare(ballot.clone()) };
     assert!(matches!(founding.answer(0, &list[1], &ask), FoundingReply::OtherList(_)));
-    // Nor one in somebody else's name.
+    // So is a ballot in another peer's name.
     let ask = FoundingRequest { list: list.clone(), raft_id: 2, kind: AskKind::Prepare(ballot) };
     assert!(matches!(founding.answer(0, &list[2], &ask), FoundingReply::Refused(_)));
     assert!(founding.unsaved().is_none());
@@ -202,7 +202,7 @@ fn a_plan_from_the_network_is_checked() {
     bad(&|p| p.founders.swap(0, 1));
     bad(&|p| p.founders.iter_mut().for_each(|f| f.voter = false));
     bad(&|p| p.founders[2].peer = "nobody".into());
-    // The oldest founder decides what may be said.
+    // The founder with the oldest release determines the cluster version.
     let mut mixed = founders;
     mixed[1].release = "0.1.0".into();
     let old = FoundingPlan::new(9, &mixed, 2);
@@ -210,7 +210,7 @@ fn a_plan_from_the_network_is_checked() {
     assert_eq!(old.founders.iter().map(|f| f.voter).collect::<Vec<_>>(), [true, true, false]);
     assert!(old.members().expect("members").iter().all(|m| m.version.is_empty()));
     assert!(good.members().expect("members").iter().all(|m| m.version == pinfold_base::VERSION));
-    // What is agreed on survives the file.
+    // The record survives a JSON round trip.
     let record =
         FoundingRecord { accepted: Some((Ballot::default(), good.clone())), ..FoundingRecord::new(1, list) };
     let text = serde_json::to_string(&record).expect("JSON");
