@@ -1,5 +1,5 @@
-//! The executable: a few small boards agree, by Raft, on which IPFS content must stay alive, and each makes it so.
-//! `docs/design/architecture.md` is the map of all crates.
+//! The executable. A few small boards agree through Raft on which IPFS content to keep, and each pins its
+//! share. `docs/design/architecture.md` is the map of all crates.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! # Invariants
 //! - Commands reach a running peer only through its HTTP API.
 //! - One daemon or offline command uses a folder's data at a time.
-//! - This library is no interface: it is public for the project's own tests.
+//! - This library is not a stable API: it is public only for the project's own tests.
 //!
 //! # Tasks
 //! The daemon keeps the peerstore and the keys current, checks the state once a day, watches its

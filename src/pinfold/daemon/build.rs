@@ -1,4 +1,4 @@
-//! From the typed configuration to the settings of each crate.
+//! Converts the typed configuration into the settings of each crate.
 
 use pinfold_base::error::Result;
 use pinfold_cluster::{ClusterSettings, Informer, MetricSource};
@@ -89,8 +89,8 @@ pub(super) fn settings(config: &Config, folder: &PeerFolder) -> ClusterSettings 
     }
 }
 
-/// What this peer tells about itself: the kinds that the configuration has; of a witness, nothing: who tells no metrics
-/// is allocated nothing, also by peers that do not know yet what it is.
+/// The metrics that this peer is configured to publish. A witness publishes none, so that nothing is
+/// allocated to it even by peers that do not know its role yet.
 fn informers(config: &Config) -> Vec<Informer> {
     if config.consensus.witness {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! Looks when the certificates of this peer's HTTP APIs end, so that the cluster can tell people in time.
+//! Checks when the certificates of this peer's HTTP APIs expire, so that the cluster can warn in time.
 
 use async_trait::async_trait;
 use pinfold_api::http::tls;
@@ -12,10 +12,9 @@ use pinfold_config::{Config, HttpListener, PeerFolder};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Between two looks: a new certificate is seen soon enough.
-const LOOK: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Watches them for as long as it runs; `None` when there are none.
+/// Starts the expiry check. Returns `None` if no certificate files are configured.
 pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &PeerFolder) -> Option<smol::Task<()>> {
     let apis = config.http_listeners().filter(HttpListener::tls);
     let pairs =
@@ -39,21 +38,21 @@ impl Worker for ExpiryCheck {
 
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(CHECK_INTERVAL).await;
         }
     }
 
     async fn work(&mut self) -> Result<()> {
         let pairs = self.pairs.clone();
-        self.cluster.metrics().share_certificate_end(runtime::unblock(move || first_end(&pairs)).await);
+        self.cluster.metrics().share_certificate_end(runtime::unblock(move || earliest_expiry(&pairs)).await);
         Ok(())
     }
 }
 
-/// When the first of them ends, if that is soon or was.
-fn first_end(pairs: &[[PathBuf; 2]]) -> Option<Timestamp> {
+/// The earliest expiry among the certificates that have expired or soon will.
+fn earliest_expiry(pairs: &[[PathBuf; 2]]) -> Option<Timestamp> {
     let now = Timestamp::now();
-    // A pair that cannot be read now is not served either: the old one is, and the log says so.
+    // Skip unreadable pairs: the server keeps using the previous certificate and logs the problem.
     let good = pairs.iter().filter_map(|[certificate, key]| tls::inspect(certificate, key).ok());
     let ending =
         good.filter(|good| matches!(good.at(now), CertificateState::EndsSoon | CertificateState::Expired));

@@ -1,4 +1,5 @@
-//! The diagnostics file: the overview, `doctor`, the workers and the recent log, fit to be given to a stranger.
+//! The diagnostics file: the overview, `doctor`, the workers and the recent log, redacted so that it can be
+//! shared.
 
 mod redaction;
 
@@ -51,14 +52,14 @@ async fn overview(cluster: &Cluster, by: &Principal) -> String {
         Ok(all) => all,
         Err(error) => return error.to_string(),
     };
-    // Its sentence lists pins by name.
+    // The original message lists pins by name.
     for problem in all.attention.iter_mut().filter(|problem| problem.concern == ProblemKind::Failed) {
         problem.what = format!("{} pins that no board can fetch", all.content.failed.group.count);
     }
     overview::text(&all)
 }
 
-/// In a process of its own: closing a database file here would release this peer's locks on it.
+/// Runs `doctor` in a child process: closing a database file here would release this peer's locks on it.
 async fn doctor(folder: &PeerFolder) -> String {
     static ONE_AT_A_TIME: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
     let turn = ONE_AT_A_TIME.lock().await;

@@ -1,7 +1,8 @@
-//! How a peer enters its cluster: go on, join, or found. The rules stand in docs/design/decisions/0009-founding-set.md.
+//! Decides how a peer enters its cluster: resume, join or found. The rules are in
+//! docs/design/decisions/0009-founding-set.md.
 //!
-//! A peer whose data belongs to a cluster goes on in it, unless it is told to be in another one or its changed
-//! `cluster.peers` contradicts the members. A fresh peer takes the first of these that it is given:
+//! A peer whose data belongs to a cluster resumes as a member, unless it is told to join another cluster or a
+//! changed `cluster.peers` contradicts the membership. A fresh peer uses the first of these that applies:
 //!
 //! 1. `--bootstrap` or an invitation: join through those peers;
 //! 2. `cluster.peers` / `consensus.raft.init_peerset`: found a cluster with those, or join what they have founded;
@@ -10,8 +11,8 @@
 //! 5. a peerstore: the members of the cluster that this peer was in before its data was lost: join it again;
 //! 6. nothing: found a cluster of one.
 //!
-//! What must never happen: a second cluster made silently beside one that this peer was told of. Who is told of
-//! peers and finds none of them waits, and then ends with a sentence that says who is missing and why. With a `crdt`
+//! A peer must never silently found a second cluster beside one that it was told about. If it finds none of
+//! the given peers, it waits and then exits with an error that says which are missing and why. With a `crdt`
 //! section it starts alone instead, and keeps looking.
 
 use super::formation::Surveyor;
@@ -39,16 +40,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Between two attempts to join.
-const JOIN_AGAIN: Duration = Duration::from_secs(1);
+const JOIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long joining may take in all before the daemon gives up.
 pub(super) const JOIN_LIMIT: Duration = Duration::from_secs(120);
-/// So many rounds in a row in which every address fails for good end the joining early: more than one,
-/// because a peer that is just stopping hangs up in the same way as one with another secret.
+/// Joining is abandoned after this many consecutive rounds in which every address fails permanently. One is
+/// not enough, because a peer that is shutting down hangs up just like one with a different secret.
 const FINAL_ROUNDS: u32 = 3;
-/// Most peers that a member asks at its start to which cluster they belong.
+/// Maximum number of peers that a starting member asks for their cluster id.
 const MAX_ASKED: usize = 64;
-/// The note that a peer leaves behind when the others removed it.
+/// The marker file of a peer that was removed from its cluster.
 const REMOVED: &str = "removed";
 
 /// Everything that the decision needs.
@@ -62,11 +62,12 @@ pub(super) struct StartContext<'a> {
     pub rpc: &'a Rpc,
     pub responder: &'a BootstrapResponder,
     pub surveyor: &'a Arc<Surveyor>,
-    /// From `--bootstrap` and from an invitation.
+    /// Addresses from `--bootstrap` and from an invitation.
     pub told: &'a [Multiaddr],
     /// Whether one of those must answer within `wait_for_leader_timeout`; see [`super::DaemonOptions`].
     pub must_answer: bool,
-    /// Whom multicast discovery has heard of, where somebody can be heard who knows our secret.
+    /// Peers found by multicast discovery. `None` if discovery is off, or the secret is new and nobody else
+    /// can have it.
     pub around: Option<&'a NearbyPeers>,
 }
 
@@ -74,7 +75,7 @@ pub(super) struct StartContext<'a> {
 pub(super) struct StartDecision {
     pub start: StartMode,
     pub chosen: Option<FoundingPlan>,
-    /// What it is called there, where it is not alone.
+    /// This peer's name in the cluster, if it has just joined it or founded it with others.
     pub name: Option<String>,
 }
 
@@ -85,7 +86,7 @@ impl From<StartMode> for StartDecision {
 }
 
 impl StartContext<'_> {
-    /// Decides, waiting for others within limits.
+    /// Decides how to start. May wait a limited time for other peers.
     pub(super) async fn decide(&self) -> Result<StartDecision> {
         let list = self.list()?;
         let record = read_record(self.data)?;
@@ -99,7 +100,7 @@ impl StartContext<'_> {
             ))));
         }
         if self.incarnation.cluster_id != 0 {
-            self.go_on(&list, record.as_ref()).await?;
+            self.check_resume(&list, record.as_ref()).await?;
             self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
             return Ok(StartDecision { chosen: record.and_then(|r| r.chosen), ..StartMode::Restart.into() });
         }
@@ -120,20 +121,20 @@ impl StartContext<'_> {
         peers
     }
 
-    /// A peer that belongs to no cluster yet.
+    /// Decides for a peer that belongs to no cluster yet.
     async fn enter_fresh(&self, list: &[String], record: Option<FoundingRecord>) -> Result<StartDecision> {
         let us = self.identity.peer_id();
         let others = |all: &[Multiaddr]| -> Vec<Multiaddr> {
             all.iter().filter(|a| split_p2p(a).map_or(true, |(peer, _)| peer != us)).cloned().collect()
         };
         if let Some(plan) = record.as_ref().and_then(|r| r.chosen.clone()) {
-            // The power went between agreeing and starting.
+            // The peer was interrupted after the founders had agreed, but before it started.
             if plan.has(&us.to_string(), self.incarnation.raft_id) {
                 return self.together(plan);
             }
         }
         if self.surveyor.is_merging() {
-            // Whatever this peer is told would lead back into the cluster that has dissolved.
+            // Search first: the configured addresses would lead back into the dissolved cluster.
             if let Some(decision) = self.search(&[]).await? {
                 return Ok(decision);
             }
@@ -165,7 +166,7 @@ impl StartContext<'_> {
         let mut known = others(&self.config.cluster.bootstrap);
         let remembered = others(&self.folder.read_peerstore().map_or_else(|_| Vec::new(), |(all, _)| all));
         if !known.is_empty() {
-            // Whom it is told of may be gone; whom it knew may not.
+            // The configured peers may be gone, so try those in the peerstore too.
             known.extend(remembered.into_iter().filter(|a| split_p2p(a).is_ok()));
             known.dedup();
             return self.join(&known, JOIN_LIMIT, JOIN_LIMIT).await;
@@ -237,7 +238,7 @@ impl StartContext<'_> {
         };
         let record = match record {
             Some(record) if record.list == list => record,
-            // A promise binds whatever the list is by now.
+            // An earlier promise remains binding even if the list has changed.
             other => FoundingRecord {
                 promised: other.map(|r| r.promised).unwrap_or_default(),
                 ..FoundingRecord::new(self.incarnation.raft_id, list.to_vec())
@@ -285,8 +286,8 @@ impl StartContext<'_> {
         Ok(StartDecision { chosen: Some(plan), name, ..start.into() })
     }
 
-    /// Checks that a member may go on with what it was given.
-    async fn go_on(&self, list: &[String], record: Option<&FoundingRecord>) -> Result<()> {
+    /// Checks that an existing member may resume with its current configuration and arguments.
+    async fn check_resume(&self, list: &[String], record: Option<&FoundingRecord>) -> Result<()> {
         if self.config.consensus.witness {
             witness::may_go_on(&self.state, self.identity.peer_id()).await?;
         } else {
@@ -321,7 +322,7 @@ impl StartContext<'_> {
         Ok(())
     }
 
-    /// Asks peers to which cluster they belong; who does not answer is left out.
+    /// Asks peers which cluster they belong to. Those that do not answer are left out.
     async fn ask_all(&self, mut peers: Vec<PeerId>) -> Vec<(String, FoundingReply)> {
         peers.sort_unstable();
         peers.dedup();
@@ -333,10 +334,10 @@ impl StartContext<'_> {
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Asks to be let into the cluster of these peers until one of them does. Somebody must answer within `first`; whoever
-    /// does may need the rest of `limit`, for others who join or for a leader.
+    /// Asks these peers to admit this one, until one does. A peer must be reachable within `first`. Once one
+    /// is, the timeout extends to `limit`, since it may be waiting for a leader or for other joins.
     async fn join(&self, through: &[Multiaddr], first: Duration, limit: Duration) -> Result<StartDecision> {
-        let (mut patience, mut attempts) = (first.min(limit), JoinAttempts::begin());
+        let (mut timeout, mut attempts) = (first.min(limit), JoinAttempts::begin());
         loop {
             let mut failures = Vec::new();
             for address in through {
@@ -347,9 +348,9 @@ impl StartContext<'_> {
             }
             let host = self.rpc.host();
             if through.iter().any(|a| split_p2p(a).is_ok_and(|(peer, _)| host.is_connected(&peer))) {
-                patience = limit;
+                timeout = limit;
             }
-            attempts.again(&failures, patience).await?;
+            attempts.again(&failures, timeout).await?;
         }
     }
 
@@ -379,12 +380,12 @@ impl StartContext<'_> {
         let (us, others): (Vec<_>, Vec<_>) =
             members.iter().partition(|member| member.peer_id == self.identity.peer_id());
         let others: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
-        // A leader of 0.7 lets boards in without a look at their names.
+        // A 0.7 leader admits boards without checking for duplicate names.
         let name = us.first().map(|us| membership::free_name(us.name.clone(), &others));
         Ok(StartDecision { name, ..StartMode::Join { cluster_id: reply.cluster_id }.into() })
     }
 
-    /// A peer that the others removed does not come back by itself, say by systemd's restart.
+    /// Keeps a removed peer from rejoining by itself, for example when systemd restarts it.
     fn not_removed(&self) -> Result<()> {
         let note = self.folder.path().join(REMOVED);
         if !note.exists() {
@@ -398,7 +399,7 @@ impl StartContext<'_> {
     }
 }
 
-/// The attempts of a peer to be let in, each at every address that it knows.
+/// Retry state for joining. Each attempt tries every known address.
 pub(super) struct JoinAttempts {
     began: Instant,
     final_rounds: u32,
@@ -409,36 +410,36 @@ impl JoinAttempts {
         JoinAttempts { began: Instant::now(), final_rounds: 0 }
     }
 
-    /// Waits for the next one, after one in which every address failed.
+    /// Pauses before the next attempt, after one in which every address failed.
     ///
     /// # Errors
-    /// Waiting is in vain, or `patience` is over since the first.
-    pub(super) async fn again(&mut self, failures: &[Error], patience: Duration) -> Result<()> {
-        let for_good = failures.iter().all(|e| waiting_is_in_vain(e.kind()));
+    /// The failures are permanent, or `timeout` has elapsed since the first attempt.
+    pub(super) async fn again(&mut self, failures: &[Error], timeout: Duration) -> Result<()> {
+        let is_permanent = failures.iter().all(|e| waiting_is_in_vain(e.kind()));
         let kind = failures.first().map_or(Kind::Unavailable, Error::kind);
         let reasons = failures.iter().map(Error::message).collect::<Vec<_>>().join("; ");
-        self.final_rounds = if for_good { self.final_rounds + 1 } else { 0 };
+        self.final_rounds = if is_permanent { self.final_rounds + 1 } else { 0 };
         if self.final_rounds == FINAL_ROUNDS {
             return Err(Error::new(kind, format!("could not join: {reasons}")));
         }
-        let rest = patience.saturating_sub(self.began.elapsed());
+        let rest = timeout.saturating_sub(self.began.elapsed());
         if rest.is_zero() {
-            return Err(Error::unavailable(format!("could not join within {patience:?}: {reasons}")));
+            return Err(Error::unavailable(format!("could not join within {timeout:?}: {reasons}")));
         }
         log::warn!(target: "cluster", "could not join yet: {reasons}");
-        runtime::sleep(JOIN_AGAIN.min(rest)).await;
+        runtime::sleep(JOIN_RETRY_DELAY.min(rest)).await;
         Ok(())
     }
 }
 
-/// Whether a failure to join stays one however long this peer waits: another secret, another peer at the
-/// address, another version, a refusal.
+/// Whether a failure to join is permanent: a different secret, another peer at the address, an incompatible
+/// version, or a refusal.
 pub(super) fn waiting_is_in_vain(kind: Kind) -> bool {
     matches!(kind, Kind::Conflict | Kind::Forbidden | Kind::Version | Kind::Invalid)
 }
 
-/// Leaves a note that the others removed this peer; see [`StartContext::not_removed`]. The addresses of the old cluster
-/// go with it: they are no way home any more.
+/// Records that this peer was removed; see [`StartContext::not_removed`]. Also clears the peerstore, so that
+/// it does not lead back to the old cluster.
 pub(super) fn note_removal(folder: &PeerFolder, cluster_id: u64) {
     let note = folder.path().join(REMOVED);
     let text = format!("removed from the cluster {cluster_id:016x}\n");

@@ -1,9 +1,11 @@
-//! First start: `up` and `join` make what is missing, choose free ports, and say where everything is.
+//! First start: `up` and `join` create what is missing, choose free ports, and print what they did.
 
 use super::enter::waiting_is_in_vain;
 use super::joining::PendingJoin;
 use super::switch::{self, SwitchedFolder, TargetCluster};
-use super::{check_files, invite, invited_page, keys, say, witness, FreshOptions, JoinOptions, RunMode};
+use super::{
+    check_files, invite, invited_page, keys, print_line, witness, FreshOptions, JoinOptions, RunMode,
+};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
 use pinfold_config::init::{self, ConsensusChoice, InitOptions, PortChoice};
@@ -20,12 +22,12 @@ const PRESENT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct PreparedFolder {
     /// The peers of a token.
     pub(super) invited: Vec<Multiaddr>,
-    /// The cluster of its own that the peer is about to give up.
+    /// The peer's previous single-member cluster, which it is about to give up.
     pub(super) switched: Option<SwitchedFolder>,
 }
 
 impl PreparedFolder {
-    /// The peer is a member now.
+    /// Completes the preparation once the peer is a member.
     pub(super) fn entered(self, folder: &PeerFolder) -> Result<()> {
         if let Some(switched) = self.switched {
             switched.joined();
@@ -73,7 +75,7 @@ fn wanted_consensus() -> ConsensusChoice {
     std::env::var("IPFS_CLUSTER_CONSENSUS").ok().and_then(|name| name.parse().ok()).unwrap_or_default()
 }
 
-/// Makes the folder that of a peer which is about to join.
+/// Prepares the folder for joining a cluster.
 async fn join(
     folder: &PeerFolder,
     asked: &JoinOptions,
@@ -81,7 +83,7 @@ async fn join(
     env: &Env,
 ) -> Result<PreparedFolder> {
     let done = make_ready(folder, asked, fresh, env).await;
-    // Nobody was there, and a fresh peer has nothing else to be: the next start tries again.
+    // After a temporary failure, a fresh peer keeps the pending join so that the next start retries it.
     let later = |error: &Error| init::is_unfinished(folder) && !waiting_is_in_vain(error.kind());
     if !done.as_ref().is_err_and(later) {
         PendingJoin::end(folder)?;
@@ -121,7 +123,7 @@ async fn make_ready(
         witness::agrees(folder, &config)?;
     }
     if let (false, Some(secret)) = (same, to.secret.psk()) {
-        // The cluster has changed it while this peer was off.
+        // The cluster changed its secret while this peer was off.
         keys::save(folder, secret)?;
     }
     switch::open_folder(folder, &to.peers)?;
@@ -134,8 +136,8 @@ fn is_of(folder: &PeerFolder, config: &Config, invite: &InviteToken) -> bool {
     invite.cluster_id != 0 && cluster_of(&data) == invite.cluster_id
 }
 
-/// Where a token leads, asking the boards that it names if need be. `known` is the configuration of a peer that is there
-/// already.
+/// Resolves a token to its cluster's secret and peers, redeeming the invitation if necessary. `known` is the
+/// folder's existing configuration, if any.
 async fn destination(
     folder: &PeerFolder,
     invite: &InviteToken,
@@ -153,7 +155,7 @@ async fn destination(
     let name = &known.unwrap_or(&new).cluster.peername;
     let member = known.filter(|config| is_of(folder, config, invite));
     let witness = fresh.witness || member.is_some_and(|config| config.consensus.witness);
-    // A service may be started with the token that it once came with.
+    // A service may be restarted with the token that it originally joined with.
     if let Some(own) = own.filter(|own| own.psk().is_some_and(|own| Invitation::key(id, &own) == *key)) {
         if member.is_none() {
             // The secret lets it in, but only the invitation gives it a zone and a vote.
@@ -217,10 +219,10 @@ fn create(folder: &PeerFolder, options: InitOptions, fresh: &FreshOptions, env: 
     };
     let report = init::init(folder, &options, env)?;
     for message in &report.messages {
-        say(message);
+        print_line(message);
     }
     for change in &report.ports {
-        say(format_args!(
+        print_line(format_args!(
             "{}: port {} is taken ({}), using {}",
             change.key, change.from, change.why, change.to
         ));

@@ -1,10 +1,11 @@
 //! `state import`: the pinset of a file becomes the state of a stopped peer.
 //!
-//! The new state is made beside the old one and takes its place only when the whole file was read and found good, so
-//! that a bad file, a full disk or a power cut changes nothing. The old data is rotated away, not deleted.
+//! The new state is built beside the old one and replaces it only after the whole file has been read and
+//! validated, so a bad file, a full disk or a power cut changes nothing. The old data is rotated away, not
+//! deleted.
 //!
-//! Holders are taken over as the file names them: peers that moved with their identities hold what they held. The
-//! cluster treats a holder that is no member as one that is gone for good, and makes its copies elsewhere.
+//! Allocations are imported unchanged, so peers that migrated with their identities keep their content. The
+//! cluster treats a holder that is not a member as permanently gone, and replaces its copies.
 
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
@@ -22,38 +23,39 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const SPOOLING: &str = "reading the file tree from a temporary file";
-/// A larger tree waits in that file, bytes.
+/// A file tree larger than this many bytes is spooled to a temporary file.
 const IN_MEMORY: usize = 1 << 20;
 
 /// How `state import` is to treat the pins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportOverrides {
-    /// Fewest copies; 0 leaves them as they are.
+    /// Minimum replication factor; 0 keeps each pin's own.
     pub replication_min: i32,
-    /// Most copies; 0 leaves them as they are.
+    /// Maximum replication factor; 0 keeps each pin's own.
     pub replication_max: i32,
     /// Holders; empty leaves them as they are.
     pub allocations: Vec<PeerId>,
     /// Drop holders that this folder does not know; the cluster allocates the pins anew.
     pub reallocate: bool,
-    /// Import what is good of a file in which something is not.
+    /// Skip invalid records instead of rejecting the file.
     pub skip_bad: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportOutcome {
     pub report: transfer::ImportReport,
-    /// Whether it became the state. Not, when something was bad and was not to be skipped; then nothing has changed.
+    /// Whether the state was replaced. If the file has invalid records and `skip_bad` is off, nothing
+    /// changes.
     pub done: bool,
-    /// Pins in the state now: of two of the same CID in the file the later one stays.
+    /// Number of pins in the new state. If the file lists a CID twice, the later record wins.
     pub pins: u64,
     /// Holders that this folder does not know, and how many pins name them.
     pub unknown_peers: BTreeMap<PeerId, u64>,
-    /// Where the data is that was there before.
+    /// Where the previous data was moved.
     pub rotated: Option<PathBuf>,
 }
 
-/// Is given the pins whose expiry may be another one's, and says whether they are to stay for good.
+/// Receives the pins whose expiry may have been copied from another pin, and returns whether to clear it.
 pub type ExpiryResolver<'a> = dyn FnMut(&mut dyn Iterator<Item = Result<Pin>>) -> Result<bool> + 'a;
 
 /// Replaces the state of this peer by the pins read, all or nothing: a one-peer cluster with exactly these
@@ -110,7 +112,7 @@ pub fn state_import(
         Ok((good, pins))
     });
     if !matches!(done, Ok((true, _))) {
-        // Nothing has changed but for this scratch folder; a leftover is removed by the next import too.
+        // Only this scratch folder was written. If removing it fails, the next import tries again.
         let _ = std::fs::remove_dir_all(&fresh);
     }
     let (done, pins) = done?;
@@ -123,7 +125,7 @@ pub fn state_import(
     Ok(ImportOutcome { report, done, pins, unknown_peers: strangers, rotated })
 }
 
-/// Why a file without pins replaces nothing.
+/// The error for an input without pins.
 fn nothing_in(report: &transfer::ImportReport) -> Error {
     Error::invalid(match report.faults.first() {
         Some(first) => format!("there is no pin in the input, so nothing was imported; {first}"),
@@ -133,7 +135,7 @@ fn nothing_in(report: &transfer::ImportReport) -> Error {
     })
 }
 
-/// Drops the expiries that may be copies, if that is wanted.
+/// Clears expiries that may have been copied from another pin, if `judge` agrees.
 fn judge_expiries(data: &Path, leaks: &transfer::LeakDetector, judge: &mut ExpiryResolver<'_>) -> Result<()> {
     let (_, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
@@ -195,15 +197,15 @@ fn replace(data: &Path, fresh: &Path, keep: usize) -> Result<Option<PathBuf>> {
     Ok(rotated)
 }
 
-/// This peer, and those whose addresses it has kept: the members that are to come back.
+/// This peer and those in its peerstore, which are expected to rejoin.
 fn known_peers(folder: &PeerFolder, identity: &Identity) -> BTreeSet<PeerId> {
     let kept = folder.read_peerstore().map(|(addresses, _)| addresses).unwrap_or_default();
     let kept = kept.iter().filter_map(|address| split_p2p(address).ok()).map(|(peer, _)| peer);
     kept.chain([identity.peer_id()]).collect()
 }
 
-/// A data directory of a one-peer cluster whose state is exactly these pins, as a snapshot would have left it:
-/// whoever joins later gets them by snapshot. How many pins there are.
+/// Creates the data directory of a one-peer cluster with exactly these pins, and returns their number. The
+/// result looks like an installed snapshot, so peers that join later receive the pins by snapshot.
 fn found_with(
     data: &Path,
     identity: &Identity,

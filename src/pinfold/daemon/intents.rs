@@ -1,4 +1,5 @@
-//! Gives the tracker back the records that a crash has cost it, before a snapshot or a recovery can drop the log that has them.
+//! Restores tracker records lost in a crash from the Raft log, before a snapshot or a recovery can discard
+//! that log.
 
 use libp2p::PeerId;
 use pinfold_base::error::Result;
@@ -14,7 +15,7 @@ pub(super) fn restore(log: &dyn LogStore, state: &Arc<dyn StateStore>, me: PeerI
     if end != state.applied() {
         let on_write = move |entry: &WriteBatch| pinfold_tracker::restore_intents(&*store, &me, entry);
         let mut machine = StateMachine::open(Arc::new(ScratchState::new(state.clone(), on_write)))?;
-        // Whether the peer can run with such a log is for consensus to say.
+        // Only warn: consensus decides whether the peer can run with this log.
         if let Err(error) = recover::replay(log, &mut machine, log.incarnation().raft_id) {
             log::warn!(target: "pintracker", "pins made just before the crash may stay in IPFS after their removal: {error}");
         }

@@ -1,8 +1,9 @@
-//! Both ends of an invitation: the token that lets a board in, and what the board that has it asks for.
+//! Both ends of an invitation: issuing a token, and redeeming it on the invited board.
 //!
-//! The running peer keeps the invitations ([`Cluster::invite`](pinfold_cluster::MembershipService::invite)); the token is put together
-//! here, with the secret of service.json, which no API gives away. While a member runs a release that knows no invitations
-//! the token has to carry that secret itself, as theirs does.
+//! The running peer stores the invitations
+//! ([`MembershipService::invite`](pinfold_cluster::MembershipService::invite)). The token is assembled here
+//! because it needs the secret in service.json, which no API exposes. While any member runs a release without
+//! invitations, the token has to carry the secret itself.
 
 use super::enter::{JoinAttempts, JOIN_LIMIT};
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -22,17 +23,17 @@ use pinfold_state::{version, Invitation};
 use std::time::{Duration, Instant};
 
 /// How long the running daemon may take to answer: it asks the cluster.
-const ASK_DAEMON: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The head start of each address of a token over the next one.
 const STAGGER: Duration = Duration::from_millis(100);
 /// How long the other boards get to answer after one has refused: it may not have heard of the invitation yet.
-const SECOND_OPINION: Duration = Duration::from_secs(3);
+const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InviteOptions {
-    /// For so many boards; one, unless it is said.
+    /// How many boards may use the invitation; one by default.
     pub boards: Option<u32>,
-    /// Open for so long; a day, unless it is said.
+    /// How long the invitation is valid; a day by default.
     pub life: Option<String>,
     /// For witnesses only.
     pub witness: bool,
@@ -45,17 +46,17 @@ pub struct InviteOptions {
 /// A token, and what its owner should know of it.
 pub struct IssuedToken {
     pub token: String,
-    /// How long and for whom it is good.
+    /// Says how long and for whom the token is valid.
     pub notice: String,
 }
 
 /// The configuration of the peer that runs in this folder.
 fn running(folder: &PeerFolder) -> Result<(Config, IdResponse)> {
     let (config, _) = Config::load(folder, &Env::process())?;
-    let id: IdResponse = own::ask(folder, &config, "/id", ASK_DAEMON)?;
+    let id: IdResponse = own::ask(folder, &config, "/id", REPLY_TIMEOUT)?;
     let me = Identity::load(folder, Some(&config), &Env::process())?.0.peer_id().to_string();
     if id.id != me {
-        // A token with our secret and somebody else's addresses would lead to neither.
+        // A token with our secret and another cluster's addresses would work for neither cluster.
         return Err(Error::unavailable(format!(
             "another peer answers where the peer of {} ({me}) should: {}; start the daemon of this folder first",
             folder.path().display(),
@@ -71,8 +72,8 @@ pub fn invite(folder: &PeerFolder, wanted: &InviteOptions) -> Result<IssuedToken
     let own = id.addresses.unwrap_or_default();
     let others = id.cluster_peers_addresses.unwrap_or_default();
     let peers = own.iter().chain(&others).filter_map(|a| a.parse().ok()).take(MAX_INVITE_PEERS).collect();
-    let health = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON);
-    // A daemon from before an upgrade runs until it is started anew.
+    let health = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", REPLY_TIMEOUT);
+    // The daemon may be an older release that has not been restarted since the upgrade.
     let speaks = health.map_or(version::FIRST, |health| health.cluster_version);
     if speaks < version::ZONES && (wanted.zone.is_some() || wanted.no_vote) {
         return Err(Error::version(format!(
@@ -113,7 +114,7 @@ pub fn invite(folder: &PeerFolder, wanted: &InviteOptions) -> Result<IssuedToken
     Ok(IssuedToken { token, notice })
 }
 
-/// Opens an invitation. Its key, the cluster that it is for, and what to say of it.
+/// Creates an invitation. Returns its credential, the cluster id and a notice for the user.
 fn open(
     folder: &PeerFolder,
     config: &Config,
@@ -122,7 +123,7 @@ fn open(
 ) -> Result<(JoinCredential, u64, String)> {
     let mut query = format!("/invitations?boards={}&witness={}", wanted.boards.unwrap_or(1), wanted.witness);
     if let Some(life) = &wanted.life {
-        // As a number of seconds: what a person wrote may have blanks in it.
+        // Sent in seconds, because the user's text may contain spaces.
         query.push_str(&format!("&for={}s", duration(life)?.as_secs()));
     }
     if let Some(zone) = &wanted.zone {
@@ -131,7 +132,7 @@ fn open(
     if wanted.no_vote {
         query.push_str("&no-vote=true");
     }
-    let made: types::InvitationInfo = own::tell(folder, config, Method::POST, &query, ASK_DAEMON)?;
+    let made: types::InvitationInfo = own::tell(folder, config, Method::POST, &query, REPLY_TIMEOUT)?;
     let number = |text: &str| {
         let odd =
             |_| Error::corrupt(format!("the daemon created an invitation with the invalid id \"{text}\""));
@@ -164,10 +165,10 @@ fn open(
 /// The invitations of the cluster of this folder's running peer.
 pub fn invitations(folder: &PeerFolder) -> Result<Vec<types::InvitationInfo>> {
     let (config, _) = running(folder)?;
-    own::ask(folder, &config, "/invitations", ASK_DAEMON)
+    own::ask(folder, &config, "/invitations", REPLY_TIMEOUT)
 }
 
-/// Lets nobody else come with an invitation.
+/// Revokes an invitation.
 pub fn withdraw(folder: &PeerFolder, id: &str) -> Result<()> {
     let id = u64::from_str_radix(id.trim(), 16).map_err(|_| {
         let list = command(folder.path(), "invite ls");
@@ -175,7 +176,7 @@ pub fn withdraw(folder: &PeerFolder, id: &str) -> Result<()> {
     })?;
     let (config, _) = running(folder)?;
     let path = format!("/invitations/{id:016x}");
-    own::tell::<serde_json::Value>(folder, &config, Method::DELETE, &path, ASK_DAEMON).map(drop)
+    own::tell::<serde_json::Value>(folder, &config, Method::DELETE, &path, REPLY_TIMEOUT).map(drop)
 }
 
 /// Uses an invitation, and returns the secret of its cluster.
@@ -210,17 +211,17 @@ async fn ask_inviters(
         return Err(Error::internal("a token that has the secret needs nobody to ask"));
     };
     let introduction = GuestRequest { release: pinfold_base::VERSION.into(), name: name.into(), witness };
-    let mut words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
-    words.extend(has_secret.then_some(GuestRequest::HAS_SECRET));
+    let mut payload = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
+    payload.extend(has_secret.then_some(GuestRequest::HAS_SECRET));
     let mut attempts = JoinAttempts::begin();
     // Unless the whole cluster runs on this machine, whatever answers on loopback is not part of it.
     let all_local = invite.peers.iter().all(reach::is_local);
     loop {
         let asked = invite.peers.iter().zip(0..).map(|(address, place)| {
-            let words = &words;
+            let payload = &payload;
             async move {
                 runtime::sleep(STAGGER * place).await;
-                let answer = guest::ask(address, identity.keypair(), key, words).await;
+                let answer = guest::ask(address, identity.keypair(), key, payload).await;
                 (all_local || !reach::is_local(address), answer.and_then(|bytes| welcome(&bytes)))
             }
         });
@@ -229,7 +230,7 @@ async fn ask_inviters(
         loop {
             let given_up = async {
                 let Some((error, at)) = &refusal else { return std::future::pending().await };
-                runtime::sleep(SECOND_OPINION.saturating_sub(at.elapsed())).await;
+                runtime::sleep(REFUSAL_GRACE.saturating_sub(at.elapsed())).await;
                 Err(error.clone().context("could not join"))
             };
             match smol::future::or(async { Ok(asked.next().await) }, given_up).await? {
@@ -241,7 +242,7 @@ async fn ask_inviters(
                 None => break,
             }
         }
-        // One board's refusal speaks for the cluster: those that are off would say the same.
+        // One board's refusal is enough: the unreachable boards would give the same answer.
         attempts.again(&refusal.map_or(failures, |(error, _)| vec![error]), JOIN_LIMIT).await?;
     }
 }

@@ -11,7 +11,8 @@ use std::net::IpAddr;
 
 const LISTEN_KEY: &str = "api.restapi.http_listen_multiaddress";
 
-/// Opens it unless something speaks against that, and says which. `is_new`: service.json was written just now.
+/// Opens the page unless there is a reason not to, and prints the outcome. `is_new` means that service.json
+/// was just created.
 pub(super) fn open(folder: &PeerFolder, env: &Env, is_new: bool) -> Result<()> {
     let (effective, _) = Config::load(folder, env)?;
     if effective.consensus.witness || reach::is_page_open(&effective) {

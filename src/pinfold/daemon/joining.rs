@@ -1,8 +1,8 @@
-//! A joining that was begun with an invitation and is not done yet.
+//! A join by invitation that has started but not finished.
 //!
-//! Until a board of the cluster answers, a fresh peer does not have the secret with which it could go on by itself. So what
-//! it was asked to do stands in a file of its folder: pulled out in the middle, it goes on joining at its next start, and
-//! founds no second cluster beside the one that it was told of.
+//! A fresh peer does not have the cluster's secret until a board answers. The request is therefore saved in
+//! its folder, so that after an interruption the next start resumes the join instead of founding a second
+//! cluster.
 
 use super::{FreshOptions, JoinOptions};
 use pinfold_base::durable::write_private;
@@ -11,7 +11,6 @@ use pinfold_config::{PeerFolder, SwarmKey};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// Where it stands in the folder.
 const FILE: &str = "joining.json";
 
 #[derive(Serialize, Deserialize)]
@@ -36,7 +35,7 @@ impl PendingJoin {
         PendingJoin { token, force, closed: join.closed, witness: fresh.witness, kubo: fresh.kubo, swarm_key }
     }
 
-    /// What is to be gone on with; `None` when there is nothing.
+    /// Reads the join to resume, if there is one.
     pub(super) fn read(folder: &PeerFolder) -> Result<Option<(JoinOptions, FreshOptions)>> {
         let (path, doing) = (path(folder), || format!("reading {}", path(folder).display()));
         let text = match std::fs::read(&path) {
@@ -58,7 +57,7 @@ impl PendingJoin {
         write_private(&path(folder), &text)
     }
 
-    /// It is done, or will never be.
+    /// Removes the file, after the join has succeeded or failed permanently.
     pub(super) fn end(folder: &PeerFolder) -> Result<()> {
         match std::fs::remove_file(path(folder)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -83,7 +82,7 @@ mod tests {
         let fresh = FreshOptions { witness: true, swarm_key: Some(key.clone()), ..FreshOptions::default() };
         PendingJoin::of(&join, &fresh).write(&folder).expect("written");
         let (again, options) = PendingJoin::read(&folder).expect("read").expect("there");
-        // Who goes on with it is no command that ends when it is done.
+        // `once` is not saved: a daemon that resumes the join keeps running.
         assert_eq!(again, JoinOptions { once: false, ..join });
         assert!(options.witness && !options.kubo && options.swarm_key.map(|k| k.psk()) == Some(key.psk()));
         std::fs::write(path(&folder), "{").expect("damaged");

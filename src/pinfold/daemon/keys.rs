@@ -1,8 +1,8 @@
-//! Which secret opens this peer, once the cluster has changed its own.
+//! Keeps this peer's keys current when the cluster changes its secret.
 //!
-//! The configuration says with which secret a peer begins. A cluster that changes it replicates the new one, and every
-//! peer goes over to it while it runs; service.json follows, for the next start and for whoever reads it. Whoever writes
-//! a secret into the file that the cluster never had means that one, as ever.
+//! A peer starts with the secret in its configuration. A new secret is replicated, and every peer switches to
+//! it while running and updates service.json. A secret in that file that the cluster has never used counts as
+//! the owner's deliberate choice, and takes precedence.
 
 use async_channel::Receiver;
 use async_trait::async_trait;
@@ -20,11 +20,11 @@ use pinfold_state::{content_key, content_mark, invitations, secrets, Event, Invi
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two questions for a key, at first and later.
-const ASK_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// Initial and maximum delay between requests for a missing key.
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// Limit of one attempt to catch up with the cluster.
-const CATCH_UP: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The keys of the cluster's network, for a peer whose configuration has this secret.
 fn ring(own: Option<Key>, state: &dyn StateStore) -> Result<Keyring> {
@@ -32,33 +32,38 @@ fn ring(own: Option<Key>, state: &dyn StateStore) -> Result<Keyring> {
     let known = secrets(state)?.filter(|known| known.present == own || known.former.contains(&own));
     let (present, former) = known.map_or((own, Vec::new()), |known| (known.present, known.former));
     let mut others: Vec<(Key, KeyScope)> = former.into_iter().map(|key| (key, KeyScope::Members)).collect();
-    // Those that have ended, too: who comes with one is told why it is of no use, or has lost its answer.
+    // Include ended invitations, so that a guest can be told why it is refused, or retry after a lost reply.
     let invited = invitations(state)?.into_iter();
     others.extend(invited.map(|known| (Invitation::key(known.id, &present), KeyScope::Guest(known.id))));
     Ok(Keyring { present: Some(present), others })
 }
 
-/// The keys of the embedded nodes' private network, and the mark of the one that this peer has yet to learn.
-fn of_content(ring: &Keyring, own: &ContentKeys, state: &dyn StateStore) -> Result<(Keyring, Option<Key>)> {
+/// The keyring of the embedded nodes' private network, and the mark of the current key if this peer lacks it.
+fn content_keyring(
+    ring: &Keyring,
+    own: &ContentKeys,
+    state: &dyn StateStore,
+) -> Result<(Keyring, Option<Key>)> {
     let derived = |key: &Key| SwarmKey::derived(key).psk();
     let former = ring.others.iter().filter(|(_, pass)| *pass == KeyScope::Members);
     let mut others: Vec<(Key, KeyScope)> = former.map(|(key, pass)| (derived(key), *pass)).collect();
     let (follows, known, mark) = (ring.present.as_ref().map(derived), own.read()?, content_key(state)?);
     let key = mark.and_then(|mark| known.find(|key| content_mark(key) == mark));
     if let Err(error) = own.go_by(key) {
-        // The node goes by it all the same; only `swarm-key --show` and a start without the others read it there.
+        // The node uses the key anyway. The file only matters to `swarm-key --show` and to a start without
+        // the other members.
         log::warn!(target: "cluster", "cannot record the content key: {error}");
     }
     let all = known.present.into_iter().chain(known.others).filter(|there| Some(*there) != key);
     others.extend(all.map(|key| (key, KeyScope::Members)));
     if key.is_some() {
-        // Members that have yet to learn the key come with this one.
+        // Members that have not learned the key yet connect with the one derived from the secret.
         others.extend(follows.map(|key| (key, KeyScope::Members)));
     }
     Ok((Keyring { present: key.or(follows), others }, mark.filter(|_| key.is_none())))
 }
 
-/// Puts the secret in force into the configuration, and gives all keys.
+/// Updates `config` with the cluster's current secret, and returns the keyring.
 pub(super) fn at_start(config: &mut Config, state: &dyn StateStore) -> Result<Keyring> {
     let ring = ring(config.cluster.secret.psk(), state)?;
     if let Some(present) = ring.present {
@@ -80,7 +85,7 @@ pub(super) fn of_node(
         return Ok((HostKeys::default(), false));
     };
     match node.network == Network::Private && node.swarm_key_file.is_empty() {
-        true => Ok((HostKeys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
+        true => Ok((HostKeys::unconfirmed(content_keyring(ring, &ContentKeys::of(folder), state)?.0), true)),
         false => {
             let keys = HostKeys::from(SwarmKey::of_node(config, folder)?.map(|key| key.psk()));
             keys.restrict(node.public != pinfold_base::types::PublicScope::Off);
@@ -89,11 +94,11 @@ pub(super) fn of_node(
     }
 }
 
-/// What a running peer goes over to another secret with.
+/// Switches a running peer to new keys.
 pub(super) struct KeyUpdater {
     pub folder: PeerFolder,
     pub host: Host,
-    /// The keys of the embedded node, where they are the cluster's business, and where this peer keeps them.
+    /// The embedded node's keys and their storage, if the cluster manages them.
     pub content: Option<(HostKeys, ContentKeys)>,
     pub state: Arc<dyn StateStore>,
     pub rpc: Rpc,
@@ -106,7 +111,7 @@ impl KeyUpdater {
             content.set_admission(cluster.metrics().content_admission());
         }
         let consensus = cluster.local().consensus().clone();
-        let backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
+        let backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
         KeySync { keys: self, events: consensus.member_events(), consensus, backoff, has_caught_up: false }
     }
 
@@ -123,7 +128,7 @@ impl KeyUpdater {
         runtime::unblock(move || own.keep(key)).await
     }
 
-    /// Goes over to the keys in force. The mark of one that this peer does not have.
+    /// Switches to the current keys. Returns the mark of the content key if this peer lacks it.
     async fn renew(&self) -> Result<Option<Key>> {
         let before = self.host.keys().ring().present;
         let ring = ring(before, &*self.state)?;
@@ -131,20 +136,21 @@ impl KeyUpdater {
         self.host.keys().change(ring.clone());
         if let Some(present) = present.filter(|_| present != before) {
             log::info!(target: "cluster", "cluster secret changed; now using the new one");
-            self.write_down(present).await;
+            self.save_secret(present).await;
         }
         let Some((content, own)) = self.content.clone() else { return Ok(None) };
         let state = self.state.clone();
-        let (keys, missing) = runtime::unblock(move || of_content(&ring, &own, &*state)).await?;
+        let (keys, missing) = runtime::unblock(move || content_keyring(&ring, &own, &*state)).await?;
         content.change(keys);
         Ok(missing)
     }
 
-    /// A file that cannot be written keeps a secret that only this peer's data explains; the next start goes by that.
-    async fn write_down(&self, present: Key) {
+    /// Saves the new secret in service.json. A failure is only logged: the next start recognises the old
+    /// secret and takes the new one from the state.
+    async fn save_secret(&self, present: Key) {
         let (folder, state) = (self.folder.clone(), self.state.clone());
-        // The state goes first. After a power cut, a secret that it does not know would pass for the owner's own, and this
-        // peer would refuse the members that still have the old one.
+        // Flush the state first. After a power cut, a secret unknown to the state would be taken for the
+        // owner's choice, and this peer would refuse members that still use the old one.
         let write = move || state.flush().and_then(|_| save(&folder, present));
         if let Err(error) = runtime::unblock(write).await {
             log::warn!(
@@ -179,8 +185,8 @@ impl Worker for KeySync {
             if self.has_caught_up {
                 return std::future::pending().await;
             }
-            while self.consensus.wait_ready(CATCH_UP).await.is_err() {
-                runtime::sleep(ASK_AGAIN.0).await;
+            while self.consensus.wait_ready(CATCH_UP_TIMEOUT).await.is_err() {
+                runtime::sleep(RETRY_DELAYS.0).await;
             }
             self.has_caught_up = true;
         };
@@ -245,7 +251,7 @@ mod tests {
         for (own, present, former) in [(1, 3, 2), (2, 3, 2), (3, 3, 2), (9, 9, 0)] {
             let ring = ring(Some([own; 32]), &*state).expect("keys");
             assert_eq!((ring.present, ring.others.len()), (Some([present; 32]), former), "{own}");
-            let (content, missing) = of_content(&ring, &own_keys, &*state).expect("keys");
+            let (content, missing) = content_keyring(&ring, &own_keys, &*state).expect("keys");
             assert_eq!(content.present, Some(SwarmKey::derived(&[present; 32]).psk()));
             assert_eq!((content.others.len(), missing), (former, None));
         }
@@ -260,10 +266,10 @@ mod tests {
         let (secret, follows) =
             (Keyring { present: Some([1; 32]), others: Vec::new() }, SwarmKey::derived(&[1; 32]));
         own.keep([4; 32]).expect("one that nobody agreed on");
-        let (before, missing) = of_content(&secret, &own, &*state).expect("keys");
+        let (before, missing) = content_keyring(&secret, &own, &*state).expect("keys");
         assert_eq!((before.present, missing), (Some(follows.psk()), Some(content_mark(&[5; 32]))));
         own.keep([5; 32]).expect("learned");
-        let (after, missing) = of_content(&secret, &own, &*state).expect("keys");
+        let (after, missing) = content_keyring(&secret, &own, &*state).expect("keys");
         assert_eq!((after.present, missing), (Some([5; 32]), None));
         assert_eq!(after.others, [([4; 32], KeyScope::Members), (follows.psk(), KeyScope::Members)]);
         assert_eq!(own.read().expect("there").present, Some([5; 32]), "for whoever reads the file");

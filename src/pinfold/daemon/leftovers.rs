@@ -1,6 +1,7 @@
 //! Records what the IPFS node holds for this peer before its Raft data is set aside.
 //!
-//! A failure stops nothing, since setting the data aside is the remedy for damaged data too. The node's pins then stay.
+//! Failures are only logged, since setting the data aside is also the remedy for damaged data. The node then
+//! keeps its pins.
 
 use super::offline::replayed;
 use pinfold_base::error::Result;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 /// For a peer that has just stopped. Blocks.
 pub(super) fn record(folder: &PeerFolder, state: &Arc<dyn StateStore>, status: &RaftStatus) {
     let covered_by = status.superseded.filter(|notice| notice.covered).map(|notice| notice.into);
-    // A board that was given up may have had no majority to apply the end of its log with.
+    // A superseded board may have lacked the majority needed to apply the end of its log.
     let last = status.superseded.is_none().then(|| state.applied());
     let former = FormerCluster { cluster_id: status.cluster_id, raft_id: status.raft_id, last, covered_by };
     if let Err(error) = LeftoverList::in_folder(folder.path()).record(state, former) {

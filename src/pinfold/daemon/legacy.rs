@@ -1,13 +1,12 @@
-//! Data of the Go program beside ours: never passed over in silence.
+//! Detects data left by ipfs-cluster, so that it is never silently ignored.
 //!
-//! ipfs-cluster kept its pins in `ipfs-cluster-data` (0.3), in `raft` (since 0.4) or in the folder of a datastore
-//! (its crdt consensus). None of them can be read here, and a peer that started beside one would have an empty pin
-//! list that looks as if it were meant. So a peer without data of its own refuses to start there and names the way:
-//! the old program exports, `state import` takes over. Whoever wants to start without the old pins says so with
-//! `state cleanup`, which moves the old data aside.
+//! ipfs-cluster keeps its pins in `ipfs-cluster-data` (0.3), in `raft` (since 0.4) or in a datastore folder
+//! (crdt consensus). pinfold can read none of these, and would start with an empty pin list that looks
+//! intentional. So a peer without data of its own refuses to start, and explains how to export the pins and
+//! load them with `state import`. To start without them, `state cleanup` moves the old data aside.
 //!
-//! A peer that joins a cluster gets that cluster's pins and is not stopped; old data in the very folder that it
-//! needs is moved aside, as the Go program did as well when it joined.
+//! A peer that joins a cluster gets that cluster's pins, so it may start. Old data in its own data folder is
+//! moved aside, as ipfs-cluster does when it joins.
 //!
 //! Nothing here deletes anything.
 
@@ -20,7 +19,7 @@ use std::path::{Path, PathBuf};
 /// Folders in which ipfs-cluster kept its pins, whatever its configuration said.
 const FOLDERS: &[&str] =
     &["ipfs-cluster-data", "ipfscluster-data", "raft", "pebble", "badger3", "badger", "leveldb"];
-/// What lies in a folder of one of its stores.
+/// File names that identify one of ipfs-cluster's stores.
 const MARKS: &[&str] = &["raft.db", "snapshots", "MANIFEST", "CURRENT", "KEYREGISTRY"];
 
 /// Whether this peer has data of its own.
@@ -36,7 +35,7 @@ fn is_old(folder: &Path) -> bool {
     names.any(|name| MARKS.contains(&name.as_str()) || name.starts_with("MANIFEST-"))
 }
 
-/// The Go program's data of a folder, that in our own data folder first.
+/// The folders that contain ipfs-cluster data, starting with our own data folder.
 fn old(folder: &PeerFolder, data: &Path) -> Vec<PathBuf> {
     let mut found = vec![data.to_owned()];
     for name in FOLDERS {
@@ -49,7 +48,7 @@ fn old(folder: &PeerFolder, data: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Refuses to go on without data of our own where there is some of the Go program.
+/// Fails if there is ipfs-cluster data but none of our own.
 pub(super) fn refuse(folder: &PeerFolder, data: &Path) -> Result<()> {
     if has_own(data) {
         return Ok(());

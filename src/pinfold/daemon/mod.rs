@@ -1,10 +1,10 @@
 //! Wiring and life cycle: the order of start and stop, signals, systemd; and the offline commands.
 //!
-//! Start: lock, configuration, identity, stores, host, IPFS node, membership (found, join or go on), tracker,
-//! cluster, API, ready. Whatever fails on the way ends the process with a sentence and a non-zero
-//! code; nothing is left half-started, because nothing outlives the process. Stop is the same backwards,
-//! each step within a limit, closing everything within [`STOP_LIMIT`]; a stop that leaves the cluster first takes as
-//! long as that takes, and the export of the pins at the very end as long as there are pins.
+//! Startup order: lock, configuration, identity, stores, host, IPFS node, membership (found, join or resume),
+//! tracker, cluster, API, ready. Any failure ends the process with a message and a non-zero code; nothing
+//! outlives the process, so nothing is left half-started. Shutdown runs in reverse and closes everything
+//! within [`STOP_LIMIT`]. That limit does not cover leaving the cluster beforehand, or the final export of
+//! the pins.
 
 pub(crate) mod backup_jobs;
 mod build;
@@ -57,13 +57,13 @@ use pinfold_config::{PeerFolder, SwarmKey};
 use std::io::Write;
 use std::time::Duration;
 
-/// A line for the person who started the daemon. One that nobody reads (a closed pipe, a full disk behind a
-/// redirection) is lost: it must not end a peer, as `println!` would.
-fn say(line: impl std::fmt::Display) {
+/// Prints a line to standard output. Write errors (a closed pipe, a full disk) are ignored, where `println!`
+/// would panic and end the peer.
+fn print_line(line: impl std::fmt::Display) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Closing everything takes at most this long in a clean stop; what is not done by then is cut.
+/// Time limit for closing everything in a clean stop. Unfinished steps are abandoned.
 pub const STOP_LIMIT: Duration = Duration::from_secs(3);
 
 /// How the daemon was asked to start.
@@ -73,7 +73,7 @@ pub enum RunMode {
     Daemon,
     /// `up`: initialise what is missing, then run.
     Up,
-    /// `join TOKEN`: initialise with the secret that the token opens, join, then run.
+    /// `join TOKEN`: initialise with the secret obtained with the token, join, then run.
     Join(JoinOptions),
 }
 
@@ -81,9 +81,9 @@ pub enum RunMode {
 pub struct JoinOptions {
     /// From `invite`.
     pub token: String,
-    /// Stop as soon as the peer is in: a service runs it from then on.
+    /// Exit once the peer has joined, so that a service can take over.
     pub once: bool,
-    /// Give up a cluster of its own that holds pins.
+    /// Give up the peer's own cluster even if it has pins.
     pub force: bool,
     /// Keep the page closed, whatever the invitation asks.
     pub closed: bool,
@@ -98,7 +98,7 @@ pub struct FreshOptions {
     pub swarm_key: Option<SwarmKey>,
     /// Make it a witness. On a folder that is initialised, service.json must say the same.
     pub witness: bool,
-    /// Let it listen to this machine only.
+    /// Listen on loopback only.
     pub loopback: bool,
     /// Also applies to a folder that is not fresh.
     pub public: Option<pinfold_base::types::PublicScope>,
@@ -110,8 +110,9 @@ pub struct DaemonOptions {
     pub folder: PeerFolder,
     /// Peers to join through, with `/p2p/…`.
     pub bootstrap: Vec<Multiaddr>,
-    /// Whether the start ends when none of those answers within `wait_for_leader_timeout`, as in ipfs-cluster. Otherwise
-    /// they are waited for, like under systemd: boards that have power again start in any order.
+    /// Whether startup fails if no bootstrap peer answers within `wait_for_leader_timeout`, as in
+    /// ipfs-cluster. Otherwise the peer waits longer, as it does under systemd, because boards start in any
+    /// order after a power cut.
     pub must_answer: bool,
     /// Leave the cluster at the stop, whatever the configuration says.
     pub leave: bool,
@@ -124,7 +125,7 @@ pub struct DaemonOptions {
 }
 
 impl DaemonOptions {
-    /// Nothing is asked for but where and how to start.
+    /// Default options for a folder and a mode.
     pub fn new(folder: PeerFolder, mode: RunMode) -> Self {
         DaemonOptions {
             folder,

@@ -1,12 +1,12 @@
-//! Where a peer's databases lie: on a disk of this machine, and one that is still there.
+//! Checks that a peer's databases are on a local disk, and that the disk stays mounted.
 //!
-//! LMDB maps its files into memory and keeps processes apart by locks and shared memory. A file system of another machine
-//! promises none of that, and what is lost by it is found months later. So no database is made on one. One that is there
-//! is opened, for its owner needs it to get away, and he is told at each start.
+//! LMDB relies on memory maps, locks and shared memory. Network file systems guarantee none of these, and the
+//! resulting damage may go unnoticed for months, so no database is created on one. An existing database is
+//! still opened, so that its owner can migrate, and an error is logged at every start.
 //!
-//! The disk of the whole folder may be unmounted under a running peer. What the peer has open goes on working, but what it
-//! opens by name from then on lies in the empty place below the mount: so it ends, and whoever starts it again finds out
-//! whether the disk is back.
+//! The peer's disk may be unmounted while it runs. Open files keep working, but paths then resolve to the
+//! empty directory underneath the mount point. The peer therefore exits, and the next start checks whether
+//! the disk is back.
 
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
@@ -16,8 +16,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Between two looks at whether the folder's disk is mounted. None of them touches the disk.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often to check that the folder's disk is mounted. The check causes no disk I/O.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A folder of databases that is not on a disk of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct RemoteFolder {
 }
 
 impl std::fmt::Display for RemoteFolder {
-    /// What is wrong, without the way out.
+    /// Describes the problem; [`RemoteFolder::fix`] has the remedy.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -53,7 +53,7 @@ impl RemoteFolder {
     }
 }
 
-/// Every folder with databases of this peer that lies on a network file system.
+/// Every folder with databases of this peer that is on a network file system.
 pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<RemoteFolder> {
     let mut places = vec![(&config.consensus.data_folder, "consensus.raft.data_folder", "log/data.mdb")];
     if let (IpfsSection::Embedded(node), false) = (&config.ipfs, config.consensus.witness) {
@@ -67,19 +67,19 @@ pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<RemoteFolder> {
     found.collect()
 }
 
-/// Refuses to make databases on a network file system; says so of those that are there.
+/// Refuses to create databases on a network file system, and logs an error for existing ones.
 pub(super) fn check(config: &Config, folder: &PeerFolder) -> Result<()> {
     for place in remote(config, folder) {
-        let told = format!("{place}: {}", place.fix());
+        let message = format!("{place}: {}", place.fix());
         if !place.used {
-            return Err(Error::invalid(told));
+            return Err(Error::invalid(message));
         }
-        log::error!(target: "service", "{told}");
+        log::error!(target: "service", "{message}");
     }
     Ok(())
 }
 
-/// The disk that a folder lies on, or would lie on if it were there.
+/// The device of a folder, or of its nearest existing ancestor.
 fn device(folder: &Path) -> Option<u64> {
     folder.ancestors().find_map(|path| path.metadata().ok()).map(|there| there.dev())
 }
@@ -96,19 +96,19 @@ impl MountIdentity {
         MountIdentity { folder: folder.path().to_owned(), device: device(folder.path()) }
     }
 
-    /// Whether the path still leads to it.
+    /// Whether the folder's path still leads to the same device.
     pub(super) fn is_there(&self) -> bool {
         device(&self.folder) == self.device
     }
 
-    /// Ends when the disk is gone, telling `trouble`.
-    pub(super) async fn watch(self, trouble: impl FnOnce(&Error)) {
+    /// Waits until the disk is unmounted, then calls `on_error`.
+    pub(super) async fn watch(self, on_error: impl FnOnce(&Error)) {
         loop {
-            runtime::doze(LOOK).await;
+            runtime::doze(POLL_INTERVAL).await;
             // Not on the pool, which would cost an idle peer two more wake-ups a second.
             if !runtime::in_place(|| self.is_there()) {
                 let gone = self.folder.display();
-                return trouble(&Error::unavailable(format!(
+                return on_error(&Error::unavailable(format!(
                     "the disk of {gone} is no longer mounted: mount it and restart the peer (systemd does that by \
                      itself)"
                 )));

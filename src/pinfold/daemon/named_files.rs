@@ -1,4 +1,4 @@
-//! The files that a peer needs besides service.json, before it needs them.
+//! Checks in advance the files that a peer needs besides service.json.
 
 use super::legacy;
 use pinfold_api::http::tls;
@@ -6,8 +6,8 @@ use pinfold_base::durable::folder_of;
 use pinfold_base::error::{Error, Result};
 use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder, SwarmKey};
 
-/// Reads the certificate and its key, that of the private network, and the identity, if there is one yet, and looks for the
-/// folders of the access logs.
+/// Checks the TLS certificates and keys, the swarm key, the identity if there is one, and the folders of the
+/// access logs.
 pub fn check_files(config: &Config, folder: &PeerFolder) -> Result<()> {
     for api in config.http_listeners().filter(HttpListener::tls) {
         let [certificate, key] =
@@ -37,7 +37,7 @@ pub fn check_access_logs(config: &Config, folder: &PeerFolder) -> Result<()> {
     Ok(())
 }
 
-/// Looks for everything that would stop the peer of this folder at its start, as far as files tell.
+/// Checks the folder's files for anything that would keep the peer from starting.
 pub fn check_start(config: &Config, folder: &PeerFolder) -> Result<()> {
     check_files(config, folder)?;
     if !folder.identity_json().exists() && config.old_identity.is_none() {

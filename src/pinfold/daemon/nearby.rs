@@ -1,9 +1,9 @@
-//! Clusters nearby: what multicast discovery tells about others that have the same secret.
+//! Multicast discovery of other peers with the same secret.
 //!
-//! A fresh peer that was told of nobody and hears of two clusters does not choose: it ends with a sentence that names
-//! both. Everything else that follows from a discovery is in [`super::formation`].
+//! A fresh peer that was given no addresses and discovers two clusters does not choose: it exits with an
+//! error that names both. Other uses of discovery are in [`super::formation`].
 //!
-//! Whoever has another secret does not answer, and is none of our business.
+//! Peers with a different secret cannot be reached, and are ignored.
 
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
@@ -22,26 +22,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Between two looks at whom was heard of meanwhile.
-const LOOK: Duration = Duration::from_millis(20);
-/// Most peers nearby that are remembered; a home has a dozen.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum number of discovered peers to remember; a home has about a dozen.
 const MAX_NEARBY: usize = 64;
 
-/// Peers that were heard of, with their addresses.
+/// Discovered peers, with their addresses.
 #[derive(Clone)]
 pub(super) struct NearbyPeers {
     host: Host,
     responder: BootstrapResponder,
     heard: Arc<Mutex<BTreeMap<PeerId, Vec<Multiaddr>>>>,
-    /// Full when somebody was heard of since the last look; closed at the end of the host.
+    /// Holds a message if a peer was discovered since the last wait. Closed when the host stops.
     news: async_channel::Receiver<()>,
 }
 
 impl NearbyPeers {
-    /// Listens from now on; discovery tells of each peer once.
+    /// Starts collecting peers. Discovery reports each peer only once.
     pub(super) fn listen(host: &Host, responder: &BootstrapResponder) -> NearbyPeers {
         let (events, heard) = (host.events(), Arc::new(Mutex::new(BTreeMap::new())));
-        let (tell, news) = async_channel::bounded(1);
+        let (sender, news) = async_channel::bounded(1);
         let nearby =
             NearbyPeers { host: host.clone(), responder: responder.clone(), heard: heard.clone(), news };
         runtime::spawn(async move {
@@ -50,7 +49,7 @@ impl NearbyPeers {
                     let mut heard = heard.lock();
                     if heard.len() < MAX_NEARBY {
                         heard.insert(peer, addresses);
-                        let _ = tell.try_send(());
+                        let _ = sender.try_send(());
                     }
                 }
             }
@@ -59,7 +58,7 @@ impl NearbyPeers {
         nearby
     }
 
-    /// Returns when another peer has been heard of.
+    /// Waits until another peer is discovered.
     pub(super) async fn news(&self) {
         next_event(&self.news).await;
     }
@@ -84,15 +83,16 @@ impl NearbyPeers {
         }
     }
 
-    /// Listens a little and asks whoever was heard of; an error when they are of more than one cluster. One cluster is
-    /// reported later, as a split: whoever starts a peer without naming others wants one of its own.
+    /// Queries the peers discovered within `LISTEN_TIME`, and fails if they belong to more than one cluster.
+    /// A single cluster is only reported later, as a split, because a peer started without addresses is meant
+    /// to found its own.
     pub(super) async fn must_not_guess(&self, raft_id: RaftId) -> Result<()> {
         let (until, mut asked) = (Instant::now() + LISTEN_TIME, Vec::new());
         let mut found: BTreeMap<u64, (PeerId, Option<Multiaddr>)> = BTreeMap::new();
         while Instant::now() < until {
             let new: Vec<_> = self.heard().into_iter().filter(|(peer, _)| !asked.contains(peer)).collect();
             if new.is_empty() {
-                runtime::sleep(LOOK).await;
+                runtime::sleep(POLL_INTERVAL).await;
                 continue;
             }
             asked.extend(new.iter().map(|(peer, _)| *peer));
@@ -122,7 +122,7 @@ impl NearbyPeers {
     }
 }
 
-/// Whether nobody else can know the secret of this folder yet: it is about to be made.
+/// Whether the folder's secret is about to be generated, so that no other peer can have it.
 pub(super) fn secret_is_new(folder: &PeerFolder, env: &Env) -> bool {
     pinfold_config::init::is_fresh(folder) && env.get("CLUSTER_SECRET").is_none()
 }

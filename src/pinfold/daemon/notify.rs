@@ -2,26 +2,26 @@
 //!
 //! The protocol is `sd_notify(3)`: datagrams of `KEY=value` lines to a Unix socket.
 //!
-//! A start or a stop may take long for good reasons: a large log on a slow card, an upgrade of the data, others that are
-//! not there yet. Whoever does such a thing holds a [`LongOperation`], which asks systemd for more time as long as it is held, up
-//! to the stage's own limit: a card that died must not keep a unit "starting" for ever.
+//! Starting or stopping can legitimately be slow: a large log on a slow card, a data upgrade, peers that are
+//! not up yet. Such a stage holds a [`LongOperation`], which keeps extending systemd's timeout. Each stage
+//! has its own limit, so that a dead card cannot leave the unit "starting" for ever.
 
 use pinfold_base::runtime;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, Instant};
 
-/// More time that a stage asks for, counted from the moment of asking.
-const MORE: Duration = Duration::from_secs(30);
-/// How often it asks: a lost message must not matter, nor a board that is too busy to ask in time.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+/// The extension to request, counted from the time of the request.
+const TIMEOUT_EXTENSION: Duration = Duration::from_secs(30);
+/// Short enough to tolerate a lost message or a busy board.
+const EXTEND_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Whether somebody listens.
+/// Whether a service manager is listening for notifications.
 pub(super) fn is_heard() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Sends one message; a failure is only logged, for the daemon works without systemd.
+/// Sends one message; a failure is only logged, since the daemon works without systemd.
 pub(super) fn notify(message: &str) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let path = path.to_string_lossy().into_owned();
@@ -55,8 +55,8 @@ impl LongOperation {
         still_working(what);
         let until = Instant::now() + limit;
         LongOperation(Some(runtime::spawn(async move {
-            while Instant::now() + ASK_AGAIN < until {
-                runtime::sleep(ASK_AGAIN).await;
+            while Instant::now() + EXTEND_INTERVAL < until {
+                runtime::sleep(EXTEND_INTERVAL).await;
                 notify(&more_time());
             }
         })))
@@ -69,5 +69,5 @@ pub(super) fn still_working(what: &str) {
 }
 
 fn more_time() -> String {
-    format!("EXTEND_TIMEOUT_USEC={}", MORE.as_micros())
+    format!("EXTEND_TIMEOUT_USEC={}", TIMEOUT_EXTENSION.as_micros())
 }

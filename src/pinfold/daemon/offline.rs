@@ -11,9 +11,9 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Lets other machines reach the peer of this folder, from its next start on. What was changed, line by line.
+/// Lets other machines reach this folder's peer from its next start on. Returns one line per change.
 pub fn open(folder: &PeerFolder) -> Result<Vec<String>> {
-    // A secret from a variable counts; what the variables say must not become part of the file.
+    // A secret from the environment counts, but environment overrides must not be saved to the file.
     let secret = Config::load(folder, &Env::process())?.0.cluster.secret;
     let (mut config, _) = Config::load(folder, &Env::empty())?;
     let own = std::mem::replace(&mut config.cluster.secret, secret);
@@ -25,7 +25,7 @@ pub fn open(folder: &PeerFolder) -> Result<Vec<String>> {
     Ok(changes)
 }
 
-/// Opens the state of a stopped peer.
+/// Locks the folder of a stopped peer and loads its configuration.
 fn stopped(folder: &PeerFolder, what: &str) -> Result<(Config, config::FolderLock)> {
     let lock = folder.lock(what)?;
     let (config, _) = Config::load(folder, &Env::process())?;

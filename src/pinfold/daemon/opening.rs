@@ -1,4 +1,5 @@
-//! The end of a start: the peer votes and answers its API, and is *ready* once its block store is open too.
+//! The last stage of startup: the peer votes and answers its API, and is *ready* once its block store is open
+//! too.
 
 use super::notify;
 use pinfold_base::error::{Context as _, Result};

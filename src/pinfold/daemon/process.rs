@@ -1,15 +1,14 @@
-//! What the daemon asks of the system for itself: as many open files as there may be, and no core dumps.
+//! Process settings of the daemon: a higher limit on open files, and no core dumps.
 //!
-//! Shells and systemd give a process 1,024 files to begin with, for the sake of old programs that use `select`, and let
-//! it ask for more. Every connection is a file, and so is every segment of blocks; running out closes connections of
-//! clients that did nothing wrong.
+//! Shells and systemd set a soft limit of 1,024 files, for the sake of programs that use `select`. Every
+//! connection and every block segment needs a descriptor, and running out would drop well-behaved clients.
 
 use rustix::process::{getrlimit, set_dumpable_behavior, setrlimit, DumpableBehavior, Resource, Rlimit};
 
-/// More than every limit of ours together can use; beyond it only tables of the kernel grow.
-const ENOUGH: u64 = 65_536;
+/// More than all of our own limits together can use. A higher value would only grow kernel tables.
+const MAX_OPEN_FILES: u64 = 65_536;
 
-/// Lets no memory of this process go to a disk or a crash reporter: secrets and keys are in it.
+/// Disables core dumps and crash reports, because the process's memory contains secrets and keys.
 pub(super) fn keep_memory_private() {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     let done =
@@ -23,7 +22,7 @@ pub(super) fn keep_memory_private() {
 pub(super) fn raise_limit() {
     let now = getrlimit(Resource::Nofile);
     // No limit at all is `None`.
-    let wanted = now.maximum.map_or(ENOUGH, |hard| hard.min(ENOUGH));
+    let wanted = now.maximum.map_or(MAX_OPEN_FILES, |hard| hard.min(MAX_OPEN_FILES));
     if now.current.is_some_and(|soft| soft < wanted) {
         let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: now.maximum });
         if let Err(error) = raised {

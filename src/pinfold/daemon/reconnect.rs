@@ -1,10 +1,10 @@
-//! Finding the other members again, wherever they are by now, and remembering where they were.
+//! Finds the other members after their addresses have changed, and keeps the peerstore current.
 //!
-//! Members' addresses are replicated, so a peer that was away for long knows where its cluster *was*. While it has
-//! no leader it therefore also dials every address that it was ever told of: the configuration's and the
-//! last run's. One connection is enough: whoever answers and is a member feeds it the log, and with that the rest.
-//! Multicast discovery helps in the same way. Neither ever makes a member of anyone: it only opens connections,
-//! and what belongs to another cluster is told and left alone.
+//! Members' addresses are replicated, so those known to a peer that was off for a long time may be stale.
+//! While it has no leader, it therefore also dials the addresses from its configuration and its last run. One
+//! connection to a member is enough: the log brings the other addresses. Multicast discovery helps in the
+//! same way. Both only open connections and never change the membership; a peer of another cluster is logged
+//! and ignored.
 
 use async_channel::Receiver;
 use async_trait::async_trait;
@@ -25,21 +25,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two rounds of dialling while there is no leader.
-const DIAL_AGAIN: Duration = Duration::from_secs(5);
-/// Before the first one: members are dialled anyway.
-const FIRST_DIAL: Duration = Duration::from_secs(2);
-/// After a change of the members, before they are written down: changes come in bursts.
-const SETTLE: Duration = Duration::from_secs(1);
+/// The interval between rounds of dialling while there is no leader.
+const DIAL_INTERVAL: Duration = Duration::from_secs(5);
+/// The first round can wait, because members are dialled anyway.
+const FIRST_DIAL_DELAY: Duration = Duration::from_secs(2);
+/// Membership changes come in bursts, so the peerstore is written after a delay.
+const WRITE_DELAY: Duration = Duration::from_secs(1);
 
-/// Addresses by peer: those this start was told, those of the configuration, those of the last run.
+/// Addresses by peer, from the caller, the configuration and the peerstore.
 pub(super) fn known_addresses(
     folder: &PeerFolder,
     config: &Config,
-    told: &[Multiaddr],
+    hints: &[Multiaddr],
 ) -> BTreeMap<PeerId, Vec<Multiaddr>> {
     let cluster = &config.cluster;
-    let mut known = told.to_vec();
+    let mut known = hints.to_vec();
     known
         .extend([&cluster.peer_addresses, &cluster.peers, &cluster.bootstrap].into_iter().flatten().cloned());
     match folder.read_peerstore() {
@@ -94,9 +94,9 @@ impl Worker for MemberSearch {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        runtime::sleep(if last.is_none() { FIRST_DIAL } else { DIAL_AGAIN }).await;
+        runtime::sleep(if last.is_none() { FIRST_DIAL_DELAY } else { DIAL_INTERVAL }).await;
         while self.consensus.status().leader.is_some() {
-            runtime::sleep(DIAL_AGAIN).await;
+            runtime::sleep(DIAL_INTERVAL).await;
         }
     }
 
@@ -203,7 +203,8 @@ impl PeerstoreContent {
     }
 }
 
-/// Writes the addresses of the members down whenever they change, so that a peer that loses its data finds home.
+/// Saves the members' addresses whenever they change, so that a peer that loses its data can find its cluster
+/// again.
 pub(super) struct PeerstoreWriter {
     folder: PeerFolder,
     content: PeerstoreContent,
@@ -232,7 +233,7 @@ impl Worker for PeerstoreWriter {
     async fn wait(&mut self, last: Option<Round>) {
         if last.is_some() {
             while !matches!(next_event(&self.events).await, Event::MembersChanged | Event::Replaced) {}
-            runtime::sleep(SETTLE).await;
+            runtime::sleep(WRITE_DELAY).await;
             while self.events.try_recv().is_ok() {}
         }
     }

@@ -1,11 +1,11 @@
 //! `state recover`: a majority of the voters is lost for good, and a survivor goes on as a cluster of one.
 //!
-//! Offline, on a folder whose lock is held. [`look`] says what a survivor has, so that a person can choose the best one;
-//! [`state_recover`] makes the new cluster of it. It refuses while any other member answers: who answers may be part of a
-//! living majority, or a better survivor. What the new data is made of is `consensus::recover`'s matter, how it takes the
-//! old data's place `store::recover`'s.
+//! Runs offline, under the folder's lock. [`look`] describes a survivor, so that the user can choose the best
+//! one; [`state_recover`] turns it into the new cluster. It refuses while any other member answers, since
+//! that member may be part of a live majority, or a better survivor. `pinfold_raft::recover` builds the new
+//! data, and `pinfold_state::store::recover` swaps it in.
 //!
-//! It must never change anything before the person agreed, and never write to the survivor's own data at all.
+//! Nothing may change before the user has agreed, and the survivor's original data is never written to.
 
 use super::{legacy, upgrade};
 use libp2p::multiaddr::Protocol;
@@ -25,7 +25,7 @@ use std::time::{Duration, SystemTime};
 
 /// How long an address of another member may take to answer. A board in the same house takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Most addresses that are probed, all of them at the same time.
+/// Maximum number of addresses to probe. All probes run concurrently.
 const MAX_PROBES: usize = 128;
 
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct SurvivorReport {
     pub survivor: Survivor,
     /// Pins in the state on disk; the log may bring more, or take some away.
     pub pins: u64,
-    /// When the log was last written, if the system says.
+    /// When the log was last written, if known.
     pub written: Option<SystemTime>,
 }
 
@@ -55,7 +55,7 @@ impl SurvivorReport {
 #[derive(Clone, Debug)]
 pub struct RecoveryPlan {
     pub look: SurvivorReport,
-    /// Members that answered at one of their addresses; only with `force` is there any.
+    /// Members that answered at one of their addresses. Empty unless `force` is set.
     pub alive: Vec<(PeerId, SocketAddr)>,
 }
 
@@ -63,7 +63,7 @@ pub struct RecoveryPlan {
 pub struct RecoveryOutcome {
     /// Entries, pins, members.
     pub recovered: Recovered,
-    /// Where the data from before is.
+    /// Where the previous data was moved.
     pub backup: PathBuf,
 }
 
@@ -87,7 +87,7 @@ fn hold(folder: &PeerFolder) -> Result<LockedFolder> {
 /// Looks at a survivor, changing nothing.
 ///
 /// # Errors
-/// The folder is in use, never was a member's, was removed from its cluster, or is damaged.
+/// The folder is in use, never belonged to a member, was removed from its cluster, or is damaged.
 pub fn look(folder: &PeerFolder) -> Result<SurvivorReport> {
     look_at(&hold(folder)?)
 }
@@ -122,11 +122,11 @@ fn look_at(held: &LockedFolder) -> Result<SurvivorReport> {
     })
 }
 
-/// Makes a cluster of one of this survivor, asking `agree` before anything is changed. `None` when that says no. Without
-/// `force` it refuses while another member answers.
+/// Turns this survivor into a cluster of one. Calls `agree` before changing anything, and returns `None` if
+/// it declines. Without `force`, fails while another member answers.
 ///
 /// # Errors
-/// As [`look`]; another member answers; the disk refuses or is full. The data is then what it was.
+/// As for [`look`]; another member answers; the disk fails or is full. The data is then unchanged.
 pub fn state_recover(
     folder: &PeerFolder,
     force: bool,
@@ -134,7 +134,7 @@ pub fn state_recover(
 ) -> Result<Option<RecoveryOutcome>> {
     let held = hold(folder)?;
     let look = look_at(&held)?;
-    let alive = who_answers(look.peer, &look.survivor.members);
+    let alive = reachable_members(look.peer, &look.survivor.members);
     if !alive.is_empty() && !force {
         let all: Vec<String> = alive.iter().map(|(peer, at)| format!("{peer} at {at}")).collect();
         return Err(Error::conflict(format!(
@@ -152,7 +152,7 @@ pub fn state_recover(
     run(&held, &offer.look, false).map(Some)
 }
 
-/// The same for an admin who has agreed on the page of this cluster.
+/// Like [`state_recover`], for an admin who has already confirmed on the page.
 pub(super) fn continue_alone(folder: &PeerFolder, cluster_id: u64) -> Result<()> {
     let held = hold(folder)?;
     let look = look_at(&held)?;
@@ -169,7 +169,7 @@ pub(super) fn continue_alone(folder: &PeerFolder, cluster_id: u64) -> Result<()>
 
 /// Fails if anything answers at the address of another member. Blocks.
 pub(super) fn check_silent(me: PeerId, members: &[Member]) -> Result<()> {
-    who_answers(me, members).first().map_or(Ok(()), |(_, at)| {
+    reachable_members(me, members).first().map_or(Ok(()), |(_, at)| {
         Err(Error::conflict(format!(
             "a board answers at {at}, the address of the missing one: wait a moment, or switch it off first"
         )))
@@ -183,7 +183,7 @@ fn run(held: &LockedFolder, look: &SurvivorReport, must_wait: bool) -> Result<Re
         .map_err(|e| Error::io(format!("cannot get random bytes for a cluster id: {e}")))?;
     let into = u64::from_le_bytes(random).max(1);
     let given_up = || format!("the recovery was cancelled, and {} is unchanged", data.display());
-    let (draft, mut fresh, state) = StagedData::begin(data, &StoreOptions::default()).context(given_up())?;
+    let (staged, mut fresh, state) = StagedData::begin(data, &StoreOptions::default()).context(given_up())?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     let name = &held.config.cluster.peername;
     let log = store::open_log(&data.join("log"), &StoreOptions::default()).context(given_up())?;
@@ -192,28 +192,28 @@ fn run(held: &LockedFolder, look: &SurvivorReport, must_wait: bool) -> Result<Re
     }
     let recovered = recover::recover(&look.survivor, &log, &state, &mut fresh, us, name, into)
         .and_then(|recovered| {
-            founding::renew_record(draft.path(), store::LogStore::incarnation(&fresh).raft_id)?;
-            FormerMembers::new(data, &recovered.given_up, must_wait).save(draft.path())?;
-            record_inherited_pins(&state, data, draft.path())?;
+            founding::renew_record(staged.path(), store::LogStore::incarnation(&fresh).raft_id)?;
+            FormerMembers::new(data, &recovered.given_up, must_wait).save(staged.path())?;
+            record_inherited_pins(&state, data, staged.path())?;
             Ok(recovered)
         })
         .context(given_up())?;
-    // Closed before their folders change names.
+    // Close the stores before their folders are renamed.
     drop((log, fresh, state));
-    let backup = draft.finish(recovered.from, recovered.into)?;
+    let backup = staged.finish(recovered.from, recovered.into)?;
     Ok(RecoveryOutcome { recovered, backup })
 }
 
-/// The other members at whose addresses something answers. Voters only matter for a majority, but a learner may be the
-/// better survivor, so all are probed.
-fn who_answers(me: PeerId, members: &[Member]) -> Vec<(PeerId, SocketAddr)> {
+/// The other members at whose addresses something answers. Only voters matter for a majority, but a learner
+/// may be the better survivor, so all are probed.
+fn reachable_members(me: PeerId, members: &[Member]) -> Vec<(PeerId, SocketAddr)> {
     let own: Vec<&Multiaddr> =
         members.iter().filter(|m| m.peer_id == me).flat_map(|m| &m.addresses).collect();
     let mut listeners: Vec<(PeerId, Vec<SocketAddr>)> = Vec::new();
     for member in members.iter().filter(|m| m.peer_id != me) {
         let mut sockets: Vec<SocketAddr> =
             member.addresses.iter().filter(|a| !own.contains(a)).flat_map(sockets).collect();
-        // Loopback is this machine. It means the other one only where nothing else is known of it.
+        // Loopback leads to this machine, so probe it only if the member has no other address.
         if sockets.iter().any(|s| !s.ip().is_loopback()) {
             sockets.retain(|s| !s.ip().is_loopback());
         }
@@ -228,7 +228,7 @@ fn who_answers(me: PeerId, members: &[Member]) -> Vec<(PeerId, SocketAddr)> {
         let probe = |at: SocketAddr| move || TcpStream::connect_timeout(&at, PROBE_TIMEOUT).is_ok();
         let running: Vec<_> = probes.iter().map(|(peer, at)| (*peer, *at, scope.spawn(probe(*at)))).collect();
         let answered = running.into_iter().filter_map(|(peer, at, thread)| {
-            // A thread that cannot say is no answer.
+            // A probe that panicked counts as no answer.
             thread.join().unwrap_or(false).then_some((peer, at))
         });
         answered.collect()
@@ -237,7 +237,7 @@ fn who_answers(me: PeerId, members: &[Member]) -> Vec<(PeerId, SocketAddr)> {
     alive
 }
 
-/// Where a TCP address leads; names are asked for.
+/// Resolves a TCP multiaddress, looking up DNS names.
 fn sockets(address: &Multiaddr) -> Vec<SocketAddr> {
     let (mut ip, mut name): (Option<IpAddr>, Option<String>) = (None, None);
     for part in address {
@@ -262,7 +262,7 @@ fn sockets(address: &Multiaddr) -> Vec<SocketAddr> {
     Vec::new()
 }
 
-/// How many voters must agree in the cluster that a survivor is of, and how many it has.
+/// The quorum size and the number of voters of a survivor's cluster.
 pub fn majority_of(survivor: &Survivor) -> (usize, usize) {
     let voters = survivor.members.iter().filter(|m| m.role == RaftRole::Voter).count();
     (voters / 2 + 1, voters)

@@ -1,5 +1,5 @@
-//! A peer that starts itself again, for repairs that need its stores closed. The process stays the same, so this works with and
-//! without a service manager.
+//! Restarts the peer with `exec`, for repairs that need its stores closed. The process id stays the same, so
+//! this works with or without a service manager.
 
 use super::{notify, recover, DaemonOptions, RunMode};
 use pinfold_base::error::{Error, Result};
@@ -46,7 +46,7 @@ impl RecoveryOrder {
     }
 }
 
-/// This program, also if an upgrade has replaced its file.
+/// A command that runs this program, even if an upgrade has replaced its file.
 pub(super) fn own_program() -> Command {
     let path = std::env::current_exe().ok().filter(|path| path.exists());
     let mut command = Command::new(path.unwrap_or_else(|| "/proc/self/exe".into()));
@@ -58,7 +58,7 @@ pub(super) fn own_program() -> Command {
 pub(super) fn restart(options: &DaemonOptions, order: Option<&RecoveryOrder>) -> Error {
     let mut command = own_program();
     if matches!(options.mode, RunMode::Join(_)) {
-        // Its invitation is used up.
+        // The invitation is used up, so `join` cannot be repeated.
         command.arg("-c").arg(options.folder.path()).arg("daemon");
     } else {
         let mut words = std::env::args_os();

@@ -13,7 +13,7 @@ use super::signals::StopSignals;
 use super::upgrade::{self, UpgradeOutcome};
 use super::{
     build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, opening,
-    process, reconnect, say, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
+    print_line, process, reconnect, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
@@ -42,25 +42,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Limit of the hand-over of leadership in a clean stop.
+/// Time limit for handing over leadership in a clean stop.
 const HAND_OVER_LIMIT: Duration = Duration::from_millis(1_500);
-/// Limit of leaving the cluster in a stop that leaves, moving the content included: a third of what systemd grants.
+/// Time limit for leaving the cluster at shutdown, including moving the content: a third of systemd's stop
+/// timeout.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 
-/// How long a person waits for whoever works on the folder: a peer that was just told to stop needs as long.
-const LOCK_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a daemon that systemd started does, before it ends to be started again: `state export` of many pins, a
-/// process that was killed and hangs in its disk.
-const LOCK_UNATTENDED: Duration = Duration::from_secs(600);
-/// Between two looks at whether the folder is free.
-const LOCK_AGAIN: Duration = Duration::from_millis(200);
-/// More time is asked for, for so long at most: while data is upgraded (a large one, on a slow card)...
+/// How long an interactive start waits for the folder's lock: enough for a peer that is shutting down.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a daemon under systemd waits for the lock before it exits to be restarted. The holder may be a
+/// large `state export`, or a killed process stuck in disk I/O.
+const UNATTENDED_LOCK_TIMEOUT: Duration = Duration::from_secs(600);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long systemd's timeout is extended while the data is upgraded, which can take hours on a slow card.
 const UPGRADE_LIMIT: Duration = Duration::from_secs(6 * 3_600);
-/// ...while it is opened and its pages are checked...
+/// Likewise while the stores are opened and their pages checked.
 const OPEN_LIMIT: Duration = Duration::from_secs(3_600);
-/// ...while the cluster is looked for and caught up with, which have limits of their own...
+/// Likewise while the peer finds its cluster and catches up. Both steps have their own timeouts.
 const ENTER_LIMIT: Duration = Duration::from_secs(600);
-/// ...and while the pins are exported at the end.
+/// Likewise while the pins are exported at shutdown.
 const EXPORT_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// Why a running daemon stops.
@@ -73,7 +73,7 @@ pub(super) enum StopReason {
     ContinueAlone(RecoveryOrder),
     /// To join through these addresses, with its own data set aside.
     Rejoin(Vec<Multiaddr>),
-    /// Its empty cluster has dissolved, for the one at these addresses.
+    /// The peer's empty cluster has dissolved in favour of the one at these addresses.
     Dissolved(Vec<String>),
 }
 
@@ -84,7 +84,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
     process::raise_limit();
     process::keep_memory_private();
     runtime::block_on(async move {
-        // Boxed: everything of a peer passes through this future, too much for a stack frame.
+        // Boxed because this future holds all of the peer's parts, and is too large for the stack.
         let started = Box::pin(start(&options));
         let peer = smol::future::or(async { Some(started.await) }, async {
             let signal = stop.wait().await;
@@ -95,7 +95,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
         let mut peer = peer?;
         let mut ending = match (peer.become_ready(&mut stop).await, &options.mode) {
             (Err(ending), _) => ending,
-            // To leave at this stop would undo what it was started for.
+            // Leaving the cluster at this shutdown would undo the join.
             (Ok(()), RunMode::Join(join)) if join.once => {
                 peer.config.cluster.leave_on_shutdown = false;
                 StopReason::Signal("it has joined".into())
@@ -114,7 +114,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
         let result = Box::pin(peer.stop(&ending, options.leave)).await;
         insist.cancel().await;
         match ending {
-            // Also if the export has failed: a full disk must not leave the only board switched off.
+            // Restart even if the export has failed: a full disk must not leave the only board switched off.
             StopReason::ContinueAlone(order) => Err(restart(&options, Some(&order))),
             StopReason::Rejoin(_) => {
                 result.unwrap_or_else(|error| log::error!(target: "service", "cannot join again: {error}"));
@@ -142,23 +142,24 @@ struct RunningPeer {
     damage: scrub::DamageSignal,
     mounted: mounts::MountIdentity,
     peerstore: reconnect::PeerstoreContent,
-    /// Why it has to stop before it was ever ready.
+    /// A stop request that arrived before the peer was ready.
     early_stop: Option<StopReason>,
-    /// What admins ask for on the page, and the end of an empty cluster.
+    /// Stop requests from admins on the page, and from the dissolution of an empty cluster.
     requests: async_channel::Receiver<StopReason>,
     _lock: FolderLock,
-    /// What watches the peer and tells systemd and people how it is, and the backup jobs. They end first.
+    /// Monitoring, notifications and backup jobs. These are stopped first.
     tasks: Vec<smol::Task<()>>,
     /// These keep the members within reach, so they run until the peer has left or handed over. Empty once the services
     /// have stopped.
     network_workers: Vec<smol::Task<()>>,
 }
 
-/// Members as the calls see them. Calls are served before consensus runs (it needs them), so it is filled later.
+/// The membership as seen by the RPC layer. RPC starts before consensus, which depends on it, so `consensus`
+/// is set later.
 #[derive(Default)]
 struct RpcMembership {
     consensus: OnceLock<Consensus>,
-    /// Every call is registered.
+    /// Whether all RPC handlers are registered.
     complete: AtomicBool,
 }
 
@@ -293,15 +294,15 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     name::settle(&mut config, &folder, name)?;
     prepared.entered(&folder)?;
     let joined = matches!(begin, StartMode::Join { .. });
-    let wire = RpcTransport::new(rpc.clone());
+    let rpc_transport = RpcTransport::new(rpc.clone());
     let consensus = Consensus::start(
         build::consensus(&config, &identity),
         begin,
         Box::new(log),
         state.clone(),
-        wire.clone(),
+        rpc_transport.clone(),
     )?;
-    wire.serve(&consensus);
+    rpc_transport.serve(&consensus);
     let _ = members.consensus.set(consensus.clone());
     responder.is_member(&consensus, chosen).await;
     surveyor.set_member(&consensus);
@@ -362,15 +363,16 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     }
     let control = DaemonControl { folder: folder.clone(), cluster: cluster.clone(), stop };
     let listeners = Listeners::open(&config, &folder, &cluster, Arc::new(control)).await?;
-    // A peer of a cluster without a majority serves reads and waits; only a joiner must be let in first.
-    let patience = config.consensus.wait_for_leader_timeout;
+    // Without a majority, an existing member starts anyway and serves reads. Only a new member must catch up
+    // first.
+    let max_wait = config.consensus.wait_for_leader_timeout;
     // Many may join at once, and each is sent the whole state.
-    let patience = if joined { patience.max(enter::JOIN_LIMIT) } else { patience };
+    let max_wait = if joined { max_wait.max(enter::JOIN_LIMIT) } else { max_wait };
     drop(stage);
-    let stage = notify::LongOperation::begin("catching up with the cluster", patience + ENTER_LIMIT);
-    // A cluster that has dissolved meanwhile will never be caught up with.
+    let stage = notify::LongOperation::begin("catching up with the cluster", max_wait + ENTER_LIMIT);
+    // Watch for stop requests too: if the cluster dissolves meanwhile, the peer would never catch up.
     let mut early_stop = None;
-    let waited = smol::future::or(consensus.wait_ready(patience), async {
+    let waited = smol::future::or(consensus.wait_ready(max_wait), async {
         early_stop = Some(next_event(&requests).await);
         Ok(())
     })
@@ -379,7 +381,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     match waited {
         Ok(()) => {}
         Err(error) if joined => return Err(error.context("joined, but could not catch up")),
-        // The others went on without it while it was off: it ends, and says so instead of being ready.
+        // The peer was removed while it was off. It will exit with that message instead of becoming ready.
         Err(_) if consensus.status().removed => {}
         Err(error) => {
             log::warn!(target: "cluster", "no leader yet, so reads work and writes will wait: {error}")
@@ -394,7 +396,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let disk = watchdog::DiskProbe::of(&data.join("log").join("data.mdb"))?;
     let watchdog = watchdog::feed(consensus.clone(), state.clone(), disk, move |error| gone.set(error));
     let how = config.notifications.clone().unwrap_or_default();
-    let telling = workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().to_owned()));
+    let notifier = workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().to_owned()));
     let certificates = certificates::watch(&cluster, &config, &folder);
     let runner = Arc::new(ChildRunner::new(&config, &folder));
     let backup_jobs = (!config.consensus.witness).then(|| cluster.backup_jobs().run_with(runner));
@@ -417,37 +419,39 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
         network_workers,
         tasks: watchdog
             .into_iter()
-            .chain([runtime::spawn(watch), telling, state_check])
+            .chain([runtime::spawn(watch), notifier, state_check])
             .chain(certificates)
             .chain(backup_jobs)
             .collect(),
     })
 }
 
-/// Takes the folder, waiting for whoever has it: a limited time for a person, and as long as it takes under systemd, where
-/// nobody is there to try again.
+/// Locks the folder, waiting if it is in use: briefly in an interactive start, and much longer under systemd,
+/// where no user is there to retry.
 async fn lock(folder: &PeerFolder, what: &str) -> Result<FolderLock> {
     match notify::is_heard() {
-        true => lock_within(folder, what, LOCK_UNATTENDED).await.map_err(|error| match error.kind() {
-            // With an exit after which systemd starts it again.
-            Kind::Conflict => Error::unavailable(error.message()),
-            _ => error,
-        }),
-        false => lock_within(folder, what, LOCK_PATIENCE).await,
+        true => {
+            lock_within(folder, what, UNATTENDED_LOCK_TIMEOUT).await.map_err(|error| match error.kind() {
+                // Exit with a code after which systemd restarts the peer.
+                Kind::Conflict => Error::unavailable(error.message()),
+                _ => error,
+            })
+        }
+        false => lock_within(folder, what, LOCK_TIMEOUT).await,
     }
 }
 
-async fn lock_within(folder: &PeerFolder, what: &str, patience: Duration) -> Result<FolderLock> {
-    let until = Instant::now() + patience;
+async fn lock_within(folder: &PeerFolder, what: &str, max_wait: Duration) -> Result<FolderLock> {
+    let until = Instant::now() + max_wait;
     let mut stage = None;
     loop {
         match folder.lock(what) {
             Err(error) if error.kind() == Kind::Conflict && Instant::now() < until => {
                 stage.get_or_insert_with(|| {
-                    log::warn!(target: "service", "waiting, for {} s at most: {error}", patience.as_secs());
-                    notify::LongOperation::begin(&format!("waiting: {error}"), patience)
+                    log::warn!(target: "service", "waiting, for {} s at most: {error}", max_wait.as_secs());
+                    notify::LongOperation::begin(&format!("waiting: {error}"), max_wait)
                 });
-                runtime::sleep(LOCK_AGAIN).await;
+                runtime::sleep(LOCK_POLL_INTERVAL).await;
             }
             done => return done,
         }
@@ -470,8 +474,8 @@ impl RunningPeer {
         Ok(())
     }
 
-    /// Says that it is ready and where everything is.
-    fn announce(&self, room: Option<u64>) {
+    /// Reports that the peer is ready, and prints its addresses.
+    fn announce(&self, free_bytes: Option<u64>) {
         let members = self.consensus.members();
         let me = self.host.peer_id();
         log::info!(target: "cluster", "IPFS Cluster v{} listening on:", pinfold_base::VERSION);
@@ -488,48 +492,53 @@ impl RunningPeer {
         }
         log::info!(target: "cluster", "** IPFS Cluster is READY **");
         notify::notify(&format!("READY=1\nSTATUS={}", watchdog::line(me, &self.cluster, &self.state)));
-        say(format_args!(
+        print_line(format_args!(
             "pinfold {} is ready: peer {} ({me}), {} member(s)",
             pinfold_base::VERSION,
             pinfold_base::log::plain(&self.config.cluster.peername),
             members.len()
         ));
-        say(format_args!("  folder  {}", self.folder.path().display()));
+        print_line(format_args!("  folder  {}", self.folder.path().display()));
         if self.config.consensus.witness {
-            say("  role    witness: it votes and holds no content");
+            print_line("  role    witness: it votes and holds no content");
         }
         for http in self.config.http_listeners() {
             let scheme = http.scheme();
             let addresses = self.listeners.with_server(http.listener.section, |server| match http.api {
-                // Clients of IPFS are told so where it is.
+                // IPFS clients take the API's address as a multiaddress.
                 config::Api::Proxy(_) => server.multiaddrs(),
                 _ => server.client_addresses(scheme),
             });
             for address in addresses.into_iter().flatten() {
                 let purpose = http.listener.purpose.replace("ADDRESS", &address);
-                say(format_args!("  {:<7} {address} ({purpose})", http.listener.name));
+                print_line(format_args!("  {:<7} {address} ({purpose})", http.listener.name));
             }
         }
         let page = self.listeners.reachable().into_iter().find(OpenListener::is_page);
         if let Some(url) = page.iter().flat_map(OpenListener::urls).next() {
-            say(format_args!("  page    {url} (from other devices)"));
-        } else if room.is_some() {
-            say(here("  page    closed to other devices; `pinfold open` lets your phone and laptop in"));
+            print_line(format_args!("  page    {url} (from other devices)"));
+        } else if free_bytes.is_some() {
+            print_line(here(
+                "  page    closed to other devices; `pinfold open` lets your phone and laptop in",
+            ));
         }
         for address in self.host.addresses() {
-            say(format_args!("  cluster {}", address.with(Protocol::P2p(me))));
+            print_line(format_args!("  cluster {}", address.with(Protocol::P2p(me))));
         }
-        if let Some(room) = room {
-            say(format_args!("  content may use {} more of this board's disk", human::bytes(room)));
+        if let Some(free_bytes) = free_bytes {
+            print_line(format_args!(
+                "  content may use {} more of this board's disk",
+                human::bytes(free_bytes)
+            ));
         }
-        if room.is_some() {
+        if free_bytes.is_some() {
             match self.cluster.network().public_status().board.scope {
                 PublicScope::Off => {
-                    say(here("  network private; `pinfold public` joins the public IPFS network"))
+                    print_line(here("  network private; `pinfold public` joins the public IPFS network"))
                 }
-                _ => {
-                    say(here("  network public; `pinfold public` shows whether others can reach this board"))
-                }
+                _ => print_line(here(
+                    "  network public; `pinfold public` shows whether others can reach this board",
+                )),
             }
         }
         let next = match (members.len(), self.state.count(Table::Pins)) {
@@ -540,7 +549,7 @@ impl RunningPeer {
             }
             _ => return,
         };
-        say(format_args!("  next    {}", here(next)));
+        print_line(format_args!("  next    {}", here(next)));
     }
 
     async fn wait(&self, stop: &mut StopSignals) -> StopReason {
@@ -633,7 +642,7 @@ impl RunningPeer {
                 Err(error) => log::warn!(target: "service", "could not leave the cluster: {error}"),
             }
         }
-        // They would keep their connections for ever.
+        // Event subscribers would otherwise keep their connections open for ever.
         self.cluster.events().end_subscriptions();
         let addresses = self.peerstore.addresses();
         let steps = async {
@@ -653,7 +662,7 @@ impl RunningPeer {
         if matches!(ending, StopReason::Removed) {
             enter::note_removal(&self.folder, self.consensus.status().cluster_id);
         } else if let StopReason::Rejoin(through) = ending {
-            // Without it, the peer would found an empty cluster.
+            // Without a peerstore, the peer would found an empty cluster.
             self.folder.write_peerstore(through)?;
         } else if !self.consensus.members().is_empty() && self.mounted.is_there() {
             if let Err(error) = self.folder.write_peerstore(&addresses) {
@@ -662,13 +671,14 @@ impl RunningPeer {
         }
         drop(stage);
         let _stage = notify::LongOperation::begin("stopping: exporting the pin list", EXPORT_LIMIT);
-        self.put_away(ending, left).await
+        self.finish_shutdown(ending, left).await
     }
 
-    /// After everything is closed: the export, or the rotation of what is no longer a member's.
-    async fn put_away(self, ending: &StopReason, left: bool) -> Result<()> {
+    /// The last step of shutdown: exports the pins, and rotates the data away if the peer has left the
+    /// cluster.
+    async fn finish_shutdown(self, ending: &StopReason, left: bool) -> Result<()> {
         if let StopReason::Failed(error) = ending {
-            // With its kind, by which systemd knows whether starting again can help.
+            // Keep the error's kind: the exit code tells systemd whether a restart can help.
             return Err(error.clone());
         }
         let backups = self.folder.path().join("backups");
@@ -689,8 +699,8 @@ impl RunningPeer {
             keep
         };
         let (state, status) = (self.state.clone(), self.consensus.status());
-        // Handlers of calls still hold the environments, which is no harm: nothing writes any more, and moving their
-        // folder aside leaves what is open in it alone.
+        // RPC handlers still hold the LMDB environments. That is harmless: nothing writes any more, and
+        // renaming a folder does not affect open files.
         let RunningPeer { _lock: lock, folder, .. } = self;
         let result: Result<()> = runtime::unblock(move || {
             transfer::backup_if_changed(state.clone(), &backups, &data.join("last-export"))?;

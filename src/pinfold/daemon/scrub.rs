@@ -1,11 +1,11 @@
-//! Reading what was written: the state against its digest, before the start where it is small, and again while it runs.
+//! Verifies the replicated state against its digest, at startup and periodically.
 //!
-//! LMDB has no checksums, and a card may give back other bytes than it was given, at once or after a year. The rolling
-//! digest says what the replicated rows should be. Small states are read before anything is answered from them, large
-//! ones right after the start, because a board with a million pins must not be a minute late; and all of them once a day,
-//! from one snapshot, at the pace of the disk, a page at a time.
+//! LMDB has no checksums, and an SD card can return wrong bytes at any time. The rolling digest says what the
+//! replicated rows should be. A small state is verified before anything is served from it. A large one is
+//! verified shortly after startup, so that a million pins do not delay the board by a minute. After that, the
+//! state is verified once a day, from one snapshot, a page at a time.
 //!
-//! A peer whose state is not what was written stops with a sentence: the others go on without it, and answer right.
+//! A peer with a damaged state exits with an error, and leaves the others to give correct answers.
 
 use async_trait::async_trait;
 use pinfold_base::advice::here;
@@ -18,23 +18,23 @@ use smol::lock::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// States of up to this many rows are read before the start: some tens of milliseconds. A file takes several.
-const SMALL: u64 = 20_000;
-/// After the start, before a larger one is read: what people wait for comes first.
-const FIRST: Duration = Duration::from_secs(10);
-/// Between two readings.
-const AGAIN: Duration = Duration::from_secs(24 * 3_600);
+/// States of up to this many rows are verified before startup, in tens of milliseconds. Each file takes
+/// several rows.
+const SMALL_STATE_ROWS: u64 = 20_000;
+/// The delay before a larger state is verified, so that work that users wait for comes first.
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 /// Bytes of rows read at once. Each thread that has read a page may keep its memory.
-const BYTES: usize = 64 << 10;
-/// Between two pages of rows: the disk and the processor are others' first.
+const PAGE_BYTES: usize = 64 << 10;
+/// The pause between pages, which leaves the disk and the CPU to other work.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// What was found wrong while running.
+/// Carries the first fatal error that a background check finds.
 #[derive(Clone, Default)]
 pub(super) struct DamageSignal(Arc<OnceCell<Error>>);
 
 impl DamageSignal {
-    /// Waits for the first that is found.
+    /// Waits until an error is set.
     pub(super) async fn found(&self) -> Error {
         self.0.wait().await.clone()
     }
@@ -46,13 +46,13 @@ impl DamageSignal {
 }
 
 fn is_small(state: &dyn StateStore) -> bool {
-    Table::REPLICATED.into_iter().map(|table| state.count(table)).sum::<u64>() <= SMALL
+    Table::REPLICATED.into_iter().map(|table| state.count(table)).sum::<u64>() <= SMALL_STATE_ROWS
 }
 
-/// Reads a small state before anything is answered from it.
+/// Verifies a small state before anything is served from it.
 ///
 /// # Errors
-/// [`Kind::Corrupt`] when it is not what was written.
+/// [`Kind::Corrupt`] if the state does not match its digest.
 pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
     if !is_small(&**state) {
         return Ok(());
@@ -74,12 +74,12 @@ impl Worker for StateCheck {
 
     async fn wait(&mut self, last: Option<Round>) {
         let soon = last.map_or_else(|| !is_small(&*self.state), |last| last.failed);
-        runtime::sleep(if soon { FIRST } else { AGAIN }).await;
+        runtime::sleep(if soon { FIRST_CHECK_DELAY } else { CHECK_INTERVAL }).await;
     }
 
     async fn work(&mut self) -> Result<()> {
         read(&self.state).await.inspect_err(|error| {
-            // A map that has to grow ends the snapshot, which is no damage.
+            // Growing the LMDB map invalidates the snapshot. That is not damage.
             if error.kind() != Kind::Unavailable {
                 log::error!(target: "service", "{error}");
                 self.damage.set(error);
@@ -95,7 +95,7 @@ async fn read(state: &Arc<dyn StateStore>) -> Result<()> {
     let mut sum = digest::DigestBuilder::default();
     loop {
         let (back, rows) = runtime::unblock(move || {
-            let rows = source.next(BYTES);
+            let rows = source.next(PAGE_BYTES);
             (source, rows)
         })
         .await;
@@ -144,7 +144,9 @@ mod tests {
         let other = vec![(Table::Pins, b"k".to_vec(), Some(b"w".to_vec()))];
         state.write(WriteBatch::new(other, None)).expect("a flipped bit");
         assert_eq!(before_start(&store).expect_err("damaged").kind(), Kind::Corrupt);
-        let entries = (0..SMALL).map(|n| (Table::Meta, n.to_be_bytes().to_vec(), Some(Vec::new()))).collect();
+        let entries = (0..SMALL_STATE_ROWS)
+            .map(|n| (Table::Meta, n.to_be_bytes().to_vec(), Some(Vec::new())))
+            .collect();
         state.write(WriteBatch::new(entries, None)).expect("many files under one pin");
         before_start(&store).expect("it is read after the start");
     }

@@ -6,13 +6,12 @@ use pinfold_base::error::{Error, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
-/// Signals that were asked for before anything else was started, so that none is missed.
+/// The signals that stop the daemon. They are registered before anything else starts, so that none is missed.
 pub struct StopSignals {
     signals: Signals,
 }
 
 impl StopSignals {
-    /// Starts catching.
     pub fn catch() -> Result<StopSignals> {
         let signals = Signals::new([Signal::Hup, Signal::Int, Signal::Term])
             .map_err(|e| Error::from_io("cannot catch signals", &e))?;

@@ -1,13 +1,13 @@
-//! From a cluster of one's own into another one: `join TOKEN` in the folder of a peer that has been running alone.
+//! Moves a peer that has been running alone into another cluster, for `join TOKEN`.
 //!
-//! Every packaged board begins with a cluster of one peer, so that it works at once. When its owner then lets it join
-//! the others, that first cluster is in the way, and is given up: by itself when it holds nothing, with `--force` when
-//! it holds pins, and never when it has other members, who would lose a vote without a word.
+//! Every packaged board starts as a cluster of one, so that it works at once. To join other boards it has to
+//! give that cluster up. This is automatic if the cluster is empty, needs `--force` if it has pins, and is
+//! refused if it has other members, which would silently lose a vote.
 //!
-//! Given up is not deleted: the data is rotated to `raft.old.0`, the content of the IPFS node stays where it is. Until
-//! the others have let the peer in everything can be taken back, and is ([`SwitchedFolder`]'s drop). A power cut in the middle
-//! leaves either the old configuration without data (of a cluster that held nothing) or the new one, which knows whom to
-//! join: never one that founds a second cluster with the others' secret.
+//! Nothing is deleted: the data is rotated to `raft.old.0`, and the IPFS node keeps its content. Until the
+//! peer is admitted, dropping [`SwitchedFolder`] rolls the change back. A power cut leaves either the old
+//! configuration without data, or the new one with its bootstrap peers, so the peer never founds a second
+//! cluster with the target's secret.
 
 use super::{legacy, offline, FreshOptions};
 use libp2p::Multiaddr;
@@ -46,7 +46,7 @@ pub(super) struct SwitchedFolder {
 
 /// Whether the peer of this folder may give up its cluster for another one. Changes nothing.
 pub(super) fn check(folder: &PeerFolder, config: &Config, force: bool, env: &Env) -> Result<()> {
-    may_go(folder, own(folder, &config.resolve(folder, &config.consensus.data_folder))?, force)?;
+    check_can_leave(folder, own(folder, &config.resolve(folder, &config.consensus.data_folder))?, force)?;
     env.get("CLUSTER_SECRET").map_or(Ok(()), |_| Err(secret_is_overridden()))
 }
 
@@ -75,7 +75,7 @@ pub(super) fn switch(
     super::leftovers::record_offline(folder, &data);
     let rotated = rotate::rotate(&data, (config.consensus.backups_rotate as usize).max(1))?;
     let switched = SwitchedFolder { folder: folder.clone(), service, data, rotated, joined: false };
-    // Without the variables: they must not become part of the file.
+    // Reload without environment overrides, which must not be saved.
     let (mut config, _) = Config::load(folder, &Env::empty())?;
     config.cluster.secret = to.secret.clone();
     config.cluster.bootstrap.clone_from(&to.peers);
@@ -99,14 +99,14 @@ pub(super) fn switch(
     Ok(switched)
 }
 
-/// A peer that listens to its own machine only cannot be a member beside others elsewhere: it is opened. Whether
-/// anything was changed.
+/// Makes a loopback-only peer reachable if any of `peers` is on another machine. Returns whether the
+/// configuration changed.
 fn open_for(peers: &[Multiaddr], config: &mut Config) -> Result<bool> {
     if peers.iter().all(reach::is_local) {
         return Ok(false);
     }
     let changes = reach::open(config)?;
-    changes.iter().for_each(super::say);
+    changes.iter().for_each(super::print_line);
     Ok(!changes.is_empty())
 }
 
@@ -119,7 +119,7 @@ pub(super) fn open_folder(folder: &PeerFolder, peers: &[Multiaddr]) -> Result<()
     }
 }
 
-/// What the peer has, with every committed entry counted. The folder's lock is held.
+/// Summarises the peer's existing data, including all committed entries. The caller holds the folder's lock.
 fn own(folder: &PeerFolder, data: &Path) -> Result<ExistingData> {
     legacy::refuse(folder, data)?;
     if !data.exists() {
@@ -133,7 +133,7 @@ fn own(folder: &PeerFolder, data: &Path) -> Result<ExistingData> {
     })
 }
 
-fn may_go(folder: &PeerFolder, own: ExistingData, force: bool) -> Result<()> {
+fn check_can_leave(folder: &PeerFolder, own: ExistingData, force: bool) -> Result<()> {
     let at = folder.path().display();
     let pins = match own {
         ExistingData::Nothing | ExistingData::Cluster { members: 1, pins: 0 } => return Ok(()),
@@ -155,17 +155,17 @@ fn may_go(folder: &PeerFolder, own: ExistingData, force: bool) -> Result<()> {
 }
 
 impl SwitchedFolder {
-    /// The others have let this peer in: there is no way back any more.
+    /// Makes the switch final, once the peer has been admitted.
     pub(super) fn joined(mut self) {
         self.joined = true;
     }
 
-    fn take_back(&self) -> Result<()> {
+    fn roll_back(&self) -> Result<()> {
         write_private(&self.folder.service_json(), &self.service)?;
         let Some(rotated) = &self.rotated else { return Ok(()) };
         let doing = || format!("putting {} back", self.data.display());
         if self.data.exists() {
-            // Made in this very attempt: it was moved away at its begin.
+            // Safe to delete: this attempt created the folder after moving the original away.
             std::fs::remove_dir_all(&self.data).context(doing())?;
         }
         std::fs::rename(rotated, &self.data).context(doing())?;
@@ -178,7 +178,7 @@ impl Drop for SwitchedFolder {
         if self.joined {
             return;
         }
-        match self.take_back() {
+        match self.roll_back() {
             Ok(()) => log::info!(target: "service", "its own cluster is unchanged"),
             Err(error) => log::error!(
                 target: "service",
@@ -189,7 +189,8 @@ impl Drop for SwitchedFolder {
     }
 }
 
-/// After the joining: whom the peer joined through is in its data now, and the file need not say it.
+/// Removes the invitation's peers from `cluster.bootstrap` after joining, since the state now lists the
+/// members.
 pub(super) fn forget_bootstrap(folder: &PeerFolder, invited: &[Multiaddr]) -> Result<()> {
     if init::is_fresh(folder) {
         return Ok(());
@@ -231,11 +232,12 @@ mod tests {
     #[test]
     fn what_may_be_given_up() {
         let folder = PeerFolder::new("/peer");
-        let refused = |own, force| may_go(&folder, own, force).expect_err("refused").message().to_owned();
-        may_go(&folder, ExistingData::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
+        let refused =
+            |own, force| check_can_leave(&folder, own, force).expect_err("refused").message().to_owned();
+        check_can_leave(&folder, ExistingData::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
         assert!(refused(ExistingData::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));
-        may_go(&folder, ExistingData::Cluster { members: 1, pins: 3 }, true).expect("told so");
-        may_go(&folder, ExistingData::Nothing, false).expect("it never ran");
+        check_can_leave(&folder, ExistingData::Cluster { members: 1, pins: 3 }, true).expect("told so");
+        check_can_leave(&folder, ExistingData::Nothing, false).expect("it never ran");
         for force in [false, true] {
             assert!(refused(ExistingData::Cluster { members: 2, pins: 0 }, force).contains("peers rm"));
         }

@@ -1,4 +1,5 @@
-//! `state upgrade`: a stopped peer's data in the format of this program; and what a daemon says that meets older data.
+//! `state upgrade` converts a stopped peer's data to the current format. Also provides the error for a daemon
+//! that finds older data.
 
 use super::legacy;
 use pinfold_base::advice::of;
@@ -15,10 +16,10 @@ use std::sync::Arc;
 pub enum UpgradeOutcome {
     /// There is no data yet: the first start makes it.
     NoData,
-    /// Nothing was to be done: the data has this format. With a path, an upgrade that had been cut off at its very end
-    /// was finished, and that is where the old data is.
+    /// The data already has this format. A path means that an upgrade interrupted at its last step has now
+    /// been completed, and says where the old data is.
     Current(u32, Option<PathBuf>),
-    /// The person did not agree.
+    /// The user declined.
     Declined,
     Done(UpgradePlan),
 }
@@ -26,7 +27,8 @@ pub enum UpgradeOutcome {
 /// Brings the data of a stopped peer to the present format, asking `agree` before anything is changed.
 ///
 /// # Errors
-/// The folder is in use, the data is ipfs-cluster's, damaged or of a newer pinfold, the disk is full; the data is then what it was.
+/// The folder is in use; the data is ipfs-cluster's, damaged or from a newer pinfold; or the disk is full.
+/// The data is then unchanged.
 pub fn state_upgrade(
     folder: &PeerFolder,
     agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>,
@@ -59,7 +61,7 @@ pub(super) fn upgrade(
     Ok(UpgradeOutcome::Done(plan))
 }
 
-/// Opens a copy as a daemon would, and holds its rows against the digest that the old build kept of them.
+/// Opens a copy as a daemon would, and verifies its rows against the digest that the older release stored.
 fn verify(copy: &Path) -> Result<()> {
     let (log, state) = store::open(copy)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
@@ -67,7 +69,8 @@ fn verify(copy: &Path) -> Result<()> {
     goes_on(&log, state.applied()).map(|_| ())
 }
 
-/// What opening the data met; for older data, with the command that brings it forward, as it has to be typed.
+/// If opening failed because the data has an older format, returns an error with the exact command to upgrade
+/// it.
 pub(super) fn explain(error: Error, folder: &PeerFolder, data: &Path) -> Error {
     if error.kind() != Kind::Version {
         return error;

@@ -1,10 +1,10 @@
 //! `state upgrade --turn`: when a running peer may be stopped for the upgrade of its data.
 //!
-//! An upgrade of the data takes a board out for as long as it lasts, minutes on a slow card, and packages reach all boards
-//! in one evening. So a package lets the old program go on until it is this board's turn: the voters that are here
-//! without it are a majority, and these seconds are its own. The boards have the seconds in the order of their peer ids,
-//! which keeps apart those that ask at the same time, without a word between them. Clocks that differ cost that, and then
-//! writes wait until one of the two is back: nothing is lost by it.
+//! A data upgrade takes a board offline, for minutes on a slow card, and package updates tend to reach all
+//! boards at once. The package therefore leaves the old program running until it is this board's turn: the
+//! other connected voters form a majority, and the current time slot is this board's. Slots are assigned in
+//! peer id order, which staggers the boards without any communication. With clock skew two boards may
+//! overlap; writes then wait until one is back, but nothing is lost.
 
 use pinfold_api::own;
 use pinfold_base::error::{Error, Result};
@@ -13,54 +13,55 @@ use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_state::store::lmdb::inspect;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// How long the running daemon may take to say who is here.
-const ASK_DAEMON: Duration = Duration::from_secs(10);
-/// Between two questions.
-const AGAIN: Duration = Duration::from_millis(500);
-/// The seconds that one board has.
-const SLOT: u64 = 10;
-/// In which of them it may begin: in the others it is seen to be gone before the next one's begin.
-const BEGIN: u64 = 4;
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The length of each board's time slot.
+const SLOT_SECS: u64 = 10;
+/// A board may stop only this early in its slot, so that its absence is noticed before the next slot.
+const START_WINDOW_SECS: u64 = 4;
 
-/// Why a board may go.
+/// Why a peer may be stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeClearance {
     /// The data has the present format, or there is none: a restart takes a moment.
     NothingToUpgrade,
-    /// Nobody would miss it: no daemon answers for this folder.
+    /// No daemon answers for this folder.
     NotRunning,
     /// The others can do without it.
     Now,
 }
 
-/// Waits until this peer may be stopped, for `limit` at most. `tell` hears why it waits, once for each reason.
+/// Waits up to `limit` until this peer may be stopped. Calls `on_wait` whenever the reason for waiting
+/// changes.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Unavailable`] after the limit, with who is missing; or the configuration cannot be read.
+/// [`pinfold_base::Kind::Unavailable`] on timeout, with the reason; or the configuration cannot be read.
 pub fn await_turn(
     folder: &PeerFolder,
     limit: Duration,
-    tell: &mut dyn FnMut(&str),
+    on_wait: &mut dyn FnMut(&str),
 ) -> Result<UpgradeClearance> {
     let (config, _) = Config::load(folder, &Env::process())?;
     if !inspect::is_older(&config.resolve(folder, &config.consensus.data_folder))? {
         return Ok(UpgradeClearance::NothingToUpgrade);
     }
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
-    let (us, until, mut told) = (identity.peer_id().to_string(), Instant::now() + limit, String::new());
+    let (us, until, mut last_reason) =
+        (identity.peer_id().to_string(), Instant::now() + limit, String::new());
     loop {
-        let Ok(health) = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON) else {
+        let Ok(health) = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", REPLY_TIMEOUT)
+        else {
             return Ok(UpgradeClearance::NotRunning);
         };
         let Some(why) = reason_to_stay(&health, &us) else { return Ok(UpgradeClearance::Now) };
         if Instant::now() >= until {
             return Err(Error::unavailable(format!("the others need this peer: {why}")));
         }
-        if told != why {
-            tell(&why);
-            told = why;
+        if last_reason != why {
+            on_wait(&why);
+            last_reason = why;
         }
-        std::thread::sleep(AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -73,14 +74,15 @@ pub fn reason_to_stay(health: &ConsensusHealth, us: &str) -> Option<String> {
 
 /// The peer ids of the voters, in order.
 fn voters(health: &ConsensusHealth) -> Vec<&str> {
-    // A peer of 0.1 tells the role alone.
+    // A 0.1 peer reports only the role.
     let votes = health.members.iter().filter(|member| member.votes || member.role == "voter");
     let mut ids: Vec<&str> = votes.map(|member| member.peer.as_str()).collect();
     ids.sort_unstable();
     ids
 }
 
-/// Who is missing for the others to do without this peer. Where they never can, as one of two, all must be here.
+/// Why the cluster cannot spare this peer now: absent voters, or no leader. A cluster of two can never spare
+/// one, so it is enough that both are connected.
 fn missing(health: &ConsensusHealth, us: &str) -> Option<String> {
     let voters = voters(health);
     if !voters.contains(&us) || voters.len() == 1 {
@@ -99,11 +101,12 @@ fn missing(health: &ConsensusHealth, us: &str) -> Option<String> {
     health.leader.is_none().then(|| "the cluster has no leader".to_owned())
 }
 
-/// Whether these are the seconds in which this peer may begin.
+/// Whether `now` is within the start window of this peer's slot.
 fn is_ours(health: &ConsensusHealth, us: &str, now: u64) -> bool {
     let voters = voters(health);
     let Some(place) = voters.iter().position(|id| *id == us) else { return true };
-    voters.len() == 1 || now / SLOT % voters.len() as u64 == place as u64 && now % SLOT < BEGIN
+    voters.len() == 1
+        || now / SLOT_SECS % voters.len() as u64 == place as u64 && now % SLOT_SECS < START_WINDOW_SECS
 }
 
 #[cfg(test)]
@@ -152,7 +155,7 @@ mod tests {
         assert_eq!(missing(&cluster(3, &["c"]), "a").as_deref(), Some("not here: board c"));
         assert_eq!(missing(&cluster(5, &["c"]), "a"), None, "three of five are left");
         assert_eq!(missing(&cluster(5, &["c", "d"]), "a").as_deref(), Some("not here: board c, board d"));
-        // Of two, neither can be spared: it goes while the other one is well.
+        // With two voters neither can be spared, so one may stop as long as the other is connected.
         assert_eq!(missing(&cluster(2, &[]), "a"), None);
         assert_eq!(missing(&cluster(2, &["b"]), "a").as_deref(), Some("not here: board b"));
         assert_eq!(missing(&cluster(3, &["b", "c"]), "learner"), None, "it has no vote that could be missed");
@@ -160,24 +163,28 @@ mod tests {
         assert_eq!(missing(&leaderless, "a").as_deref(), Some("the cluster has no leader"));
     }
 
-    /// Whatever second boards ask in: between the beginnings of two there is time to see that the first is gone.
+    /// Whenever boards ask, their start windows are far enough apart for one to notice that the other has
+    /// stopped.
     #[test]
     fn two_boards_never_begin_at_the_same_time() {
         for count in 2..=5 {
             let health = cluster(count, &[]);
             let mut began: Option<(u64, &str)> = None;
-            for now in 1_000..1_000 + 3 * SLOT * count as u64 {
+            for now in 1_000..1_000 + 3 * SLOT_SECS * count as u64 {
                 let may: Vec<&str> =
                     voters(&health).into_iter().filter(|us| is_ours(&health, us, now)).collect();
                 assert!(may.len() <= 1, "{may:?} at {now}");
                 let Some(us) = may.first().copied() else { continue };
                 if let Some((before, other)) = began.filter(|(_, other)| *other != us) {
-                    assert!(now - before > SLOT - BEGIN, "{other} at {before}, {us} at {now}");
+                    assert!(
+                        now - before > SLOT_SECS - START_WINDOW_SECS,
+                        "{other} at {before}, {us} at {now}"
+                    );
                 }
                 began = Some((now, us));
             }
             assert!(began.is_some());
         }
-        assert!((0..SLOT).all(|now| is_ours(&cluster(1, &[]), "a", now)), "alone it need not wait");
+        assert!((0..SLOT_SECS).all(|now| is_ours(&cluster(1, &[]), "a", now)), "alone it need not wait");
     }
 }

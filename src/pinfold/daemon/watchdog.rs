@@ -1,15 +1,17 @@
 //! What a running peer tells systemd: watchdog pings, and a status line.
 //!
-//! The watchdog is fed only while the peer can do its work, which is two things. The consensus driver comes on: it counts
-//! its steps, however many one turn has, and one that hangs (in a write that the disk does not take) counts no more. And the disk of
-//! the data gives an answer: an idle driver has nothing to write, so that it would not notice a dead disk for hours. The
-//! question to the disk has four parts, and none of them writes a byte, because an idle board writes nothing: one page is
-//! read past the cache of the system, which finds a disk that hangs; nothing at all is written, for which the system makes
-//! us wait as long as the disk takes no writes; the mount is looked at, which the system makes read-only when a write has
-//! failed; and a row of the state is looked for, which LMDB refuses after a commit that failed at its end.
+//! The watchdog is fed only while the consensus driver makes progress and the data disk responds. The driver
+//! counts its steps, so the count stops if it hangs, for example in a write. The disk is probed separately,
+//! because an idle driver would not notice a dead disk for hours. An idle board must not write, so none of
+//! the probe's four parts writes any data:
 //!
-//! A disk that is silent makes the watchdog end the process and systemd start it anew; one that answers with an error
-//! (it was pulled out) is told to the caller, who can end with a sentence.
+//! - a read of one page with `O_DIRECT`, which detects a hung disk;
+//! - a zero-length write, which blocks while the file system accepts no writes;
+//! - a check of the mount, which the kernel makes read-only after a failed write;
+//! - a lookup in the state, which LMDB refuses after a commit has failed at its last step.
+//!
+//! If the disk hangs, the watchdog expires and systemd restarts the process. If it returns an error, as when
+//! it is unplugged, the caller is told and can exit with a message.
 
 use super::notify::{is_heard, notify, watchdog_interval};
 use libp2p::PeerId;
@@ -26,26 +28,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What is read from the disk; reading past the cache wants this alignment, too.
+/// The size of the probe's read, and the alignment that `O_DIRECT` requires.
 const PAGE: usize = 4_096;
-/// A row that is never there, so that the answer never comes from memory.
+/// A key that never exists, so that the lookup always reaches LMDB.
 const NO_ROW: &[u8] = b"is anybody there?";
-/// How often the line about the peer is looked at.
-const LOOK: Duration = Duration::from_secs(5);
+/// How often the status line is refreshed.
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A file of the data, to ask its disk whether it is there.
+/// An open data file through which its disk is probed.
 pub(super) struct DiskProbe {
     file: File,
     path: PathBuf,
 }
 
 impl DiskProbe {
-    /// The file that is read: open for as long as the peer runs, so that it is this disk that answers even when
-    /// another one is mounted over it.
+    /// The file stays open while the peer runs, so that the same disk is probed even if another is mounted
+    /// over it.
     pub(super) fn of(path: &Path) -> Result<DiskProbe> {
         let doing = || format!("opening {}", path.display());
         let flags = OFlags::RDWR | OFlags::CLOEXEC;
-        // Some file systems have no reading past the cache (tmpfs, those that compress).
+        // Some file systems do not support `O_DIRECT` (tmpfs, and those that compress).
         let file = rustix::fs::open(path, flags | OFlags::DIRECT, Mode::empty())
             .or_else(|_| rustix::fs::open(path, flags, Mode::empty()))
             .map_err(|error| Error::from_io(doing(), &error.into()))?;
@@ -53,10 +55,10 @@ impl DiskProbe {
     }
 
     /// Returns when the disk has answered, however long that takes.
-    fn ask(&self) -> Result<()> {
-        let mut room = vec![0_u8; 2 * PAGE];
-        let start = room.as_ptr().align_offset(PAGE);
-        let page = room.get_mut(start..start + PAGE).unwrap_or_default();
+    fn probe(&self) -> Result<()> {
+        let mut buffer = vec![0_u8; 2 * PAGE];
+        let start = buffer.as_ptr().align_offset(PAGE);
+        let page = buffer.get_mut(start..start + PAGE).unwrap_or_default();
         let shown = self.path.display();
         self.file
             .read_at(page, 0)
@@ -71,22 +73,22 @@ impl DiskProbe {
     }
 }
 
-/// A question to the disk, which may hang in it.
+/// A disk probe, which may block indefinitely.
 type PendingProbe = Arc<dyn Fn() -> Result<()> + Send + Sync>;
 
-/// Feeds the watchdog, if systemd has set one, until the task is dropped. `trouble` hears of a disk that is gone.
+/// Feeds the watchdog, if systemd has set one, until the task is dropped. Calls `on_error` if the disk fails.
 pub(super) fn feed(
     consensus: Consensus,
     state: Arc<dyn StateStore>,
     disk: DiskProbe,
-    trouble: impl Fn(&Error) + Send + 'static,
+    on_error: impl Fn(&Error) + Send + 'static,
 ) -> Option<smol::Task<()>> {
     let interval = watchdog_interval()?;
-    let ask: PendingProbe = Arc::new(move || {
-        disk.ask()?;
+    let probe: PendingProbe = Arc::new(move || {
+        disk.probe()?;
         state.get(Table::Meta, NO_ROW).map(drop)
     });
-    Some(runtime::spawn(watch(interval, move || consensus.beats(), ask, trouble, || notify("WATCHDOG=1"))))
+    Some(runtime::spawn(watch(interval, move || consensus.beats(), probe, on_error, || notify("WATCHDOG=1"))))
 }
 
 /// The same for a peer whose consensus has stopped on purpose.
@@ -100,40 +102,40 @@ pub(super) fn feed_while_stopped() -> Option<smol::Task<()>> {
     }))
 }
 
-/// The watch itself: `eat` is called at once, and then after each interval in which the driver turned and the disk
-/// answered.
+/// Calls `ping` at once, and then after each interval in which the driver made progress and the disk
+/// responded.
 async fn watch(
     interval: Duration,
     beats: impl Fn() -> u64 + Send + 'static,
-    ask: PendingProbe,
-    trouble: impl Fn(&Error) + Send + 'static,
-    eat: impl Fn() + Send + 'static,
+    probe: PendingProbe,
+    on_error: impl Fn(&Error) + Send + 'static,
+    ping: impl Fn() + Send + 'static,
 ) {
-    // A thread that hangs in the disk is one of the pool's, and no second one is sent after it.
-    let question = || {
-        let ask = ask.clone();
-        runtime::spawn(runtime::unblock(move || ask()))
+    // A hung probe occupies a pool thread, so only one runs at a time.
+    let start_probe = || {
+        let probe = probe.clone();
+        runtime::spawn(runtime::unblock(move || probe()))
     };
-    let (mut seen, mut asked, mut silent) = (beats(), question(), false);
-    eat();
+    let (mut seen, mut asked, mut silent) = (beats(), start_probe(), false);
+    ping();
     loop {
         runtime::sleep(interval).await;
         let now = beats();
-        let turns = now != seen;
+        let has_progressed = now != seen;
         seen = now;
         let answers = asked.is_finished();
         if answers {
             if let Err(error) = (&mut asked).await {
                 log::error!(target: "service", "{error}");
-                return trouble(&error);
+                return on_error(&error);
             }
-            asked = question();
+            asked = start_probe();
         }
-        if turns && answers {
+        if has_progressed && answers {
             silent = false;
-            eat();
+            ping();
         } else if !std::mem::replace(&mut silent, true) {
-            let what = if turns { "the disk of the data" } else { "consensus (its disk?)" };
+            let what = if has_progressed { "the disk of the data" } else { "consensus (its disk?)" };
             log::error!(
                 target: "service",
                 "{what} has shown no sign of life for {interval:?}: systemd will stop this process if that continues"
@@ -142,7 +144,7 @@ async fn watch(
     }
 }
 
-/// Keeps the unit's status line true until the task is dropped.
+/// Keeps the unit's status line up to date until the task is dropped.
 pub(super) fn show(me: PeerId, cluster: Cluster, state: Arc<dyn StateStore>) -> Option<smol::Task<()>> {
     is_heard().then(|| {
         runtime::spawn(async move {
@@ -153,13 +155,13 @@ pub(super) fn show(me: PeerId, cluster: Cluster, state: Arc<dyn StateStore>) -> 
                     notify(&format!("STATUS={line}"));
                     shown = line;
                 }
-                runtime::doze(LOOK).await;
+                runtime::doze(STATUS_INTERVAL).await;
             }
         })
     })
 }
 
-/// How the peer is, in one line: `ready: leader, 3 of 3 peers here, 1234 pins`.
+/// The peer's status in one line: `ready: leader, 3 of 3 peers here, 1234 pins`.
 pub(super) fn line(me: PeerId, cluster: &Cluster, state: &Arc<dyn StateStore>) -> String {
     let health = cluster.health().consensus_health();
     let me = me.to_string();
@@ -184,7 +186,7 @@ pub(super) fn line(me: PeerId, cluster: &Cluster, state: &Arc<dyn StateStore>) -
     )
 }
 
-/// A name that other peers gave to themselves, as part of a line of a protocol.
+/// Sanitises another peer's name for the line-based `sd_notify` protocol.
 fn clean(name: &str) -> String {
     name.chars().filter(|c| !c.is_control()).take(64).collect()
 }
@@ -197,7 +199,7 @@ mod tests {
     use std::time::Instant;
 
     const INTERVAL: Duration = Duration::from_millis(20);
-    /// Long enough for many feedings, were there any.
+    /// Long enough for many pings.
     const SILENCE: Duration = Duration::from_millis(400);
 
     #[derive(Clone, Default)]
@@ -221,7 +223,7 @@ mod tests {
         }
 
         fn none(&self, why: &str) {
-            // What was on its way when the hanging began.
+            // Let a ping that was already under way arrive.
             std::thread::sleep(INTERVAL * 3);
             let before = self.meals();
             std::thread::sleep(SILENCE);
@@ -229,17 +231,17 @@ mod tests {
         }
     }
 
-    fn start(beats: impl Fn() -> u64 + Send + 'static, ask: PendingProbe) -> (Fed, smol::Task<()>) {
+    fn start(beats: impl Fn() -> u64 + Send + 'static, probe: PendingProbe) -> (Fed, smol::Task<()>) {
         let fed = Fed::default();
         let (eaten, told) = (fed.clone(), fed.1.clone());
-        let trouble = move |e: &Error| *told.lock() = Some(e.to_string());
-        let eat = move || {
+        let on_error = move |e: &Error| *told.lock() = Some(e.to_string());
+        let ping = move || {
             eaten.0.fetch_add(1, Ordering::SeqCst);
         };
-        (fed, runtime::spawn(watch(INTERVAL, beats, ask, trouble, eat)))
+        (fed, runtime::spawn(watch(INTERVAL, beats, probe, on_error, ping)))
     }
 
-    /// A driver that turns as long as the switch is on.
+    /// A fake driver that makes progress while the flag is set.
     fn driver() -> (Arc<AtomicBool>, impl Fn() -> u64 + Send + 'static) {
         let (on, count) = (Arc::new(AtomicBool::new(true)), AtomicU64::new(0));
         let turning = on.clone();
@@ -255,7 +257,7 @@ mod tests {
         std::fs::write(file.path(), [7; 3 * PAGE]).expect("written");
         let disk = DiskProbe::of(file.path()).expect("open");
         let (on, beats) = driver();
-        let (fed, _task) = start(beats, Arc::new(move || disk.ask()));
+        let (fed, _task) = start(beats, Arc::new(move || disk.probe()));
         fed.more(5, "it turns and the disk answers");
         on.store(false, Ordering::SeqCst);
         fed.none("the driver hangs");
@@ -268,14 +270,14 @@ mod tests {
     fn a_disk_that_does_not_answer_starves_the_watchdog_although_the_driver_turns() {
         let (answer, questions) = std::sync::mpsc::channel::<()>();
         let questions = Mutex::new(questions);
-        let ask: PendingProbe = Arc::new(move || {
+        let probe: PendingProbe = Arc::new(move || {
             let _ = questions.lock().recv();
             Ok(())
         });
-        let (fed, _task) = start(driver().1, ask);
+        let (fed, _task) = start(driver().1, probe);
         fed.in_all(1, "the first meal is at once");
         fed.none("the disk hangs");
-        // It comes back, for good.
+        // With the sender gone, probes no longer block.
         drop(answer);
         fed.more(3, "the disk answers again");
     }

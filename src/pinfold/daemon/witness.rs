@@ -1,10 +1,9 @@
-//! Being a witness, as a matter of this peer's own configuration (`consensus.raft.witness`).
+//! Startup checks for the `consensus.raft.witness` setting.
 //!
-//! The key alone decides what this process does: with it, no IPFS node is opened and no content is fetched. That the
-//! others know is a row of the replicated state, which the peer writes once it runs (`Consensus::update_self`). Between
-//! the two there must be no moment in which content is lost, so a peer that still holds copies does not start as a
-//! witness; and none in which a cluster is asked what it has no word for, so it does not start as one in a cluster that
-//! speaks an older version.
+//! The setting alone decides what this process does: a witness opens no IPFS node and fetches no content. The
+//! other peers learn of it from the replicated state, which this peer updates once it runs
+//! (`Consensus::update_self`). So that no content is lost in between, a peer that still holds copies refuses
+//! to start as a witness. It also refuses if the cluster's version is too old for witnesses.
 
 use futures::StreamExt;
 use libp2p::PeerId;
@@ -16,7 +15,7 @@ use pinfold_state::store::StateStore;
 use pinfold_state::{came_as_witness, invitations, version, PinReader, StateMachine};
 use std::sync::Arc;
 
-/// Whether a folder that is there already is a witness's, when the command line says that it is to be one.
+/// Checks that an existing folder is configured as a witness, when `--witness` is given.
 pub(super) fn agrees(folder: &PeerFolder, config: &Config) -> Result<()> {
     if config.consensus.witness {
         return Ok(());
@@ -28,10 +27,10 @@ pub(super) fn agrees(folder: &PeerFolder, config: &Config) -> Result<()> {
     ))))
 }
 
-/// Whether a member may go on as a witness.
+/// Checks that a member may resume as a witness.
 ///
 /// # Errors
-/// It holds copies; the cluster does not know witnesses yet; or what the disk says.
+/// It holds copies, the cluster does not support witnesses yet, or the state cannot be read.
 pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
     let store = state.clone();
     let machine = runtime::unblock(move || StateMachine::open(store)).await?;
@@ -72,10 +71,10 @@ pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result
     Ok(())
 }
 
-/// Whether a member may go on as one that holds content.
+/// Checks that a member may resume as a peer that holds content.
 ///
 /// # Errors
-/// It was invited as a witness; or what the disk says.
+/// It was invited as a witness, or the state cannot be read.
 pub(super) async fn may_hold_content(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
     let store = state.clone();
     let is_bound = runtime::unblock(move || {
@@ -93,7 +92,7 @@ pub(super) async fn may_hold_content(state: &Arc<dyn StateStore>, me: PeerId) ->
     Ok(())
 }
 
-/// What a witness is refused that would found a cluster of its own.
+/// The error for a witness that would have to found a cluster.
 pub(super) fn not_alone() -> Error {
     Error::conflict(elsewhere(
         "a witness holds no content and cannot found a cluster: start a peer that holds content first, \

@@ -1,4 +1,4 @@
-//! Runs a command of this program as a job. Its side of this is `cli/job.rs`.
+//! Runs a pinfold command as a job in a child process. The child's side is `cli/job.rs`.
 
 use super::folder::OpenFolder;
 use crate::cli::job::{PROGRESS, READER};
@@ -15,7 +15,8 @@ use std::time::Duration;
 const STARTING: &str = "starting the job";
 /// The rest of a longer line is dropped.
 const MAX_LINE: u64 = 2_048;
-/// A service manager signals the peer and its child together. That is no failure, and the peer drops the job within this time.
+/// A service manager signals the peer and its child together. Waiting this long lets the stopping peer drop
+/// the job before it is reported as failed.
 const SIGNAL_GRACE: Duration = Duration::from_secs(2);
 
 pub(crate) struct JobCommand {
@@ -29,7 +30,7 @@ pub(crate) struct JobOutput {
     pub status: ExitStatus,
     /// In a file, because it may name every pin.
     pub stdout: File,
-    /// The error with which it ended.
+    /// The error message that the command exited with.
     pub error: Option<String>,
 }
 
@@ -49,7 +50,8 @@ impl JobCommand {
     ) -> JobCommand {
         command.args(["--enc", "json"]);
         command.env(READER, serde_json::json!(reader).to_string());
-        // With credentials it would not use the socket, and /tmp may be in memory.
+        // Credentials would make the child bypass the local socket. `TMPDIR` is set because /tmp may be in
+        // memory.
         command.env_remove("CLUSTER_CREDENTIALS").env("TMPDIR", temporary);
         JobCommand { command, temporary: temporary.to_owned(), progress }
     }
@@ -85,7 +87,8 @@ impl JobCommand {
         Ok(JobOutput { status, stdout, error })
     }
 
-    /// Takes in the progress, and returns the last line if that is an error. The other lines name files.
+    /// Records progress lines, and returns the last other line if it is an error. The rest are dropped
+    /// because they name files.
     fn follow(&self, stderr: impl Read) -> io::Result<Option<String>> {
         let (mut stderr, mut line, mut error) = (BufReader::new(stderr), Vec::new(), None);
         while stderr.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? > 0 {

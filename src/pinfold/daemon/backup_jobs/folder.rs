@@ -1,4 +1,5 @@
-//! A folder that is held open. If its disk goes, using it fails, where its path would lead below the mount point.
+//! A folder accessed through an open descriptor. If its disk is removed, operations fail; access by path
+//! would reach the directory underneath the mount point.
 
 use pinfold_base::error::{Context as _, Error, Result};
 use rustix::fs::{self, Access, Mode, OFlags};
@@ -10,7 +11,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// The file that tells the scheduled folder from any other at its path.
+/// The file that distinguishes the scheduled folder from any other at the same path.
 const MARKER: &str = "schedule-id";
 const MAX_MARKER: u64 = 64;
 

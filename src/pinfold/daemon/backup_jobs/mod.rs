@@ -6,7 +6,7 @@
 //! | `places` | which folders may be used, and finding backups in them |
 //! | `folder` | an opened folder, and its marker |
 //! | `child` | running a command in one |
-//! | `reports` | what it has printed, without private names |
+//! | `reports` | the command's output, without private names |
 
 pub(crate) mod child;
 mod folder;

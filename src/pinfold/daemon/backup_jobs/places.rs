@@ -12,7 +12,7 @@ use std::path::{Component, Path, PathBuf};
 const SEARCH_DEPTH: usize = 2;
 const MAX_SEARCHED: usize = 200;
 const MAX_NAMES: usize = 2_000;
-/// Most folders with backups that are listed for one place.
+/// Maximum number of backup folders listed per place.
 const MAX_FOUND: usize = 16;
 
 #[derive(Clone)]
@@ -71,7 +71,8 @@ impl AllowedPlaces {
         }
     }
 
-    /// An unused mount point is on one of these disks.
+    /// Whether `folder` is on the root file system or the peer's disk, as a mount point is when nothing is
+    /// mounted on it.
     fn is_on_own_disk(&self, folder: &OpenFolder) -> bool {
         folder.is_on_disk_of("/".as_ref()) || folder.is_on_disk_of(&self.peer_folder)
     }
@@ -84,7 +85,8 @@ impl AllowedPlaces {
     ) -> Result<MarkedFolder> {
         let (open, absent) = self.descend(folder)?;
         open.check_writable()?;
-        // With a common marker, the folder below a mount point would stand in for its missing disk.
+        // The marker's lowest bit records `same_disk`, so that a folder underneath a mount point is never
+        // mistaken for the missing disk.
         let same_disk = self.is_on_own_disk(&open);
         let marker = marker & !1 | u64::from(same_disk);
         if absent.is_empty() && open.has_marker(marker) {

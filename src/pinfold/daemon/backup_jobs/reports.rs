@@ -1,5 +1,6 @@
-//! What a job has printed, fit for an admin or an alert. The command runs as the board and may name anything, so lists of pins
-//! and of damaged files are only counted, and sentences lose what they quote. The merge has filtered the changes already.
+//! Turns a job's output into a report for an admin or an alert. The command runs with the board's permissions
+//! and may print any name, so lists of pins and damaged files are reduced to counts, and quoted text is
+//! removed from messages. The merge has already filtered the list of changes.
 
 use super::child::JobOutput;
 use super::folder::OpenFolder;
@@ -14,7 +15,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::Deserialize;
 use std::io::{BufReader, Seek as _};
 
-/// Most sentences of one kind, and the longest sentence or path in bytes.
+/// Maximum number of messages of one kind, and maximum length of a message or path in bytes.
 const MAX_SENTENCES: usize = 100;
 const MAX_TEXT: usize = 1_024;
 
@@ -154,7 +155,7 @@ pub(crate) fn restore(output: &JobOutput, is_preview: bool) -> Result<RestoreSum
     Ok(RestoreSummary { pins: pins.added, ..summary })
 }
 
-/// Without names, and each only once.
+/// Strips names from messages and merges duplicates.
 fn sentences(all: &[String]) -> Vec<String> {
     let (mut distinct, mut more) = (Vec::<(String, u64)>::new(), 0);
     for sentence in all.iter().map(|sentence| without_names(sentence)) {
@@ -170,7 +171,8 @@ fn sentences(all: &[String]) -> Vec<String> {
     listed.chain((more > 0).then(|| format!("and {more} more"))).collect()
 }
 
-/// Messages put names in quotes, or after a CID. Admins know those of users and tokens.
+/// Strips names, which messages put in quotes or after a CID. User and token names are kept, since admins can
+/// see them anyway.
 fn without_names(sentence: &str) -> String {
     let mut text = match sentence.split_once('"') {
         Some(("the user " | "the token ", _)) | None => sentence.to_owned(),

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 const HIDDEN: &str = "…";
-/// A run of so many letters and digits is a CID, a key or a token. Cluster and Raft ids are shorter.
+/// A run of this many letters and digits is a CID, a key or a token. Cluster and Raft ids are shorter.
 const OPAQUE: usize = 20;
 
 pub(super) struct Redactor {

@@ -13,7 +13,7 @@ use std::time::Duration;
 const FILE: &str = "merges.json";
 const FORMAT: u8 = 1;
 const MAX_DISSOLVED: usize = 64;
-/// In the data folder while that is being emptied.
+/// A marker file that stays in the data folder until the data has been deleted.
 const DISSOLVED_MARK: &str = "dissolved";
 const BACKOFF_STEP: Duration = Duration::from_secs(60);
 const MAX_BACKOFF: Duration = Duration::from_secs(3_600);
@@ -25,7 +25,7 @@ pub struct MergeHistory {
     pub(super) dissolved: Vec<u64>,
     /// The peer has left the last of them, and is not in another cluster yet.
     pub(super) is_merging: bool,
-    /// Where it expects that cluster.
+    /// Addresses of the cluster that the peer is about to join.
     through: Vec<String>,
     /// Merges in a row that ended with a new cluster of its own.
     failures: u32,
@@ -81,7 +81,8 @@ impl MergeHistory {
     }
 }
 
-/// Deletes the data of a dissolved cluster, if that is what the folder has. It stays in place, as it may be a mount point.
+/// Deletes the data in the folder if it belongs to a dissolved cluster. The folder itself stays, as it may be
+/// a mount point.
 pub fn delete_dissolved(data: &Path) -> Result<()> {
     if !data.join(DISSOLVED_MARK).exists() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Peers that find each other: with a `crdt` section they become one cluster, and in any case they report a split.
+//! Automatic cluster formation. Peers with a `crdt` section merge into one cluster; all peers report splits.
 //!
 //! The rules are in [`pinfold_raft::formation`], and the reasons in decision 56.
 //!

@@ -20,7 +20,7 @@ pub(super) fn obstacle(ours: &ClusterView, theirs: &ClusterView) -> Option<Strin
     refusal.or_else(|| (!joining.can_admit).then(|| format!("{:016x} has no leader", joining.id)))
 }
 
-/// Both clusters name the same one to give up.
+/// Describes a split. Both sides agree on which cluster should be given up.
 pub(super) fn describe(
     me: &str,
     ours: &ClusterView,

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 const REPORT: Method<u64, PeerReport> = Method::open("cluster.report", ASK_LIMIT);
 pub(super) const ADMIT: Method<(RaftId, TrustProfile), ()> =
     Method::open("cluster.admit", Duration::from_secs(30));
-/// Most peers that are dialled, and most that are asked, in one survey.
+/// Maximum number of peers dialled, and of peers queried, in one survey.
 const MAX_SURVEYED: usize = 128;
 /// The pause before a peer is dialled again grows with each failure, between these limits.
 const MIN_REDIAL: Duration = Duration::from_secs(1);

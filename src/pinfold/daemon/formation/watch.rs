@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// While the cluster may still dissolve, each second before it does is one in which a write can split it off for good.
+/// Shorter while the cluster is empty, because any write before it dissolves makes the split permanent.
 const FORMING_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -28,7 +28,7 @@ pub struct FormationWatch {
     stop: Sender<StopReason>,
     is_forming: bool,
     has_declared: bool,
-    /// The clusters that the log has named, and that are still in reach.
+    /// Ids of the reachable clusters for which a split has already been logged.
     logged: Vec<u64>,
 }
 
@@ -86,7 +86,8 @@ impl FormationWatch {
 
     fn report_splits(&mut self, me: &str, own: &PeerReport, survey: &Survey) {
         let PeerStage::Member(ours) = &own.stage else { return };
-        // Without a secret, neighbours have nothing in common. After a recovery, `cluster::recovery` reports.
+        // Without a secret, nearby clusters are unrelated. Splits after a recovery are reported by
+        // `pinfold_cluster::recovery`.
         let is_relevant = self.surveyor.rpc.host().keys().ring().present.is_some()
             && self.consensus.status().superseded.is_none();
         let (mut splits, logged) = (Vec::new(), std::mem::take(&mut self.logged));
