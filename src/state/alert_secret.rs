@@ -42,8 +42,8 @@ impl CommandFamily for AlertSecret {
         version::ALERTS
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        draft.put(Table::Meta, KEY.to_vec(), self.0.map(|secret| record::encode(FORMAT_13, &secret)))?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        txn.put(Table::Meta, KEY.to_vec(), self.0.map(|secret| record::encode(FORMAT_13, &secret)))?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }

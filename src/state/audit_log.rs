@@ -1,4 +1,5 @@
-//! Who changed users, tokens, boards and publishing, or deleted something for good: the last [`MAX_RECORDS`] of these.
+//! The audit log: who changed users, tokens, boards or publishing, or deleted something permanently. It keeps
+//! the last [`MAX_RECORDS`] records.
 
 use super::codec::FORMAT_10;
 use super::draft::{ApplyResult, Transaction};
@@ -61,12 +62,12 @@ impl CommandFamily for AuditAppend {
         version::ROLES
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let count: u64 = draft.get(Table::Meta, COUNT)?.map_or(Ok(0), |row| decode(&row))?;
-        draft.put(Table::Meta, COUNT.to_vec(), Some(record::encode(FORMAT_10, &(count + 1))))?;
-        draft.put(Table::Meta, key(count), Some(record::encode(FORMAT_10, &self.0)))?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let count: u64 = txn.get(Table::Meta, COUNT)?.map_or(Ok(0), |row| decode(&row))?;
+        txn.put(Table::Meta, COUNT.to_vec(), Some(record::encode(FORMAT_10, &(count + 1))))?;
+        txn.put(Table::Meta, key(count), Some(record::encode(FORMAT_10, &self.0)))?;
         if let Some(oldest) = count.checked_sub(MAX_RECORDS) {
-            draft.put(Table::Meta, key(oldest), None)?;
+            txn.put(Table::Meta, key(oldest), None)?;
         }
         Ok((Outcome::Done, Vec::new()))
     }

@@ -21,7 +21,7 @@ pub struct BackupSchedule {
     /// For messages after the board has been removed.
     pub peername: String,
     pub folder: String,
-    /// After midnight UTC.
+    /// Start time, in minutes after midnight UTC.
     pub minute: u16,
     pub keep: u16,
     /// When it was last changed.
@@ -33,11 +33,11 @@ pub struct GoodBackup {
     pub started: Timestamp,
     pub finished: Timestamp,
     pub new_bytes: u64,
-    /// Of older archives.
+    /// Bytes of older archives that this run verified.
     pub verified_bytes: u64,
     /// Archives that were found damaged.
     pub damaged: u64,
-    /// On the disk, afterwards.
+    /// Free space on the backup disk after the run.
     pub free_bytes: u64,
 }
 
@@ -55,11 +55,11 @@ pub struct ScheduleRecord {
     pub marker: u64,
     pub schedule: BackupSchedule,
     pub last_good: Option<GoodBackup>,
-    /// Of the last run.
+    /// Set if the last run failed.
     pub failure: Option<FailedBackup>,
 }
 
-/// Its own encoding: new variants go to the end.
+/// Serialized as is, so new variants must go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleChange {
     Set {
@@ -68,7 +68,7 @@ pub enum ScheduleChange {
         is_new_disk: bool,
     },
     Clear,
-    /// Ignored if the schedule has another marker by now.
+    /// The result of a run. Ignored if the schedule's marker has changed since.
     Ran {
         marker: u64,
         outcome: Result<GoodBackup, FailedBackup>,
@@ -155,10 +155,10 @@ impl CommandFamily for ScheduleChange {
         version::BACKUP_SCHEDULE
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let present = draft.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let present = txn.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()?;
         let row = self.applied_to(present).map(|new| record::encode(FORMAT_15, &new));
-        draft.put(Table::Meta, KEY.to_vec(), row)?;
+        txn.put(Table::Meta, KEY.to_vec(), row)?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }

@@ -1,11 +1,12 @@
 //! Claims: the reasons to keep a CID, and the pin record that is derived from them. See decision 35.
 //!
-//! There are three kinds: the plain pin, the requests of the pinning service, and entries of the file tree. Each kind has its
-//! own [`ClaimShare`]. The record has the highest number of copies, is public if any claim is, and goes with the last claim. Most
-//! CIDs have one kind of claim, so the shares get a row only when the record does not imply them.
+//! There are three kinds: the plain pin, the requests of the pinning service, and entries of the file tree.
+//! Each kind has its own [`ClaimShare`]. The record has the highest number of copies, is public if any claim
+//! is, and is removed with the last claim. Most CIDs have one kind of claim, so the shares get a row only
+//! when the record does not imply them.
 //!
-//! From [`CLAIMS`](super::version::CLAIMS) on. It must never take a peer out of a pin's allocations: the leader does that, once the other
-//! holders have verified their copies.
+//! Used from [`CLAIMS`](super::version::CLAIMS) on. This module must never remove a peer from a pin's
+//! allocations: the leader does that, once the other holders have verified their copies.
 
 use super::codec::FORMAT_9;
 use super::draft::{ApplyError, ApplyResult, Transaction};
@@ -22,10 +23,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the keys of these rows in [`Table::Meta`] begin with; the CID follows.
+/// Key prefix of the [`ClaimShares`] rows in [`Table::Meta`]; the CID follows.
 pub(super) const PREFIX: &[u8] = b"claims/";
 
-/// What one kind of claim asks for. This type is its own encoding.
+/// What one kind of claim asks for. Serialized as is, so the fields must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimShare {
     pub copies: ReplicationFactors,
@@ -33,7 +34,7 @@ pub struct ClaimShare {
     pub public: Option<bool>,
 }
 
-/// This type is its own encoding.
+/// Serialized as is, so the fields must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimShares {
     pub pin: Option<ClaimShare>,
@@ -55,7 +56,7 @@ impl ClaimShare {
         ClaimShare { copies: pin.factors(), public: pin.mark() }
     }
 
-    /// Enough for both; the mark of `newer` wins.
+    /// Merges two shares: the higher number of copies wins, and so does the mark of `newer`.
     pub(super) fn joined(known: Option<ClaimShare>, newer: ClaimShare) -> ClaimShare {
         known.map_or(newer, |known| ClaimShare {
             copies: known.copies.highest(newer.copies),
@@ -75,14 +76,15 @@ impl ClaimShares {
         let Some(row) = state.row(&key(&pin.cid))? else { return ClaimShares::implied(state, pin) };
         let mut shares: ClaimShares = record::decode(FORMAT_9, &row)
             .map_err(|fault| fault.into_error("a pin's claims", Kind::Corrupt))?;
-        // Whatever has put an entry there, it is a claim.
+        // A tree entry counts as a claim even if the command that created it recorded no share.
         if shares.files.is_none() && state.needs(&pin.cid)? && state.checks_claims()? {
             shares.files = Some(ClaimShare { copies: pin.factors(), public: None });
         }
         Ok(shares)
     }
 
-    /// Every kind of claim has the record's number of copies, and the first one has its mark.
+    /// The shares of a pin without a row: every kind of claim has the record's number of copies, and the
+    /// first kind has its mark.
     pub(super) fn implied(state: &impl Lookup, pin: &Pin) -> Result<ClaimShares> {
         let is_requests_own =
             pin.only_requested && pin.requests.iter().any(|request| mark_in(&request.metadata) == pin.mark());
@@ -123,17 +125,12 @@ impl Transaction {
 }
 
 impl Claims {
-    pub(super) fn load(draft: &mut Transaction, cid: &Cid) -> Result<Option<Claims>> {
-        draft.pin(cid)?.map(|record| Claims::of(draft, record)).transpose()
+    pub(super) fn load(txn: &mut Transaction, cid: &Cid) -> Result<Option<Claims>> {
+        txn.pin(cid)?.map(|record| Claims::of(txn, record)).transpose()
     }
 
-    pub(super) fn of(draft: &Transaction, record: Pin) -> Result<Claims> {
-        Ok(Claims {
-            shares: ClaimShares::of(draft, &record)?,
-            record,
-            needs_label: false,
-            has_lost_pin: false,
-        })
+    pub(super) fn of(txn: &Transaction, record: Pin) -> Result<Claims> {
+        Ok(Claims { shares: ClaimShares::of(txn, &record)?, record, needs_label: false, has_lost_pin: false })
     }
 
     /// Puts these peers first among the holders.
@@ -152,7 +149,7 @@ impl Claims {
         self.add_holders(&new.allocations);
         new.allocations = std::mem::take(&mut self.record.allocations);
         new.requests = std::mem::take(&mut self.record.requests);
-        // Deriving compares with what the record had.
+        // Keep the old factors for now: `store` compares them with the ones that it derives.
         ReplicationFactors(new.replication_min, new.replication_max) = self.record.factors();
         self.record = new;
     }
@@ -168,10 +165,11 @@ impl Claims {
         self.needs_label |= self.record.name == ended.name;
     }
 
-    /// Marks one claim as public, the plain pin if there is one, or all of them as private; the record.
-    pub(super) fn mark(mut self, draft: &mut Transaction, on: bool) -> ApplyResult<Pin> {
+    /// Marks one claim as public (the plain pin, if there is one), or all of them as private. Returns the
+    /// record.
+    pub(super) fn mark(mut self, txn: &mut Transaction, on: bool) -> ApplyResult<Pin> {
         let marks_added = !on || self.shares.pin.is_none();
-        let has_added = marks_added && tree::mark_added(draft, &self.record.cid, on)?;
+        let has_added = marks_added && tree::mark_added(txn, &self.record.cid, on)?;
         let ClaimShares { pin, requests, files } = &mut self.shares;
         let count = if on { usize::from(!has_added) } else { usize::MAX };
         for share in [pin, files, requests].into_iter().flatten().take(count) {
@@ -180,36 +178,37 @@ impl Claims {
         for request in self.record.requests.iter_mut().filter(|_| !on) {
             request.metadata.remove(PUBLIC_KEY);
         }
-        self.keep(draft)
+        self.keep(txn)
     }
 
-    /// As [`Claims::store`], where a claim is certain to be left; the record.
-    pub(super) fn keep(self, draft: &mut Transaction) -> ApplyResult<Pin> {
-        match self.store(draft)? {
+    /// Like [`Claims::store`], for callers that know that a claim remains. Returns the record.
+    pub(super) fn keep(self, txn: &mut Transaction) -> ApplyResult<Pin> {
+        match self.store(txn)? {
             Event::Moved(record) => Ok(Arc::unwrap_or_clone(record)),
             _ => Err(Error::internal("a pin was removed although it has a claim").into()),
         }
     }
 
     /// Derives the record and stores it, or removes it if no claim is left.
-    pub(super) fn store(mut self, draft: &mut Transaction) -> ApplyResult<Event> {
+    pub(super) fn store(mut self, txn: &mut Transaction) -> ApplyResult<Event> {
         let cid = self.record.cid;
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
         let Some(copies) = self.shares.all().map(|share| share.copies).reduce(ReplicationFactors::highest)
         else {
-            draft.put(Table::Pins, cid.to_bytes(), None)?;
-            draft.replace(key(&cid), None)?;
+            txn.put(Table::Pins, cid.to_bytes(), None)?;
+            txn.replace(key(&cid), None)?;
             return Ok(Event::Unpinned(Arc::new(self.record)));
         };
         if self.needs_label && self.record.only_requested {
-            self.relabel(draft)?;
+            self.relabel(txn)?;
         }
-        // The leader leaves the pin of a folder alone while somebody has pinned it.
+        // The leader does not adjust a folder's pin while it is also a plain pin, so it has to look again
+        // now.
         if self.has_lost_pin && self.shares.files.is_some() {
-            tree::ask_for_review(draft)?;
+            tree::ask_for_review(txn)?;
         }
-        let added = if self.shares.files.is_some() { draft.added_index(&cid)? } else { Vec::new() };
+        let added = if self.shares.files.is_some() { txn.added_index(&cid)? } else { Vec::new() };
         let pin = &mut self.record;
         if pin.only_requested && !added.iter().any(|(_, row)| row.expires == Some(pin.expire_at.secs)) {
             pin.expire_at = Timestamp::ZERO;
@@ -217,10 +216,11 @@ impl Claims {
         let requested = pin.requests.iter().map(|request| mark_in(&request.metadata));
         let marks = self.shares.all().map(|share| share.public).chain(requested);
         let mut public = marks.chain(added.iter().map(|(_, row)| row.public)).max().flatten();
-        let stored = draft.pin(&cid)?;
-        // A board that shares everything would publish the content for the sake of the claims that are left.
+        let stored = txn.pin(&cid)?;
+        // Keep the private mark, or a board that shares everything would publish the remaining claims'
+        // content.
         let was_private = stored.as_ref().and_then(Pin::mark) == Some(false);
-        if public.is_none() && was_private && draft.speaks(version::LASTING_MARKS)? {
+        if public.is_none() && was_private && txn.speaks(version::LASTING_MARKS)? {
             public = Some(false);
             let ClaimShares { pin, requests, files } = &mut self.shares;
             for share in [pin, requests, files].into_iter().flatten() {
@@ -232,29 +232,29 @@ impl Claims {
         if pin.is_everywhere() {
             pin.allocations.clear();
         } else if was_everywhere {
-            let others = draft.holders()?.into_iter().filter(|peer| !pin.allocations.contains(peer));
+            let others = txn.holders()?.into_iter().filter(|peer| !pin.allocations.contains(peer));
             pin.allocations.extend(others.collect::<Vec<_>>());
         }
         pin.check().map_err(ApplyError::Answer)?;
         if stored.as_ref() != Some(pin) {
-            draft.put_pin(pin)?;
+            txn.put_pin(pin)?;
         }
-        let is_implied = ClaimShares::implied(draft, pin)? == self.shares;
-        draft.replace(key(&cid), (!is_implied).then(|| record::encode(FORMAT_9, &self.shares)))?;
+        let is_implied = ClaimShares::implied(txn, pin)? == self.shares;
+        txn.replace(key(&cid), (!is_implied).then(|| record::encode(FORMAT_9, &self.shares)))?;
         Ok(Event::Moved(Arc::new(self.record)))
     }
 
     /// Names the record after a claim that is left.
-    fn relabel(&mut self, draft: &Transaction) -> Result<()> {
+    fn relabel(&mut self, txn: &Transaction) -> Result<()> {
         let pin = &mut self.record;
-        if let Some(added) = draft.first_added(&pin.cid)? {
+        if let Some(added) = txn.first_added(&pin.cid)? {
             added.describe(pin);
         } else if let Some(request) = pin.requests.first() {
             pin.name.clone_from(&request.name);
             pin.metadata.clone_from(&request.metadata);
         } else {
             pin.metadata.clear();
-            if let Some(name) = draft.file_name(&pin.cid)? {
+            if let Some(name) = txn.file_name(&pin.cid)? {
                 pin.name = name;
             }
         }

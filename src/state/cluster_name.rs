@@ -13,7 +13,7 @@ const MAX_LABEL: usize = 63;
 const KEY: &[u8] = b"cluster_name";
 const SET: CommandTag = (FORMAT_10, 1);
 
-/// The name, and as a command, setting it. From [`version::ROLES`] on.
+/// The cluster's name, and the command that sets it. From [`version::ROLES`] on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterName {
     /// Without `.local`.
@@ -25,7 +25,7 @@ pub struct ClusterName {
 }
 
 impl ClusterName {
-    /// `None` until the first page is opened.
+    /// `None` until the web page is opened for the first time.
     pub fn read(store: &dyn StateStore) -> Result<Option<ClusterName>> {
         store.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()
     }
@@ -58,10 +58,10 @@ impl CommandFamily for ClusterName {
         version::ROLES
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let present = draft.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let present = txn.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()?;
         if self.is_chosen || present.is_none_or(|name| !name.is_chosen) {
-            draft.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_10, &self)))?;
+            txn.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_10, &self)))?;
         }
         Ok((Outcome::Done, Vec::new()))
     }

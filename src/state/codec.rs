@@ -1,16 +1,17 @@
-//! The bytes of pins and outcomes, on disk and between peers, and what the bytes of all records have in common.
+//! The encoding of pins and outcomes, on disk and between peers, and the rules common to all records.
 //!
-//! One byte of format version, then the postcard form of the private `…V1` structs, which say field
-//! by field what is stored and are never changed: a new field means a V2 beside V1. The encoding is
-//! canonical (sorted metadata, whole seconds), because the digest of the state is taken over it.
+//! A record is one byte of format version followed by the postcard encoding of a private `…V1` struct. These
+//! structs never change: a new field requires a V2 alongside V1. The encoding is canonical (sorted metadata,
+//! whole seconds), because the state digest is computed over it.
 //!
-//! What V1 can say is written as V1, for ever: the same value has the same bytes whichever build wrote it, and peers
-//! that know only V1 go on reading it.
+//! A value that V1 can represent is always written as V1, so that every build produces the same bytes and
+//! peers that only know V1 can still read it.
 //!
-//! What is decoded is checked against the limits here, because it may come from another peer. Whether a
-//! committed command is within them must be the same everywhere, so that changing a limit is a new
-//! format version too. Decoding must never panic and never allocate more than the input justifies. A record of a newer version is
-//! [`Kind::Version`], which is not deterministic: the peer that cannot read it stops instead of skipping it.
+//! Decoded values are checked against the limits in this module, because they may come from another peer. All
+//! peers must agree on whether a committed command is within the limits, so changing a limit also requires a
+//! new format version. Decoding must never panic or allocate more than the input justifies. A record of a
+//! newer version yields [`Kind::Version`], which is not deterministic: the peer that cannot read it stops
+//! instead of skipping it.
 
 use super::pin::{Pin, PinMode, PinType};
 use super::requests::{self, PinV5};
@@ -22,42 +23,43 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 
-/// Format of records and commands that the first pinfold knew.
+/// The format of records and commands in the first release.
 pub(super) const FORMAT: u8 = 1;
-/// Format of what came with cluster version 2.
+/// Introduced with cluster version 2.
 pub(super) const FORMAT_2: u8 = 2;
-/// Format of what came with cluster version 3.
+/// Introduced with cluster version 3.
 pub(super) const FORMAT_3: u8 = 3;
-/// Format of what came with cluster version 4.
+/// Introduced with cluster version 4.
 pub(super) const FORMAT_4: u8 = 4;
-/// Format of what came with cluster version 6.
+/// Introduced with cluster version 6.
 pub(super) const FORMAT_5: u8 = 5;
-/// Format of what came with cluster version 7.
+/// Introduced with cluster version 7.
 pub(super) const FORMAT_6: u8 = 6;
-/// Format of what came with cluster version 8.
+/// Introduced with cluster version 8.
 pub(super) const FORMAT_7: u8 = 7;
-/// What is public, and the keys of names.
+/// Used for public content and IPNS keys.
 pub(super) const FORMAT_8: u8 = 8;
-/// Format of what came with cluster version 10.
+/// Introduced with cluster version 10.
 pub(super) const FORMAT_9: u8 = 9;
-/// Format of what came with cluster version 11.
+/// Introduced with cluster version 11.
 pub(super) const FORMAT_10: u8 = 10;
-/// Format of what came with cluster version 12.
+/// Introduced with cluster version 12.
 pub(super) const FORMAT_11: u8 = 11;
-/// Format of what came with cluster version 13.
+/// Introduced with cluster version 13.
 pub(super) const FORMAT_12: u8 = 12;
-/// Format of what came with cluster version 14.
+/// Introduced with cluster version 14.
 pub(super) const FORMAT_13: u8 = 13;
-/// Format of what came with cluster version 15.
+/// Introduced with cluster version 15.
 pub(super) const FORMAT_14: u8 = 14;
-/// Format of what came with cluster version 16.
+/// Introduced with cluster version 16.
 pub(super) const FORMAT_15: u8 = 15;
-/// Format of what came with cluster version 17.
+/// Introduced with cluster version 17.
 pub(super) const FORMAT_16: u8 = 16;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;
-/// Longest hash of a CID in bytes; that of an identity CID is its content. Peers of cluster version 6 stop at a longer one.
+/// Longest hash of a CID in bytes; an identity CID's hash is its content. A longer one would halt peers of
+/// cluster version 6.
 pub const MAX_HASH: usize = 64;
 /// Longest name of a pin in bytes. The pinning service allows 255; the REST API of ipfs-cluster has no limit.
 pub const MAX_NAME: usize = 4 << 10;
@@ -67,7 +69,7 @@ pub const MAX_METADATA: usize = 1_000;
 pub const MAX_METADATA_BYTES: usize = 64 << 10;
 /// Most allocations of one pin: more peers than any cluster of this kind has.
 pub const MAX_ALLOCATIONS: usize = 1_000;
-/// Most origins of one pin. Ten are used; what more there are is carried along.
+/// Most origins of one pin. Only ten are used; the rest are merely stored.
 pub const MAX_ORIGINS: usize = 100;
 /// Longest address in bytes.
 pub const MAX_ADDRESS: usize = 1 << 10;
@@ -98,7 +100,7 @@ struct OutcomeV1<'a> {
     pin: Option<PinV1<'a>>,
 }
 
-/// The outcomes that V1 has no word for.
+/// Outcomes that V1 cannot represent.
 #[derive(Serialize, Deserialize)]
 enum OutcomeV2 {
     Moved(u32),
@@ -130,7 +132,7 @@ pub(super) fn to_cid(what: &str, bytes: &[u8]) -> Result<Cid> {
         return Err(Error::invalid(format!("{what} has {} bytes, but the limit is {MAX_CID}", bytes.len())));
     }
     let cid = Cid::try_from(bytes).map_err(|e| Error::invalid(format!("{what} is not a CID: {e}")))?;
-    // The parser stops at the end of the hash; two byte strings must not be the same CID.
+    // The parser ignores trailing bytes, but each CID must have exactly one encoding.
     if cid.encoded_len() != bytes.len() {
         return Err(Error::invalid(format!("{what} is not a CID: there are extra bytes")));
     }
@@ -169,7 +171,7 @@ impl<'a> PinV1<'a> {
             shard_size,
             reference,
             timestamp,
-            // Only `PinV5` has words for them.
+            // Only `PinV5` stores these.
             requests: _,
             only_requested: _,
         } = pin;
@@ -219,7 +221,7 @@ impl<'a> PinV1<'a> {
     }
 }
 
-/// The longest beginning of `text` within `limit` bytes that is text again.
+/// Truncates `text` to at most `limit` bytes, at a character boundary.
 pub fn cut(text: &str, limit: usize) -> &str {
     let mut end = text.len().min(limit);
     while !text.is_char_boundary(end) {
@@ -276,7 +278,7 @@ impl Pin {
         self
     }
 
-    /// The record of this pin (times in whole seconds).
+    /// Encodes the pin, with times in whole seconds.
     pub fn encode(&self) -> Vec<u8> {
         if self.requests.is_empty() && !self.only_requested {
             return record::encode(FORMAT, &PinV1::of(self));
@@ -284,7 +286,7 @@ impl Pin {
         record::encode(FORMAT_5, &PinV5::of(self))
     }
 
-    /// The pin of a record.
+    /// Decodes a pin record.
     ///
     /// # Errors
     /// [`Kind::Version`] for a record of a newer pinfold, [`Kind::Corrupt`] for anything else.
@@ -299,7 +301,6 @@ impl Pin {
 }
 
 impl Outcome {
-    /// The bytes of this outcome.
     pub fn encode(&self) -> Vec<u8> {
         let pin = match self {
             Outcome::Done => None,
@@ -309,7 +310,7 @@ impl Outcome {
         record::encode(FORMAT, &OutcomeV1 { pin })
     }
 
-    /// The outcome of these bytes.
+    /// Decodes an outcome.
     ///
     /// # Errors
     /// [`Kind::Version`] for an outcome of a newer pinfold, [`Kind::Corrupt`] for anything else.
@@ -330,7 +331,7 @@ impl Outcome {
     }
 }
 
-/// What is invalid in a record of our own making is damage.
+/// Reports an invalid record as corrupt, since pinfold only writes valid ones.
 pub(super) fn damaged(what: &str, error: &Error) -> Error {
     Error::corrupt(format!("{what} is damaged: {error}"))
 }

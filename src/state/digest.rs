@@ -1,9 +1,9 @@
 //! The rolling digest: one number that two peers with the same state share.
 //!
 //! Each replicated row contributes the first 16 bytes of SHA-256 over table, key and value; the digest is
-//! their sum modulo 2^128. A sum does not care for order and a row can be taken out again, so that one
-//! changed row costs two hashes whatever the size of the state. It finds divergence and damage; it is no
-//! defence against somebody who may write to the state.
+//! their sum modulo 2^128. The sum is independent of order and a row can be subtracted again, so changing a
+//! row costs two hashes whatever the size of the state. The digest detects divergence and corruption, but not
+//! tampering.
 
 use super::machine::DIGEST_KEY;
 use crate::store::{StateStore, Table};
@@ -23,7 +23,7 @@ pub fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
     };
     let mut hash = Context::new(&SHA256);
     hash.update(&[tag]);
-    // Lengths first, so that no two rows are the same bytes.
+    // The length prefix makes the boundary between key and value unambiguous.
     hash.update(&(key.len() as u64).to_be_bytes());
     hash.update(key);
     hash.update(value);
@@ -33,17 +33,17 @@ pub fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
     u128::from_be_bytes(first)
 }
 
-/// Adds up rows, from wherever they are read, and keeps the digest that is among them.
+/// Computes the digest of a sequence of rows, and picks out the stored digest among them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DigestBuilder {
     /// What the rows so far add up to.
     pub digest: u128,
-    /// What was written as their digest, once its row has come by.
+    /// The stored digest, once its row has been added.
     pub stored: Option<u128>,
 }
 
 impl DigestBuilder {
-    /// Takes a replicated row.
+    /// Adds a replicated row.
     pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         // The digest is a row too, and cannot contain itself.
         if table == Table::Meta && key == DIGEST_KEY {
@@ -54,7 +54,7 @@ impl DigestBuilder {
     }
 }
 
-/// The digest of all replicated rows, read anew.
+/// Recomputes the digest from all replicated rows.
 pub fn compute(store: &dyn StateStore) -> Result<u128> {
     let mut sum = DigestBuilder::default();
     for table in Table::REPLICATED {

@@ -1,4 +1,4 @@
-//! Writes of one log entry, not yet visible to anybody but the entry itself.
+//! The pending writes of one log entry, visible only to that entry.
 
 use super::digest;
 use super::pin::Pin;
@@ -15,14 +15,14 @@ pub(super) struct Transaction {
     pub(super) batch: WriteBatch,
     /// Where in the batch each key is.
     written: BTreeMap<(Table, Vec<u8>), usize>,
-    /// The row that was looked up since the last write: it is asked for again where it is replaced.
+    /// The row last read, cleared by any write. Saves `put` a second lookup in a read-modify-write.
     looked_up: Option<(Table, Vec<u8>, Option<Vec<u8>>)>,
-    /// That of the state with these writes.
+    /// The state digest including these writes.
     pub(super) digest: u128,
 }
 
 impl Transaction {
-    /// Nothing written yet, over a state with this digest.
+    /// Starts an empty transaction on a state with this digest.
     pub(super) fn new(store: Arc<dyn StateStore>, at: Applied, digest: u128) -> Transaction {
         let batch = WriteBatch::new(Vec::new(), Some(at));
         Transaction { store, batch, written: BTreeMap::new(), looked_up: None, digest }
@@ -39,7 +39,7 @@ impl Transaction {
         }
     }
 
-    /// As [`Transaction::get`], without remembering the row.
+    /// Like [`Transaction::get`], but does not cache the row.
     pub(super) fn peek(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
         match self.written.get(&(table, key.to_vec())) {
             Some(&at) => Ok(self.batch.writes[at].2.clone()),
@@ -47,7 +47,7 @@ impl Transaction {
         }
     }
 
-    /// As [`StateStore::scan`], with these writes.
+    /// Like [`StateStore::scan`], but includes the pending writes.
     pub(super) fn scan(&self, table: Table, after: &[u8], limit: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let (mut rows, mut from, mut page) = (BTreeMap::new(), after.to_vec(), limit);
         while rows.len() < limit {
@@ -109,16 +109,16 @@ impl Transaction {
     }
 }
 
-/// Why a command does not go through.
+/// Why applying a command failed.
 pub(super) enum ApplyError {
-    /// Every peer meets it: the command's answer.
+    /// A deterministic refusal: the command's result on every peer.
     Answer(Error),
-    /// Only this peer meets it.
+    /// A failure local to this peer.
     Peer(Error),
 }
 
 impl From<Error> for ApplyError {
-    /// What comes up from the store is this peer's own trouble, whatever its kind says.
+    /// Errors from the store are always local failures, whatever their kind.
     fn from(error: Error) -> Self {
         ApplyError::Peer(error)
     }

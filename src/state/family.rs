@@ -1,13 +1,13 @@
-//! What may change the replicated state: families of commands, each in a module of its own.
+//! The commands that change the replicated state, grouped into families with one module each.
 //!
-//! A [`CommandFamily`] has everything there is to know about its commands: bytes, limits, the cluster version that they need, what
-//! applying them does. [`Command`] and whatever is done with any command are generated from the list at the end of this file;
-//! there is no other list of families.
+//! A [`CommandFamily`] defines its commands' encoding, limits, required cluster version and effect.
+//! [`Command`] and its dispatch methods are generated from the list at the end of this file, which is the
+//! only list of families.
 //!
-//! The bytes of a command are a record: its format, its place among the commands of that format ([`CommandTag`]), its fields. They never
-//! change: the same command has the same bytes whichever build wrote it, so that peers of an older release go on reading it. What
-//! an older release cannot read is a new format, and [`Command::needs`] tells from which [cluster version](super::version) on it
-//! may be proposed.
+//! An encoded command consists of its format, its index within that format ([`CommandTag`]), and its fields.
+//! The encoding of a command never changes, so that peers of an older release can still read it. Anything
+//! that an older release cannot read requires a new format, and [`Command::needs`] gives the minimum [cluster
+//! version](super::version) for proposing it.
 
 use super::alert_secret::AlertSecret;
 use super::audit_log::AuditAppend;
@@ -34,16 +34,15 @@ use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
-/// How a command is known among the bytes: by the format of its record, and by its place in that format.
+/// Identifies an encoded command: its record format, and its index within that format.
 pub(super) type CommandTag = (u8, u32);
 
-/// Writes a command.
 pub(super) fn encode(form: CommandTag, fields: &impl Serialize) -> Vec<u8> {
     let (format, place) = form;
     record::encode(format, &(place, fields))
 }
 
-/// A command as it stands in the log.
+/// A command as stored in the log.
 pub(super) struct EncodedCommand<'a> {
     pub(super) form: CommandTag,
     bytes: &'a [u8],
@@ -68,7 +67,7 @@ impl<'a> EncodedCommand<'a> {
         self.whole().map(|(_, fields): (u32, T)| fields)
     }
 
-    /// The command with its place, for a family that has a format to itself.
+    /// Decodes the index and the fields as one enum, for a family that has a format to itself.
     pub(super) fn whole<T: Deserialize<'a>>(&self) -> Result<T> {
         record::decode(self.form.0, self.bytes).map_err(fault)
     }
@@ -78,17 +77,17 @@ fn fault(fault: DecodeError) -> Error {
     fault.into_error("a command", Kind::Invalid)
 }
 
-/// A second, simple account of what the commands of a family mean, in plain values instead of rows. The simulator checks every
-/// peer against it (see `sim::model`).
+/// A simple second implementation of a family's commands, on plain values instead of rows. The simulator
+/// checks every peer against it (see `sim::model`).
 pub trait ReferenceModel<C>: Clone + Debug + Default + PartialEq {
-    /// Applies a command, or tells with which kind of error every peer refuses it.
+    /// Applies a command, or returns the kind of error with which every peer must refuse it.
     fn take(&mut self, command: &C) -> std::result::Result<(), Kind>;
 
-    /// What a peer with this state shows.
+    /// Builds the model from a peer's actual state, for comparison.
     fn shown(state: &dyn StateStore) -> Result<Self>;
 }
 
-/// For families that the simulator has a model of its own for, or does not look at.
+/// For families that the simulator models separately, or does not check.
 impl<C> ReferenceModel<C> for () {
     fn take(&mut self, _command: &C) -> std::result::Result<(), Kind> {
         Ok(())
@@ -106,32 +105,33 @@ pub(super) trait CommandFamily: Sized {
     /// The newest format that its commands are written in.
     const FORMAT: u8;
 
-    /// The bytes of a command within the limits.
+    /// Encodes a command that has passed `check`.
     fn encode(&self) -> Vec<u8>;
 
     /// Reads a command; `None` when it is another family's.
     fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>>;
 
-    /// Whether the command is within the limits, so that it is read again.
+    /// Checks the limits. A command that exceeds them could not be decoded again.
     fn check(&self) -> Result<()>;
 
-    /// The cluster version from which on it may be proposed.
+    /// The minimum cluster version for proposing the command.
     fn needs(&self) -> u16;
 
-    /// Whether the state grows by it, so that it is refused while the disk is nearly full.
+    /// Whether the command grows the state, and is therefore refused while the disk is nearly full.
     fn takes_room(&self) -> bool {
         false
     }
 
-    /// Whether every state accepts it: its outcome is known without looking.
+    /// Whether the command succeeds in every state, so that its outcome is known in advance.
     fn is_never_refused(&self) -> bool {
         false
     }
 
-    /// Does it. Pure: the same on every peer, whatever its clock, settings and build.
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)>;
+    /// Must have the same effect on every peer, whatever its clock, settings and build.
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)>;
 
-    /// Whether this key of [`Table::Meta`](crate::store::Table::Meta) is that of a row of which there may be as many as pins.
+    /// Whether this [`Table::Meta`](crate::store::Table::Meta) key belongs to a kind of row that can be as
+    /// numerous as pins.
     fn is_one_of_many(_key: &[u8]) -> bool {
         false
     }
@@ -146,7 +146,7 @@ macro_rules! families {
             $( $(#[$about])* $name($change), )+
         }
 
-        /// What all commands together mean.
+        /// The reference models of all families.
         #[derive(Clone, Debug, Default, PartialEq)]
         #[allow(non_snake_case, reason = "families are called as their commands are")]
         pub struct Models {
@@ -176,7 +176,7 @@ macro_rules! families {
                 }
             }
 
-            /// The cluster version from which on this command may be proposed.
+            /// The minimum cluster version for proposing this command.
             #[must_use]
             pub fn needs(&self) -> u16 {
                 match self {
@@ -184,7 +184,7 @@ macro_rules! families {
                 }
             }
 
-            /// Whether the state grows by it, so that it is refused while the disk is nearly full.
+            /// Whether the command grows the state, and is therefore refused while the disk is nearly full.
             #[must_use]
             pub fn takes_room(&self) -> bool {
                 match self {
@@ -192,7 +192,7 @@ macro_rules! families {
                 }
             }
 
-            /// Whether every state accepts it: its outcome is known without looking.
+            /// Whether the command succeeds in every state, so that its outcome is known in advance.
             #[must_use]
             pub fn is_never_refused(&self) -> bool {
                 match self {
@@ -200,7 +200,7 @@ macro_rules! families {
                 }
             }
 
-            /// The bytes of this command. They are for the log: [`Command::check`] first.
+            /// Encodes the command for the log. Call [`Command::check`] first.
             pub fn encode(&self) -> Vec<u8> {
                 match self {
                     $( Command::$name(change) => CommandFamily::encode(change), )+
@@ -220,14 +220,14 @@ macro_rules! families {
                 [$( <$change>::FORMAT ),+].into_iter().fold(0, u8::max)
             }
 
-            pub(super) fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+            pub(super) fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
                 match self {
-                    $( Command::$name(change) => change.apply(draft), )+
+                    $( Command::$name(change) => change.apply(txn), )+
                 }
             }
 
-            /// Whether this key of [`Table::Meta`](crate::store::Table::Meta) is that of a row of which there may be as many as
-            /// pins.
+            /// Whether this [`Table::Meta`](crate::store::Table::Meta) key belongs to a kind of row that can
+            /// be as numerous as pins.
             pub fn is_one_of_many(key: &[u8]) -> bool {
                 false $( || <$change>::is_one_of_many(key) )+
             }
@@ -241,7 +241,7 @@ impl Command {
     /// Largest encoded command, bytes.
     pub const MAX_BYTES: usize = 1 << 20;
 
-    /// The command of these bytes.
+    /// Decodes a command and checks its limits.
     ///
     /// # Errors
     /// [`Kind::Version`] for a command of a newer pinfold, [`Kind::TooLarge`] beyond
@@ -267,15 +267,15 @@ impl Command {
 families! {
     /// Change what is pinned.
     Pin(PinChange),
-    /// Change what a member says of itself.
+    /// Update a member's record.
     Member(UpdateMember),
-    /// Change what the log may say.
+    /// Raise the cluster version.
     Version(RaiseVersion),
-    /// Change who may come in.
+    /// Change invitations, secrets or keys.
     Trust(TrustChange),
-    /// Change who asks for a pin, or what has a name.
+    /// Change pinning-service requests, or which pin has a name.
     Request(RequestChange),
-    /// Change what strangers are shown.
+    /// Change share links.
     Link(LinkChange),
     /// Change who may use the APIs.
     Roster(RosterChange),
@@ -283,7 +283,7 @@ families! {
     Tree(TreeChange),
     /// Change what is public.
     Public(PublicChange),
-    /// Note who did something.
+    /// Append to the audit log.
     Audit(AuditAppend),
     /// Change the name at which the cluster answers.
     Name(ClusterName),
@@ -297,6 +297,6 @@ families! {
     Timer(TimerChange),
     /// Change the backup schedule, or note how a backup ended.
     Schedule(ScheduleChange),
-    /// Change who may join unasked, or give up an empty cluster.
+    /// Change who may join automatically, or dissolve an empty cluster.
     Formation(FormationChange),
 }

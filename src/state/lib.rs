@@ -1,19 +1,20 @@
 //! The replicated state machine: what must stay pinned, and who the members are.
 //!
 //! [`Command`]s come out of the Raft log in the same order on every peer; [`StateMachine::apply`] turns each
-//! into writes on a [`StateStore`](crate::store::StateStore). They come in families, each with a module (`family.rs` has their
-//! list). Applying is pure: no clock, no randomness,
-//! no network, no disk but the store that is handed in. Two peers with the same applied index have the
-//! same state, which the rolling [`digest`](StateMachine::digest) lets anybody check.
+//! into writes on a [`StateStore`](crate::store::StateStore). Commands are grouped into families, which
+//! `family.rs` lists. Applying is pure: no clock, no randomness, and no I/O except to the given store. Two
+//! peers with the same applied index have the same state, which the rolling [`digest`](StateMachine::digest)
+//! verifies.
 //!
 //! [`store`] keeps the state and the Raft log, in two LMDB environments.
 //!
 //! # Invariants
-//! Every command and row has a frozen encoding and a format version. Applying must never read a clock, look at local configuration, depend on iteration order of a hash map,
-//! or let an error that another peer might not meet become a command's result.
+//! Every command and row has a frozen encoding and a format version. Applying must never read a clock or the
+//! local configuration, depend on the iteration order of a hash map, or let a peer-local error become a
+//! command's result.
 //!
 //! # Tasks
-//! None: whoever applies or reads does so on their own thread.
+//! None: applying and reading run on the caller's thread.
 
 mod alert_secret;
 pub mod audit_log;

@@ -1,9 +1,10 @@
-//! Links to give away: whoever has one sees what it shows, until a date, and nothing else.
+//! Share links: each gives its bearer access to one piece of content until it expires.
 //!
 //! This list serves clusters before version 10. From then on a link is an entry of the tree, and the leader empties the list.
 //!
-//! A link is no secret: its key is made of the cluster's secret and its id ([`ShareLink::key`]), so that every member knows it and
-//! nobody else can make one. All of them end when the secret is changed.
+//! The stored link contains no secret. Its key is derived from the cluster secret and its id
+//! ([`ShareLink::key`]), so every member can compute it and nobody else can. Changing the secret invalidates
+//! all links.
 
 use super::codec::{check_cid, to_cid, FORMAT, FORMAT_5};
 use super::draft::{ApplyError, ApplyResult, Transaction};
@@ -23,23 +24,21 @@ use std::collections::BTreeMap;
 const LINKS_KEY: &[u8] = b"links";
 /// How many links there may be at one time.
 pub const MAX_LINKS: usize = 1_000;
-/// Most bytes of their row, which is written whole with each change.
+/// Size limit of the row, which is rewritten on every change.
 const MAX_BYTES: usize = 512 << 10;
 /// Longest path inside of the content, in bytes, and longest name.
 const MAX_TEXT: usize = 4 << 10;
 
-/// Shows something to strangers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareLink {
-    /// Its id; never 0.
+    /// Never 0.
     pub id: u64,
-    /// What it shows …
     pub cid: Cid,
-    /// … or a part of that; empty for all of it.
+    /// The shared path below `cid`; empty to share all of it.
     pub path: String,
     pub name: String,
     pub made: Timestamp,
-    /// Nobody sees anything from then on.
+    /// When the link expires.
     pub until: Timestamp,
 }
 
@@ -70,7 +69,7 @@ impl ShareLink {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkChange {
     Give(ShareLink),
-    /// This one shows nothing any more.
+    /// Revokes the link with this id.
     TakeBack(u64),
 }
 
@@ -87,7 +86,7 @@ struct LinkV5<'a> {
     until: i64,
 }
 
-/// The bytes of a [`LinkChange`]. New ones go to the end: a variant is known by its place.
+/// The encoding of a [`LinkChange`]. Variants are encoded by index, so new ones must go at the end.
 #[derive(Serialize, Deserialize)]
 enum LinkChangeV5<'a> {
     Give(#[serde(borrow)] LinkV5<'a>),
@@ -195,11 +194,11 @@ impl CommandFamily for LinkChange {
         matches!(self, LinkChange::Give(_))
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let mut all = decode(draft.get(Table::Meta, LINKS_KEY)?)?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let mut all = decode(txn.get(Table::Meta, LINKS_KEY)?)?;
         match self {
             LinkChange::Give(new) => {
-                // The time is part of what the command means.
+                // Prune expired links by the command's time, which is the same on every peer.
                 all.retain(|known| known.id != new.id && known.until > new.made);
                 all.push(new);
             }
@@ -219,7 +218,7 @@ impl CommandFamily for LinkChange {
                 "there are too many links: revoke some before creating another",
             )));
         }
-        draft.put(Table::Meta, LINKS_KEY.to_vec(), Some(row))?;
+        txn.put(Table::Meta, LINKS_KEY.to_vec(), Some(row))?;
         Ok((Outcome::Done, Vec::new()))
     }
 }

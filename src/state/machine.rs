@@ -1,11 +1,11 @@
 //! Applying the log: each committed entry becomes one batch of writes, with the applied mark in it.
 //!
-//! Two kinds of failure are kept apart. The *inner* result of [`StateMachine::apply`] is the command's answer,
-//! the same on every peer that applies the same entry to the same state: a pin that is not there, a mode
-//! that contradicts. The *outer* error is this peer's alone (its disk): nothing of the entry was applied,
-//! and the peer must stop, because applying the next one would make it differ from the others.
+//! There are two kinds of failure. The *inner* result of [`StateMachine::apply`] is the command's own result,
+//! such as a missing pin or a conflicting mode, and is the same on every peer. The *outer* error, such as a
+//! disk failure, is local: nothing of the entry was applied, and the peer must stop, because applying the
+//! next entry would make it diverge.
 //!
-//! The machine caches the members, which are few and asked for all the time; pins stay in the store.
+//! Members are cached, since they are few and read often; pins stay in the store.
 
 use super::codec::FORMAT;
 use super::digest;
@@ -34,8 +34,8 @@ const CONF_STATE_KEY: &[u8] = b"conf_state";
 /// Key of the list of removed Raft ids in [`Table::Meta`].
 const REMOVED_KEY: &[u8] = b"removed";
 
-/// How many removed Raft ids are remembered, so that a removed peer that calls can be told. More
-/// removals than this between two calls of one peer do not happen in a home.
+/// How many removed Raft ids are remembered, so that a removed peer can be told when it reconnects. A home
+/// cluster never sees this many removals while one peer is away.
 pub const MAX_REMOVED: usize = 256;
 
 /// The most members the cluster may have; members are read into memory.
@@ -50,12 +50,12 @@ struct ConfStateV1 {
     auto_leave: bool,
 }
 
-/// One step of a membership change, as the consensus room takes it out of a configuration entry.
+/// One step of a membership change, as the Raft driver extracts it from a configuration entry.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MemberChange {
     /// Add a member, or replace its record.
     Put(Member),
-    /// Change what a known member is to Raft; of an unknown one, nothing.
+    /// Change a member's Raft role. Ignored for an unknown member.
     SetRole(RaftId, RaftRole),
     /// Remove a member and remember its Raft id as removed.
     Remove(RaftId),
@@ -69,14 +69,14 @@ pub struct StateMachine {
     conf_state: ConfState,
     /// Oldest first.
     removed: Vec<RaftId>,
-    /// What the log may say (see [`version`]).
+    /// The cluster version (see [`version`]).
     version: u16,
     phase: Phase,
     digest: u128,
 }
 
 impl StateMachine {
-    /// The machine of this store, as far as it has been applied.
+    /// Opens the state machine at the store's applied index.
     pub fn open(store: Arc<dyn StateStore>) -> Result<StateMachine> {
         let mut machine = StateMachine {
             store,
@@ -91,7 +91,7 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Reads again what is cached; for after a snapshot was installed in the store.
+    /// Reloads the cached values, for example after a snapshot was installed in the store.
     pub fn reload(&mut self) -> Result<()> {
         self.members.clear();
         for (_, record) in self.store.scan(Table::Members, None, MAX_MEMBERS)? {
@@ -109,14 +109,14 @@ impl StateMachine {
         };
         self.removed = self.meta(REMOVED_KEY, "the list of removed Raft ids")?.unwrap_or_default();
         self.version = version_of(self.store.get(Table::Meta, VERSION_KEY)?)?;
-        // A snapshot of a cluster that has gone beyond this program: nothing of it can be trusted to be understood.
+        // A snapshot may carry a newer cluster version, whose rows this build could misread.
         check_version(self.version)?;
         self.phase = Phase::read(&*self.store)?;
         self.digest = match self.store.get(Table::Meta, DIGEST_KEY)? {
             Some(bytes) => u128::from_be_bytes(bytes.try_into().map_err(|bytes: Vec<u8>| {
                 Error::corrupt(format!("the state's digest has {} bytes instead of 16", bytes.len()))
             })?),
-            // Fresh, or rebuilt by an import: there is none yet.
+            // A new or imported state has no stored digest yet.
             None => digest::compute(&*self.store)?,
         };
         Ok(())
@@ -127,44 +127,44 @@ impl StateMachine {
         record.map(|b| record::decode(FORMAT, &b).map_err(|f| f.into_error(what, Kind::Corrupt))).transpose()
     }
 
-    /// Applies one entry; `None` is Raft's empty one. The applied mark moves in every case but an outer
-    /// error: the answer of a refused command is part of history too.
+    /// Applies one entry; `None` is Raft's empty entry. The applied mark advances even if the command is
+    /// refused, but not on an outer error.
     ///
     /// # Errors
     /// The outer error means that nothing was applied and that this peer must stop. The inner one is the
     /// command's deterministic answer.
     pub fn apply(&mut self, at: Applied, command: Option<Command>) -> Result<(Result<Outcome>, Vec<Event>)> {
-        let mut draft = self.draft(at)?;
+        let mut txn = self.begin(at)?;
         let done = match command {
             None => Ok((Outcome::Done, Vec::new())),
-            Some(command) => self.phase.apply(command, &mut draft),
+            Some(command) => self.phase.apply(command, &mut txn),
         };
         let (answer, events) = match done {
             Ok((outcome, events)) => (Ok(outcome), events),
             Err(ApplyError::Answer(error)) => {
                 debug_assert!(error.kind().is_deterministic(), "only this peer meets it: {error}");
-                // All or nothing: what a refused command had drafted goes away, its place in history stays.
+                // Discard the refused command's writes, but still advance the applied mark.
                 if !planted::is(Bug::RefusedHalfDone) {
-                    draft = self.draft(at)?;
+                    txn = self.begin(at)?;
                 }
                 (Err(error), Vec::new())
             }
             Err(ApplyError::Peer(error)) => return Err(error),
         };
         // Of the rows that commands change, those of the members, the version and the phase are cached.
-        let rows = &draft.batch.writes;
+        let rows = &txn.batch.writes;
         let is_cached = rows
             .iter()
             .any(|(table, key, _)| *table == Table::Members || key == VERSION_KEY || key == PHASE_KEY);
-        self.commit(draft)?;
+        self.commit(txn)?;
         if is_cached {
             self.reload()?;
         }
         Ok((answer, events))
     }
 
-    /// Applies one entry as its bytes stand in the log (empty is Raft's empty entry). Who cannot read it stops: what one peer
-    /// takes for nonsense others may have applied.
+    /// Decodes and applies one log entry (no bytes is Raft's empty entry). A peer that cannot decode it must
+    /// stop, because other peers may have applied it.
     pub fn apply_entry(&mut self, at: Applied, bytes: &[u8]) -> Result<(Result<Outcome>, Vec<Event>)> {
         let command = (!bytes.is_empty()).then(|| Command::decode(bytes)).transpose();
         self.apply(at, command.map_err(|error| error.context(format!("log entry {}", at.index)))?)
@@ -203,27 +203,27 @@ impl StateMachine {
         let surplus = removed.len().saturating_sub(MAX_REMOVED);
         removed.drain(..surplus);
 
-        let mut draft = self.draft(at)?;
+        let mut txn = self.begin(at)?;
         for (id, member) in self.members.iter().filter(|(id, _)| !members.contains_key(id)) {
-            formation::after_removal(&mut draft, member)?;
-            draft.put(Table::Members, member_key(*id), None)?;
+            formation::after_removal(&mut txn, member)?;
+            txn.put(Table::Members, member_key(*id), None)?;
         }
         for (id, member) in &mut members {
             if self.members.get(id) != Some(member) {
                 let record = member.encode();
-                // What is cached is what is stored: encoding may have cut a name or the list of addresses.
+                // Cache exactly what is stored: encoding may have truncated the name or the addresses.
                 *member = Member::decode(&record)?;
-                draft.put(Table::Members, member_key(*id), Some(record))?;
+                txn.put(Table::Members, member_key(*id), Some(record))?;
             }
         }
         if removed != self.removed {
-            draft.put(Table::Meta, REMOVED_KEY.to_vec(), Some(record::encode(FORMAT, &removed)))?;
+            txn.put(Table::Meta, REMOVED_KEY.to_vec(), Some(record::encode(FORMAT, &removed)))?;
         }
         if *conf_state != self.conf_state {
             let (table, key, value) = conf_state_row(conf_state);
-            draft.put(table, key, Some(value))?;
+            txn.put(table, key, Some(value))?;
         }
-        self.commit(draft)?;
+        self.commit(txn)?;
         let events = if members == self.members { Vec::new() } else { vec![Event::MembersChanged] };
         self.members = members;
         self.removed = removed;
@@ -231,11 +231,11 @@ impl StateMachine {
         Ok(events)
     }
 
-    /// Writes what a snapshot of a new cluster would have left: its founders as the only members, and the highest
-    /// version that all of them speak.
+    /// Initializes a new cluster as if from a snapshot: the founders are its only members, and `version` is
+    /// the highest that they all support.
     ///
     /// # Errors
-    /// Nothing was written: the disk, or a state that is not empty.
+    /// A disk error, or the state is not empty. Nothing was written.
     pub fn found(
         &mut self,
         at: Applied,
@@ -243,18 +243,18 @@ impl StateMachine {
         conf_state: &ConfState,
         version: u16,
     ) -> Result<()> {
-        let mut draft = self.draft(at)?;
+        let mut txn = self.begin(at)?;
         let members = founders.iter().map(|m| (Table::Members, member_key(m.raft_id), m.encode()));
         let others = [conf_state_row(conf_state), version_row(version)];
         for (table, key, value) in members.chain(others) {
-            draft.put(table, key, Some(value))?;
+            txn.put(table, key, Some(value))?;
         }
-        formation::after_founding(&mut draft, version)?;
-        self.commit(draft)?;
+        formation::after_founding(&mut txn, version)?;
+        self.commit(txn)?;
         self.reload()
     }
 
-    fn draft(&self, at: Applied) -> Result<Transaction> {
+    fn begin(&self, at: Applied) -> Result<Transaction> {
         let applied = self.store.applied();
         if at.index <= applied.index {
             return Err(Error::internal(format!(
@@ -265,14 +265,14 @@ impl StateMachine {
         Ok(Transaction::new(self.store.clone(), at, self.digest))
     }
 
-    /// Hands the draft to the store and takes its digest over.
-    fn commit(&mut self, mut draft: Transaction) -> Result<()> {
-        if !draft.batch.writes.is_empty() {
-            let digest = draft.digest.to_be_bytes().to_vec();
-            draft.batch.writes.push((Table::Meta, DIGEST_KEY.to_vec(), Some(digest)));
+    /// Writes the transaction and its digest to the store.
+    fn commit(&mut self, mut txn: Transaction) -> Result<()> {
+        if !txn.batch.writes.is_empty() {
+            let digest = txn.digest.to_be_bytes().to_vec();
+            txn.batch.writes.push((Table::Meta, DIGEST_KEY.to_vec(), Some(digest)));
         }
-        self.store.write(draft.batch)?;
-        self.digest = draft.digest;
+        self.store.write(txn.batch)?;
+        self.digest = txn.digest;
         Ok(())
     }
 
@@ -287,7 +287,7 @@ impl StateMachine {
         self.members.get(&id)
     }
 
-    /// The version that the log may speak, as of the applied mark (see [`version`]).
+    /// The cluster version as of the applied mark (see [`version`]).
     pub fn cluster_version(&self) -> u16 {
         self.version
     }
@@ -315,10 +315,10 @@ impl StateMachine {
         self.digest
     }
 
-    /// Whether the rolling digest is the one of the rows as they are; reads the whole state.
+    /// Checks the rolling digest against the actual rows. Reads the whole state.
     ///
     /// # Errors
-    /// [`Kind::Corrupt`] when it is not, or what the disk says.
+    /// [`Kind::Corrupt`] on a mismatch, or a disk error.
     pub fn verify(&self) -> Result<()> {
         let found = digest::compute(&*self.store)?;
         if found == self.digest {

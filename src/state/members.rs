@@ -1,4 +1,4 @@
-//! The members of the cluster: their records, and what they say of themselves.
+//! Member records, and the command that updates them.
 
 use super::codec::{cut, damaged, to_address, to_peer, FORMAT, FORMAT_2, FORMAT_3, MAX_ADDRESS};
 use super::draft::{ApplyError, ApplyResult, Transaction};
@@ -20,8 +20,8 @@ pub enum RaftRole {
     Learner,
 }
 
-/// A member of the cluster, as replicated. Its addresses travel here, so that any survivor can dial
-/// any other, whoever died.
+/// A member of the cluster. Its addresses are replicated so that surviving members can always dial each
+/// other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub raft_id: RaftId,
@@ -32,12 +32,11 @@ pub struct Member {
     /// [`Member::MAX_ADDRESSES`].
     pub addresses: Vec<Multiaddr>,
     pub role: RaftRole,
-    /// The version of its pinfold, so that the others can tell it when it is dead; empty for one that joined, or
-    /// last spoke, while the [cluster version](super::version) was 1.
+    /// Its pinfold version, replicated so that it can be shown while the member is down. Empty if the record
+    /// was last written at [cluster version](super::version) 1.
     pub version: String,
-    /// Whether it is a *witness*: it keeps the log and the replicated state and votes like any other, and holds no
-    /// content. Nothing is allocated to it, and a pin that is everywhere is everywhere but there. From
-    /// [`version::WITNESS`] on.
+    /// A *witness* stores the log and the replicated state and votes like any other member, but holds no
+    /// content, not even pins that are replicated everywhere. From [`version::WITNESS`] on.
     pub witness: bool,
 }
 
@@ -48,7 +47,7 @@ impl Member {
         !self.witness && pin.is_allocated_to(&self.peer_id)
     }
 
-    /// The cluster version from which on the log may hold this record.
+    /// The minimum cluster version for writing this record to the log.
     #[must_use]
     pub fn needs(&self) -> u16 {
         match (self.witness, self.version.is_empty()) {
@@ -66,7 +65,7 @@ impl Member {
     pub const MAX_VERSION: usize = 64;
 }
 
-/// Changes name, addresses, version and the trait of being a witness of a member, never its role.
+/// Updates a member's name, addresses, version and witness flag, but never its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpdateMember(pub Member);
 
@@ -87,7 +86,7 @@ struct MemberV2<'a> {
     version: &'a str,
 }
 
-/// A member with a trait that V2 has no word for; there is one so far, so the format itself says it: a witness.
+/// A witness. Only witnesses use this format, so it needs no flag.
 #[derive(Serialize, Deserialize)]
 struct WitnessV3<'a> {
     #[serde(borrow)]
@@ -168,8 +167,8 @@ impl<'a> WitnessV3<'a> {
 }
 
 impl Member {
-    /// The record of this member. Names and address lists beyond the limits are cut: they are hints for
-    /// people and dialers, and a member that is already agreed on must not be refused for them.
+    /// Truncates a name or address list that exceeds the limits: they are only hints, and must not cause a
+    /// member whose admission is already committed to be refused.
     pub fn encode(&self) -> Vec<u8> {
         if self.witness {
             return record::encode(FORMAT_3, &WitnessV3::of(self));
@@ -180,7 +179,7 @@ impl Member {
         record::encode(FORMAT_2, &MemberV2::of(self))
     }
 
-    /// The member of a record.
+    /// Decodes a member record.
     ///
     /// # Errors
     /// [`Kind::Version`] for a record of a newer pinfold, [`Kind::Corrupt`] for anything else.
@@ -195,11 +194,10 @@ impl Member {
     }
 }
 
-/// A member as the first releases write it, …
+/// A member without a software version, as the first releases write it.
 const UPDATE: CommandTag = (FORMAT, 3);
-/// … with the version of its software, …
+/// A member with its software version.
 const UPDATE_VERSION: CommandTag = (FORMAT_2, 1);
-/// … and a witness.
 const UPDATE_WITNESS: CommandTag = (FORMAT_3, 0);
 
 impl CommandFamily for UpdateMember {
@@ -226,7 +224,7 @@ impl CommandFamily for UpdateMember {
         member.map(|member| Some(UpdateMember(member)))
     }
 
-    /// What is too long is cut, and not refused.
+    /// Never fails: encoding truncates values that are too long.
     fn check(&self) -> Result<()> {
         Ok(())
     }
@@ -235,22 +233,22 @@ impl CommandFamily for UpdateMember {
         self.0.needs()
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let UpdateMember(update) = self;
         let key = member_key(update.raft_id);
-        let known = draft.get(Table::Members, &key)?.map(|record| Member::decode(&record)).transpose()?;
+        let known = txn.get(Table::Members, &key)?.map(|record| Member::decode(&record)).transpose()?;
         let Some(known) = known.filter(|known| known.peer_id == update.peer_id) else {
             return Err(ApplyError::Answer(Error::not_found(format!(
                 "peer {} with Raft id {} is not a member of this cluster",
                 update.peer_id, update.raft_id
             ))));
         };
-        // Its role is Raft's business.
+        // Only Raft configuration changes may alter the role.
         let record = Member { role: known.role, ..update }.encode();
         if Member::decode(&record)? == known {
             return Ok((Outcome::Done, Vec::new()));
         }
-        draft.put(Table::Members, key, Some(record))?;
+        txn.put(Table::Members, key, Some(record))?;
         Ok((Outcome::Done, vec![Event::MembersChanged]))
     }
 }

@@ -1,12 +1,12 @@
-//! Moving pins between holders: the command's data, its bytes, and how it is applied.
+//! Moving pins between holders: the command's data and its encoding.
 //!
-//! Whoever decides that content should lie elsewhere (failover, drain, rebalance) looked at the state a
-//! moment ago. A [`Reallocation`] therefore says what it saw and what it wants, and applies only where the allocations
-//! are still what it saw: a user's newer word is never overwritten, a move that was proposed twice is done once, and
-//! one whose pin is gone does nothing. Everything else about the pin, its timestamp included, stays as it is.
+//! Failover, drain and rebalancing all decide on a slightly stale state. A [`Reallocation`] is therefore a
+//! compare-and-set on the allocations: it never overwrites a newer change by a user, takes effect once if it
+//! is proposed twice, and does nothing if the pin is gone. The rest of the pin, including its timestamp, is
+//! unchanged.
 //!
-//! The bytes name each peer once per command and refer to it by number, because a thousand moves mention the
-//! same handful of peers: about 45 bytes for a move instead of 300.
+//! The encoding lists each peer once per command and refers to it by index, because a thousand moves mention
+//! the same handful of peers. A move takes about 45 bytes instead of 300.
 
 use super::codec::{check_cid, to_cid, to_peer, MAX_ALLOCATIONS};
 use crate::store::record::Blob;
@@ -16,17 +16,17 @@ use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most mentions of peers in one command: a thousand moves between fifty holders each. It bounds what decoding
-/// allocates, for a mention is one byte in the log and a whole peer id in memory.
+/// Most peer references in one command: a thousand moves between fifty holders each. This bounds the memory
+/// for decoding, since a reference is one byte in the log but a whole peer id in memory.
 pub const MAX_MENTIONS: usize = 100_000;
 
-/// From these holders to those.
+/// Replaces the holders of one pin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reallocation {
     pub cid: Cid,
-    /// The allocations as they were seen; where they are others by now, nothing happens.
+    /// The expected allocations. If they have changed, the move is skipped.
     pub from: Vec<PeerId>,
-    /// The allocations as they shall be. Never empty: that would read as nobody's.
+    /// The new allocations. Never empty, which would leave the pin without a holder.
     pub to: Vec<PeerId>,
 }
 
@@ -49,7 +49,6 @@ impl Reallocation {
     }
 }
 
-/// Whether so many mentions fit into one command.
 pub(super) fn check_mentions(mentions: usize) -> Result<()> {
     if mentions > MAX_MENTIONS {
         return Err(Error::invalid(format!(
@@ -61,7 +60,7 @@ pub(super) fn check_mentions(mentions: usize) -> Result<()> {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct MovesV2<'a> {
-    /// Everybody who is mentioned, in the order of the first mention.
+    /// All referenced peers, in order of first use.
     #[serde(borrow)]
     peers: Vec<Blob<'a>>,
     moves: Vec<MoveV2<'a>>,

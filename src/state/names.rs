@@ -1,8 +1,8 @@
-//! Names that one pin has at a time.
+//! Names that belong to one pin at a time.
 //!
-//! A row leads from a name to the request that has it, so that two who replace one name at the same time find out. The versions
-//! before it are requests in their own pins: what ends those, exports or restores them need not know of names. A name
-//! without a row is one that nobody has replaced yet.
+//! A row maps a name to the request that currently holds it, so that concurrent replacements are detected.
+//! Earlier versions are ordinary requests on their own pins, so the code that ends, exports or restores them
+//! need not know about names. A name that was never replaced has no row.
 
 use super::claims::{ClaimShare, Claims};
 use super::codec::{to_cid, FORMAT};
@@ -18,10 +18,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use ring::digest::{digest, SHA256};
 use std::sync::Arc;
 
-/// What the keys of these rows in [`Table::Meta`] begin with; the name's hash follows, as names are longer than keys may be.
+/// Key prefix in [`Table::Meta`]. The name's hash follows, because a name can exceed the key size limit.
 const PREFIX: &[u8] = b"name/";
 
-/// Whether a row of [`Table::Meta`] is one of these.
 pub(super) fn is_name(key: &[u8]) -> bool {
     key.starts_with(PREFIX)
 }
@@ -50,7 +49,7 @@ fn has(pin: &Pin, id: &RequestId, name: &str) -> bool {
 
 /// Gives a name to `new`, if `expected` still has it.
 pub(super) fn replace(
-    draft: &mut Transaction,
+    txn: &mut Transaction,
     new: Pin,
     expected: Option<RequestId>,
     adopted: u64,
@@ -59,50 +58,50 @@ pub(super) fn replace(
         return Err(ApplyError::Answer(Error::invalid("a replacement needs a name")));
     };
     let name = &request.name;
-    let holder = match decode(draft.get(Table::Meta, &key(name))?)? {
-        Some(id) => draft.pin(&id.cid)?.filter(|pin| has(pin, &id, name)).map(|_| id),
+    let holder = match decode(txn.get(Table::Meta, &key(name))?)? {
+        Some(id) => txn.pin(&id.cid)?.filter(|pin| has(pin, &id, name)).map(|_| id),
         None => None,
     };
-    // Said twice, because the answer was lost; or nothing has changed.
+    // Either a retry after a lost response, or the content is unchanged.
     if holder.is_some_and(|known| known.cid == new.cid) {
         return Ok(Vec::new());
     }
     if holder.is_some() && holder != expected {
-        return Err(meanwhile(name));
+        return Err(replaced_concurrently(name));
     }
     let mut events = Vec::new();
     if let Some(old) = expected {
-        events.push(set_aside(draft, &old, &request, adopted)?);
+        events.push(set_aside(txn, &old, &request, adopted)?);
     }
-    // An older version that comes back is not one any more.
-    let older = draft.pin(&new.cid)?.and_then(|pin| version_of(&pin, name));
+    // If the new content is also an older version of this name, that version ends.
+    let older = txn.pin(&new.cid)?.and_then(|pin| version_of(&pin, name));
     let id = RequestId { cid: new.cid, id: request.id };
-    events.push(add(draft, new)?);
+    events.push(add(txn, new)?);
     if let Some(older) = older {
-        end(draft, &RequestId { cid: id.cid, id: older })?;
+        end(txn, &RequestId { cid: id.cid, id: older })?;
     }
     let row = record::encode(FORMAT, &(Blob::from(id.cid.to_bytes()), id.id));
-    draft.put(Table::Meta, key(&request.name), Some(row))?;
+    txn.put(Table::Meta, key(&request.name), Some(row))?;
     Ok(events)
 }
 
-fn meanwhile(name: &str) -> ApplyError {
+fn replaced_concurrently(name: &str) -> ApplyError {
     ApplyError::Answer(Error::conflict(format!(
         "{name:?} has been replaced by someone else in the meantime: check its present content, and repeat the \
          command to replace that"
     )))
 }
 
-/// The request by which a pin is an older version of this name.
+/// The id of the request that keeps `pin` as an older version of `name`.
 fn version_of(pin: &Pin, name: &str) -> Option<u64> {
     let is_older = |known: &&PinRequest| known.name == name && known.is_replaced();
     pin.requests.iter().find(is_older).map(|known| known.id)
 }
 
-/// Makes what had the name an older version of it.
-fn set_aside(draft: &mut Transaction, old: &RequestId, by: &PinRequest, adopted: u64) -> ApplyResult<Event> {
-    let gone = || meanwhile(&by.name);
-    let mut pin = draft.pin(&old.cid)?.ok_or_else(gone)?;
+/// Turns the name's current holder into an older version.
+fn set_aside(txn: &mut Transaction, old: &RequestId, by: &PinRequest, adopted: u64) -> ApplyResult<Event> {
+    let gone = || replaced_concurrently(&by.name);
+    let mut pin = txn.pin(&old.cid)?.ok_or_else(gone)?;
     if old.id == 0 {
         if pin.only_requested || pin.name != by.name {
             return Err(gone());
@@ -118,24 +117,24 @@ fn set_aside(draft: &mut Transaction, old: &RequestId, by: &PinRequest, adopted:
         known.filter(|known| !known.is_replaced()).ok_or_else(gone)?.replaced = by.created;
     }
     pin.check().map_err(ApplyError::Answer)?;
-    if draft.has_claims()? {
-        let mut claims = Claims::load(draft, &old.cid)?.ok_or_else(gone)?;
+    if txn.has_claims()? {
+        let mut claims = Claims::load(txn, &old.cid)?.ok_or_else(gone)?;
         if let Some(plain) = claims.shares.pin.take_if(|_| old.id == 0) {
             claims.shares.requests = Some(ClaimShare::joined(claims.shares.requests, plain));
         }
         claims.record = pin;
-        return claims.store(draft);
+        return claims.store(txn);
     }
-    draft.put_pin(&pin)?;
+    txn.put_pin(&pin)?;
     Ok(Event::Moved(Arc::new(pin)))
 }
 
-/// Forgets who has a name, when that request ends.
-pub(super) fn ended(draft: &mut Transaction, pin: &Pin, request: &PinRequest) -> ApplyResult<()> {
+/// Removes the name's row if the ended request held the name.
+pub(super) fn ended(txn: &mut Transaction, pin: &Pin, request: &PinRequest) -> ApplyResult<()> {
     let key = key(&request.name);
     let id = RequestId { cid: pin.cid, id: request.id };
-    if !request.is_replaced() && decode(draft.get(Table::Meta, &key)?)? == Some(id) {
-        draft.put(Table::Meta, key, None)?;
+    if !request.is_replaced() && decode(txn.get(Table::Meta, &key)?)? == Some(id) {
+        txn.put(Table::Meta, key, None)?;
     }
     Ok(())
 }

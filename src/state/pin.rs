@@ -22,11 +22,10 @@ pub struct Pin {
     pub replication_max: i32,
     /// Who holds it; empty for everywhere. In the order the allocator chose.
     pub allocations: Vec<PeerId>,
-    /// Free key-values.
     pub metadata: BTreeMap<String, String>,
     /// When it ends; [`Timestamp::ZERO`] for never.
     pub expire_at: Timestamp,
-    /// Where the content can be had; at most 10 are used.
+    /// Addresses to fetch the content from; at most 10 are used.
     pub origins: Vec<Multiaddr>,
     /// The pin this one replaced.
     pub pin_update: Option<Cid>,
@@ -36,9 +35,9 @@ pub struct Pin {
     pub reference: Option<Cid>,
     /// When it was pinned, by the proposer's clock; stored in whole seconds.
     pub timestamp: Timestamp,
-    /// Who asked for it by the pinning service API, in that order.
+    /// Pinning-service requests, in order of arrival.
     pub requests: Vec<PinRequest>,
-    /// Whether nobody pinned it besides: it goes when no request and no entry of the file tree needs it.
+    /// Set if there is no plain pin: the record is removed once no request or tree entry needs it.
     pub only_requested: bool,
 }
 
@@ -67,7 +66,7 @@ impl Pin {
         }
     }
 
-    /// What people call it: its name, or its CID where it has none.
+    /// The pin's name, or its CID if it has none.
     #[must_use]
     pub fn label(&self) -> String {
         if self.name.is_empty() {
@@ -102,21 +101,21 @@ impl Pin {
         self.is_everywhere() || self.allocations.contains(peer)
     }
 
-    /// Whether it is kept for nothing but to go back to it.
+    /// Whether there is no plain pin and all of its requests are replaced versions of a name.
     pub fn is_older_version(&self) -> bool {
         self.only_requested && !self.requests.is_empty() && self.requests.iter().all(PinRequest::is_replaced)
     }
 
-    /// When it was made, for lists that go by time: those who pin without a request say whole seconds, and the CID decides
-    /// about the rest.
+    /// The creation time, for listings ordered by time. Plain pins store whole seconds, so the nanoseconds
+    /// are derived from the CID to break ties.
     pub fn created(&self) -> Timestamp {
         let tail = self.cid.hash().digest().iter().rev().take(4);
         let nanos = tail.fold(0u32, |all, byte| all << 8 | u32::from(*byte)) % 1_000_000_000;
-        // A file of pins need not say when they were made.
+        // Imported pins may have no timestamp.
         Timestamp { secs: self.timestamp.secs.max(0), nanos }
     }
 
-    /// How far below its CID it reaches, as ipfs-cluster counts: there a shard is its list of blocks and those blocks.
+    /// The pin depth as ipfs-cluster defines it. A shard covers its block list and the listed blocks.
     pub fn max_depth(&self) -> i32 {
         match (self.mode, self.kind) {
             (PinMode::Direct, _) => 0,
@@ -125,7 +124,7 @@ impl Pin {
         }
     }
 
-    /// As it is read from the state.
+    /// The JSON form for read requests.
     pub fn to_json(&self) -> PinJson {
         let Pin {
             cid,
@@ -178,7 +177,7 @@ impl Pin {
         }
     }
 
-    /// As the answer of a POST has it: `metadata` is `{}` and `origins` `null` when empty.
+    /// The JSON form in the response to a POST: when empty, `metadata` is `{}` and `origins` is `null`.
     pub fn to_posted_json(&self) -> PinJson {
         let mut json = self.to_json();
         json.metadata = Some(self.metadata.clone());
@@ -188,7 +187,6 @@ impl Pin {
         json
     }
 
-    /// The pin that its JSON form describes.
     pub fn from_json(json: &PinJson) -> Result<Pin> {
         let PinJson {
             replication_factor_min,

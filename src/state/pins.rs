@@ -1,4 +1,4 @@
-//! Changes of the pins: put, moved, removed.
+//! Commands that add, move and remove pins.
 
 use super::claims::{self, Claims};
 use super::codec::{check_cid, from_seconds, to_cid, to_seconds, PinV1, FORMAT, FORMAT_2, FORMAT_9};
@@ -17,7 +17,6 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
 use std::sync::Arc;
 
-/// A change of the pins.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PinChange {
     /// Put this pin (whole record, options already resolved and allocated).
@@ -32,8 +31,8 @@ pub enum PinChange {
     /// Move pins to other holders, each only if its allocations are still what the move says; at most
     /// [`Command::MAX_BATCH`]. Proposed by the leader. From [`version::REALLOCATE`] on.
     Move(Vec<Reallocation>),
-    /// Make these the plain pins of their CIDs; at most [`Command::MAX_BATCH`]. Their holders join those that a CID has. It takes
-    /// the place of `Put` and `PutMany` from [`version::CLAIMS`] on.
+    /// Make these the plain pins of their CIDs; at most [`Command::MAX_BATCH`]. Their holders are added to
+    /// the existing ones. Replaces `Put` and `PutMany` from [`version::CLAIMS`] on.
     Claim(Vec<Pin>),
 }
 
@@ -126,15 +125,15 @@ impl CommandFamily for PinChange {
         }
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         match self {
-            PinChange::Put(pin) => put(draft, *pin, false)
+            PinChange::Put(pin) => put(txn, *pin, false)
                 .map(|pin| (Outcome::Pin(Box::new(pin.clone())), vec![Event::Pinned(Arc::new(pin))])),
-            PinChange::PutMany(pins) => put_many(draft, pins, false),
-            PinChange::Claim(pins) => put_many(draft, pins, true),
-            PinChange::Remove(cid) => remove(draft, &cid, None),
-            PinChange::Expire(cid, expiry) => remove(draft, &cid, Some(expiry.trunc())),
-            PinChange::Move(moves) => move_all(draft, moves),
+            PinChange::PutMany(pins) => put_many(txn, pins, false),
+            PinChange::Claim(pins) => put_many(txn, pins, true),
+            PinChange::Remove(cid) => remove(txn, &cid, None),
+            PinChange::Expire(cid, expiry) => remove(txn, &cid, Some(expiry.trunc())),
+            PinChange::Move(moves) => move_all(txn, moves),
         }
     }
 
@@ -143,38 +142,38 @@ impl CommandFamily for PinChange {
     }
 }
 
-/// Puts one pin and gives it back as stored. Who had asked for it still does. Unless it is a `claim`, a pin that
-/// nothing else needs is replaced with its holders.
-fn put(draft: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
+/// Stores one pin, keeping existing requests, and returns it as stored. Unless `claim` is set, a pin without
+/// other claims is replaced entirely, including its holders.
+fn put(txn: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(ApplyError::Answer)?;
-    if let Some(mut claims) = Claims::load(draft, &pin.cid)? {
+    if let Some(mut claims) = Claims::load(txn, &pin.cid)? {
         if pin.mode == PinMode::Direct && claims.record.mode == PinMode::Recursive {
             return Err(ApplyError::Answer(Error::conflict(
                 "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
             )));
         }
-        if draft.speaks(version::LASTING_MARKS)? {
+        if txn.speaks(version::LASTING_MARKS)? {
             pin.keep_mark(claims.shares.pin.and_then(|old| old.public));
         }
         let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
-        if claim || is_shared && draft.has_claims()? {
+        if claim || is_shared && txn.has_claims()? {
             claims.pin(pin);
-            return claims.keep(draft);
+            return claims.keep(txn);
         }
         pin.requests = claims.record.requests;
     }
-    draft.put_pin(&pin)?;
+    txn.put_pin(&pin)?;
     Ok(pin)
 }
 
 /// Puts many pins, all or none; the error names the pin that was refused.
-fn put_many(draft: &mut Transaction, pins: Vec<Pin>, claim: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
+fn put_many(txn: &mut Transaction, pins: Vec<Pin>, claim: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
     let is_list = pins.len() > 1 || !claim;
     let mut events = Vec::with_capacity(pins.len());
     for pin in pins {
         let cid = pin.cid;
-        let pin = put(draft, pin, claim).map_err(|failure| match failure {
+        let pin = put(txn, pin, claim).map_err(|failure| match failure {
             ApplyError::Answer(error) if is_list => ApplyError::Answer(error.context(format!("pin {cid}"))),
             other => other,
         })?;
@@ -183,31 +182,27 @@ fn put_many(draft: &mut Transaction, pins: Vec<Pin>, claim: bool) -> ApplyResult
     Ok((Outcome::Done, events))
 }
 
-/// Moves pins, each only if it is still where the move saw it.
-fn move_all(draft: &mut Transaction, moves: Vec<Reallocation>) -> ApplyResult<(Outcome, Vec<Event>)> {
+/// Applies each move whose pin still has the expected allocations.
+fn move_all(txn: &mut Transaction, moves: Vec<Reallocation>) -> ApplyResult<(Outcome, Vec<Event>)> {
     let mut events = Vec::with_capacity(moves.len());
     for Reallocation { cid, from, to } in moves {
-        let Some(mut pin) = draft.pin(&cid)? else { continue };
-        // An everywhere pin has no list of holders to move in.
+        let Some(mut pin) = txn.pin(&cid)? else { continue };
+        // A pin that is replicated everywhere has no allocations to change.
         let moved = pin.allocations != from && !planted::is(Bug::MoveWithoutCompare);
         if pin.is_everywhere() || moved || from == to {
             continue;
         }
         pin.allocations = to;
-        draft.put_pin(&pin)?;
+        txn.put_pin(&pin)?;
         events.push(Event::Moved(Arc::new(pin)));
     }
     Ok((Outcome::Moved(events.len() as u32), events))
 }
 
-/// Removes a pin; with `expiry`, only one that still ends exactly then (else nothing happens: somebody
-/// was faster, and that is nobody's error).
-fn remove(
-    draft: &mut Transaction,
-    cid: &Cid,
-    expiry: Option<Timestamp>,
-) -> ApplyResult<(Outcome, Vec<Event>)> {
-    let old = draft.pin(cid)?;
+/// Removes a pin. With `expiry`, it does so only if the pin still has exactly that expiry; losing a race with
+/// another change is not an error.
+fn remove(txn: &mut Transaction, cid: &Cid, expiry: Option<Timestamp>) -> ApplyResult<(Outcome, Vec<Event>)> {
+    let old = txn.pin(cid)?;
     if let Some(expiry) = expiry {
         let prolonged = |pin: &Pin| pin.expire_at != expiry && !planted::is(Bug::ExpiryWithoutCompare);
         let early = planted::is(Bug::ExpiryByLocalClock) && expiry > planted::now();
@@ -218,40 +213,40 @@ fn remove(
     let Some(old) = old else {
         return Err(ApplyError::Answer(Error::not_found("pin is not part of the pinset")));
     };
-    if draft.has_claims()? {
-        return end_claims(draft, old, expiry.is_some());
+    if txn.has_claims()? {
+        return end_claims(txn, old, expiry.is_some());
     }
-    if expiry.is_some() && (!old.requests.is_empty() || draft.needs(cid)?) {
-        let event = requests::leave(draft, Pin { only_requested: true, ..old })?;
+    if expiry.is_some() && (!old.requests.is_empty() || txn.needs(cid)?) {
+        let event = requests::leave(txn, Pin { only_requested: true, ..old })?;
         return Ok((Outcome::Done, vec![event]));
     }
     for request in &old.requests {
-        names::ended(draft, &old, request)?;
+        names::ended(txn, &old, request)?;
     }
-    draft.put(Table::Pins, cid.to_bytes(), None)?;
+    txn.put(Table::Pins, cid.to_bytes(), None)?;
     let (outcome, old) = (Outcome::Pin(Box::new(old.clone())), Arc::new(old));
     let mut events = vec![if expiry.is_some() { Event::Expired(old) } else { Event::Unpinned(old) }];
-    events.extend(tree::erase(draft, cid)?);
+    events.extend(tree::erase(txn, cid)?);
     Ok((outcome, events))
 }
 
 /// Ends the plain pin and, unless it has expired, the requests. Files stay.
-fn end_claims(draft: &mut Transaction, old: Pin, has_expired: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
+fn end_claims(txn: &mut Transaction, old: Pin, has_expired: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
     if has_expired && old.only_requested {
         return Ok((Outcome::Done, Vec::new()));
     }
     if old.is_only_filed() {
         return Err(ApplyError::Answer(Error::not_found("pin is not part of the pinset")));
     }
-    let mut claims = Claims::of(draft, old.clone())?;
+    let mut claims = Claims::of(txn, old.clone())?;
     claims.unpin();
     if !has_expired {
         for request in &old.requests {
-            names::ended(draft, &old, request)?;
+            names::ended(txn, &old, request)?;
             claims.end_request(request);
         }
     }
-    let event = match claims.store(draft)? {
+    let event = match claims.store(txn)? {
         Event::Unpinned(_) if has_expired => Event::Expired(Arc::new(old.clone())),
         Event::Unpinned(_) => Event::Unpinned(Arc::new(old.clone())),
         kept if has_expired => return Ok((Outcome::Done, vec![kept])),

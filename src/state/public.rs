@@ -3,7 +3,7 @@
 //! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row, and one for [`FollowedNames`].
 //! They have no secrets: the keys of names are in the vault, like passwords.
 //!
-//! These types are their own encoding: a new field means a new format, and new variants go to the end.
+//! These types are serialized as is: a new field requires a new format, and new variants go at the end.
 
 mod followed;
 
@@ -27,7 +27,7 @@ use std::time::Duration;
 const ROW: &[u8] = b"public";
 const MAX_ENTRIES: usize = 1_024;
 const MAX_KEYS: usize = 128;
-/// Of a key's name, and of its id.
+/// Longest name or id of a key, in bytes.
 const MAX_NAME: usize = 128;
 const MAX_VALUE: usize = 1_024;
 const CHANGE: CommandTag = (FORMAT_8, 0);
@@ -54,7 +54,7 @@ pub struct NameKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedName {
     pub value: String,
-    /// In a proposal, the least that it should be.
+    /// In a proposal, this is a lower bound.
     pub sequence: u64,
     pub lifetime: Duration,
     pub ttl: Duration,
@@ -95,7 +95,7 @@ impl Pin {
         mark_in(&self.metadata)
     }
 
-    /// The mark that other claims and pins of its content inherit. A public one stays with the claim that has it.
+    /// The mark that other claims and pins of the same content inherit. A public mark is not inherited.
     pub fn private_mark(&self) -> Option<bool> {
         self.mark().filter(|public| !public)
     }
@@ -119,12 +119,12 @@ impl PublicSettings {
         PublicSettings::decode(store.get(Table::Meta, ROW)?)
     }
 
-    pub(crate) fn load(draft: &Transaction) -> Result<PublicSettings> {
-        PublicSettings::decode(draft.row(ROW)?)
+    pub(crate) fn load(txn: &Transaction) -> Result<PublicSettings> {
+        PublicSettings::decode(txn.row(ROW)?)
     }
 
-    pub(crate) fn store(&self, draft: &mut Transaction) -> Result<()> {
-        draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, self)))
+    pub(crate) fn store(&self, txn: &mut Transaction) -> Result<()> {
+        txn.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, self)))
     }
 
     fn decode(row: Option<Vec<u8>>) -> Result<PublicSettings> {
@@ -133,7 +133,7 @@ impl PublicSettings {
             .map_err(|fault| fault.into_error("the list of public content", Kind::Corrupt))
     }
 
-    /// By its name or its id.
+    /// Looks up a key by name or id.
     pub fn key(&self, word: &str) -> Result<(&String, &NameKey)> {
         let found =
             self.keys.get_key_value(word).or_else(|| self.keys.iter().find(|(_, key)| key.id == word));
@@ -200,24 +200,24 @@ fn unknown(name: &str) -> Error {
     Error::not_found(format!("no key named {name} was found: `ipfs key ls` lists them"))
 }
 
-fn mark_pin(draft: &mut Transaction, cid: &cid::Cid, on: bool) -> ApplyResult<Event> {
+fn mark_pin(txn: &mut Transaction, cid: &cid::Cid, on: bool) -> ApplyResult<Event> {
     let missing = || {
         ApplyError::Answer(Error::not_found(format!(
             "{cid} is not pinned: name a pin, or a file by its path"
         )))
     };
-    if draft.has_claims()? {
-        let claims = Claims::load(draft, cid)?.ok_or_else(missing)?;
-        return Ok(Event::Pinned(Arc::new(claims.mark(draft, on)?)));
+    if txn.has_claims()? {
+        let claims = Claims::load(txn, cid)?.ok_or_else(missing)?;
+        return Ok(Event::Pinned(Arc::new(claims.mark(txn, on)?)));
     }
-    let mut pin = draft.pin(cid)?.ok_or_else(missing)?;
+    let mut pin = txn.pin(cid)?.ok_or_else(missing)?;
     pin.metadata.insert(PUBLIC_KEY.to_owned(), on.to_string());
     // A request's metadata becomes the pin's when the others end.
     for request in pin.requests.iter_mut().filter(|_| !on) {
         request.metadata.remove(PUBLIC_KEY);
     }
     pin.check().map_err(ApplyError::Answer)?;
-    draft.put_pin(&pin)?;
+    txn.put_pin(&pin)?;
     Ok(Event::Pinned(Arc::new(pin)))
 }
 
@@ -265,20 +265,20 @@ impl CommandFamily for PublicChange {
         matches!(self, PublicChange::AddKey { .. })
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         if let PublicChange::MarkPin(cid, on) = self {
-            return Ok((Outcome::Done, vec![mark_pin(draft, &cid.0, on)?, Event::TrustChanged]));
+            return Ok((Outcome::Done, vec![mark_pin(txn, &cid.0, on)?, Event::TrustChanged]));
         }
         if let PublicChange::Seen { name, sequence, reset } = self {
-            followed::note(draft, name, sequence, reset)?;
+            followed::note(txn, name, sequence, reset)?;
             return Ok((Outcome::Done, Vec::new()));
         }
-        let mut row = PublicSettings::decode(draft.get(Table::Meta, ROW)?)?;
+        let mut row = PublicSettings::decode(txn.get(Table::Meta, ROW)?)?;
         for id in std::mem::take(&mut row.entries) {
-            row.entries.extend(draft.node(id)?.map(|_| id));
+            row.entries.extend(txn.node(id)?.map(|_| id));
         }
         row.change(self).map_err(ApplyError::Answer)?;
-        row.store(draft)?;
+        row.store(txn)?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }

@@ -1,10 +1,9 @@
 //! Reading the pins: one, a page, all of them.
 //!
-//! [`PinReader`] is a cheap handle over the store that anybody may keep. Reads are local and short: a list is
-//! read by pages of [`PAGE`] rows, each in a read transaction of its own, so a slow client never holds one.
-//! A list taken while pins change shows each pin as it was at some moment of the reading, in key order,
-//! none twice. It must never: hold all pins in memory, or block the executor (`stream` goes through
-//! `runtime::unblock`).
+//! [`PinReader`] is a cheap handle to the store. Lists are read in pages of [`PAGE`] rows, each in its own
+//! read transaction, so a slow client never holds one open. If pins change meanwhile, the list shows each pin
+//! at most once, in key order, as it was at some point during the read. The reader must never hold all pins
+//! in memory or block the executor (`stream` uses `runtime::unblock`).
 
 use super::pin::Pin;
 use super::tree::Tree;
@@ -20,8 +19,8 @@ use std::sync::Arc;
 /// Rows per read transaction.
 pub const PAGE: usize = 1_000;
 
-/// The pin, if it is the one of this key: the database's pages carry no checksums.
-fn named(pin: Pin, key: &[u8]) -> Result<Pin> {
+/// Checks that the pin matches its key, because database pages have no checksums.
+fn check_key(pin: Pin, key: &[u8]) -> Result<Pin> {
     if cid::key(&pin.cid) == key {
         return Ok(pin);
     }
@@ -32,14 +31,12 @@ fn named(pin: Pin, key: &[u8]) -> Result<Pin> {
     ))))
 }
 
-/// A reader of the pins.
 #[derive(Clone)]
 pub struct PinReader {
     store: Arc<dyn StateStore>,
 }
 
 impl PinReader {
-    /// A reader over this store.
     pub fn new(store: Arc<dyn StateStore>) -> Self {
         PinReader { store }
     }
@@ -52,14 +49,14 @@ impl PinReader {
     pub fn get(&self, cid: &Cid) -> Result<Option<Pin>> {
         let key = cid::key(cid);
         let record = self.store.get(Table::Pins, &key)?;
-        record.map(|bytes| Pin::decode(&bytes).and_then(|pin| named(pin, &key)).context(cid)).transpose()
+        record.map(|bytes| Pin::decode(&bytes).and_then(|pin| check_key(pin, &key)).context(cid)).transpose()
     }
 
     /// At most `limit` pins after `after` (`None`: from the start), in key order.
     pub fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<Pin>> {
         let after = after.map(Cid::to_bytes);
         let rows = self.store.scan(Table::Pins, after.as_deref(), limit)?;
-        rows.iter().map(|(key, record)| named(Pin::decode(record)?, key)).collect()
+        rows.iter().map(|(key, record)| check_key(Pin::decode(record)?, key)).collect()
     }
 
     /// How many there are, without touching the disk.
@@ -82,7 +79,8 @@ impl PinReader {
         pages.flat_map(stream::iter).boxed()
     }
 
-    /// What `make` makes of all pins, `rows` at a time, on the blocking pool: one page is ready before it is wanted.
+    /// Streams the result of `make` for each page of `rows` pins. Runs on the blocking pool, one page ahead
+    /// of the consumer.
     pub fn pages<T: Send + 'static>(
         &self,
         rows: usize,

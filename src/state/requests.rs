@@ -1,13 +1,14 @@
-//! Requests for pins: many may want the same content kept, each with a name and an end of its own.
+//! Pin requests: several clients can request the same content, each with its own name and lifetime.
 //!
-//! The pinning service API gives every request an id. A pin carries its requests, and whether anybody pinned it besides; it
-//! stays until nothing of both is left. Who unpins it by the cluster's own API ends all of them: that is the owner's word.
+//! The pinning service API gives every request an id. A pin record holds its requests and whether there is
+//! also a plain pin, and is kept while either exists. Unpinning through the cluster's own API ends all of
+//! them, because the owner's decision takes precedence.
 //!
-//! A client that got no answer asks once more, and must not leave a request behind that nobody knows of. So what is asked for
-//! again within [`REPEATED_WITHIN`], with the same name and metadata, is the same request.
+//! A client that retries after a lost response must not leave an orphaned request behind. So a request with
+//! the same name and metadata within [`REPEATED_WITHIN`] counts as the same request.
 //!
-//! A request also holds each version of a name ([`RequestChange::Replace`]): the one in force, and those before it until
-//! somebody ends them.
+//! Each version of a name ([`RequestChange::Replace`]) is also a request: the current one, and the earlier
+//! ones until they are ended.
 
 use super::claims::{ClaimShare, Claims};
 use super::codec::{check_cid, to_cid, PinV1, FORMAT_5};
@@ -28,61 +29,59 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Most requests for one pin: with all else at its limit they fit into its record.
+/// Most requests for one pin. This many fit into a record even with every other field at its limit.
 pub const MAX_REQUESTS: usize = 64;
 /// Longest name of a request in bytes: 255 letters of any script.
 pub const MAX_REQUEST_NAME: usize = 1_020;
 /// Most bytes of all metadata keys and values of one request together.
 pub const MAX_REQUEST_METADATA: usize = 8 << 10;
-/// What is asked for twice within this time, in nanoseconds, is one request. Part of what a command means.
+/// Identical requests within this many nanoseconds count as one. Must be the same on all peers.
 const REPEATED_WITHIN: u64 = 600 * 1_000_000_000;
 
-/// Somebody's wish that a pin exists.
+/// A client's request to keep a CID pinned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinRequest {
-    /// Tells it from the others for this pin; never 0.
+    /// Unique within the pin; never 0.
     pub id: u64,
     pub name: String,
-    /// Free key-values.
     pub metadata: BTreeMap<String, String>,
-    /// By the clock of the peer that was asked, with all its nanoseconds: listings go by it.
+    /// By the contacted peer's clock. Keeps its nanoseconds, because listings are ordered by it.
     pub created: Timestamp,
-    /// Since when another pin has the name instead; [`Timestamp::ZERO`] while this one has it.
+    /// When another pin took over the name; [`Timestamp::ZERO`] if none has.
     pub replaced: Timestamp,
 }
 
 impl PinRequest {
-    /// Whoever made a pin without a request, as one.
+    /// Represents a plain pin as a request with id 0.
     #[must_use]
     pub fn own(pin: &Pin) -> PinRequest {
         let (name, metadata, created) = (pin.name.clone(), pin.metadata.clone(), pin.created());
         PinRequest { id: 0, name, metadata, created, replaced: Timestamp::ZERO }
     }
 
-    /// Whether another pin has its name by now.
+    /// Whether another pin has taken over its name.
     #[must_use]
     pub fn is_replaced(&self) -> bool {
         !self.replaced.is_zero()
     }
 
-    /// Whether a client says the same again, because it heard no answer.
+    /// Whether `other` is a retry of this request.
     pub fn is_repeated_by(&self, other: &PinRequest) -> bool {
         let apart = self.created.unix_nanos().abs_diff(other.created.unix_nanos());
         apart <= REPEATED_WITHIN && self.is_alike(other) && !self.is_replaced()
     }
 
-    /// Whether both want the same under the same name.
     #[must_use]
     pub fn is_alike(&self, other: &PinRequest) -> bool {
         self.name == other.name && self.metadata == other.metadata
     }
 }
 
-/// Names one request of the cluster: its text begins with the CID.
+/// Identifies a request across the cluster. Its text form starts with the CID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestId {
     pub cid: Cid,
-    /// Which request for it; 0 stands for whoever pinned it without one.
+    /// 0 stands for the plain pin.
     pub id: u64,
 }
 
@@ -114,20 +113,20 @@ impl FromStr for RequestId {
 #[derive(Clone, Debug, PartialEq)]
 pub enum RequestChange {
     Add {
-        /// With the new request as its only one. Where the CID is pinned already, that pin stays as it is, gets the
-        /// request and the origins, and is recursive from then on.
+        /// Carries the new request and no other. If the CID is already pinned, the existing pin gains the
+        /// request and the origins, and becomes recursive.
         pin: Box<Pin>,
-        /// What ends in the same moment.
+        /// A request to end in the same transaction.
         instead_of: Option<RequestId>,
     },
     End(RequestId),
-    /// This pin has the name of its request from now on, and what had it before is an older version.
+    /// Gives the request's name to this pin. The name's previous holder becomes an older version.
     Replace {
         /// As for [`RequestChange::Add`].
         pin: Box<Pin>,
-        /// Who has the name, as far as the proposer knows; refused when that has changed.
+        /// The name's holder as the proposer saw it. The command is refused if that has changed.
         expected: Option<RequestId>,
-        /// The id that the older version gets where it was pinned without a request; never 0.
+        /// The request id for the older version if that was a plain pin; never 0.
         adopted: u64,
     },
 }
@@ -160,7 +159,7 @@ pub(super) fn check(pin: &Pin) -> Result<()> {
     Ok(())
 }
 
-/// A pin that others asked for.
+/// The encoding of a pin that has requests, or is not a plain pin.
 #[derive(Serialize, Deserialize)]
 pub(super) struct PinV5<'a> {
     #[serde(borrow)]
@@ -177,11 +176,11 @@ struct RequestV5<'a> {
     metadata: Vec<(&'a str, &'a str)>,
     /// Nanoseconds since 1970.
     created: i64,
-    /// As well; 0 for never.
+    /// Nanoseconds since 1970; 0 for never.
     replaced: i64,
 }
 
-/// The bytes of a [`RequestChange`]. New ones go to the end: a variant is known by its place.
+/// The encoding of a [`RequestChange`]. Variants are encoded by index, so new ones must go at the end.
 #[derive(Serialize, Deserialize)]
 enum RequestChangeV5<'a> {
     Add {
@@ -316,18 +315,18 @@ impl CommandFamily for RequestChange {
         !matches!(self, RequestChange::End(_))
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let events = match self {
-            RequestChange::End(id) => vec![end(draft, &id)?],
+            RequestChange::End(id) => vec![end(txn, &id)?],
             RequestChange::Add { pin, instead_of } => {
-                let mut events = vec![add(draft, *pin)?];
+                let mut events = vec![add(txn, *pin)?];
                 if let Some(old) = instead_of {
-                    events.push(end(draft, &old)?);
+                    events.push(end(txn, &old)?);
                 }
                 events
             }
             RequestChange::Replace { pin, expected, adopted } => {
-                names::replace(draft, *pin, expected, adopted)?
+                names::replace(txn, *pin, expected, adopted)?
             }
         };
         Ok((Outcome::Done, events))
@@ -338,13 +337,13 @@ impl CommandFamily for RequestChange {
     }
 }
 
-pub(super) fn add(draft: &mut Transaction, new: Pin) -> ApplyResult<Event> {
+pub(super) fn add(txn: &mut Transaction, new: Pin) -> ApplyResult<Event> {
     let new = new.as_stored();
     let share = ClaimShare { copies: new.factors(), public: None };
     let holders = new.allocations.clone();
-    let claims = Claims::load(draft, &new.cid)?;
-    let has_claims = draft.has_claims()?;
-    let pin = match draft.pin(&new.cid)? {
+    let claims = Claims::load(txn, &new.cid)?;
+    let has_claims = txn.has_claims()?;
+    let pin = match txn.pin(&new.cid)? {
         None => Pin { only_requested: true, ..new },
         Some(mut pin) => {
             pin.mode = PinMode::Recursive;
@@ -366,46 +365,46 @@ pub(super) fn add(draft: &mut Transaction, new: Pin) -> ApplyResult<Event> {
         claims.record = pin;
         claims.shares.requests = Some(ClaimShare::joined(claims.shares.requests, share));
         claims.add_holders(&holders);
-        return Ok(Event::Pinned(Arc::new(claims.keep(draft)?)));
+        return Ok(Event::Pinned(Arc::new(claims.keep(txn)?)));
     }
-    draft.put_pin(&pin)?;
+    txn.put_pin(&pin)?;
     Ok(Event::Pinned(Arc::new(pin)))
 }
 
-/// Ends a request, and the pin with the last of them.
-pub(super) fn end(draft: &mut Transaction, which: &RequestId) -> ApplyResult<Event> {
+/// Ends a request, and removes the pin if nothing else needs it.
+pub(super) fn end(txn: &mut Transaction, which: &RequestId) -> ApplyResult<Event> {
     let unknown = || ApplyError::Answer(Error::not_found(format!("no such request: {which}")));
-    let mut claims = Claims::load(draft, &which.cid)?.ok_or_else(unknown)?;
+    let mut claims = Claims::load(txn, &which.cid)?.ok_or_else(unknown)?;
     match which.id {
         0 if claims.record.only_requested => return Err(unknown()),
         0 => claims.unpin(),
         id => {
             let ended =
                 claims.record.requests.iter().find(|known| known.id == id).cloned().ok_or_else(unknown)?;
-            names::ended(draft, &claims.record, &ended)?;
+            names::ended(txn, &claims.record, &ended)?;
             claims.end_request(&ended);
         }
     }
-    if draft.has_claims()? {
-        return claims.store(draft);
+    if txn.has_claims()? {
+        return claims.store(txn);
     }
-    leave(draft, Pin { only_requested: claims.shares.pin.is_none(), ..claims.record })
+    leave(txn, Pin { only_requested: claims.shares.pin.is_none(), ..claims.record })
 }
 
-/// Before [`version::CLAIMS`]: keeps a pin for those who still want it, or removes it when nobody does.
-pub(super) fn leave(draft: &mut Transaction, mut pin: Pin) -> ApplyResult<Event> {
+/// Before [`version::CLAIMS`]: stores the pin if anything still needs it, and removes it otherwise.
+pub(super) fn leave(txn: &mut Transaction, mut pin: Pin) -> ApplyResult<Event> {
     if pin.only_requested {
-        // What the others called it, and how long they wanted it, ends with them.
+        // Do not keep the name, metadata and expiry of the claim that ended.
         if let Some(first) = pin.requests.first() {
             pin.name.clone_from(&first.name);
             pin.metadata.clone_from(&first.metadata);
-        } else if !draft.needs(&pin.cid)? {
-            draft.put(Table::Pins, pin.cid.to_bytes(), None)?;
+        } else if !txn.needs(&pin.cid)? {
+            txn.put(Table::Pins, pin.cid.to_bytes(), None)?;
             return Ok(Event::Unpinned(Arc::new(pin)));
         }
         pin.expire_at = Timestamp::ZERO;
     }
-    draft.put_pin(&pin)?;
+    txn.put_pin(&pin)?;
     Ok(Event::Moved(Arc::new(pin)))
 }
 

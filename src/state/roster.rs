@@ -3,7 +3,7 @@
 //! A witness has this row too, so it holds no secrets, only their [`Fingerprint`]s. The secrets are in each board's vault
 //! (`accounts::Vault`). Revoking something therefore needs nothing but the log.
 //!
-//! The structs here are their own encoding, field by field: a new field means a new format.
+//! These structs are serialized as is, so a new field requires a new format.
 
 pub mod addresses;
 mod rights;
@@ -51,7 +51,7 @@ pub struct Roster {
 pub struct User {
     pub name: String,
     pub read_only: bool,
-    /// Of the password's salted hash.
+    /// The fingerprint of the password's salted hash.
     pub password: Fingerprint,
     /// Counts changes. Sessions and tokens are valid for one generation.
     pub generation: u64,
@@ -62,9 +62,9 @@ pub struct User {
 pub struct Token {
     pub name: String,
     pub read_only: bool,
-    /// Of the token's hash.
+    /// The fingerprint of the token's hash.
     pub secret: Fingerprint,
-    /// The key and generation of the user it ends with.
+    /// The owner's key and generation. The token is revoked when that user is changed or removed.
     pub user: Option<(String, u64)>,
     pub created: i64,
     pub expires: Option<i64>,
@@ -75,11 +75,11 @@ pub struct Token {
 pub struct SignOuts {
     /// Sessions that began in an earlier epoch have ended.
     pub epoch: u64,
-    /// So have these: their ids, and when they expire anyway.
+    /// Individually ended sessions: their ids and expiry times.
     pub sessions: BTreeMap<u64, i64>,
 }
 
-/// From [`version::USERS`] on. New variants go to the end: each is known by its place.
+/// From [`version::USERS`] on. Variants are encoded by index, so new ones must go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RosterChange {
     AddUser {
@@ -161,7 +161,7 @@ pub enum RosterChange {
 }
 
 impl RosterChange {
-    /// Adds the accounts of a backup, in a form that older boards know if there is one.
+    /// Adds the accounts of a backup, using the variant that older boards understand if possible.
     pub fn merge(saved: Roster) -> RosterChange {
         if saved.rights == Rights::default() {
             RosterChange::Merge(Box::new(saved))
@@ -187,8 +187,8 @@ mod without_rights {
 }
 
 impl Roster {
-    pub(crate) fn load(draft: &mut Transaction) -> Result<Roster> {
-        Roster::decode(draft.get(Table::Meta, ROSTER_KEY)?.as_deref())
+    pub(crate) fn load(txn: &mut Transaction) -> Result<Roster> {
+        Roster::decode(txn.get(Table::Meta, ROSTER_KEY)?.as_deref())
     }
 
     /// The stored row, for [`Roster::decode`].
@@ -229,7 +229,7 @@ impl Roster {
         match change {
             RosterChange::AddUser { key, user } => add("user", &mut self.users, key, user)?,
             RosterChange::ChangeUser { key, password, read_only } => {
-                // Proposed just before the cluster got roles, it may meet a member.
+                // A command proposed just before the cluster got roles may find a user who has one by now.
                 if read_only.is_some() && self.rights.roles.contains_key(&key) {
                     return Err(Error::conflict("the user was just changed: try again"));
                 }
@@ -369,19 +369,19 @@ impl SignOuts {
 
 /// Moves the dates of a token that still expires at `from`.
 pub(crate) fn move_token_expiry(
-    draft: &mut Transaction,
+    txn: &mut Transaction,
     secret: &Fingerprint,
     from: i64,
     to: i64,
 ) -> Result<()> {
-    let mut roster = Roster::load(draft)?;
+    let mut roster = Roster::load(txn)?;
     let token =
         roster.tokens.values_mut().find(|token| token.secret == *secret && token.expires == Some(from));
     let Some(token) = token else { return Ok(()) };
     token.expires = Some(to);
-    // A token from the future is refused.
+    // Shift the creation time too, because a token created in the future is refused.
     token.created = token.created.saturating_add(to.saturating_sub(from));
-    draft.put(Table::Meta, ROSTER_KEY.to_vec(), Some(roster.encode()))
+    txn.put(Table::Meta, ROSTER_KEY.to_vec(), Some(roster.encode()))
 }
 
 fn add<T>(what: &str, all: &mut BTreeMap<String, T>, key: String, new: T) -> Result<()> {
@@ -484,28 +484,28 @@ impl CommandFamily for RosterChange {
         )
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         if let RosterChange::SetLinkMasks(masks) = &self {
-            addresses::set(draft, masks)?;
+            addresses::set(txn, masks)?;
             return Ok((Outcome::Done, Vec::new()));
         }
-        let mut roster = Roster::load(draft)?;
+        let mut roster = Roster::load(txn)?;
         roster.change(self.clone()).map_err(ApplyError::Answer)?;
         match self {
-            RosterChange::RemoveAccount { key, .. } => tree::forget_user(draft, &key)?,
+            RosterChange::RemoveAccount { key, .. } => tree::forget_user(txn, &key)?,
             RosterChange::AddUser { key, .. } | RosterChange::AddAccount { key, .. }
-                if draft.checks_claims()? =>
+                if txn.checks_claims()? =>
             {
-                tree::forget_user(draft, &key)?
+                tree::forget_user(txn, &key)?
             }
             RosterChange::SetLinkPassword { .. } => {
                 for (link, password) in std::mem::take(&mut roster.rights.link_passwords) {
-                    roster.rights.link_passwords.extend(draft.node(link)?.map(|_| (link, password)));
+                    roster.rights.link_passwords.extend(txn.node(link)?.map(|_| (link, password)));
                 }
             }
             _ => {}
         }
-        draft.put(Table::Meta, ROSTER_KEY.to_vec(), Some(roster.encode()))?;
+        txn.put(Table::Meta, ROSTER_KEY.to_vec(), Some(roster.encode()))?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }

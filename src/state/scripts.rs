@@ -1,8 +1,8 @@
 //! Golden scripts of the replicated state machine (`scripts`).
 //!
-//! Each script is a story whose name is its title. It is played twice, on the store in memory and on LMDB,
-//! and must read the same. `UPDATE_GOLDENFILES=1 cargo test --lib scripts::` writes the answers;
-//! read them before you commit them.
+//! Each script runs twice, on the in-memory store and on LMDB, and must produce the same output.
+//! `UPDATE_GOLDENFILES=1 cargo test --lib scripts::` rewrites the expected output; review it before you
+//! commit it.
 //!
 //! Commands (arguments in brackets may be missing; pins and peers are called by made-up names):
 //!
@@ -103,11 +103,11 @@ impl Peer {
         let at = Applied { index, term: 1 };
         Ok(match entry {
             Entry::Command(command) => {
-                // What a proposer refuses comes into no log.
+                // A command that fails the proposer's check never reaches the log.
                 if let Some(Err(refused)) = command.as_ref().map(Command::check) {
                     return Ok((Err(refused), Vec::new()));
                 }
-                // Through its bytes, as the log would bring it.
+                // Round-trip through the encoding, as the log does.
                 let bytes = command.map(|c| c.encode()).unwrap_or_default();
                 self.machine().apply_entry(at, &bytes)?
             }
@@ -182,7 +182,7 @@ impl Stage {
         format!("{id} {peer} \"{name}\" {:?} [{}]{version}{witness}", member.role, addresses.join(" "))
     }
 
-    /// Applies an entry and tells answer and events.
+    /// Applies an entry and formats its result and events.
     fn apply(&mut self, entry: Entry) -> Answer<String> {
         self.history.push(entry.clone());
         let (answer, events) = self.peer.apply(entry)?;
@@ -217,7 +217,7 @@ impl Stage {
     }
 
     fn conf(&mut self, changes: Vec<MemberChange>) -> Answer<String> {
-        // What Raft would say: the members as they will be.
+        // Compute the resulting configuration, as Raft would.
         let mut roles: BTreeMap<u64, RaftRole> =
             self.peer.machine().members().iter().map(|m| (m.raft_id, m.role)).collect();
         for change in &changes {
@@ -401,7 +401,7 @@ impl goldenscript::Runner for Stage {
             "replay" => {
                 let mut fresh = Peer::new(self.lmdb)?;
                 for entry in self.history.clone() {
-                    // Its own errors are part of the history.
+                    // Refused commands are part of the history too.
                     let _ = fresh.apply(entry)?.0;
                 }
                 let same = fresh.machine().digest() == self.peer.machine().digest()

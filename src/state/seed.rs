@@ -1,4 +1,4 @@
-//! A whole state made at once, without a log: for import and recovery, on a store nobody else uses.
+//! Builds a whole state without a log, for import and recovery. Needs exclusive use of the store.
 //!
 //! The rows are written beside the present ones and take their place in one step, so that a failure (or a
 //! power cut) in the middle leaves the state as it was.
@@ -14,12 +14,12 @@ use raft::eraftpb::ConfState;
 /// Rows handed to the store at a time.
 const SLICE: usize = 1_000;
 
-/// Replaces the replicated state by these pins, members and cluster version, as if entry `at` had just been applied; how many
-/// pins were read. Of two pins with the same CID the later one stays. Machines over the store
-/// must be opened again, or reloaded; the digest is computed by the first that is.
+/// Replaces the replicated state with these pins, members and cluster version, as if entry `at` had just been
+/// applied. Returns the number of pins read. If two pins have the same CID, the later one wins. State
+/// machines on this store must be reopened or reloaded, which computes the digest.
 ///
 /// # Errors
-/// The first error of `pins`, or the disk's; then nothing has changed.
+/// The first error from `pins`, or a disk error. The state is then unchanged.
 pub fn seed(
     store: &dyn StateStore,
     pins: impl IntoIterator<Item = Result<Pin>>,

@@ -27,11 +27,11 @@ pub struct CertificateSecret {
     pub authority: Fingerprint,
 }
 
-/// From [`version::SHARED_ADDRESS`] on. New variants go to the end: each is known by its place.
+/// From [`version::SHARED_ADDRESS`] on. Variants are encoded by index, so new ones must go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressChange {
     SetFloating(Option<IpAddr>),
-    /// Refused unless the certificate still is `previous`, so that of two boards that issue one at once, only one counts.
+    /// A compare-and-set on `previous`: if two boards issue a certificate at once, only one succeeds.
     ReplaceCertificate {
         previous: Option<CertificateSecret>,
         next: CertificateSecret,
@@ -43,7 +43,7 @@ impl SharedAddress {
         decode(store.get(Table::Meta, KEY)?)
     }
 
-    /// The secret with the certificate, unless that is from another authority than this one.
+    /// The fingerprint of the certificate's secret, if `authority` issued the certificate.
     pub fn certificate_by(&self, authority: Option<Fingerprint>) -> Option<Fingerprint> {
         self.certificate.filter(|known| Some(known.authority) == authority).map(|known| known.secret)
     }
@@ -74,8 +74,8 @@ impl CommandFamily for AddressChange {
         version::SHARED_ADDRESS
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let mut shared = decode(draft.get(Table::Meta, KEY)?)?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let mut shared = decode(txn.get(Table::Meta, KEY)?)?;
         match self {
             AddressChange::SetFloating(address) => shared.floating = address,
             AddressChange::ReplaceCertificate { previous, next } if shared.certificate == previous => {
@@ -87,7 +87,7 @@ impl CommandFamily for AddressChange {
                 )));
             }
         }
-        draft.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_12, &shared)))?;
+        txn.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_12, &shared)))?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }

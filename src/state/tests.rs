@@ -1,4 +1,4 @@
-//! Tests of codec and machine that are not stories (those are in `scripts/`).
+//! Unit tests of the codec and the state machine. The golden scripts are in `scripts/`.
 
 use super::codec::{
     MAX_ALLOCATIONS, MAX_CID, MAX_HASH, MAX_METADATA, MAX_METADATA_BYTES, MAX_NAME, MAX_ORIGINS,
@@ -113,7 +113,7 @@ fn request(id: u64, name: &str, seconds: i64) -> PinRequest {
     PinRequest { id, name: name.into(), metadata, created, replaced: Timestamp::ZERO }
 }
 
-/// Somebody asks for a pin, under the name of the request.
+/// A command that adds this request, with a pin named after it.
 fn add(name: &str, request: PinRequest, instead_of: Option<RequestId>) -> Command {
     let mut pin = Pin::new(cid(name), request.created.trunc());
     (pin.name, pin.metadata) = (request.name.clone(), request.metadata.clone());
@@ -152,13 +152,13 @@ fn a_pin_goes_with_the_last_who_wants_it() {
 
     assert_eq!(apply(add("a", request(1, "one", 0), None)).0, Ok(()));
     assert_eq!(apply(add("a", request(2, "two", 1), None)).0, Ok(()));
-    // Said again soon, it is the same; later, and under another name, it is another.
+    // A repeat within ten minutes is the same request; a later one is new.
     assert_eq!(apply(add("a", request(3, "two", 600), None)).0, Ok(()));
     assert_eq!(names("a"), wanted("one", &[1, 2], true));
     assert_eq!(apply(add("a", request(4, "two", 602), None)).0, Ok(()));
     assert_eq!(names("a"), wanted("one", &[1, 2, 4], true));
 
-    // The owner's pin does not touch them, nor its end.
+    // Neither a plain pin nor its expiry affects the requests.
     let owned = Pin {
         name: "own".into(),
         expire_at: Timestamp::from_secs(1_800_000_000),
@@ -172,7 +172,7 @@ fn a_pin_goes_with_the_last_who_wants_it() {
     assert_eq!(names("a"), wanted("two", &[2, 4], true));
     assert!(pins.get(&cid("a")).expect("read").expect("a pin").expire_at.is_zero());
 
-    // Instead of one that has ended nothing is made.
+    // Replacing a request that has ended creates nothing.
     let ended = Some(RequestId { cid: cid("a"), id: 1 });
     assert_eq!(apply(add("b", request(5, "new", 0), ended)).0, Err(Kind::NotFound));
     assert_eq!((names("b"), apply(end("a", 0)).0), (None, Err(Kind::NotFound)));
@@ -182,7 +182,7 @@ fn a_pin_goes_with_the_last_who_wants_it() {
     assert!(matches!(&events[..], [Event::Pinned(_), Event::Unpinned(_)]), "{events:?}");
     assert_eq!((names("a"), names("b")), (None, wanted("new", &[5], true)));
 
-    // The owner's last word.
+    // An unpin ends all requests.
     assert_eq!(apply(Command::Pin(PinChange::Remove(cid("b")))).0, Ok(()));
     assert_eq!(names("b"), None);
     for id in 1..=MAX_REQUESTS as u64 {
@@ -211,7 +211,7 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
     let at = |name: &str, id| Some(RequestId { cid: cid(name), id });
     let has = |name| holder(&*store, name).expect("read");
 
-    // What was pinned by its name without a request becomes the first version.
+    // A plain pin with the name becomes its first version.
     assert_eq!(
         apply(Command::Pin(PinChange::Put(Box::new(Pin { name: "n".into(), ..full_pin("a") })))),
         Ok(())
@@ -224,7 +224,7 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
         (at("b", 1), Some(vec![(1_000, true)]), Some(vec![(1, false)]))
     );
 
-    // Of two who replace it at the same time one is told; the one who says it twice is not.
+    // Of two concurrent replacements one gets a conflict, but a retry succeeds.
     assert_eq!(apply(replace("c", request(2, "n", 1), at("b", 1))), Ok(()));
     assert_eq!(apply(replace("d", request(3, "n", 2), at("b", 1))), Err(Kind::Conflict));
     assert_eq!(apply(replace("d", request(3, "n", 2), None)), Err(Kind::Conflict));
@@ -233,14 +233,14 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
     assert_eq!(apply(replace("c", request(4, "n", 2), at("b", 1))), Ok(()));
     assert_eq!((has("n"), versions("c"), versions("d")), (at("c", 2), Some(vec![(2, false)]), None));
 
-    // An older one comes back, soon after it had gone.
+    // An older version becomes current again within the retry window.
     assert_eq!(apply(replace("b", request(5, "n", 3), at("c", 2))), Ok(()));
     assert_eq!(
         (has("n"), versions("b"), versions("c")),
         (at("b", 5), Some(vec![(5, false)]), Some(vec![(2, true)]))
     );
 
-    // What has the name without a request gets one when the same comes again.
+    // Replacing a plain pin with the same content turns it into a request.
     assert_eq!(
         apply(Command::Pin(PinChange::Put(Box::new(Pin { name: "s".into(), ..full_pin("e") })))),
         Ok(())
@@ -249,12 +249,12 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
     assert_eq!((has("s"), versions("e")), (at("e", 8), Some(vec![(8, false)])));
     assert_eq!(apply(Command::Pin(PinChange::Remove(cid("e")))), Ok(()));
 
-    // The same content under another name is nobody's older version there.
+    // Versions of different names are independent, even if they have the same content.
     assert_eq!(apply(replace("c", request(6, "m", 4), None)), Ok(()));
     assert_eq!(apply(end("c", 2)), Ok(()));
     assert_eq!((has("m"), versions("c")), (at("c", 6), Some(vec![(6, false)])));
 
-    // Without its pin a name is free, however that went.
+    // A name is freed whether its pin is removed or its request ends.
     assert_eq!(apply(Command::Pin(PinChange::Remove(cid("b")))), Ok(()));
     assert_eq!(apply(end("c", 6)), Ok(()));
     assert_eq!((has("n"), has("m"), versions("c")), (None, None, None));
@@ -321,7 +321,7 @@ fn a_witness_has_a_record_of_its_own_and_everybody_else_keeps_the_old_ones() {
             assert!(Member::decode(&record[..cut]).is_err());
         }
     }
-    // What a release without witnesses is given it must refuse as newer, never misread.
+    // An unknown format must be refused as newer, never misread.
     let newer = [vec![99], witness.encode()[1..].to_vec()].concat();
     assert_eq!(Member::decode(&newer).unwrap_err().kind(), Kind::Version);
     assert_eq!(Command::decode(&newer).unwrap_err().kind(), Kind::Version);
@@ -365,7 +365,7 @@ fn times_are_stored_in_whole_seconds() {
 
 #[test]
 fn no_bytes_make_the_decoders_panic() {
-    // A small generator of our own: the test must fail the same way everywhere.
+    // A fixed seed keeps failures reproducible.
     let mut seed: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut random = move || {
         seed ^= seed << 13;
@@ -406,7 +406,7 @@ fn no_bytes_make_the_decoders_panic() {
         }
         feed(&bytes);
     }
-    // A length that promises more than there is must not be believed.
+    // A length prefix larger than the input must not be trusted.
     feed(&[1, 4, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]);
 }
 

@@ -1,7 +1,9 @@
-//! Timers: what is left of each expiry that was given as a duration, by clocks that nobody sets. See decision 50.
+//! Timers track the remaining time of each expiry that was given as a duration. They count uptime, so setting
+//! a clock does not affect them. See decision 50.
 //!
-//! Pins, links and tokens store only a date. A timer belongs to one of them and to that date, so whatever gives it another
-//! date, or none, leaves the timer without effect. These types are their own encoding: new variants go to the end.
+//! Pins, links and tokens store only a date. A timer is keyed by its target and that date, so changing or
+//! clearing the date disables the timer. These types are serialized as is, so new variants must go at the
+//! end.
 
 use super::codec::{check_cid, FORMAT_14};
 use super::draft::{ApplyResult, Transaction};
@@ -51,7 +53,7 @@ pub struct Timer {
     pub target: TimerTarget,
     /// The target's expiry, in seconds since 1970.
     pub date: i64,
-    /// What was left when boards had the uptimes in `since`.
+    /// The remaining time as of the uptimes in `since`.
     pub left: Duration,
     pub since: Vec<Uptime>,
 }
@@ -99,27 +101,27 @@ impl Timer {
         check_count(self.since.len(), MAX_UPTIMES)
     }
 
-    fn store(&self, draft: &mut Transaction) -> Result<()> {
-        draft.replace(
+    fn store(&self, txn: &mut Transaction) -> Result<()> {
+        txn.replace(
             key(self.target, self.date),
             (!self.left.is_zero()).then(|| record::encode(FORMAT_14, self)),
         )
     }
 
     /// Gives the target this timer's date, if it still has the date `from`.
-    fn move_expiry(&self, draft: &mut Transaction, from: i64) -> ApplyResult<Option<Event>> {
+    fn move_expiry(&self, txn: &mut Transaction, from: i64) -> ApplyResult<Option<Event>> {
         match self.target {
             TimerTarget::Pin(StoredCid(cid)) => {
-                tree::move_added_expiry(draft, &cid, from, self.date)?;
-                let pin = draft.pin(&cid)?.filter(|pin| pin.expire_at.secs == from);
+                tree::move_added_expiry(txn, &cid, from, self.date)?;
+                let pin = txn.pin(&cid)?.filter(|pin| pin.expire_at.secs == from);
                 let Some(mut pin) = pin else { return Ok(None) };
                 pin.expire_at = Timestamp::from_secs(self.date);
-                draft.put_pin(&pin)?;
+                txn.put_pin(&pin)?;
                 Ok(Some(Event::Pinned(Arc::new(pin))))
             }
-            TimerTarget::Link(id) => tree::move_link_expiry(draft, id, from, self.date).map(|()| None),
+            TimerTarget::Link(id) => tree::move_link_expiry(txn, id, from, self.date).map(|()| None),
             TimerTarget::Token(secret) => {
-                roster::move_token_expiry(draft, &secret, from, self.date)?;
+                roster::move_token_expiry(txn, &secret, from, self.date)?;
                 Ok(Some(Event::TrustChanged))
             }
         }
@@ -180,24 +182,24 @@ impl CommandFamily for TimerChange {
         matches!(self, TimerChange::Start(_))
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let mut events = Vec::new();
         match self {
-            TimerChange::Start(timers) => timers.iter().try_for_each(|timer| timer.store(draft))?,
+            TimerChange::Start(timers) => timers.iter().try_for_each(|timer| timer.store(txn))?,
             TimerChange::Replace(timers) => {
                 for (from, timer) in timers {
-                    if Timer::find(draft, timer.target, from)?.is_none() {
+                    if Timer::find(txn, timer.target, from)?.is_none() {
                         continue;
                     }
                     if from != timer.date {
-                        draft.replace(key(timer.target, from), None)?;
-                        events.extend(timer.move_expiry(draft, from)?);
+                        txn.replace(key(timer.target, from), None)?;
+                        events.extend(timer.move_expiry(txn, from)?);
                     }
-                    timer.store(draft)?;
+                    timer.store(txn)?;
                 }
             }
             TimerChange::SaveUptimes(uptimes) => {
-                draft.replace(UPTIMES_KEY.to_vec(), Some(record::encode(FORMAT_14, &uptimes)))?;
+                txn.replace(UPTIMES_KEY.to_vec(), Some(record::encode(FORMAT_14, &uptimes)))?;
             }
         }
         Ok((Outcome::Done, events))

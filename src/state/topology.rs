@@ -1,7 +1,7 @@
 //! Which zone each board is in, whether it may vote, and how fast content may cross between zones.
 //!
-//! This is kept by peer id, apart from the members' records: a board has its place before it joins, and keeps it under a new
-//! Raft id.
+//! These settings are keyed by peer id, separately from the member records, so that a board can have them
+//! before it joins and keeps them under a new Raft id.
 
 use super::codec::FORMAT_13;
 use super::draft::{ApplyError, ApplyResult, Transaction};
@@ -31,25 +31,25 @@ pub struct BoardPlace {
     pub no_vote: bool,
 }
 
-/// What has a place: a board by the bytes of its peer id, or the boards that come with an invitation.
+/// Whom a [`BoardPlace`] applies to: a board, by peer id, or the boards that join with an invitation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PlaceOf {
     Board(Vec<u8>),
     Invitation(u64),
 }
 
-/// This type is its own encoding.
+/// Serialized as is, so the fields must not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
-    /// Without the default ones.
+    /// Default places are omitted.
     pub places: BTreeMap<PlaceOf, BoardPlace>,
     pub limit: ZoneLimit,
 }
 
-/// From [`version::ZONES`] on. New variants go to the end: each is known by its place.
+/// From [`version::ZONES`] on. Variants are encoded by index, so new ones must go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopologyChange {
-    /// What is `None` stays.
+    /// Fields that are `None` keep their value.
     Place {
         of: PlaceOf,
         zone: Option<String>,
@@ -123,8 +123,8 @@ impl CommandFamily for TopologyChange {
         version::ZONES
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let mut topology = decode(draft.get(Table::Meta, KEY)?)?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let mut topology = decode(txn.get(Table::Meta, KEY)?)?;
         match self {
             TopologyChange::Place { of, zone, no_vote } => {
                 let old = topology.places.remove(&of).unwrap_or_default();
@@ -139,7 +139,7 @@ impl CommandFamily for TopologyChange {
                 format!("{MAX_PLACES} boards and invitations already have a zone or no vote: remove some");
             return Err(ApplyError::Answer(Error::conflict(full)));
         }
-        draft.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_13, &topology)))?;
+        txn.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_13, &topology)))?;
         Ok((Outcome::Done, vec![Event::MembersChanged]))
     }
 }

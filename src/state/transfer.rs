@@ -1,7 +1,7 @@
 //! The pinset as a text file: export, backup, import.
 //!
 //! One compact JSON object per line, as ipfs-cluster writes it, so that either program reads the other's
-//! files. Reading is the business of [`import()`] and what is below it. Both directions hold one pin at a time.
+//! files. [`import()`] does the reading. Both directions hold only one pin in memory at a time.
 
 mod import;
 mod leaks;
@@ -23,10 +23,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub const KEEP_BACKUPS: usize = 5;
-/// What is read back takes a pin at every limit, written with escapes.
+/// The import's size limit must allow a maximal pin, including JSON escapes.
 const _: () = assert!(6 * MAX_METADATA_BYTES + 64 * MAX_ALLOCATIONS + (512 << 10) <= MAX_ENTRY);
 
-/// Writes all pins, one per line, and the file tree with them; how many pins there were.
+/// Writes all pins, one per line, together with the file tree. Returns the number of pins.
 pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
     for line in state.tree().export(Viewer::Board) {
         out.write_all(&line?).context("writing the export")?;
@@ -34,8 +34,8 @@ pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
     Ok(state.count())
 }
 
-/// Exports into the folder `dir` under the next number and removes all but the newest
-/// [`KEEP_BACKUPS`]; the file.
+/// Exports to the next numbered file in `dir`, and removes all but the newest [`KEEP_BACKUPS`]. Returns the
+/// file's path.
 ///
 /// # Errors
 /// When the state cannot be read or the folder cannot be written; older backups then stay as they are.
@@ -43,7 +43,8 @@ pub fn backup(pins: &PinReader, dir: &Path) -> Result<PathBuf> {
     BackupRotation::of(dir)?.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
 }
 
-/// The same, unless the newest backup is of this very state. The file `marker` remembers which that was.
+/// Like [`backup`], but skips the export if the state is unchanged since the newest backup, which the file
+/// `marker` describes.
 pub fn backup_if_changed(state: Arc<dyn StateStore>, dir: &Path, marker: &Path) -> Result<()> {
     let digest = StateMachine::open(state.clone())?.digest();
     let describe = |file: PathBuf| {
@@ -53,7 +54,7 @@ pub fn backup_if_changed(state: Arc<dyn StateStore>, dir: &Path, marker: &Path) 
     let newest = BackupRotation::of(dir)?.newest().and_then(describe);
     if newest.is_none() || newest != std::fs::read_to_string(marker).ok() {
         let description = describe(backup(&PinReader::new(state), dir)?).unwrap_or_default();
-        // Without it, the next stop only exports again.
+        // A missing marker only costs another export at the next stop.
         let _ = write_private(marker, description.as_bytes());
     }
     Ok(())

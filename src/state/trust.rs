@@ -1,12 +1,13 @@
-//! Who may come in: invitations, and the secret that opens the cluster to its boards.
+//! Invitations, and the secrets and keys that admit boards to the cluster.
 //!
-//! An invitation is no secret: its key is made of the cluster's secret and its id ([`Invitation::key`]), so that every
-//! member knows it, nobody else can make one, and all of them end with the secret. The secret itself is replicated once
-//! it has been changed. Members alone have the log, and each of them has to know it anyway.
+//! A stored invitation contains no secret. Its key is derived from the cluster secret and its id
+//! ([`Invitation::key`]), so every member can compute it, nobody else can, and changing the secret
+//! invalidates it. The secret itself is replicated once it has been changed, which is safe because only
+//! members have the log.
 //!
-//! Two keys are not the secret. The membership key is known to members alone: by it two of them who never heard of each other
-//! see that they belong together. The key to the content is known to members that hold content, and is not in the log: a
-//! witness has that, too.
+//! There are two further keys. Only members know the membership key, which lets two members that have never
+//! heard of each other prove that they belong to the same cluster. Only members that hold content know the
+//! content key; it is kept out of the log, because witnesses have the log too.
 
 use super::codec::{to_peer, FORMAT, FORMAT_4};
 use super::draft::{ApplyError, ApplyResult, Transaction};
@@ -25,39 +26,39 @@ use std::fmt;
 
 /// Key of the list of [`Invitation`]s in [`Table::Meta`].
 const INVITATIONS_KEY: &[u8] = b"invitations";
-/// Key of the [`ClusterSecrets`] in [`Table::Meta`]; where it is not, each peer's own configuration has the secret.
+/// Key of the [`ClusterSecrets`] in [`Table::Meta`]. Without this row, each peer uses its configured secret.
 const SECRETS_KEY: &[u8] = b"secrets";
-/// Key of what only members know in [`Table::Meta`].
+/// The row of the membership key in [`Table::Meta`].
 const MEMBERSHIP_KEY: &[u8] = b"membership_key";
-/// Key of the [`content_mark`] in [`Table::Meta`]; where it is not, the key to the content
-/// follows from the secret.
+/// The row of the [`content_mark`] in [`Table::Meta`]. Without it, the content key is derived from the
+/// secret.
 const CONTENT_KEY: &[u8] = b"content_key";
-/// How many invitations are remembered, ended ones included: they say who came with which.
+/// How many invitations are kept. Ended ones count, because they record which boards joined with them.
 const MAX_INVITATIONS: usize = 256;
 /// By how many seconds the clocks of two boards may differ.
 const SKEW: i64 = 3_600;
-/// How many former secrets open to members.
+/// How many former secrets are still accepted from members.
 const MAX_FORMER: usize = 16;
 
 /// A pre-shared key.
 pub(super) type Key = [u8; 32];
 
-/// Lets boards in that are no members.
+/// Allows new boards to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
-    /// Its id; never 0.
+    /// Never 0.
     pub id: u64,
     pub made: Timestamp,
-    /// Nobody comes with it from then on.
+    /// When the invitation expires.
     pub until: Timestamp,
-    /// How many boards may come with it.
+    /// How many boards may join with it.
     pub boards: u32,
     /// Whether they may be witnesses only.
     pub witness: bool,
     pub guests: Vec<AdmittedGuest>,
 }
 
-/// Whether this board came as a witness, and never as anything else.
+/// Whether this board has joined by invitation, and only ever as a witness.
 #[must_use]
 pub fn came_as_witness(invitations: &[Invitation], peer: &PeerId) -> bool {
     let is_with = |known: &&Invitation| known.guests.iter().any(|guest| guest.peer == *peer);
@@ -65,43 +66,42 @@ pub fn came_as_witness(invitations: &[Invitation], peer: &PeerId) -> bool {
     with.peek().is_some() && with.all(|known| known.witness)
 }
 
-/// A board that came with an invitation.
+/// A board that joined with an invitation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdmittedGuest {
     pub peer: PeerId,
-    /// What it calls itself.
     pub name: String,
-    /// When it came, by the clock of the board that received it.
+    /// When it joined, by the clock of the board that admitted it.
     pub at: Timestamp,
 }
 
 impl Invitation {
     pub const MAX_BOARDS: u32 = 100;
 
-    /// The key that opens to its guests.
+    /// The pre-shared key with which invited boards connect.
     #[must_use]
     pub fn key(id: u64, secret: &Key) -> Key {
         signed(secret, &[b"pinfold: an invitation\0", &id.to_be_bytes()[..]].concat())
     }
 
-    /// By which two who have a key see that it is the same one, without showing it.
+    /// A short fingerprint, for comparing keys without revealing them.
     #[must_use]
     pub fn check(key: &Key) -> String {
         data_encoding::HEXLOWER.encode(&signed(key, b"pinfold: a check")[..4])
     }
 
-    /// Whether more boards may come.
+    /// Whether more boards may join.
     #[must_use]
     pub fn is_open(&self, now: Timestamp) -> bool {
         now < self.until && self.guests.len() < self.boards as usize
     }
 }
 
-/// The secrets of a cluster that has changed its own.
+/// The current and former secrets of a cluster whose secret has been changed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSecrets {
     pub present: Key,
-    /// Those before it, oldest first: members who were off come with one of them.
+    /// Oldest first. Members that were offline during a change reconnect with one of these.
     pub former: Vec<Key>,
 }
 
@@ -111,21 +111,23 @@ impl fmt::Debug for ClusterSecrets {
     }
 }
 
-/// A change of who may come in. From [`version::TRUST`] on.
+/// A change to invitations, secrets or keys. From [`version::TRUST`] on.
 #[derive(Clone, PartialEq, Eq)]
 pub enum TrustChange {
-    /// Let so many boards come.
     Invite(Invitation),
-    /// Let nobody else come with it.
+    /// Ends the invitation with this id.
     Withdraw(u64),
-    /// This board comes with that invitation; refused when it has ended.
+    /// Records that a board joins with this invitation. Refused if the invitation has ended.
     Admit(u64, AdmittedGuest),
-    /// From here on the cluster has another secret; all invitations end.
-    ChangeSecret { from: Key, to: Key },
-    /// What only members know from now on; the first one stays. From [`version::OWN_KEYS`] on.
+    /// Replaces the cluster secret, which ends all invitations.
+    ChangeSecret {
+        from: Key,
+        to: Key,
+    },
+    /// Sets the membership key, unless there already is one. From [`version::OWN_KEYS`] on.
     MembershipKey(Key),
-    /// From here on the private network of the members' IPFS nodes has the key with this [`content_mark`]. Since when as
-    /// above.
+    /// Switches the members' private IPFS network to the key with this [`content_mark`]. From
+    /// [`version::OWN_KEYS`] on.
     ContentKey(Key),
 }
 
@@ -142,27 +144,27 @@ impl fmt::Debug for TrustChange {
     }
 }
 
-/// By which members know a key to the content that is not in the log, where a witness would find it.
+/// Identifies a content key in the log without revealing it to witnesses.
 #[must_use]
 pub fn content_mark(key: &Key) -> Key {
     signed(key, b"pinfold: the mark of a key to the content")
 }
 
-/// With what `from` proves to `to` that it knows the membership key. It is of no use to anybody else: the network proves
-/// who says it.
+/// Proves to `to` that `from` knows the membership key. Nobody else can replay the proof, because the
+/// transport authenticates the sender.
 #[must_use]
 pub fn membership_proof(key: &Key, from: (RaftId, &PeerId), to: &PeerId) -> Key {
-    signed(key, &membership_words(from, to))
+    signed(key, &membership_message(from, to))
 }
 
-/// Whether that is the proof of this one, in a time that tells nothing.
+/// Verifies a membership proof in constant time.
 #[must_use]
 pub fn is_membership_proof(key: &Key, from: (RaftId, &PeerId), to: &PeerId, proof: &Key) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key);
-    hmac::verify(&key, &membership_words(from, to), proof).is_ok()
+    hmac::verify(&key, &membership_message(from, to), proof).is_ok()
 }
 
-fn membership_words((raft_id, from): (RaftId, &PeerId), to: &PeerId) -> Vec<u8> {
+fn membership_message((raft_id, from): (RaftId, &PeerId), to: &PeerId) -> Vec<u8> {
     [&b"pinfold: a member\0"[..], &raft_id.to_be_bytes(), &from.to_bytes(), &to.to_bytes()].concat()
 }
 
@@ -191,7 +193,7 @@ struct GuestV4<'a> {
     at: i64,
 }
 
-/// The bytes of a [`TrustChange`]. New ones go to the end: a variant is known by its place.
+/// The encoding of a [`TrustChange`]. Variants are encoded by index, so new ones must go at the end.
 #[derive(Serialize, Deserialize)]
 enum TrustV4<'a> {
     #[serde(borrow)]
@@ -274,17 +276,17 @@ pub fn invitations(store: &dyn StateStore) -> Result<Vec<Invitation>> {
     decode_invitations(store.get(Table::Meta, INVITATIONS_KEY)?)
 }
 
-/// The secrets of this cluster, if it has ever changed its own.
+/// `None` if the cluster secret has never been changed.
 pub fn secrets(store: &dyn StateStore) -> Result<Option<ClusterSecrets>> {
     decode_secrets(store.get(Table::Meta, SECRETS_KEY)?)
 }
 
-/// What only the members of this cluster know, once it has been agreed on.
+/// `None` until a membership key has been committed.
 pub fn membership_key(store: &dyn StateStore) -> Result<Option<Key>> {
     decode_key(store, MEMBERSHIP_KEY)
 }
 
-/// The [mark](content_mark) of the key to the content, where that has one of its own.
+/// The [mark](content_mark) of the content key; `None` if that key is derived from the secret.
 pub fn content_key(store: &dyn StateStore) -> Result<Option<Key>> {
     decode_key(store, CONTENT_KEY)
 }
@@ -353,8 +355,8 @@ impl CommandFamily for TrustChange {
         }
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let mut all = decode_invitations(draft.get(Table::Meta, INVITATIONS_KEY)?)?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let mut all = decode_invitations(txn.get(Table::Meta, INVITATIONS_KEY)?)?;
         match self {
             TrustChange::Invite(new) => {
                 all.retain(|known| known.id != new.id);
@@ -370,7 +372,7 @@ impl CommandFamily for TrustChange {
             }
             TrustChange::Admit(id, guest) => admit(&mut all, id, guest)?,
             TrustChange::ChangeSecret { from, to } => {
-                let known = decode_secrets(draft.get(Table::Meta, SECRETS_KEY)?)?;
+                let known = decode_secrets(txn.get(Table::Meta, SECRETS_KEY)?)?;
                 let (mut former, before) =
                     known.map_or((Vec::new(), from), |known| (known.former, known.present));
                 for secret in [before, from] {
@@ -381,21 +383,21 @@ impl CommandFamily for TrustChange {
                 let surplus = former.len().saturating_sub(MAX_FORMER);
                 former.drain(..surplus);
                 let secrets = ClusterSecrets { present: to, former };
-                draft.put(Table::Meta, SECRETS_KEY.to_vec(), Some(record::encode(FORMAT, &secrets)))?;
+                txn.put(Table::Meta, SECRETS_KEY.to_vec(), Some(record::encode(FORMAT, &secrets)))?;
                 end(&mut all, |_| true);
             }
             TrustChange::MembershipKey(key) => {
-                // Two leaders may have had the same idea.
-                if draft.get(Table::Meta, MEMBERSHIP_KEY)?.is_none() {
-                    draft.put(Table::Meta, MEMBERSHIP_KEY.to_vec(), Some(record::encode(FORMAT, &key)))?;
+                // Two leaders may each have proposed a key; the first one wins.
+                if txn.get(Table::Meta, MEMBERSHIP_KEY)?.is_none() {
+                    txn.put(Table::Meta, MEMBERSHIP_KEY.to_vec(), Some(record::encode(FORMAT, &key)))?;
                 }
             }
             TrustChange::ContentKey(mark) => {
-                draft.put(Table::Meta, CONTENT_KEY.to_vec(), Some(record::encode(FORMAT, &mark)))?;
+                txn.put(Table::Meta, CONTENT_KEY.to_vec(), Some(record::encode(FORMAT, &mark)))?;
             }
         }
         let rows: Vec<InvitationV4<'_>> = all.iter().map(InvitationV4::of).collect();
-        draft.put(Table::Meta, INVITATIONS_KEY.to_vec(), Some(record::encode(FORMAT, &rows)))?;
+        txn.put(Table::Meta, INVITATIONS_KEY.to_vec(), Some(record::encode(FORMAT, &rows)))?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }
@@ -404,7 +406,7 @@ fn unknown(id: u64) -> ApplyError {
     ApplyError::Answer(Error::not_found(format!("no such invitation: {id:016x}")))
 }
 
-/// Lets nobody else come with these. Which nobody ever came with are forgotten.
+/// Closes the selected invitations, and deletes those that were never used.
 fn end(all: &mut Vec<Invitation>, which: impl Fn(&Invitation) -> bool) {
     all.retain(|known| !which(known) || !known.guests.is_empty());
     for known in all.iter_mut().filter(|known| which(known)) {
@@ -412,7 +414,7 @@ fn end(all: &mut Vec<Invitation>, which: impl Fn(&Invitation) -> bool) {
     }
 }
 
-/// A board that came before comes again: its answer was lost, or its card.
+/// A board may reuse its invitation, for example after a lost response or a failed card.
 fn admit(all: &mut [Invitation], id: u64, guest: AdmittedGuest) -> ApplyResult<()> {
     let Some(invitation) = all.iter_mut().find(|known| known.id == id) else { return Err(unknown(id)) };
     let refused = |why: String| Err(ApplyError::Answer(Error::forbidden(why)));

@@ -1,35 +1,35 @@
-//! What applying a command gives back, and what it tells the rest of the program.
+//! The outcome of a command, and the events that it emits.
 
 use super::pin::Pin;
 use super::tree::FileEvent;
 use std::sync::Arc;
 
-/// What applying a command gave back.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     Done,
     /// The pin as it was removed or as it is now stored.
     Pin(Box<Pin>),
-    /// So many pins were moved; the others had changed in the meantime.
+    /// The number of pins moved; the others had changed in the meantime.
     Moved(u32),
 }
 
-/// What applying changed, told to the local tracker and the cluster room, in log order. Pins are shared: thousands of
-/// them may wait for a reader at one time.
+/// A change to the state, delivered to the local tracker and the cluster layer in log order. Pins are
+/// reference-counted, because thousands of events may be queued.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// A pin was put (new or changed).
     Pinned(Arc<Pin>),
-    /// A pin got other holders, by nobody's wish but the cluster's: who holds it already has nothing to do.
+    /// A pin's holders or claims changed without a new request to pin it. Existing holders have nothing to
+    /// do.
     Moved(Arc<Pin>),
     Unpinned(Arc<Pin>),
-    /// A pin was removed because its time was over.
+    /// A pin was removed because it expired.
     Expired(Arc<Pin>),
     /// A file or folder changed.
     File(Arc<FileEvent>),
     /// The set of members, or a member's record, changed.
     MembersChanged,
-    /// Who may come in changed: invitations, the secret, the roster, or what is public. Also the settings for alerts and backups.
+    /// Invitations, secrets, the roster, public content, or the alert or backup settings changed.
     TrustChanged,
     /// The whole state was replaced by a snapshot: compare everything again.
     Replaced,

@@ -1,18 +1,17 @@
-//! The cluster version: what the members of a cluster may say to each other.
+//! The cluster version, which limits the commands and formats that the log may contain.
 //!
-//! Peers are upgraded one after the other, and for a while a cluster runs two versions of pinfold. Whatever is put
-//! into the log then must be understood by all of them. So the replicated state itself says up to which version the
-//! log may speak: [`FIRST`] until something else is agreed on, raised by the leader ([`RaiseVersion`]) once
-//! every member has told (in its ping) that it understands the next one, and never lowered. A command tells
-//! with [`Command::needs`](super::Command::needs) from which version on it may be proposed.
+//! Peers are upgraded one at a time, and all of them must understand every log entry. So the replicated state
+//! records a cluster version. It defaults to [`FIRST`], is raised by the leader ([`RaiseVersion`]) once every
+//! member has reported support for it in its ping, and is never lowered.
+//! [`Command::needs`](super::Command::needs) gives the minimum version for a command.
 //!
-//! The version counts what the log and the replicated rows mean, not releases: a release that adds nothing to them
-//! speaks the same version as the one before.
+//! The version tracks the meaning of the log and the replicated rows. A release that changes neither keeps
+//! the previous version.
 //!
-//! What must hold: commands and rows that an earlier version knew keep their bytes, so that peers of different
-//! builds have the same digest at the same applied index; a row is a function of the commands before it and never
-//! of the build that applies them; a peer that does not speak the cluster's version stops, or does not start,
-//! with a sentence, and never guesses.
+//! Existing commands and rows must keep their encoding, so that different builds have the same digest at the
+//! same applied index. A row must depend only on the preceding commands, never on the build that applies
+//! them. A peer that does not support the cluster's version must stop, or refuse to start, with a clear
+//! error.
 
 use super::codec::{FORMAT, FORMAT_2};
 use super::draft::{ApplyResult, Transaction};
@@ -21,9 +20,9 @@ use super::types::{Event, Outcome};
 use crate::store::{record, Table};
 use pinfold_base::error::{Error, Kind, Result};
 
-/// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
+/// The version that every release supports, and the default if the state records none.
 pub const FIRST: u16 = 1;
-/// The highest version that this program speaks.
+/// The highest version that this build supports.
 pub const SPOKEN: u16 = 17;
 
 /// From this version on members' records carry the version of their software.
@@ -32,13 +31,13 @@ pub const MEMBER_VERSIONS: u16 = 2;
 pub const REALLOCATE: u16 = 2;
 /// From this version on a member may be a witness.
 pub const WITNESS: u16 = 3;
-/// From this version on proposals say since when they may be in a log (see `consensus::proposals`).
+/// From this version on proposals carry a lower bound for their log index (see `raft/proposals.rs`).
 pub const PROPOSALS_SAY_SINCE: u16 = 3;
 /// From this version on the cluster invites boards, and can change its secret.
 pub const TRUST: u16 = 4;
-/// From this version on members have a key by which they know each other, and content may have one that witnesses lack.
+/// From this version on there is a membership key, and there may be a content key that witnesses lack.
 pub const OWN_KEYS: u16 = 5;
-/// From this version on pins know who asked for them, names have versions, and things can be shown by a link.
+/// From this version on there are pin requests, versioned names and share links.
 pub const REQUESTS: u16 = 6;
 /// From this version on the cluster has users, named tokens and a certificate authority.
 pub const USERS: u16 = 7;
@@ -51,9 +50,10 @@ pub const CLAIMS: u16 = 10;
 /// From this version on there are roles, scoped tokens, retention per folder, the terms of links, the audit log, and
 /// the cluster's name.
 pub const ROLES: u16 = 11;
-/// From this version on the leader checks and mends the claims of entries, a full board gives up its own copies, only
-/// users' private folders make added entries ordinary, a new user inherits nothing, a restore brings back moves and charges,
-/// moves leave remnants and keep rights, and a restriction ends public marks.
+/// From this version on the leader checks and repairs the claims of entries, a full board drops its own
+/// copies, only users' private folders turn added entries into ordinary files, a new user inherits nothing
+/// from a namesake, a restore includes moves and quota charges, moves leave remnants and preserve
+/// permissions, and restricting a folder clears its public marks.
 pub const CLAIM_CHECKS: u16 = 12;
 /// From this version on the boards share a certificate for the cluster's name, and know its floating address.
 pub const SHARED_ADDRESS: u16 = 13;
@@ -67,7 +67,8 @@ pub const MEASURED_HEIGHTS: u16 = 15;
 pub const TIMERS: u16 = 15;
 /// From this version on pinning again keeps a mark, and a private one outlasts the claim that has it.
 pub const LASTING_MARKS: u16 = 15;
-/// From this version on files know who gave them their places, and a link passes only to the successor of its file.
+/// From this version on files record who last wrote or moved them, and a link passes only to the successor of
+/// its file.
 pub const SUCCESSION: u16 = 15;
 /// From this version on the times and modes that an append-only token overwrites are kept for a rewind.
 pub const FORMER_ATTRIBUTES: u16 = 15;
@@ -78,8 +79,8 @@ pub const FORMATION: u16 = 17;
 /// From this version on folders and symbolic links in Removed know who has removed them, as files do.
 pub const REMOVED_BY: u16 = 17;
 
-/// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
-/// is not out yet is above the last line and counts as that: it speaks whatever we do.
+/// The first release (major, minor) that supports each version. Future releases match the last line, so they
+/// are assumed to support everything that this build does.
 const RELEASES: [((u64, u64), u16); 17] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
@@ -100,8 +101,8 @@ const RELEASES: [((u64, u64), u16); 17] = [
     ((0, 22), FORMATION),
 ];
 
-/// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
-/// What is no version speaks the first.
+/// The cluster version that a release (`0.2.1`, `0.3.0-rc1`) is known to support. A joining peer reports only
+/// its release. An unparsable one counts as [`FIRST`].
 #[must_use]
 pub fn spoken_by(release: &str) -> u16 {
     let known = RELEASES.iter().rev().find(|(from, _)| major_minor(release) >= Some(*from));
@@ -120,7 +121,7 @@ fn major_minor(release: &str) -> Option<(u64, u64)> {
     Some((numbers.next()??, numbers.next()??))
 }
 
-/// The first release that speaks this version, for sentences that say what to install.
+/// The first release that supports this version, worded for messages that say what to install.
 #[must_use]
 pub fn first_release(version: u16) -> String {
     let known = RELEASES.iter().find(|(_, speaks)| *speaks >= version);
@@ -128,11 +129,11 @@ pub fn first_release(version: u16) -> String {
         .map_or_else(|| "a newer one".to_owned(), |((major, minor), _)| format!("{major}.{minor}.0 or newer"))
 }
 
-/// Key of the cluster version in [`Table::Meta`]; where it is not, the version is [`FIRST`].
+/// Key of the cluster version in [`Table::Meta`]. Without this row, the version is [`FIRST`].
 pub(super) const VERSION_KEY: &[u8] = b"cluster_version";
 
-/// From here on the cluster speaks this version; one that is not above the present one changes nothing. Proposed by the
-/// leader, when every member can.
+/// Raises the cluster version; a lower or equal one is ignored. The leader proposes it once every member
+/// supports the new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaiseVersion(pub u16);
 
@@ -155,7 +156,7 @@ impl CommandFamily for RaiseVersion {
         check_version(self.0)
     }
 
-    /// It makes the cluster leave its version, and every member has said that it can follow.
+    /// Allowed at any version, because it is proposed only after every member has reported support.
     fn needs(&self) -> u16 {
         FIRST
     }
@@ -164,20 +165,20 @@ impl CommandFamily for RaiseVersion {
         true
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let RaiseVersion(to) = self;
-        // Never down, and asked for twice it is done once: two leaders may have had the same idea.
-        let from = version_of(draft.get(Table::Meta, VERSION_KEY)?)?;
+        // Monotonic and idempotent, since two leaders may both have proposed it.
+        let from = version_of(txn.get(Table::Meta, VERSION_KEY)?)?;
         if to > from {
             let (table, key, value) = version_row(to);
-            draft.put(table, key, Some(value))?;
+            txn.put(table, key, Some(value))?;
         }
         if from < FILES && to >= FILES {
-            super::tree::begin_upgrade(draft)?;
+            super::tree::begin_upgrade(txn)?;
         }
         if (FILES..CLAIM_CHECKS).contains(&from) && to >= CLAIM_CHECKS {
-            super::tree::ask_for_check(draft)?;
-            super::tree::ask_for_paths(draft)?;
+            super::tree::ask_for_check(txn)?;
+            super::tree::ask_for_paths(txn)?;
         }
         Ok((Outcome::Done, Vec::new()))
     }
@@ -187,16 +188,15 @@ pub(super) fn version_row(version: u16) -> (Table, Vec<u8>, Vec<u8>) {
     (Table::Meta, VERSION_KEY.to_vec(), record::encode(FORMAT, &version))
 }
 
-/// The cluster version that its row says.
 pub(super) fn version_of(row: Option<Vec<u8>>) -> Result<u16> {
     let Some(record) = row else { return Ok(FIRST) };
     record::decode(FORMAT, &record).map_err(|fault| fault.into_error("the cluster version", Kind::Corrupt))
 }
 
-/// Whether this program can live in a cluster of this version.
+/// Checks that this build supports the cluster version.
 ///
 /// # Errors
-/// [`Kind::Version`], which is not deterministic: a peer that cannot must stop.
+/// [`Kind::Version`], which is not deterministic, so the peer must stop.
 pub(super) fn check_version(cluster: u16) -> Result<()> {
     if cluster <= SPOKEN {
         return Ok(());

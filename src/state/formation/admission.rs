@@ -1,4 +1,5 @@
-//! Who may join a cluster without being told to. The members' profiles are replicated, so one that is off still has its say.
+//! Decides which peers may join a cluster automatically. The members' trust profiles are replicated, so they
+//! apply even while a member is offline.
 
 use super::{decode, MAX_TEXT};
 use crate::codec::FORMAT_16;
@@ -53,7 +54,7 @@ impl TrustProfile {
     }
 }
 
-/// Why peers do not become one cluster by themselves.
+/// Why peers cannot form a cluster automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     OtherName,
@@ -206,7 +207,7 @@ impl Admission {
     }
 
     pub fn admits(&self, peer: &str, profile: &TrustProfile) -> Result<(), Refusal> {
-        // A member that has only lost its data gains nothing by coming back.
+        // Readmitting a member that has only lost its data gives it no new access.
         if self.is_member(peer) && self.profile_of(peer) == Some(profile) {
             return Ok(());
         }
@@ -225,7 +226,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Whether all members of another cluster may join this one, and that brings back nobody whom they have removed.
+    /// Checks that all members of `other` may join this cluster, and that `other` has not removed any member
+    /// of this one.
     pub fn admits_all(&self, other: &Admission) -> Result<(), Refusal> {
         for peer in other.members.keys() {
             let profile = other.profile_of(peer).ok_or_else(|| Refusal::NoProfile(peer.clone()))?;

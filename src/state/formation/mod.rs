@@ -1,7 +1,8 @@
-//! What lets peers with a `crdt` section form one cluster by themselves (decision 56). From [`version::FORMATION`] on.
+//! Automatic cluster formation for peers with a `crdt` section (decision 56). From [`version::FORMATION`] on.
 //!
-//! [`Admission`] says who may join unasked, and [`Phase`] whether the cluster may give itself up for another. Both are in the
-//! log, so a write is ordered either before a dissolution, which is then refused, or after it, and is refused itself.
+//! [`Admission`] decides who may join automatically, and [`Phase`] whether the cluster may dissolve to join
+//! another. Both go through the log, so if a write races with a dissolution, whichever comes second is
+//! refused.
 
 mod admission;
 #[cfg(test)]
@@ -28,7 +29,8 @@ pub const MAX_TEXT: usize = 512;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// It holds something, or once did. This phase has no row, so it also covers older and imported clusters.
+    /// The cluster holds data, or once did. This phase has no row, so it also covers older and imported
+    /// clusters.
     #[default]
     Used,
     /// Nothing but housekeeping has been committed since it was founded.
@@ -70,7 +72,7 @@ impl Phase {
     }
 }
 
-/// Whether peers propose the command by themselves, so that nobody misses it when the cluster dissolves.
+/// Whether peers propose the command automatically, so that no user data is lost if the cluster dissolves.
 fn is_housekeeping(command: &Command) -> bool {
     match command {
         Command::Member(_)
@@ -107,7 +109,7 @@ pub(super) fn after_removal(txn: &mut Transaction, member: &Member) -> Result<()
     profiles.write(txn)
 }
 
-/// The lost members have no say any more, but may come back.
+/// Drops the profiles: lost members no longer restrict admission, but may rejoin.
 pub(super) fn after_recovery(txn: &mut Transaction) -> Result<()> {
     let mut profiles = Profiles::load(txn)?;
     profiles.peers.clear();
@@ -120,7 +122,7 @@ pub enum FormationChange {
     Declare { peer: String, raft_id: RaftId, profile: Option<TrustProfile> },
     /// Checks a newcomer before it is added. Its profile counts at once, so that two newcomers are checked against each other.
     Admit { peer: String, raft_id: RaftId, profile: TrustProfile },
-    /// The member leaves by itself, so its removal does not keep it out.
+    /// The member is leaving voluntarily, so its removal does not bar it from rejoining.
     Leave(String),
     /// Ends [`Phase::Empty`] for a reason that is not in the log: a board is configured as public.
     Keep,

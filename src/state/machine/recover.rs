@@ -1,8 +1,8 @@
-//! The state of a cluster that lost its majority for good becomes that of a new cluster of one.
+//! Turns the state of a cluster that has permanently lost its majority into a new single-member cluster.
 //!
-//! The new cluster has an id of its own and remembers whose heir it is, in a replicated row: so each of its later members
-//! can tell an old one that comes back where its cluster went ([`recoveries`]). All other members are removed with
-//! their Raft ids remembered, so that none of them ever means anything again.
+//! The new cluster has a new id and records its predecessor in a replicated row ([`recoveries`]), so that any
+//! member can tell a returning old member what happened to its cluster. All other members are removed, and
+//! their Raft ids are remembered so that they are never accepted again.
 
 use super::{conf_state_row, member_key, StateMachine, CONF_STATE_KEY, FORMAT, MAX_REMOVED, REMOVED_KEY};
 use crate::store::{record, StateStore, Table};
@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 /// Key of the list of [`Recovery`]s in [`Table::Meta`].
 const RECOVERIES_KEY: &[u8] = b"recoveries";
-/// How many recoveries are remembered: boards that missed more of them ask a person.
+/// How many recoveries are remembered. A board that has missed more needs manual intervention.
 const MAX_RECOVERIES: usize = 16;
 
-/// One recovery: the cluster that was given up, and how far its log went into this one.
+/// One recovery: the abandoned cluster, and how much of its log was carried over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     /// The cluster that lost its majority.
@@ -36,7 +36,7 @@ impl StateMachine {
     /// was recovered from.
     ///
     /// # Errors
-    /// The disk's; nothing was written then.
+    /// A disk error; nothing was written.
     pub fn recover(&mut self, at: Applied, us: &Member, recovery: Recovery) -> Result<()> {
         let mut removed = self.removed.clone();
         let others: Vec<_> = self.members.keys().copied().filter(|id| *id != us.raft_id).collect();
@@ -50,19 +50,19 @@ impl StateMachine {
         let surplus = past.len().saturating_sub(MAX_RECOVERIES);
         past.drain(..surplus);
 
-        let mut draft = self.draft(at)?;
+        let mut txn = self.begin(at)?;
         for id in others {
-            draft.put(Table::Members, member_key(id), None)?;
+            txn.put(Table::Members, member_key(id), None)?;
         }
-        draft.put(Table::Members, member_key(us.raft_id), Some(us.encode()))?;
-        draft.put(Table::Meta, REMOVED_KEY.to_vec(), Some(record::encode(FORMAT, &removed)))?;
-        draft.put(Table::Meta, RECOVERIES_KEY.to_vec(), Some(record::encode(FORMAT, &past)))?;
+        txn.put(Table::Members, member_key(us.raft_id), Some(us.encode()))?;
+        txn.put(Table::Meta, REMOVED_KEY.to_vec(), Some(record::encode(FORMAT, &removed)))?;
+        txn.put(Table::Meta, RECOVERIES_KEY.to_vec(), Some(record::encode(FORMAT, &past)))?;
         let conf = ConfState { voters: vec![us.raft_id], ..ConfState::default() };
         let (table, key, value) = conf_state_row(&conf);
         debug_assert_eq!(key, CONF_STATE_KEY, "one row holds the configuration");
-        draft.put(table, key, Some(value))?;
-        crate::formation::after_recovery(&mut draft)?;
-        self.commit(draft)?;
+        txn.put(table, key, Some(value))?;
+        crate::formation::after_recovery(&mut txn)?;
+        self.commit(txn)?;
         self.reload()
     }
 }

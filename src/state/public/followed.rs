@@ -1,4 +1,5 @@
-//! The highest sequence number seen for each followed IPNS name, so that an old record cannot turn a pin back.
+//! The highest sequence number seen for each followed IPNS name, so that a stale record cannot roll a pin
+//! back.
 
 use crate::codec::FORMAT_8;
 use crate::draft::{ApplyResult, Transaction};
@@ -10,7 +11,7 @@ const ROW: &[u8] = b"followed";
 /// Beyond this, the name that has not changed for longest is forgotten.
 const MAX_NAMES: usize = 4_096;
 
-/// Names and their sequence numbers, the most recently changed last. This type is its own encoding.
+/// Names and their sequence numbers, the most recently changed last. Serialized as is.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct FollowedNames(Vec<(String, u64)>);
 
@@ -36,8 +37,8 @@ impl FollowedNames {
 }
 
 /// Raises the sequence number of a name; only a `reset` lowers it.
-pub(super) fn note(draft: &mut Transaction, name: String, sequence: u64, reset: bool) -> ApplyResult<()> {
-    let mut row = FollowedNames::decode(draft.get(Table::Meta, ROW)?)?;
+pub(super) fn note(txn: &mut Transaction, name: String, sequence: u64, reset: bool) -> ApplyResult<()> {
+    let mut row = FollowedNames::decode(txn.get(Table::Meta, ROW)?)?;
     if sequence <= row.highest(&name) && !reset {
         return Ok(());
     }
@@ -46,6 +47,6 @@ pub(super) fn note(draft: &mut Transaction, name: String, sequence: u64, reset: 
         row.0.remove(0);
     }
     row.0.push((name, sequence));
-    draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, &row)))?;
+    txn.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, &row)))?;
     Ok(())
 }

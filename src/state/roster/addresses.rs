@@ -22,8 +22,8 @@ pub fn masks(store: &dyn StateStore) -> Result<LinkMasks> {
     record::decode(FORMAT, &row).map_err(|fault| fault.into_error("the addresses of links", Kind::Corrupt))
 }
 
-pub(super) fn set(draft: &mut Transaction, masks: &LinkMasks) -> Result<()> {
-    draft.put(Table::Meta, ROW.to_vec(), (!masks.is_empty()).then(|| record::encode(FORMAT, masks)))
+pub(super) fn set(txn: &mut Transaction, masks: &LinkMasks) -> Result<()> {
+    txn.put(Table::Meta, ROW.to_vec(), (!masks.is_empty()).then(|| record::encode(FORMAT, masks)))
 }
 
 pub fn xor(a: &LinkProof, b: &LinkProof) -> LinkProof {

@@ -1,5 +1,5 @@
-//! What the roster has from [`version::ROLES`](crate::version::ROLES) on: roles, the limits of tokens, who created what, and
-//! the passwords of links.
+//! The part of the roster that needs [`version::ROLES`](crate::version::ROLES): roles, token scopes, authors,
+//! and link passwords.
 
 use super::{unknown, Fingerprint, Roster};
 use crate::tree::EntryId;
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
-    /// Of members and guests. Every other user is an admin, or read-only.
+    /// Lists only members and guests. Every other user is an admin, or read-only.
     pub roles: BTreeMap<String, Role>,
     /// By the key of their token.
     pub grants: BTreeMap<String, Grant>,
     /// By the id of their invitation.
     pub inviters: BTreeMap<u64, Author>,
-    /// Of salted hashes, by the id of their link.
+    /// Fingerprints of salted hashes, by link id.
     pub link_passwords: BTreeMap<EntryId, Fingerprint>,
 }
 
@@ -78,7 +78,7 @@ impl Roster {
         Ok(())
     }
 
-    /// Returns whether that changes it.
+    /// Returns whether the role changed.
     pub(super) fn set_role(&mut self, key: &str, role: Role) -> Result<bool> {
         let is_new = self.role(key) != Some(role);
         self.users.get_mut(key).ok_or_else(|| unknown("user", key))?.read_only = !role.writes();

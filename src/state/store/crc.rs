@@ -1,7 +1,7 @@
-//! CRC-32C (Castagnoli), eight bytes at a time: what records carry so that a byte that a card gave back wrong is noticed.
+//! CRC-32C (Castagnoli), slicing-by-8. Records carry it so that corruption on an SD card is detected.
 //!
-//! Against chance, not against malice. Tables and not the processor's instruction: the same on every board, without
-//! `unsafe`, and a record of 300 bytes takes less than its own encoding.
+//! It does not protect against tampering. Lookup tables, unlike the CPU instruction, work on every board and
+//! need no `unsafe`, and checksumming a 300-byte record is still faster than encoding it.
 
 /// The polynomial, its bits in reverse.
 const POLYNOMIAL: u32 = 0x82F6_3B78;
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(crc32c(&[0; 32]), 0x8A91_36AA);
         assert_eq!(crc32c(&[0xFF; 32]), 0x62A8_AB43);
         assert_eq!(crc32c(b""), 0);
-        // Every way of cutting it into eights is the same sum.
+        // Compare with the bytewise algorithm for every length and alignment.
         let bytes: Vec<u8> = (0..100).collect();
         for cut in 0..bytes.len() {
             let mut slow = !0u32;

@@ -3,7 +3,7 @@
 use pinfold_base::error::{Error, Result};
 use std::path::Path;
 
-/// Removes a directory and all in it; it need not be there.
+/// Removes a directory recursively. A missing directory is not an error.
 pub(super) fn remove_dir(dir: &Path) -> Result<()> {
     match std::fs::remove_dir_all(dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -34,7 +34,7 @@ impl StateStore for FrozenState {
         self.source.lock().rows_from(table, &start, limit)
     }
 
-    /// As of a moment after the snapshot.
+    /// Approximate: the rows are counted just after the snapshot is taken.
     fn count(&self, table: Table) -> u64 {
         self.counts[super::overlay::slot(table)]
     }

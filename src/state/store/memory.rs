@@ -1,14 +1,14 @@
-//! Stores in memory, with the manners of a disk: what was not made durable is lost on `crash`.
+//! In-memory stores that behave like a disk: `crash` loses whatever was not made durable.
 //!
 //! For the simulator and for tests. Both stores are handles: clones share the same "disk", so that a test
 //! can crash a peer, throw its driver away, and start a new one on what would have survived. The disk can
 //! also be told to be full, or to fail ([`DiskFaults`]).
 //!
-//! A commit takes time on a real disk, and the power may go meanwhile. LMDB's commits are atomic: such a one is there
-//! afterwards or it is not. So what the simulator calls *under way* can still be undone: a flush of the state is
-//! begun and ended ([`MemoryState::begin_flush`]), an install and the appends to a watched log keep what they replaced
-//! until they are settled, and the crash says which of them the disk had finished. The log remembers its
-//! appends only when asked to ([`MemoryLog::watch`]): nobody else would ever settle them.
+//! On a real disk, power can fail during a commit, and LMDB then keeps either all of it or none. So
+//! operations *in flight* can still be undone here: a state flush has a separate begin and end
+//! ([`MemoryState::begin_flush`]), installs and log appends keep undo data until they are settled, and a
+//! crash specifies which of them had completed. The log keeps undo data only after [`MemoryLog::watch`],
+//! because other users would never settle their appends.
 
 use super::overlay::{check_row, slot, Layer, Overlay, Row};
 use super::{
@@ -24,7 +24,7 @@ use std::convert::Infallible;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// What an entry weighs besides data and context, as in the log on LMDB.
+/// Bytes counted per entry, in addition to its data and context, as in the LMDB log.
 const ENTRY_OVERHEAD: u64 = 24;
 
 type Tables = [BTreeMap<Vec<u8>, Vec<u8>>; Table::ALL.len()];
@@ -36,9 +36,9 @@ pub enum DiskFaults {
     None,
     /// Writes and flushes fail, and leave nothing.
     Fails,
-    /// Writes and flushes report an error, and what they wrote is there all the same: a flush whose answer was lost.
+    /// Writes and flushes report an error although they took effect, as if the acknowledgement was lost.
     FailsLate,
-    /// There is no room left, not even for what is agreed on.
+    /// No space is left, not even for committed entries.
     Full,
 }
 
@@ -52,7 +52,7 @@ impl DiskFaults {
         }
     }
 
-    /// Whether a write leaves anything.
+    /// Whether writes take effect.
     fn writes(self) -> bool {
         matches!(self, DiskFaults::None | DiskFaults::FailsLate)
     }
@@ -76,7 +76,7 @@ struct StateDisk {
     durable: Tables,
     overlay: Overlay,
     flushing: Option<(Arc<Layer>, Applied)>,
-    /// What an install that is not settled replaced.
+    /// The previous contents, until an install is settled.
     before: Option<(Tables, Applied)>,
     installed: Applied,
     full: Option<String>,
@@ -106,7 +106,7 @@ impl StateDisk {
     fn end_flush(&mut self) -> Result<Applied> {
         let Some((layer, applied)) = self.flushing.take() else { return Ok(self.overlay.durable()) };
         if self.trouble.writes() {
-            self.carry(&layer);
+            self.persist(&layer);
             self.overlay.end_flush(applied);
         } else {
             self.overlay.abort_flush();
@@ -114,7 +114,7 @@ impl StateDisk {
         self.trouble.error().map(|()| applied)
     }
 
-    fn carry(&mut self, layer: &Layer) {
+    fn persist(&mut self, layer: &Layer) {
         for table in Table::ALL {
             let rows = &mut self.durable[slot(table)];
             for (key, value) in layer.table(table) {
@@ -126,7 +126,7 @@ impl StateDisk {
         }
     }
 
-    /// One commit takes place at a time: what is under way ends first.
+    /// Completes any flush in flight first, since commits never overlap.
     fn flush(&mut self) -> Result<Applied> {
         self.end_flush()?;
         self.trouble.error()?;
@@ -140,17 +140,17 @@ impl MemoryState {
         MemoryState::default()
     }
 
-    /// Pulls the plug: only what was flushed is left.
+    /// Simulates a power cut: only flushed data survives.
     pub fn crash(&self) {
         self.crash_with(false, true);
     }
 
-    /// Pulls the plug, and says what the disk had finished of what was under way: the flush, the install.
+    /// Simulates a power cut. The arguments say whether the flush and the install in flight had completed.
     pub fn crash_with(&self, flushed: bool, installed: bool) {
         let mut disk = self.shared.lock();
         let mut mark = disk.overlay.durable();
         if let Some((layer, applied)) = disk.flushing.take().filter(|_| flushed) {
-            disk.carry(&layer);
+            disk.persist(&layer);
             mark = if planted::is(Bug::MarkInOtherCommit) { mark } else { applied };
         }
         if let Some((tables, applied)) = disk.before.take().filter(|_| !installed) {
@@ -160,7 +160,7 @@ impl MemoryState {
         disk.overlay = Overlay::new(counts(&disk.durable), mark);
     }
 
-    /// Begins a flush that takes a while; whether there is anything to flush.
+    /// Begins a flush, and returns whether there is anything to flush.
     pub fn begin_flush(&self) -> bool {
         self.shared.lock().begin_flush()
     }
@@ -170,7 +170,7 @@ impl MemoryState {
         self.shared.lock().end_flush()
     }
 
-    /// The last install is on the disk for good.
+    /// Makes the last install durable.
     pub fn settle(&self) {
         self.shared.lock().before = None;
     }
@@ -180,7 +180,7 @@ impl MemoryState {
         self.shared.lock().installed
     }
 
-    /// Lets [`StateStore::full`] say this from now on.
+    /// Sets the result of [`StateStore::full`].
     pub fn set_full(&self, sentence: Option<String>) {
         self.shared.lock().full = sentence;
     }
@@ -190,7 +190,7 @@ impl MemoryState {
         self.set_trouble(DiskFaults::of(failing));
     }
 
-    /// Lets every write and flush meet this trouble from now on.
+    /// Injects this fault into all later writes and flushes.
     pub fn set_trouble(&self, trouble: DiskFaults) {
         self.shared.lock().trouble = trouble;
     }
@@ -223,7 +223,7 @@ impl StateStore for MemoryState {
 
     fn write(&self, batch: WriteBatch) -> Result<()> {
         let mut disk = self.shared.lock();
-        // A write only goes to memory, where no late failure can meet it.
+        // A write only goes to the overlay, so even `FailsLate` fails before it takes effect.
         disk.trouble.error()?;
         let StateDisk { durable, overlay, .. } = &mut *disk;
         overlay.write(batch, |table, key| Ok(durable[slot(table)].contains_key(key)))
@@ -358,9 +358,9 @@ struct LogDisk {
     entries: VecDeque<Entry>,
     mark: Applied,
     durable_mark: Applied,
-    /// What the appends under way replaced, oldest first; `None` for a log that is not watched.
-    under_way: Option<VecDeque<Undo>>,
-    /// Entries of which the disk gives back other bytes than were written, by index and term.
+    /// Undo data of the appends in flight, oldest first; `None` if the log is not watched.
+    in_flight: Option<VecDeque<Undo>>,
+    /// Index and term of the entries that read back as corrupt.
     damaged: BTreeSet<(u64, u64)>,
     trouble: DiskFaults,
 }
@@ -406,68 +406,68 @@ impl MemoryLog {
             entries: VecDeque::new(),
             mark: Applied::default(),
             durable_mark: Applied::default(),
-            under_way: None,
+            in_flight: None,
             damaged: BTreeSet::new(),
             trouble: DiskFaults::None,
         };
         MemoryLog { shared: Arc::new(Mutex::new(disk)) }
     }
 
-    /// Pulls the plug: a truncation that no append has carried to disk is undone.
+    /// Simulates a power cut, which undoes any truncation that no append has persisted.
     pub fn crash(&self) {
         self.crash_with(usize::MAX);
     }
 
-    /// Pulls the plug when the disk had finished so many of the appends under way.
+    /// Simulates a power cut in which only the first `finished` appends in flight survive.
     pub fn crash_with(&self, finished: usize) {
         let mut disk = self.shared.lock();
-        let mut appends = disk.under_way.take();
+        let mut appends = disk.in_flight.take();
         while appends.as_ref().is_some_and(|a| a.len() > finished) {
             if let Some(undo) = appends.as_mut().and_then(VecDeque::pop_back) {
                 disk.undo(undo);
             }
         }
-        disk.under_way = appends.map(|_| VecDeque::new());
+        disk.in_flight = appends.map(|_| VecDeque::new());
         disk.mark = disk.durable_mark;
     }
 
-    /// From now on appends are under way until they are settled.
+    /// From now on, appends count as in flight until they are settled.
     pub fn watch(&self) {
-        self.shared.lock().under_way.get_or_insert_default();
+        self.shared.lock().in_flight.get_or_insert_default();
     }
 
-    /// The oldest `appends` of those under way are on the disk for good.
+    /// Makes the oldest `appends` appends in flight durable.
     pub fn settle(&self, appends: usize) {
-        if let Some(under_way) = &mut self.shared.lock().under_way {
-            under_way.drain(..appends.min(under_way.len()));
+        if let Some(in_flight) = &mut self.shared.lock().in_flight {
+            in_flight.drain(..appends.min(in_flight.len()));
         }
     }
 
     /// The hard state that would be there after a power cut now.
     pub fn durable_hard_state(&self) -> HardState {
         let disk = self.shared.lock();
-        let first = disk.under_way.as_ref().and_then(VecDeque::front);
+        let first = disk.in_flight.as_ref().and_then(VecDeque::front);
         first.map_or(&disk.hard_state, |undo| &undo.hard_state).clone()
     }
 
-    /// Up to where the log is truncated on the disk.
+    /// The truncation mark that would survive a power cut now.
     pub fn durable_mark(&self) -> Applied {
         let disk = self.shared.lock();
-        let first = disk.under_way.as_ref().and_then(VecDeque::front);
+        let first = disk.in_flight.as_ref().and_then(VecDeque::front);
         first.map_or(disk.durable_mark, |undo| undo.durable_mark)
     }
 
-    /// Whether this entry is on the disk for good: it would be there after a power cut now, whatever becomes of the
-    /// appends under way. What was truncated counts: the state has it.
+    /// Whether this entry is durable, ignoring the appends in flight. Truncated entries count as durable,
+    /// because the state contains them.
     pub fn has_durably(&self, index: u64, term: u64) -> bool {
         let disk = self.shared.lock();
         let is_it = |entry: &Entry| entry.index == index && entry.term == term;
-        let Some(oldest) = disk.under_way.as_ref().and_then(VecDeque::front) else {
+        let Some(oldest) = disk.in_flight.as_ref().and_then(VecDeque::front) else {
             return index <= disk.mark.index || disk.get(index).is_some_and(is_it);
         };
-        // An entry that an append under way has added is not, and one that it has removed still is.
+        // An entry added by an append in flight is not durable yet, and one removed by it still is.
         let mut added = u64::MAX;
-        for undo in disk.under_way.iter().flatten() {
+        for undo in disk.in_flight.iter().flatten() {
             if index < added && undo.front.iter().chain(&undo.back).any(is_it) {
                 return true;
             }
@@ -476,7 +476,7 @@ impl MemoryLog {
         index <= oldest.durable_mark.index || index < added && disk.get(index).is_some_and(is_it)
     }
 
-    /// Lets the disk give back other bytes for this entry than were written.
+    /// Makes this entry read back as corrupt.
     pub fn damage(&self, index: u64) {
         let mut disk = self.shared.lock();
         let entry = disk.get(index).map(|entry| (entry.index, entry.term));
@@ -488,7 +488,7 @@ impl MemoryLog {
         self.set_trouble(DiskFaults::of(failing));
     }
 
-    /// Lets every append meet this trouble from now on.
+    /// Injects this fault into all later appends.
     pub fn set_trouble(&self, trouble: DiskFaults) {
         self.shared.lock().trouble = trouble;
     }
@@ -601,8 +601,8 @@ impl LogStore for MemoryLog {
         if let Some(hard_state) = batch.hard_state {
             disk.hard_state = hard_state;
         }
-        if let Some(under_way) = &mut disk.under_way {
-            under_way.push_back(undo);
+        if let Some(in_flight) = &mut disk.in_flight {
+            in_flight.push_back(undo);
         }
         disk.trouble.error()
     }

@@ -6,7 +6,7 @@
 //! read sees. The state may lag the log, never lead it; the log is truncated only below the state's
 //! *durable* applied index, so a crash costs a replay, never a pin.
 //!
-//! The traits here are the seam: `lmdb` ships, `memory` is the simulator's disk.
+//! The traits here have two implementations: `lmdb` for production, and `memory` for the simulator.
 
 mod crc;
 mod files;
@@ -72,9 +72,9 @@ pub const MAX_VALUE: usize = 1 << 20;
 pub struct WriteBatch {
     /// `None` deletes.
     pub writes: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
-    /// The applied mark that these writes bring; `None` for local records.
+    /// The applied mark after these writes; `None` for local records.
     pub applied: Option<Applied>,
-    /// Whether the rows of the first writes existed before this batch, if the writer has looked: the store then does not.
+    /// For a prefix of `writes`, whether each row existed before this batch. Saves the store a lookup.
     pub existed: Vec<bool>,
 }
 
@@ -84,10 +84,10 @@ impl WriteBatch {
     }
 }
 
-/// How far the latest write of a row has come.
+/// The durability of a row's latest write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowState {
-    /// No commit has taken it yet. The one that does will also have every write made until now.
+    /// Not part of any commit yet. The commit that includes it will also include every write made so far.
     Buffered,
     Committing,
     Durable,
@@ -115,9 +115,9 @@ pub trait StateStore: Send + Sync + 'static {
     fn applied(&self) -> Applied;
     /// The applied mark that would survive a power cut now.
     fn durable(&self) -> Applied;
-    /// Whether new work must be refused because the disk is nearly full; the sentence if so.
+    /// The error message, if new work must be refused because the disk is nearly full.
     fn full(&self) -> Option<String>;
-    /// A consistent reading of the replicated tables at one applied mark, flushed first.
+    /// Flushes, then returns a consistent view of the replicated tables at one applied mark.
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>>;
     /// Starts building a replacement of the replicated tables beside the present ones.
     fn begin_install(&self) -> Result<Box<dyn SnapshotSink>>;
@@ -139,7 +139,7 @@ pub trait SnapshotSource: Send {
 pub trait SnapshotSink: Send {
     /// Adds rows, in the order the source gave them.
     fn put(&mut self, rows: Vec<(Table, Vec<u8>, Vec<u8>)>) -> Result<()>;
-    /// There are no more rows: does beforehand whatever would make [`StateStore::install`] take long.
+    /// Call after the last row. Does the slow work in advance, so that [`StateStore::install`] is quick.
     fn finish(&mut self) -> Result<()> {
         Ok(())
     }
@@ -147,7 +147,7 @@ pub trait SnapshotSink: Send {
     fn into_any(self: Box<Self>) -> Box<dyn std::any::Any>;
 }
 
-/// Who this data directory is in which cluster.
+/// The Raft identity of a data directory, and the cluster that it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Incarnation {
     pub raft_id: RaftId,
@@ -169,7 +169,7 @@ pub struct LogBatch {
 /// The log environment. Owned by the consensus driver alone; all calls block. After any error the
 /// driver stops: a log that could not write is not written again.
 pub trait LogStore: Send + 'static {
-    /// Who we are; made at creation.
+    /// The Raft id is generated when the log is created.
     fn incarnation(&self) -> Incarnation;
     /// Sets the cluster id (founding or joining), durable.
     fn set_cluster_id(&mut self, cluster_id: u64) -> Result<()>;
@@ -181,8 +181,8 @@ pub trait LogStore: Send + 'static {
     fn last_index(&self) -> u64;
     /// Term of an entry or of the truncation mark (`first_index - 1`); `None` outside. Never asks the disk.
     fn term(&self, index: u64) -> Result<Option<u64>>;
-    /// Entries `lo..hi`, at least one, stopping after `max_bytes` and before a damaged one; [`pinfold_base::Kind::Corrupt`] when
-    /// that is the first.
+    /// Entries `lo..hi`, at least one, stopping at `max_bytes` or before a damaged entry. Fails with
+    /// [`pinfold_base::Kind::Corrupt`] if the first one is damaged.
     fn entries(&self, lo: u64, hi: u64, max_bytes: u64) -> Result<Vec<Entry>>;
     /// One durable commit.
     fn append(&mut self, batch: LogBatch) -> Result<()>;

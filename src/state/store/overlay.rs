@@ -1,9 +1,8 @@
-//! Writes that are visible and not yet durable, and how they look on top of what is.
+//! An in-memory overlay of the writes that are visible but not yet durable.
 //!
-//! Two layers: *active* takes new writes; *flushing* is what a commit is carrying to disk at this moment
-//! and must stay visible until it is there. A row is looked up in active, then flushing, then the base; a
-//! deletion in an upper layer hides the row below. Counters are kept here as differences to the base, so
-//! that counting never touches the disk.
+//! It has two layers: *active* takes new writes, and *flushing* keeps the writes of a running commit visible
+//! until they are on disk. A row is looked up in active, then flushing, then the base; a deletion in an upper
+//! layer hides the row below. Row counts are kept here, so that counting never touches the disk.
 
 use super::{RowState, Table, WriteBatch};
 use crate::store::Applied;
@@ -30,7 +29,7 @@ pub(super) fn slot(table: Table) -> usize {
     }
 }
 
-/// Refuses what the store could not hold.
+/// Checks the size limits of a key and its value.
 pub(super) fn check_row(table: Table, key: &[u8], value: Option<&[u8]>) -> Result<()> {
     if key.is_empty() || key.len() > super::MAX_KEY {
         return Err(Error::internal(format!(
@@ -82,7 +81,7 @@ impl Layer {
         self.tables[slot(table)].get(&PrefixedKey::new(key)).map(Option::as_deref)
     }
 
-    /// Whether the row existed, if this layer knew.
+    /// Returns whether the row existed before, or `None` if this layer had no write for it.
     fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<bool> {
         let size = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len);
         let (key_len, new) = (key.len(), size(&value));
@@ -110,7 +109,7 @@ impl Layer {
 
 type LayerIter<'a> = Peekable<std::collections::btree_map::Range<'a, PrefixedKey<'a>, Option<Vec<u8>>>>;
 
-/// The layers, and what a reader sees of counters and marks.
+/// The two layers, with the row counts and applied marks that readers see.
 #[derive(Default)]
 pub(super) struct Overlay {
     active: Layer,
@@ -213,7 +212,7 @@ impl Overlay {
         self.durable = applied;
     }
 
-    /// The commit failed: what it carried is active again, under what was written since.
+    /// After a failed commit, merges its writes back into the active layer. Newer writes win.
     pub(super) fn abort_flush(&mut self) {
         let Some(layer) = self.flushing.take() else { return };
         for table in Table::ALL {
@@ -250,7 +249,7 @@ impl Overlay {
             let Some(key) = keys.into_iter().flatten().chain(below).min() else { break };
             let at = |k: Option<&[u8]>| k == Some(key);
             let (in_active, in_flushing, in_base) = (at(keys[0]), at(keys[1]), at(below));
-            // Every source that has the key moves on; the uppermost decides.
+            // Advance every source that has the key; the topmost supplies the value.
             let mut value: Option<Vec<u8>> = None;
             let mut owned: Vec<u8> = Vec::new();
             if in_base {

@@ -1,16 +1,16 @@
-//! LMDB's file, read page by page with safe code of our own: is it whole?
+//! Verifies the structure of an LMDB file, page by page, in safe code.
 //!
-//! LMDB maps its file and trusts it. It keeps no checksums: a byte that a card gave back wrong can make it follow a page
-//! number into nowhere (and the process dies of a signal), or overlook a key without a word. So the structure is
-//! verified here, by `pread` and bounds-checked slices, before LMDB is let at it: meta pages, every page reachable from
-//! them, every node on it, the order of keys within and across pages, the counters of each tree, and that every page is
-//! used once or free once: a page that is both would be overwritten while it is needed.
+//! LMDB maps its file and trusts it. It has no checksums, so one corrupt byte can make it follow an invalid
+//! page number and crash, or silently miss a key. This module therefore checks the file before LMDB opens it,
+//! using `pread` and bounds-checked slices: the meta pages, every reachable page and its nodes, key order
+//! within and across pages, each tree's counters, and that no page is referenced twice. A page that is both
+//! used and free would be overwritten while it is needed.
 //!
-//! The layout is that of LMDB's data version 1 (`mdb.c`): words of the machine, little-endian here as everywhere that
-//! pinfold runs. What is in the values is the reader's matter; rows are handed out in key order, table by table.
+//! The layout is that of LMDB's data version 1 (`mdb.c`), with native words, which are little-endian wherever
+//! pinfold runs. Values are not interpreted; rows are passed to the caller in key order, table by table.
 //!
-//! It must never: panic on any bytes, read beyond the file, loop, or hold more than one page per level of a tree in
-//! memory. Beside a running daemon it reads the pages of one transaction, which somebody holds open meanwhile.
+//! On any input, it must never panic, read beyond the file, loop forever, or hold more than one page per tree
+//! level in memory. If a daemon is running, the caller must hold a read transaction on the pages being read.
 
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
@@ -21,11 +21,10 @@ use std::path::{Path, PathBuf};
 
 const MAGIC: u32 = 0xBEEF_C0DE;
 const VERSION: u32 = 1;
-/// Bytes of this machine's words.
 const WORD: usize = size_of::<usize>();
-/// Bytes in front of a node's key.
+/// Size of the header before a node's key.
 const NODE: usize = 8;
-/// Bytes of a meta page that mean something, at most.
+/// Upper bound for the meaningful bytes of a meta page.
 const META: usize = 152;
 /// Page flag of a branch.
 const BRANCH: u16 = 1;
@@ -35,7 +34,7 @@ const LEAF: u16 = 2;
 const OVERFLOW: u16 = 4;
 /// Page flag of a meta page.
 const META_PAGE: u16 = 8;
-/// Node flag: the value lies on pages of its own.
+/// Node flag: the value is stored on overflow pages.
 const LONG: u16 = 1;
 /// Node flag: the value describes a tree.
 const SUBTREE: u16 = 2;
@@ -44,7 +43,7 @@ const INTEGER_KEYS: u16 = 8;
 /// Deepest tree that LMDB itself can walk.
 const MAX_DEPTH: usize = 32;
 const MAX_KEY: usize = 511;
-/// Faults that are told; the rest is counted.
+/// Most faults that are listed; further ones are only counted.
 const MAX_FAULTS: usize = 20;
 /// Longest value that is read: longer than any that pinfold writes.
 const MAX_LONG: usize = 16 << 20;
@@ -53,13 +52,13 @@ const MAX_LONG: usize = 16 << 20;
 pub struct PageReport {
     /// What is wrong, each a clause that names the page.
     pub faults: Vec<String>,
-    /// Faults beyond those that are told.
+    /// The number of faults not listed in `faults`.
     pub more: u64,
     /// Pages in use, the two meta pages among them.
     pub used: u64,
     /// Pages on the list of free ones.
     pub free: u64,
-    /// Pages that are neither: lost room, and no harm.
+    /// Leaked pages, neither used nor free. They only waste space.
     pub lost: u64,
     pub rows: BTreeMap<String, u64>,
 }
@@ -112,12 +111,12 @@ struct Layout {
 }
 
 impl Layout {
-    /// Bytes in front of a page's pointers to its nodes.
+    /// Size of the page header, which precedes the node offsets.
     fn header(self) -> usize {
         self.word + 8
     }
 
-    /// Bytes of a tree's description.
+    /// Size of a tree header.
     fn tree(self) -> usize {
         8 + 5 * self.word
     }
@@ -150,8 +149,8 @@ fn tree_at(layout: Layout, bytes: &[u8], at: usize) -> Option<(u32, TreeHeader)>
     Some((u32_at(bytes, at)?, tree))
 }
 
-/// How many bits the words have in a file that begins with these bytes, if it was written by a system with others than ours.
-fn other_words(bytes: &[u8]) -> Option<usize> {
+/// The file's word size in bits, if its first bytes show that it differs from ours.
+fn foreign_word_size(bytes: &[u8]) -> Option<usize> {
     let other = 12 - WORD;
     let right = u16_at(bytes, other + 2)? == META_PAGE
         && u32_at(bytes, other + 8)? == MAGIC
@@ -159,7 +158,7 @@ fn other_words(bytes: &[u8]) -> Option<usize> {
     right.then_some(8 * other)
 }
 
-/// One meta page, and the page size that it tells.
+/// Parses a meta page, and returns it with the page size that it records.
 fn meta_at(layout: Layout, bytes: &[u8], number: u64) -> Result<(MetaPage, usize), String> {
     let read = || {
         let trees = layout.header() + 8 + 2 * layout.word;
@@ -181,7 +180,7 @@ fn meta_at(layout: Layout, bytes: &[u8], number: u64) -> Result<(MetaPage, usize
             && pad == 0;
         right.then_some((meta, page as usize))
     };
-    let (meta, page) = read().ok_or_else(|| match other_words(bytes) {
+    let (meta, page) = read().ok_or_else(|| match foreign_word_size(bytes) {
         Some(bits) => {
             format!("it was written by a {bits}-bit system, but this is a {}-bit pinfold", 8 * WORD)
         }
@@ -203,18 +202,18 @@ fn meta_at(layout: Layout, bytes: &[u8], number: u64) -> Result<(MetaPage, usize
 /// Files up to this size are verified page by page whenever they are opened: some 150,000 pins.
 pub const VERIFIED: u64 = 64 << 20;
 
-/// Verifies a file before LMDB trusts it: every page when there are few, else the meta pages. A file that is not there or
-/// empty is LMDB's to make.
+/// Verifies a file before LMDB opens it: every page of a small file, but only the meta pages of a large one.
+/// A missing or empty file passes, since LMDB will create it.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Corrupt`] with the first fault; [`pinfold_base::Kind::Version`] when it is of a system with other words, as a
-/// card is that moves from a 32-bit to a 64-bit one.
+/// [`pinfold_base::Kind::Corrupt`] with the first fault; [`pinfold_base::Kind::Version`] if the file has
+/// another word size, as when a card moves from a 32-bit to a 64-bit system.
 pub fn verify(file: &Path) -> Result<()> {
     let size = std::fs::metadata(file).map_or(0, |meta| meta.len());
     if size == 0 {
         return Ok(());
     }
-    refuse_other_words(file)?;
+    check_word_size(file)?;
     let found = PageFile::open(file, None).map(|pages| match size <= VERIFIED {
         true => pages.walk(&[], &mut |_, _, _| ()),
         false => PageReport::default(),
@@ -230,12 +229,12 @@ pub fn verify(file: &Path) -> Result<()> {
     ))))
 }
 
-/// The part of [`verify`] that refuses the file of a system with other words.
-fn refuse_other_words(file: &Path) -> Result<()> {
+/// The part of [`verify`] that refuses a file with another word size.
+fn check_word_size(file: &Path) -> Result<()> {
     let mut bytes = [0; META];
-    // What cannot be read is told by who needs it.
+    // Ignore read errors: the caller reports them when it opens the file.
     let read = File::open(file).and_then(|file| file.read_exact_at(&mut bytes, 0));
-    let (Ok(()), Some(bits)) = (read, other_words(&bytes)) else { return Ok(()) };
+    let (Ok(()), Some(bits)) = (read, foreign_word_size(&bytes)) else { return Ok(()) };
     Err(Error::version(here(format!(
         "the database {} was written by a {bits}-bit pinfold, but this one has {} bits: export the pins with the \
          other (`pinfold state export`), then start with a new folder and import them, or join the cluster again",
@@ -244,7 +243,7 @@ fn refuse_other_words(file: &Path) -> Result<()> {
     ))))
 }
 
-/// A file, at one transaction.
+/// An LMDB file as of one transaction.
 pub struct PageFile {
     file: File,
     path: PathBuf,
@@ -253,7 +252,7 @@ pub struct PageFile {
     meta: MetaPage,
 }
 
-/// Pages by number.
+/// A bitmap of page numbers.
 struct PageSet(Vec<u64>);
 
 impl PageSet {
@@ -261,7 +260,7 @@ impl PageSet {
         PageSet(vec![0; usize::try_from(pages / 64 + 1).unwrap_or(0)])
     }
 
-    /// Marks one; whether it was new.
+    /// Marks a page, and returns whether it was unmarked.
     fn mark(&mut self, page: u64) -> bool {
         let Some(word) = usize::try_from(page / 64).ok().and_then(|at| self.0.get_mut(at)) else {
             return false;
@@ -290,7 +289,7 @@ struct PageWalk {
     entries: u64,
 }
 
-/// The bounds of the keys on a page: from the first, up to and without the second.
+/// The inclusive lower and exclusive upper bound of the keys on a page.
 type KeyBounds<'k> = (Option<&'k [u8]>, Option<&'k [u8]>);
 /// Takes the rows of a tree: key, node flags, value.
 type RowSink<'s> = &'s mut dyn FnMut(&mut PageWalk, &[u8], u16, &[u8]);
@@ -368,7 +367,8 @@ impl PageFile {
         self.walk_only(first, &|_| true, rows)
     }
 
-    /// The same for some of the tables. The others are reported with the rows that they claim, and their pages as lost.
+    /// Like `walk`, but only for the wanted tables. The others are reported with their recorded row counts,
+    /// and their pages as lost.
     pub fn walk_only(
         &self,
         first: &[&str],
@@ -427,7 +427,7 @@ impl PageFile {
         self.account(walk)
     }
 
-    /// Every page is used once, or free once.
+    /// Counts used, free and lost pages, and reports any that is both used and free.
     fn account(&self, walk: PageWalk) -> PageReport {
         let PageWalk { used, free, mut found, .. } = walk;
         found.used = 2;
@@ -456,16 +456,16 @@ impl PageFile {
             walk.found.fault(format!("{name} has a depth and no root"));
         }
         let counted = (walk.branches, walk.leaves, walk.overflow, walk.entries);
-        let told = (tree.branches, tree.leaves, tree.overflow, tree.entries);
-        if counted != told {
+        let recorded = (tree.branches, tree.leaves, tree.overflow, tree.entries);
+        if counted != recorded {
             walk.found.fault(format!(
                 "{name} should have {} branch pages, {} leaf pages, {} pages of long values and {} rows, and has {}, {}, {} and {}",
-                told.0, told.1, told.2, told.3, counted.0, counted.1, counted.2, counted.3
+                recorded.0, recorded.1, recorded.2, recorded.3, counted.0, counted.1, counted.2, counted.3
             ));
         }
     }
 
-    /// Takes a page for this use; its number must be one that is free for it.
+    /// Marks a page as used. Fails if it is out of range or already marked.
     fn take(&self, walk: &mut PageWalk, page: u64) -> Result<(), String> {
         if page < 2 || page > self.meta.last {
             return Err(format!("page {page} does not exist"));
@@ -481,7 +481,7 @@ impl PageFile {
         self.file.read_exact_at(bytes, at).map_err(|e| format!("page {page} cannot be read: {e}"))
     }
 
-    /// One page and everything below it. `depth` counts down to 1, the leaves.
+    /// Verifies a page and its subtree. `depth` is 1 at the leaves.
     fn branch_or_leaf(
         &self,
         walk: &mut PageWalk,
@@ -512,7 +512,7 @@ impl PageFile {
                 before = Some(key);
             }
             let below = (key(n).or(bounds.0), if n + 1 < nodes.len() { key(n + 1) } else { bounds.1 });
-            // One lost branch does not keep the others from being looked at.
+            // Record the fault, and continue with the other children.
             if let Err(what) = self.branch_or_leaf(walk, nodes.child(n), depth - 1, below, integers, sink) {
                 walk.found.fault(format!("below page {page}: {what}"));
             }
@@ -558,7 +558,7 @@ impl PageFile {
         Ok(())
     }
 
-    /// A value on pages of its own.
+    /// Reads a value from its overflow pages.
     fn long(&self, walk: &mut PageWalk, page: u64, size: usize) -> Result<Vec<u8>, String> {
         if size > MAX_LONG {
             return Err(format!("has a value of {size} bytes"));
@@ -618,7 +618,7 @@ fn within(key: &[u8], (from, to): KeyBounds<'_>, integers: bool) -> bool {
     from.is_none_or(|from| !less(key, from, integers)) && to.is_none_or(|to| less(key, to, integers))
 }
 
-/// The nodes of a page, of which each was found to lie on it, beside the others.
+/// The nodes of a page, verified to lie within it and not to overlap.
 struct PageNodes<'p> {
     layout: Layout,
     page: u64,
@@ -637,7 +637,7 @@ impl<'p> PageNodes<'p> {
             return Err(bad("is of another kind than it should be"));
         }
         let (lower, upper) = (usize::from(field(layout.word + 4)), usize::from(field(layout.word + 6)));
-        // Where pages have 64 KiB their size is no number of 16 bits.
+        // With 64 KiB pages, the end offset overflows 16 bits and is stored as 0.
         let upper = if upper == 0 && bytes.len() == 65_536 { 65_536 } else { upper };
         if lower < layout.header() || lower % 2 != 0 || lower > upper || upper > bytes.len() {
             return Err(bad("has impossible bounds"));
@@ -652,7 +652,7 @@ impl<'p> PageNodes<'p> {
         let mut places = Vec::with_capacity(count);
         for (n, at) in nodes.offsets.iter().enumerate() {
             let inside = *at >= upper && at + NODE <= bytes.len();
-            let size = if inside { nodes.room(n, leaf) } else { usize::MAX };
+            let size = if inside { nodes.node_size(n, leaf) } else { usize::MAX };
             if !inside || size > bytes.len() - at {
                 return Err(bad("has a row that does not lie on it"));
             }
@@ -700,7 +700,7 @@ impl<'p> PageNodes<'p> {
     }
 
     /// Bytes that a row takes.
-    fn room(&self, n: usize, leaf: bool) -> usize {
+    fn node_size(&self, n: usize, leaf: bool) -> usize {
         let value = match (leaf, self.flags(n) & LONG != 0) {
             (false, _) => 0,
             (true, true) => self.layout.word,
@@ -714,7 +714,7 @@ impl<'p> PageNodes<'p> {
         self.bytes.get(at..at + self.key_len(n))
     }
 
-    /// A row's value as it lies on the page: of a long one, the number of its first page.
+    /// A row's inline value or, for an overflow value, the number of its first page.
     fn value(&self, n: usize) -> Option<&'p [u8]> {
         let at = self.offsets[n] + NODE + self.key_len(n);
         let size = if self.flags(n) & LONG != 0 { self.layout.word } else { self.size(n) };

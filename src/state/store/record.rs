@@ -1,8 +1,8 @@
 //! Versioned records: one byte of format version, then the postcard form of a private struct.
 //!
-//! Every value on disk and every command in the log starts with that byte, so that a program meets data
-//! of a newer one with a sentence and not with nonsense. A record is never guessed at: bytes that are
-//! left over, cut off or out of bounds are an error, and nothing here panics, whatever the bytes are.
+//! Every value on disk and every command in the log starts with that byte, so data from a newer release
+//! produces a clear error instead of being misread. Decoding is strict: trailing, missing or out-of-range
+//! bytes are an error, and no input causes a panic.
 
 use super::crc::crc32c;
 use pinfold_base::error::{Error, Kind};
@@ -33,30 +33,30 @@ impl DecodeError {
     }
 }
 
-/// Room for most records, so that they are not moved while they grow.
-const USUAL: usize = 96;
+/// Large enough for most records to be encoded without reallocating.
+const INITIAL_CAPACITY: usize = 96;
 
 pub fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(USUAL);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     bytes.push(version);
     postcard::to_extend(value, bytes).expect("a plain struct always has a postcard form")
 }
 
-/// Bytes of a checksum behind a record.
-const SUM: usize = 4;
+/// Length of a record's trailing checksum.
+const CHECKSUM_BYTES: usize = 4;
 
-/// The record of `value` in format `version`, with a checksum behind it. For what is this disk's own affair: replicated
-/// rows are the same bytes on every build, and have the digest. `about` goes into the sum and not into the record: the
-/// key under which it lies, where the record does not tell that itself.
-pub fn encode_summed<T: Serialize>(version: u8, about: &[u8], value: &T) -> Vec<u8> {
+/// Encodes `value` in format `version`, followed by a checksum. Only for local records: replicated rows must
+/// have the same bytes on every build, and the digest covers them. `key` is included in the checksum but not
+/// stored; pass the row's key unless the record itself identifies it.
+pub fn encode_summed<T: Serialize>(version: u8, key: &[u8], value: &T) -> Vec<u8> {
     let mut bytes = encode(version, value);
-    let sum = sum(&bytes, about);
+    let sum = sum(&bytes, key);
     bytes.extend_from_slice(&sum);
     bytes
 }
 
-fn sum(record: &[u8], about: &[u8]) -> [u8; SUM] {
-    let sum = if about.is_empty() { crc32c(record) } else { crc32c(&[record, about].concat()) };
+fn sum(record: &[u8], key: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let sum = if key.is_empty() { crc32c(record) } else { crc32c(&[record, key].concat()) };
     sum.to_be_bytes()
 }
 
@@ -64,7 +64,7 @@ fn sum(record: &[u8], about: &[u8]) -> [u8; SUM] {
 pub fn decode_summed<'a, T: Deserialize<'a>>(
     plain: u8,
     summed: u8,
-    about: &[u8],
+    key: &[u8],
     bytes: &'a [u8],
 ) -> Result<T, DecodeError> {
     if bytes.first() != Some(&summed) {
@@ -73,10 +73,12 @@ pub fn decode_summed<'a, T: Deserialize<'a>>(
             other => other,
         };
     }
-    let Some((record, found)) = bytes.len().checked_sub(SUM).and_then(|at| bytes.split_at_checked(at)) else {
+    let Some((record, found)) =
+        bytes.len().checked_sub(CHECKSUM_BYTES).and_then(|at| bytes.split_at_checked(at))
+    else {
         return Err(DecodeError::Malformed("it is cut off".into()));
     };
-    if sum(record, about) != *found {
+    if sum(record, key) != *found {
         return Err(DecodeError::Malformed(
             "its checksum is wrong: the disk returned different data than was written".into(),
         ));
@@ -84,7 +86,7 @@ pub fn decode_summed<'a, T: Deserialize<'a>>(
     decode(summed, record)
 }
 
-/// The value of a record of format `known`, the only one there is so far.
+/// Decodes a record that must have exactly the format `known`.
 pub fn decode<'a, T: Deserialize<'a>>(known: u8, bytes: &'a [u8]) -> Result<T, DecodeError> {
     let (&found, rest) = bytes.split_first().ok_or_else(|| DecodeError::Malformed("it is empty".into()))?;
     if found > known {
@@ -105,7 +107,6 @@ pub fn decode<'a, T: Deserialize<'a>>(known: u8, bytes: &'a [u8]) -> Result<T, D
 pub struct Blob<'a>(pub Cow<'a, [u8]>);
 
 impl<'a> Blob<'a> {
-    /// Bytes that somebody else keeps.
     pub fn borrowed(bytes: &'a [u8]) -> Self {
         Blob(Cow::Borrowed(bytes))
     }
@@ -139,7 +140,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Blob<'a> {
     }
 }
 
-/// For `#[serde(with = …)]`: bytes that travel in one piece. In postcard they are the same as one by one.
+/// For `#[serde(with = …)]`: serializes bytes in one piece. The postcard output is the same as byte by byte.
 pub mod run {
     use super::Blob;
     use serde::{Deserialize, Deserializer, Serializer};

@@ -1,4 +1,4 @@
-//! `state recover`, the folders' side: the data of a survivor is replaced by that of a new cluster, whole or not at all.
+//! The file system side of `state recover`: atomically replaces a survivor's data with that of a new cluster.
 //!
 //! ```text
 //! raft                     the survivor's data
@@ -8,12 +8,12 @@
 //! raft/recovered.json      what the data was made from
 //! ```
 //!
-//! The survivor's data is read and never written: the backup is the very data, moved aside by the rename that puts the
-//! new data in place, so there is no moment at which something is changed and not backed up. Whatever instant the power
-//! fails at, `raft` is the old data or the new; [`settle`] clears up the rest at the next start, and says which it was.
+//! The survivor's data is never written to. The rename that installs the new data also turns the old data
+//! into the backup, so nothing changes without a backup. After a power cut at any point, `raft` is either the
+//! old data or the new; [`settle`] cleans up at the next start and reports which.
 //!
-//! What the new data is made of (which entries, which members) is `consensus::recover`'s matter. Nobody else may have the
-//! folder open: the caller holds its lock.
+//! The Raft crate's `recover` module decides which entries and members the new data has. The caller must hold
+//! the folder's lock.
 
 use super::lmdb::{self, LmdbLog, LmdbState, StoreOptions};
 use super::swap::{self, beside, rename};
@@ -25,26 +25,26 @@ use std::path::{Path, PathBuf};
 
 /// The note in the new data.
 const NOTE: &str = "recovered.json";
-/// Longest note that is read, bytes; ours have a fifth of it.
+/// Size limit of the note in bytes, several times its real size.
 const MAX_NOTE: u64 = 4 << 10;
 /// Format of the note.
 const FORMAT: u32 = 1;
-/// What the survivor's data is kept as.
+/// Goes into the name of the folder that keeps the survivor's data.
 const BACKUP: &str = "before-recover";
 
-/// What lies in the new data about its making.
+/// Stored in the new data, to record where it came from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct RecoveryNote {
     format: u32,
     /// The cluster that was given up.
     from: u64,
-    /// The one that was made of it.
+    /// The new cluster.
     into: u64,
     /// Name of the folder that keeps the survivor's data, beside this one.
     backup: String,
 }
 
-/// What a recovery that was cut off had left, and what became of it.
+/// How an interrupted recovery was resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InterruptedRecovery {
     /// The new data was in place; the survivor's data is here now.
@@ -53,7 +53,7 @@ pub enum InterruptedRecovery {
     Undone,
 }
 
-fn draft(data: &Path) -> PathBuf {
+fn staging(data: &Path) -> PathBuf {
     beside(data, ".recovering")
 }
 
@@ -73,7 +73,7 @@ fn read_note(data: &Path) -> Result<Option<RecoveryNote>> {
     let text = std::fs::read(&path).context(doing())?;
     let note: RecoveryNote = serde_json::from_slice(&text)
         .map_err(|e| Error::corrupt(format!("{} is damaged ({e}): move it away", path.display())))?;
-    // A name and nothing else: it is joined to the folder above.
+    // `backup` is joined to the parent folder, so it must be a plain file name.
     if note.format > FORMAT || note.backup.is_empty() || note.backup.contains('/') || note.backup == ".." {
         return Err(Error::corrupt(format!(
             "{} is damaged, or of a newer pinfold: move it away",
@@ -83,7 +83,7 @@ fn read_note(data: &Path) -> Result<Option<RecoveryNote>> {
     Ok(Some(note))
 }
 
-/// The cluster that the log in a data folder belongs to, 0 when that cannot be told: half a copy, or nothing.
+/// The cluster id in a data folder's log; 0 if the log is missing or unreadable.
 #[must_use]
 pub fn cluster_of(data: &Path) -> u64 {
     let log = data.join("log");
@@ -93,11 +93,11 @@ pub fn cluster_of(data: &Path) -> u64 {
     lmdb::open_log(&log, &StoreOptions::default()).map_or(0, |log| log.incarnation().cluster_id)
 }
 
-/// Clears up after a recovery that was cut off, saying so in the log; does nothing in any other folder. The daemon does
-/// this at its start, and so does the next recovery.
+/// Cleans up after an interrupted recovery, if there was one, and logs the result. Runs when the daemon
+/// starts and before each recovery.
 pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
-    let (draft, copy) = (draft(data), finished(data));
-    if !draft.exists() && !copy.exists() {
+    let (staging, copy) = (staging(data), finished(data));
+    if !staging.exists() && !copy.exists() {
         return Ok(None);
     }
     if copy.exists() && !data.exists() {
@@ -114,21 +114,21 @@ pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
         }
     }
     if !data.exists() {
-        // Not by our hand, and what is here may be all that is left.
+        // A recovery cannot cause this, and the staging folder may be the only data left.
         return Err(Error::conflict(format!(
             "{} is gone, but {} remains from a recovery: decide which of them you want, and move it to that name",
             data.display(),
-            draft.display()
+            staging.display()
         )));
     }
     let note = read_note(data)?;
-    let settled = match note.filter(|note| draft.exists() && cluster_of(&draft) == note.from) {
+    let settled = match note.filter(|note| staging.exists() && cluster_of(&staging) == note.from) {
         Some(note) => {
             let mut backup = durable::folder_of(data).join(&note.backup);
             if backup.exists() {
                 backup = swap::backup_name(data, BACKUP)?;
             }
-            rename(&draft, &backup)?;
+            rename(&staging, &backup)?;
             log::warn!(
                 "store: finished an interrupted recovery; the previous data is in {}",
                 backup.display()
@@ -143,13 +143,13 @@ pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
             InterruptedRecovery::Undone
         }
     };
-    files::remove_dir(&draft)?;
+    files::remove_dir(&staging)?;
     files::remove_dir(&copy)?;
     durable::sync_folder(durable::folder_of(data))?;
     Ok(Some(settled))
 }
 
-/// Whether there is data of a member under `data`, and how large it is. Nothing is made or changed.
+/// The size of the databases under `data`; `None` if there are none. Changes nothing.
 pub fn size(data: &Path, options: &StoreOptions) -> Result<Option<u64>> {
     Ok(lmdb::look(data, options)?.map(|present| present.bytes))
 }
@@ -157,26 +157,26 @@ pub fn size(data: &Path, options: &StoreOptions) -> Result<Option<u64>> {
 /// New data being made beside the old.
 pub struct StagedData {
     data: PathBuf,
-    draft: PathBuf,
+    staging: PathBuf,
     backup: PathBuf,
-    /// Whether it took the data's place; else it is removed with this value.
+    /// Set when the swap begins. Until then, dropping this value removes the staging folder.
     done: bool,
 }
 
 impl StagedData {
-    /// Begins: a copy of the state, and an empty log with a new Raft id. What an earlier recovery left must have been
+    /// Stages a copy of the state, and an empty log with a new Raft id. Any earlier recovery must have been
     /// [settled](settle).
     ///
     /// # Errors
-    /// The disk refuses or is full, or the data is damaged; it is then what it was.
+    /// A disk error or damaged data. The original data is unchanged.
     pub fn begin(data: &Path, options: &StoreOptions) -> Result<(StagedData, LmdbLog, LmdbState)> {
         let bytes = size(data, options)?
             .ok_or_else(|| Error::not_found(format!("{} contains no data", data.display())))?;
         swap::check_space(data, bytes, "the recovery")?;
-        let path = draft(data);
+        let path = staging(data);
         files::remove_dir(&path)?;
         let backup = swap::backup_name(data, BACKUP)?;
-        let new = StagedData { data: data.to_path_buf(), draft: path.clone(), backup, done: false };
+        let new = StagedData { data: data.to_path_buf(), staging: path.clone(), backup, done: false };
         lmdb::copy_state(data, &path, options)?;
         swap::copy_files(data, &path)?;
         let state = lmdb::open_state(&path.join("state"), options)?;
@@ -184,30 +184,31 @@ impl StagedData {
         Ok((new, log, state))
     }
 
-    /// Where it is, for files that are to lie beside the environments.
+    /// The staging folder, for adding files next to the environments.
     pub fn path(&self) -> &Path {
-        &self.draft
+        &self.staging
     }
 
-    /// Puts it in the data's place. Its environments are closed and durable. Where the old data is now.
+    /// Swaps the staged data in, and returns the new path of the old data. The staged environments must be
+    /// closed and durable.
     ///
     /// # Errors
-    /// The disk refuses: the data is then the old one or the new one, and [`settle`] does the rest.
+    /// A disk error. Either the old or the new data is then in place, and [`settle`] does the rest.
     pub fn finish(mut self, from: u64, into: u64) -> Result<PathBuf> {
         let backup = self.backup.file_name().map(|name| name.to_string_lossy().into_owned());
         let backup = backup.ok_or_else(|| Error::invalid(format!("{} has no name", self.data.display())))?;
         let note = RecoveryNote { format: FORMAT, from, into, backup };
         let mut text = serde_json::to_vec_pretty(&note).map_err(|e| Error::internal(e.to_string()))?;
         text.push(b'\n');
-        pinfold_base::durable::write_private_with(&self.draft.join(NOTE), |file| {
+        pinfold_base::durable::write_private_with(&self.staging.join(NOTE), |file| {
             file.write_all(&text).map_err(Error::from)
         })?;
-        swap::same_owner(&self.data, &self.draft)?;
-        durable::sync_folder(&self.draft)?;
+        swap::same_owner(&self.data, &self.staging)?;
+        durable::sync_folder(&self.staging)?;
         durable::sync_folder(durable::folder_of(&self.data))?;
-        // From here on the draft's name may be the old data's.
+        // From here on the staging path may hold the old data, so `drop` must not remove it.
         self.done = true;
-        swap::take_place(&self.data, &self.draft, &finished(&self.data), &self.backup)?;
+        swap::take_place(&self.data, &self.staging, &finished(&self.data), &self.backup)?;
         Ok(self.backup.clone())
     }
 }
@@ -216,7 +217,7 @@ impl Drop for StagedData {
     fn drop(&mut self) {
         if !self.done {
             // What is left is removed by the next start.
-            let _ = files::remove_dir(&self.draft);
+            let _ = files::remove_dir(&self.staging);
         }
     }
 }
@@ -238,12 +239,12 @@ mod tests {
     }
 
     fn begin(data: &Path) -> StagedData {
-        let (draft, mut log, _state) = StagedData::begin(data, &TINY).expect("begins");
+        let (staging, mut log, _state) = StagedData::begin(data, &TINY).expect("begins");
         log.set_cluster_id(NEW).expect("new cluster");
-        draft
+        staging
     }
 
-    /// The cluster of the data, after a start.
+    /// Opens the data as a daemon would, and returns its cluster id.
     fn start(data: &Path) -> u64 {
         let cluster = opens(data);
         assert!(data.join("drained").exists(), "the plain files come along");
@@ -263,10 +264,10 @@ mod tests {
         assert_eq!(start(&data), NEW);
         assert_ne!(store::open(&data).expect("open").0.incarnation().raft_id, old_id, "a new Raft id");
         // And once more, for the next disaster.
-        let (draft, mut log, state) = StagedData::begin(&data, &TINY).expect("begins");
+        let (staging, mut log, state) = StagedData::begin(&data, &TINY).expect("begins");
         log.set_cluster_id(9).expect("new cluster");
         drop((log, state));
-        draft.finish(NEW, 9).expect("finished");
+        staging.finish(NEW, 9).expect("finished");
         assert_eq!(names(&data), ["raft", "raft.before-recover.0", "raft.before-recover.1"]);
     }
 
@@ -279,13 +280,13 @@ mod tests {
         assert_eq!(start(&data), OLD);
     }
 
-    /// Every state of the folder that a power cut can leave ends as the old data whole, or the new, and no rest.
+    /// Every state that a power cut can leave resolves to the complete old or new data, without leftovers.
     #[test]
     fn one_that_was_cut_off_is_settled_at_the_next_start() {
-        let forget = |mut draft: StagedData| draft.done = true;
+        let forget = |mut staging: StagedData| staging.done = true;
         let half = |data: &Path| {
-            std::fs::create_dir_all(draft(data).join("state")).expect("folder");
-            std::fs::write(draft(data).join("state/data.mdb"), b"half a page").expect("file");
+            std::fs::create_dir_all(staging(data).join("state")).expect("folder");
+            std::fs::write(staging(data).join("state/data.mdb"), b"half a page").expect("file");
         };
         let made = |data: &Path| forget(begin(data));
         let whole = |data: &Path| {
@@ -293,7 +294,7 @@ mod tests {
         };
         let exchanged = |data: &Path| {
             whole(data);
-            rename(&beside(data, ".before-recover.0"), &draft(data)).expect("not yet moved");
+            rename(&beside(data, ".before-recover.0"), &staging(data)).expect("not yet moved");
         };
         let named = |data: &Path| {
             whole(data);
@@ -328,7 +329,6 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_noticed_before_anything_is_made() {
-        // Room is asked for before the copy is begun.
         let dir = tempfile::tempdir().expect("folder");
         let data = survivor(&dir);
         let error = swap::check_space(&data, u64::MAX / 2, "the recovery").expect_err("full");

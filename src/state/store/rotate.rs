@@ -1,27 +1,26 @@
-//! Old data is moved aside, not deleted: `<dir>` becomes `<dir>.old.0`, what was there moves up.
+//! Rotates old data instead of deleting it: `<dir>` becomes `<dir>.old.0`, and older folders are renumbered.
 //!
-//! For peers that were removed, leave, or clean up: the folder with the old state stays for a while, newest
-//! first, in case somebody wants it back. Every step is one rename, oldest first, so that a crash in the
-//! middle leaves a gap in the numbers and never two of one.
+//! Used when a peer is removed, leaves or is cleaned up, in case its old state is needed again. Every step is
+//! one rename, oldest first, so a crash can leave a gap in the numbers but never a collision.
 
 use super::files;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
 use std::path::{Path, PathBuf};
 
-/// Numbers beyond those to keep that are looked at for older folders, from when more were to be kept.
-const BEYOND: usize = 64;
+/// How many numbers beyond `keep` are checked for folders left over from a higher setting.
+const MAX_SURPLUS: usize = 64;
 fn old(dir: &Path, number: usize) -> PathBuf {
     let mut name = dir.as_os_str().to_os_string();
     name.push(format!(".old.{number}"));
     PathBuf::from(name)
 }
 
-/// Moves `dir` to `<dir>.old.0` and older ones up, keeping `keep` of them; with 0 the folder is
-/// deleted. Where it is now, or `None` when there is none. Nobody may have the folder open.
+/// Moves `dir` to `<dir>.old.0` and renumbers older folders, keeping `keep` in all; with 0, `dir` is deleted.
+/// Returns its new path, or `None` if it was missing or deleted. The folder must not be in use.
 ///
 /// # Errors
-/// When the system refuses; running it again goes on where it stopped.
+/// A file system error. Running it again resumes the rotation.
 pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
     let rename = |from: &Path, to: &Path| {
         std::fs::rename(from, to).context(format!("moving {} to {}", from.display(), to.display()))
@@ -37,7 +36,7 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
         durable::sync_folder(parent)?;
         return Ok(None);
     }
-    // Only up to the first gap: what lies beyond has room.
+    // Folders beyond the first gap need not move.
     let filled = (0..keep).take_while(|n| old(dir, *n).exists()).count();
     if filled == keep {
         files::remove_dir(&old(dir, keep - 1))?;
@@ -48,7 +47,7 @@ pub fn rotate(dir: &Path, keep: usize) -> Result<Option<PathBuf>> {
     let newest = old(dir, 0);
     rename(dir, &newest)?;
     super::lmdb::release(&newest);
-    for number in (keep..keep + BEYOND).take_while(|n| old(dir, *n).exists()) {
+    for number in (keep..keep + MAX_SURPLUS).take_while(|n| old(dir, *n).exists()) {
         files::remove_dir(&old(dir, number))?;
     }
     durable::sync_folder(parent)?;

@@ -35,7 +35,7 @@ impl<F: Fn(&WriteBatch) -> Result<()> + Send + Sync + 'static> StateStore for Sc
     fn scan(&self, table: Table, after: Option<&[u8]>, limit: usize) -> Result<Vec<Row>> {
         let (overlay, mut wanted) = (self.overlay.lock(), limit);
         loop {
-            // Any number of the base's rows may be deleted here.
+            // The overlay may hide any number of base rows, so read more until enough remain.
             let base = self.base.scan(table, after, wanted)?;
             let alive = base.iter().filter(|(key, _)| overlay.get(table, key) != Some(None)).count();
             if base.len() < wanted || alive >= limit {

@@ -1,9 +1,9 @@
-//! A data folder is replaced as a whole: the new one is made beside it and takes its place by one exchange of two names.
+//! Replaces a whole data folder: the new one is built next to it, and the two names are exchanged atomically.
 //!
-//! What `state upgrade` and `state recover` share. Whatever instant the power fails at, the name of the data is the old
-//! data or the new, whole; and the old data is never written to, so that it is its own backup. File systems that cannot
-//! exchange two names (NFS, some FUSE ones) get two renames instead: between them the name is free, and only the name
-//! of the finished copy tells that it is whole.
+//! Shared by `state upgrade` and `state recover`. After a power cut at any point, the data path holds either
+//! the complete old data or the complete new data. The old data is never written to, so it serves as the
+//! backup. File systems without an atomic exchange (NFS, some FUSE ones) use two renames instead. Between
+//! them the data path does not exist, and only the copy's name shows that it is complete.
 
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -12,12 +12,12 @@ use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Bytes that must stay free beside the copy: the environments' own books and what the daemon writes first.
+/// Bytes that must remain free after the copy, for LMDB's bookkeeping and the daemon's first writes.
 const SPARE: u64 = 32 << 20;
-/// Backups of one kind that may lie beside the data; nobody makes as many.
+/// Most backups of one kind next to the data; never reached in practice.
 const MAX_BACKUPS: usize = 1_000;
 
-/// The data folder's path with something behind its name.
+/// Appends `suffix` to the data folder's name.
 pub(super) fn beside(data: &Path, suffix: &str) -> PathBuf {
     let mut name = data.as_os_str().to_os_string();
     name.push(suffix);
@@ -40,19 +40,19 @@ pub(super) fn backup_name(data: &Path, kind: &str) -> Result<PathBuf> {
     })
 }
 
-/// Puts `draft` in the place of `data`, which becomes `backup`. `finished` is the name that a whole copy has for a moment
-/// where two names cannot be exchanged. The draft is durable, down to its name.
-pub(super) fn take_place(data: &Path, draft: &Path, finished: &Path, backup: &Path) -> Result<()> {
+/// Moves `staging` to `data`, and the old data to `backup`. `finished` is the copy's temporary name on file
+/// systems without an atomic exchange. `staging` and its directory entry must already be durable.
+pub(super) fn take_place(data: &Path, staging: &Path, finished: &Path, backup: &Path) -> Result<()> {
     let cwd = rustix::fs::CWD;
-    match rustix::fs::renameat_with(cwd, data, cwd, draft, RenameFlags::EXCHANGE) {
+    match rustix::fs::renameat_with(cwd, data, cwd, staging, RenameFlags::EXCHANGE) {
         Ok(()) => {
             durable::sync_folder(durable::folder_of(data))?;
-            rename(draft, backup)?;
+            rename(staging, backup)?;
         }
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => by_renames(data, draft, finished, backup)?,
+        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => by_renames(data, staging, finished, backup)?,
         Err(error) => {
             return Err(Error::from_io(
-                format!("exchanging {} and {}", data.display(), draft.display()),
+                format!("exchanging {} and {}", data.display(), staging.display()),
                 &error.into(),
             ))
         }
@@ -61,19 +61,19 @@ pub(super) fn take_place(data: &Path, draft: &Path, finished: &Path, backup: &Pa
 }
 
 /// For file systems that cannot exchange two names.
-pub(super) fn by_renames(data: &Path, draft: &Path, finished: &Path, backup: &Path) -> Result<()> {
-    // Its own name first: between the next two, only that tells that it is whole.
-    rename(draft, finished)?;
+pub(super) fn by_renames(data: &Path, staging: &Path, finished: &Path, backup: &Path) -> Result<()> {
+    // Rename the copy first: between the next two renames, only this name shows that it is complete.
+    rename(staging, finished)?;
     durable::sync_folder(durable::folder_of(data))?;
     rename(data, backup)?;
     durable::sync_folder(durable::folder_of(data))?;
     rename(finished, data)
 }
 
-/// Whether a copy of `bytes` fits beside the data; `what` makes it.
+/// Checks that a copy of `bytes` fits next to the data. `what` names the operation in the error.
 pub(super) fn check_space(data: &Path, bytes: u64, what: &str) -> Result<()> {
     let at = durable::folder_of(data);
-    // A system that does not say leaves it to the copying to find out.
+    // If the free space is unknown, let the copy itself fail.
     let Ok(stat) = rustix::fs::statvfs(at) else { return Ok(()) };
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     let needed = bytes.saturating_add(SPARE);
@@ -89,23 +89,22 @@ pub(super) fn check_space(data: &Path, bytes: u64, what: &str) -> Result<()> {
     )))
 }
 
-/// Copies the plain files that lie in the data folder beside the environments (what a founding agreed on, that the peer
-/// is drained), durably.
-pub(super) fn copy_files(data: &Path, draft: &Path) -> Result<()> {
+/// Durably copies the plain files in the data folder, such as the founding record and the drain marker.
+pub(super) fn copy_files(data: &Path, staging: &Path) -> Result<()> {
     let doing = || format!("reading the folder {}", data.display());
     for entry in std::fs::read_dir(data).context(doing())? {
         let entry = entry.context(doing())?;
         if entry.file_type().context(doing())?.is_file() {
-            let (from, to) = (entry.path(), draft.join(entry.file_name()));
+            let (from, to) = (entry.path(), staging.join(entry.file_name()));
             let doing = || format!("copying {} to {}", from.display(), to.display());
             std::fs::copy(&from, &to).context(doing())?;
             std::fs::File::open(&to).and_then(|file| file.sync_all()).context(doing())?;
         }
     }
-    durable::sync_folder(draft)
+    durable::sync_folder(staging)
 }
 
-/// Gives the copy to the owner of the data: whoever runs this as root must not lock the daemon out.
+/// Gives the copy the same owner as the data, so that running this as root does not lock the daemon out.
 pub(super) fn same_owner(data: &Path, copy: &Path) -> Result<()> {
     let doing = |path: &Path| format!("giving {} to the owner of {}", path.display(), data.display());
     let owner = std::fs::metadata(data).context(doing(copy))?;
@@ -147,14 +146,14 @@ pub(super) mod fixture {
         data
     }
 
-    /// The data opens; of which cluster it is.
+    /// Asserts that the data opens intact, and returns its cluster id.
     pub(in crate::store) fn opens(data: &Path) -> u64 {
         let (log, state) = store::open(data).expect("opens");
         assert_eq!((state.count(Table::Pins), state.applied().index), (100, 3));
         log.incarnation().cluster_id
     }
 
-    /// Names in the folder in which the data lies.
+    /// The names in the data folder's parent.
     pub(in crate::store) fn names(data: &Path) -> Vec<String> {
         let entries = std::fs::read_dir(durable::folder_of(data)).expect("folder");
         let mut names: Vec<String> =

@@ -1,4 +1,4 @@
-//! The stores in memory and on disk are the same store: random histories, played on both.
+//! Runs random histories on the in-memory and LMDB stores, which must behave identically.
 
 use super::memory::{MemoryLog, MemoryState};
 use super::*;
@@ -7,7 +7,7 @@ use raft::eraftpb::{Entry, HardState};
 const OPTIONS: StoreOptions =
     StoreOptions { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
 
-/// A small generator of our own: a failure must come back with its seed.
+/// A seeded generator, so that failures are reproducible.
 struct Random(u64);
 
 impl Random {
@@ -40,7 +40,7 @@ fn both_logs_tell_the_same_history() {
             let (first, last) = (disk.first_index(), disk.last_index());
             match random.below(10) {
                 0 => {
-                    // The plug is pulled.
+                    // A power cut.
                     drop(disk);
                     disk = open_log(dir.path(), &OPTIONS).expect("open again");
                     memory.crash();
@@ -82,7 +82,7 @@ fn both_logs_tell_the_same_history() {
     }
 }
 
-/// All that a state shows, read in pages.
+/// The whole contents of a state, read in pages.
 fn state_content(store: &dyn StateStore) -> String {
     let mut text = format!("{:?} {:?}", store.applied(), store.durable());
     for table in Table::ALL {
@@ -142,7 +142,7 @@ fn both_states_tell_the_same_history() {
                     let at = Applied { index, term: step };
                     disk.install(to_a, at).expect("disk");
                     memory.install(to_b, at).expect("memory");
-                    // What is durable of the local rows is the store's own affair until they are flushed.
+                    // Until a flush, the stores may differ in which local rows are durable.
                     assert_eq!(disk.flush().expect("disk"), memory.flush().expect("memory"));
                 }
                 _ => {
@@ -172,7 +172,7 @@ fn child_that_writes_until_it_is_killed() {
     let Some(dir) = std::env::var_os("PINFOLD_TEST_STORE").map(std::path::PathBuf::from) else { return };
     let mut log = open_log(&dir.join("log"), &OPTIONS).expect("log");
     let state = open_state(&dir.join("state"), &OPTIONS).expect("state");
-    // What the driver does at a start: apply again what the state lacks.
+    // Replay what the state lacks, as the driver does at startup.
     for index in state.applied().index + 1.. {
         if index > log.last_index() {
             let mut entry = Entry { index, term: 1, ..Entry::default() };

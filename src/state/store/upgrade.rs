@@ -1,4 +1,4 @@
-//! `state upgrade`: the data folder of a stopped peer is replaced by a copy in the present format, whole or not at all.
+//! `state upgrade`: atomically replaces the data folder of a stopped peer with a copy in the current format.
 //!
 //! ```text
 //! raft             the data, in the old format
@@ -7,10 +7,11 @@
 //! raft.format1.0   the old data, kept as the backup
 //! ```
 //!
-//! The copy is made and verified beside the data, flushed, and takes its place by one atomic exchange of the two names.
-//! Whatever instant the power fails at, `raft` is the old data or the new, whole, and running the command again
-//! finishes or starts anew. File systems that cannot exchange two names (NFS, some FUSE ones) get two renames instead:
-//! between them there is no `raft`, which a daemon must not take for a fresh start ([`refuse_cut_off`]).
+//! The copy is built, verified and flushed next to the data, and the two names are then exchanged atomically.
+//! After a power cut at any point, `raft` holds the complete old or new data, and running the command again
+//! finishes or starts over. File systems without an atomic exchange (NFS, some FUSE ones) use two renames
+//! instead. Between them there is no `raft`, which a daemon must not mistake for a fresh start
+//! ([`refuse_cut_off`]).
 //!
 //! Nobody else may have the folder open: the caller holds its lock.
 
@@ -64,13 +65,13 @@ pub enum UpgradeNeed {
     /// The data has the present format.
     Current {
         format: u32,
-        /// Where the old data is kept, after an upgrade that had been cut off was finished now.
+        /// The path of the old data, if an interrupted upgrade has just been completed.
         finished: Option<PathBuf>,
     },
     Needed(UpgradePlan),
 }
 
-fn draft(data: &Path) -> PathBuf {
+fn staging(data: &Path) -> PathBuf {
     beside(data, ".upgrading")
 }
 
@@ -83,7 +84,7 @@ fn backup_name(data: &Path, format: u32) -> Result<PathBuf> {
     swap::backup_name(data, &format!("format{format}"))
 }
 
-/// Refuses to take a missing data folder for a fresh one when an upgrade of it was cut off.
+/// Fails if the data folder is missing because an upgrade was interrupted.
 pub(super) fn refuse_cut_off(data: &Path) -> Result<()> {
     if data.exists() || !finished(data).exists() {
         return Ok(());
@@ -94,7 +95,7 @@ pub(super) fn refuse_cut_off(data: &Path) -> Result<()> {
     ))))
 }
 
-/// Finds out what is to be done, finishing or clearing away what an upgrade that was cut off has left.
+/// Determines whether an upgrade is needed, after completing or cleaning up an interrupted one.
 pub fn plan(data: &Path, options: &StoreOptions) -> Result<UpgradeNeed> {
     let finished = settle(data, options)?;
     let Some(now) = lmdb::look(data, options)? else { return Ok(UpgradeNeed::NoData) };
@@ -114,11 +115,11 @@ pub fn plan(data: &Path, options: &StoreOptions) -> Result<UpgradeNeed> {
     }))
 }
 
-/// After a cut: a finished copy whose place is free takes it; a draft beside data of the present format is the old
-/// data, and becomes the backup; any other draft is half a copy, and goes.
+/// Cleans up after an interruption. A finished copy replaces a missing data folder. If the data already has
+/// the current format, the staging folder holds the old data and becomes the backup; otherwise it is removed.
 fn settle(data: &Path, options: &StoreOptions) -> Result<Option<PathBuf>> {
-    let (draft, copy) = (draft(data), finished(data));
-    if !draft.exists() && !copy.exists() {
+    let (staging, copy) = (staging(data), finished(data));
+    if !staging.exists() && !copy.exists() {
         return Ok(None);
     }
     if copy.exists() && !data.exists() {
@@ -126,51 +127,51 @@ fn settle(data: &Path, options: &StoreOptions) -> Result<Option<PathBuf>> {
     }
     let current = lmdb::look(data, options)?.is_some_and(|now| now.format == lmdb::FORMAT);
     let mut backup = None;
-    if current && draft.exists() {
-        // Never thrown away unseen: it may be all that is left of the old data.
-        let other = lmdb::look(&draft, options).context(format!(
+    if current && staging.exists() {
+        // Never delete it unchecked: it may be the only copy of the old data.
+        let other = lmdb::look(&staging, options).context(format!(
             "{} is left from an earlier upgrade; move it away if you do not need it",
-            draft.display()
+            staging.display()
         ))?;
         if let Some(old) = other.filter(|other| other.format < lmdb::FORMAT) {
             let name = backup_name(data, old.format)?;
-            rename(&draft, &name)?;
+            rename(&staging, &name)?;
             backup = Some(name);
         }
     }
-    files::remove_dir(&draft)?;
+    files::remove_dir(&staging)?;
     files::remove_dir(&copy)?;
     durable::sync_folder(durable::folder_of(data))?;
     Ok(backup)
 }
 
 impl UpgradePlan {
-    /// Does it. `verify` is given the finished copy before it takes the data's place, and may refuse it.
+    /// Runs the upgrade. `verify` receives the finished copy before it is swapped in, and may refuse it.
     ///
     /// # Errors
-    /// The disk's, or `verify`'s: then the data is what it was.
+    /// A disk error, or the error of `verify`. A failure before the swap leaves the data unchanged.
     pub fn run(&self, options: &StoreOptions, verify: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         swap::check_space(&self.data, self.bytes, "the upgrade")?;
-        let draft = draft(&self.data);
-        let made = lmdb::copy(&self.data, &draft, options)
-            .and_then(|()| swap::copy_files(&self.data, &draft))
-            .and_then(|()| self.compare(&draft, options))
-            .and_then(|()| verify(&draft))
-            .and_then(|()| same_owner(&self.data, &draft))
+        let staging = staging(&self.data);
+        let made = lmdb::copy(&self.data, &staging, options)
+            .and_then(|()| swap::copy_files(&self.data, &staging))
+            .and_then(|()| self.compare(&staging, options))
+            .and_then(|()| verify(&staging))
+            .and_then(|()| same_owner(&self.data, &staging))
             .and_then(|()| durable::sync_folder(durable::folder_of(&self.data)));
         if let Err(error) = made {
-            // The error counts; the next run removes what is left.
-            let _ = files::remove_dir(&draft);
+            // Report the original error even if this fails; the next run cleans up.
+            let _ = files::remove_dir(&staging);
             return Err(
                 error.context(format!("the upgrade was cancelled, and {} is unchanged", self.data.display()))
             );
         }
-        swap::take_place(&self.data, &draft, &finished(&self.data), &self.backup)
+        swap::take_place(&self.data, &staging, &finished(&self.data), &self.backup)
     }
 
     /// Whether the copy holds what the data does.
-    fn compare(&self, draft: &Path, options: &StoreOptions) -> Result<()> {
-        let copy = lmdb::look(draft, options)?;
+    fn compare(&self, staging: &Path, options: &StoreOptions) -> Result<()> {
+        let copy = lmdb::look(staging, options)?;
         let same = copy.as_ref().is_some_and(|copy| {
             (copy.format, copy.pins, copy.members, copy.local, copy.applied)
                 == (self.to, self.pins, self.members, self.records, self.applied)
@@ -242,30 +243,30 @@ mod tests {
         let dir = tempfile::tempdir().expect("folder");
         let data = old(&dir);
         let plan = needed(&data);
-        lmdb::copy(&data, &draft(&data), &TINY).expect("copy");
-        swap::by_renames(&data, &draft(&data), &finished(&data), &plan.backup).expect("swap");
+        lmdb::copy(&data, &staging(&data), &TINY).expect("copy");
+        swap::by_renames(&data, &staging(&data), &finished(&data), &plan.backup).expect("swap");
         is_new(&data);
         assert_eq!(names(&data), ["raft", "raft.format1.0"]);
     }
 
-    /// Every state of the folder that a power cut can leave ends as the old data whole, or the new, and no rest.
+    /// Every state that a power cut can leave resolves to the complete old or new data, without leftovers.
     #[test]
     fn an_upgrade_that_was_cut_off_is_finished_or_starts_anew() {
         let half = |data: &Path| {
-            std::fs::create_dir_all(draft(data).join("log")).expect("folder");
-            std::fs::write(draft(data).join("log/data.mdb"), b"half a page").expect("file");
+            std::fs::create_dir_all(staging(data).join("log")).expect("folder");
+            std::fs::write(staging(data).join("log/data.mdb"), b"half a page").expect("file");
         };
-        let whole = |data: &Path| lmdb::copy(data, &draft(data), &TINY).expect("copy");
+        let whole = |data: &Path| lmdb::copy(data, &staging(data), &TINY).expect("copy");
         let exchanged = |data: &Path| {
             whole(data);
             let old = durable::folder_of(data).join("x");
             rename(data, &old).expect("move");
-            rename(&draft(data), data).expect("move");
-            rename(&old, &draft(data)).expect("move");
+            rename(&staging(data), data).expect("move");
+            rename(&old, &staging(data)).expect("move");
         };
         let named = |data: &Path| {
             whole(data);
-            rename(&draft(data), &finished(data)).expect("move");
+            rename(&staging(data), &finished(data)).expect("move");
         };
         let moved_away = |data: &Path| {
             named(data);
@@ -282,7 +283,7 @@ mod tests {
             let dir = tempfile::tempdir().expect("folder");
             let data = old(&dir);
             cut(&data);
-            // A daemon neither takes the old data for new, nor a missing folder for a fresh one.
+            // A daemon must not mistake the missing folder for a fresh start.
             if !data.exists() {
                 let error = store::open(&data).map(drop).expect_err(when);
                 assert!(

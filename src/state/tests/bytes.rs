@@ -12,7 +12,7 @@ fn members() -> [Member; 3] {
     [member(7, "m", RaftRole::Voter), told.clone(), Member { witness: true, ..told }]
 }
 
-/// One of each kind that [`commands`] lacks, and all of those.
+/// [`commands`], plus one of each kind that it lacks.
 fn every_command() -> Vec<Command> {
     let [_, told, witness] = members();
     let others = [
@@ -87,7 +87,7 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     let rows =
         |table| store.scan(table, None, 100).expect("memory").into_iter().map(move |(k, v)| (table, k, v));
     let mut all: Vec<_> = Table::REPLICATED.into_iter().flat_map(rows).collect();
-    // Afterwards, so that the digest above stays what it is.
+    // Applied after the rows above were collected, so that their recorded digest does not change.
     for (index, change) in (21..).zip(roster_changes()) {
         machine.apply_entry(at(index), &change.encode()).expect("the disk works").0.expect("applied");
     }

@@ -1,10 +1,10 @@
 //! Reading pins: every form that ipfs-cluster and pinfold have written them in.
 //!
-//! Tolerant where files of older versions differ: CIDs as links, numeric types, fields that are missing, spelled as Go
-//! spelled them before they had names, or unknown (told once each); lists, maps and tables instead of lines
-//! ([`pinfold_base::input::pins`]).
-//! Strict about everything else: what is not a pin is told with its number and line. [`PinImport`] only reads;
-//! nothing is changed until the caller has seen the end of the file and its [`ImportReport`]. One pin is held at a time.
+//! The reader tolerates the differences between versions: CIDs as links, numeric types, missing fields,
+//! untagged Go field names, unknown fields (each reported once), and lists, maps or tables instead of lines
+//! ([`pinfold_base::input::pins`]). Anything else that is not a pin is reported with its number and line.
+//! [`PinImport`] only reads, one pin at a time; nothing changes until the caller has seen the whole file and
+//! its [`ImportReport`].
 
 use super::leaks::LeakDetector;
 use crate::tree::transfer::records_in;
@@ -24,18 +24,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write as _};
 use tempfile::SpooledTempFile;
 
-/// Faults that are told one by one; more are counted.
+/// Most faults that are listed; further ones are only counted.
 pub const MAX_FAULTS: usize = 100;
-/// Unknown fields that are told.
+/// Most unknown fields that are reported.
 const MAX_UNKNOWN: usize = 50;
 /// Longest part of an unknown field's name that is shown.
 const MAX_FIELD: usize = 64;
 /// Bytes that are read at once.
-const PIECE: usize = 64 << 10;
-/// Holders that are counted apart.
+const READ_BYTES: usize = 64 << 10;
+/// Most distinct holders in the report.
 const MAX_HOLDERS: usize = 1_000;
 
-/// What an import changes about every pin it reads, and how it takes what is no pin.
+/// Overrides for every imported pin, and how to handle invalid input.
 #[derive(Clone, Debug)]
 pub struct ImportOptions {
     /// Fewest copies instead of the file's, when given.
@@ -49,12 +49,12 @@ pub struct ImportOptions {
     /// Only these holders are taken over from the file, when given; a pin that has none of them left is allocated
     /// anew by the cluster.
     pub keep_holders: Option<BTreeSet<PeerId>>,
-    /// Go on after what is no pin, and tell it in the report instead of as an error.
+    /// Continue after an invalid pin, and list it in the report instead of failing.
     pub keep_going: bool,
 }
 
 impl Default for ImportOptions {
-    /// Nothing changed; everywhere where the file says nothing; the first fault is an error.
+    /// No overrides, replication everywhere unless the file says otherwise, and failure at the first fault.
     fn default() -> Self {
         ImportOptions {
             replication_min: None,
@@ -71,11 +71,11 @@ impl Default for ImportOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportReport {
     pub pins: u64,
-    /// The first [`MAX_FAULTS`] things that are no pins, a sentence with number and line each.
+    /// Messages for the first [`MAX_FAULTS`] invalid pins, each with its number and line.
     pub faults: Vec<String>,
-    /// All of them.
+    /// The total, including faults that are not listed.
     pub fault_count: u64,
-    /// What was neither a pin nor wrong, and may have been meant otherwise: the first [`MAX_FAULTS`] lines.
+    /// Warnings about input that is valid but may be a mistake; at most [`MAX_FAULTS`].
     pub notes: Vec<String>,
     /// Fields that mean nothing to pinfold, and how many pins have them.
     pub unknown_fields: BTreeMap<String, u64>,
@@ -84,7 +84,8 @@ pub struct ImportReport {
     /// Pins that lost holders to [`ImportOptions::keep_holders`].
     pub reallocated: u64,
     pub leaks: LeakDetector,
-    /// Whether the file says by itself that it is a list without pins: `[]`. What a failed export leaves does not.
+    /// Whether the file is an explicitly empty list (`[]`), unlike the empty file that a failed export
+    /// leaves.
     pub is_empty_list: bool,
 }
 
@@ -110,13 +111,13 @@ pub fn import_all(reader: impl Read, options: ImportOptions) -> Result<Vec<Pin>>
 pub struct PinImport<R: Read> {
     reader: R,
     list: PinListReader,
-    /// The reader has no more.
+    /// Whether `reader` is at its end.
     ended: bool,
     options: ImportOptions,
     number: u64,
     done: bool,
     report: ImportReport,
-    /// Gets the records of the file tree, a line each.
+    /// If set, receives the records of the file tree, one per line.
     pub tree: Option<SpooledTempFile>,
 }
 
@@ -179,7 +180,7 @@ impl<R: Read> PinImport<R> {
             if self.ended {
                 return Ok(None);
             }
-            let mut piece = vec![0; PIECE];
+            let mut piece = vec![0; READ_BYTES];
             let read = loop {
                 match self.reader.read(&mut piece) {
                     Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
@@ -263,14 +264,14 @@ fn listed(pin: ListedPin) -> Result<Map<String, Value>> {
     Ok(fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
 }
 
-/// A pin as any version has written it, in today's form; what it leaves open is 0 or empty. `None` for what is not pinned by
-/// itself. The key is what it stood under in a map.
+/// Converts a pin written by any version to the current JSON form; missing fields are 0 or empty. Returns
+/// `None` for an indirect pin. `key` is the object's key if it came from a map.
 pub fn read_object(key: Option<String>, bytes: &Bytes) -> Result<Option<PinJson>> {
     let open = ImportOptions { default_replication: (0, 0), ..ImportOptions::default() };
     open.json(fields_of(key, bytes, |_| ())?)
 }
 
-/// The fields of a pin by today's names.
+/// A pin's fields, with normalized names.
 fn fields_of(key: Option<String>, bytes: &[u8], mut unknown: impl FnMut(&str)) -> Result<Map<String, Value>> {
     let json::ListObject(mut object) =
         serde_json::from_slice(bytes).map_err(|e| Error::invalid(e.to_string()))?;
@@ -355,7 +356,7 @@ const FIELDS: [&str; 20] = [
     "requests",
     "onlyrequested",
 ];
-/// Fields that say nothing about the pin as it is kept.
+/// Fields that do not affect the stored pin.
 const IGNORED: [&str; 2] = ["userallocations", "tree"];
 
 /// The fields of every version; all but the CID may be missing or `null`.
@@ -403,7 +404,7 @@ fn time(what: &str, text: Option<TimeText>) -> Result<Timestamp> {
 }
 
 impl ImportOptions {
-    /// A pin in today's form; `None` for what `ipfs pin ls` shows of other pins' content.
+    /// Converts a pin to the current JSON form; `None` for an indirect pin from `ipfs pin ls`.
     fn json(&self, object: Map<String, Value>) -> Result<Option<PinJson>> {
         let fields =
             PinFields::deserialize(Value::Object(object)).map_err(|e| Error::invalid(e.to_string()))?;
@@ -468,7 +469,7 @@ impl ImportOptions {
             pin.allocations.clone_from(allocations);
         }
         if pin.is_everywhere() {
-            // Old versions listed every peer of the day; the list would only grow stale.
+            // Old versions listed all peers of that time; the list would only grow stale.
             pin.allocations.clear();
         }
         pin.check()?;

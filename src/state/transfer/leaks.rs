@@ -1,20 +1,20 @@
 //! Fields that ipfs-cluster may have copied from one pin to others.
 //!
-//! Its Raft mode decodes every log entry into the same object and leaves out what is empty. So a pin that has no expiry of
-//! its own gets that of the pin made before it, and passes it on. An export carries that for good, and pins that were to
-//! stay vanish on the day that another one was to end.
+//! Its Raft mode decodes every log entry into the same object, and its encoding omits empty fields. So a pin
+//! without an expiry inherits that of the previous pin, and passes it on. An export preserves the error, and
+//! pins that should be permanent then expire.
 //!
-//! Each field is compared by itself, because a pin may have a name of its own and a stranger's expiry. The same expiry to
-//! the second on pins that were made at different times gives it away; so do origins and updates. That several pins have the
-//! same metadata is an everyday thing, and is told only beside one of the others. Which pin had the value first cannot be
-//! told, because that one may be gone. Nor can it be proved: what is copied and what was meant looks the same, so that a
-//! person decides.
+//! Fields are compared individually, because a pin may have its own name but another pin's expiry. The
+//! symptom is the same expiry, to the second, on pins created at different times; likewise for origins and
+//! updates. Identical metadata is common, so it is reported only together with another symptom. The original
+//! pin cannot be identified, since it may be gone, and a leaked value looks the same as an intended one, so
+//! the user has to decide.
 
 use crate::Pin;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 
-/// Values of a field that are compared; of the rest of a larger import nothing is said. One costs some 40 bytes.
+/// Most distinct values tracked per field, at about 40 bytes each. Further ones are not checked.
 const MAX_COMPARED: usize = 250_000;
 
 /// The pins that have one value of a field.
@@ -22,7 +22,7 @@ const MAX_COMPARED: usize = 250_000;
 struct SharedValue {
     /// When one of them was made, in seconds.
     made: i64,
-    /// Whether all were made in that second, as one command does it.
+    /// Whether all were created in that second, which suggests a single command.
     together: bool,
     pins: u64,
 }
@@ -41,13 +41,13 @@ impl FieldValues {
         sharing.pins += 1;
     }
 
-    /// Pins that share their value with one that was made at another time.
+    /// Counts the pins that share their value with a pin created at another time.
     fn copies(&self) -> u64 {
         self.0.values().filter(|sharing| !sharing.together).map(|sharing| sharing.pins).sum()
     }
 }
 
-/// Looks at pins as they come, in any order.
+/// Examines pins one at a time, in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeakDetector {
     expiry: FieldValues,
@@ -64,13 +64,13 @@ impl LeakDetector {
         }
         if !pin.metadata.is_empty() {
             let pairs = pin.metadata.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]);
-            self.metadata.look(print(pairs), made);
+            self.metadata.look(fingerprint(pairs), made);
         }
         if !pin.origins.is_empty() {
-            self.origins.look(print(pin.origins.iter().map(AsRef::as_ref)), made);
+            self.origins.look(fingerprint(pin.origins.iter().map(AsRef::as_ref)), made);
         }
         if let Some(source) = pin.pin_update {
-            self.update.look(print([&*source.to_bytes()]), made);
+            self.update.look(fingerprint([&*source.to_bytes()]), made);
         }
     }
 
@@ -85,7 +85,7 @@ impl LeakDetector {
         !pin.expire_at.is_zero() && sharing.is_some_and(|sharing| !sharing.together)
     }
 
-    /// The other fields that may be copies, and how many pins have such a one.
+    /// The other fields that may have leaked, each with the number of affected pins.
     pub fn others(&self) -> Vec<(&'static str, u64)> {
         let rare = [("origins", self.origins.copies()), ("pin_update", self.update.copies())];
         let is_sure = self.has_expiries() || rare.iter().any(|(_, copies)| *copies > 0);
@@ -94,7 +94,7 @@ impl LeakDetector {
     }
 }
 
-fn print<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
+fn fingerprint<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u64).to_be_bytes());

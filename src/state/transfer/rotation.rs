@@ -1,7 +1,7 @@
 //! A folder of numbered backups: `pinset-000042.ndjson`, the oldest of which are removed.
 //!
-//! Numbers and not times order them: the clock of a small board may be wrong. A new one is there as a whole or not at
-//! all, and nothing is removed before it is there for good.
+//! They are ordered by number, because a board's clock may be wrong. A new backup is written atomically, and
+//! old ones are removed only once it is durable.
 
 use pinfold_base::durable::write_private_with;
 use pinfold_base::error::{Context as _, Result};
@@ -19,7 +19,7 @@ pub struct BackupRotation {
 }
 
 impl BackupRotation {
-    /// Looks into a folder, which is made if it is not there.
+    /// Lists the backups in `dir`, creating it if necessary.
     pub fn of(dir: &Path) -> Result<BackupRotation> {
         let doing = || format!("the backup folder {}", dir.display());
         pinfold_base::durable::make_folder(dir)?;
@@ -41,12 +41,13 @@ impl BackupRotation {
         self.numbers.iter().map(|number| self.file(*number))
     }
 
-    /// The number of the backup that a file's name says it is.
+    /// Parses the number from a backup's file name.
     pub fn number_of(name: &str) -> Option<u64> {
         name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
     }
 
-    /// Adds what `content` writes, and removes all but the newest `keep`; the file.
+    /// Adds the backup that `content` writes, and removes all but the newest `keep`. Returns the new file's
+    /// path.
     ///
     /// # Errors
     /// Those of `content`, and when the folder cannot be written; older backups then stay as they are.

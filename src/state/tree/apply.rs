@@ -1,5 +1,5 @@
-//! What operations do to entries. Everything goes through `attach` and `detach`, which keep the indexes and the totals of the
-//! folders above in step.
+//! Applies operations to entries. Everything goes through `attach` and `detach`, which maintain the indexes
+//! and the totals of the ancestor folders.
 
 use super::succession::Arrival;
 use super::{
@@ -20,21 +20,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) struct TreeEditor<'d> {
-    pub(super) draft: &'d mut Transaction,
+    pub(super) txn: &'d mut Transaction,
     /// `None` where the command has no time.
     pub(super) at: Option<i64>,
     /// Whether the cluster version has claims.
     pub(super) has_claims: bool,
     pub(super) events: Vec<Event>,
-    /// Keepers whose entries have changed, and whether they have lost a part of their content.
-    pub(super) loosened: BTreeMap<Cid, bool>,
+    /// Keepers whose entries have changed, each with whether part of its content is no longer needed.
+    pub(super) dirty_pins: BTreeMap<Cid, bool>,
     /// Of these, the ones that were pinned again.
     pub(super) announced: BTreeSet<Cid>,
     /// The ones whose added entry was unpinned.
     pub(super) relabelled: BTreeSet<Cid>,
     /// The ones whose added entry has expired.
     pub(super) expired: BTreeSet<Cid>,
-    /// What folders with a quota had used of it before this command.
+    /// The quota usage of each affected folder before this command.
     pub(super) sizes: BTreeMap<EntryId, u64>,
     /// The lines whose marked version this command has replaced.
     pub(super) marked_lines: BTreeSet<EntryId>,
@@ -56,13 +56,13 @@ pub(super) fn changed() -> Error {
 }
 
 impl<'d> TreeEditor<'d> {
-    pub(super) fn new(draft: &'d mut Transaction, at: Option<i64>) -> Result<Self> {
+    pub(super) fn new(txn: &'d mut Transaction, at: Option<i64>) -> Result<Self> {
         Ok(TreeEditor {
-            has_claims: draft.has_claims()?,
-            draft,
+            has_claims: txn.has_claims()?,
+            txn,
             at,
             events: Vec::new(),
-            loosened: BTreeMap::new(),
+            dirty_pins: BTreeMap::new(),
             announced: BTreeSet::new(),
             relabelled: BTreeSet::new(),
             expired: BTreeSet::new(),
@@ -79,36 +79,36 @@ impl<'d> TreeEditor<'d> {
         match op {
             Op::Put { folder, key, entry, rebuilds } => self.put(Node { folder, key, entry }, rebuilds),
             Op::Move { what, folder, key, name, line } => {
-                let trail = self.seen(what)?;
-                if self.draft.trail(folder)?.is_some_and(|to| to.nodes().any(|above| above.id == what.id)) {
+                let path = self.expect_unchanged(what)?;
+                if self.txn.trail(folder)?.is_some_and(|to| to.nodes().any(|above| above.id == what.id)) {
                     return refuse(Error::invalid(
                         "a folder cannot be moved into itself: choose another one",
                     ));
                 }
-                if trail.node.terms.claim.is_unpinned() {
+                if path.node.terms.claim.is_unpinned() {
                     return refuse(Error::not_found(format!(
                         "{:?} was unpinned: restore it from Removed, or add it again",
-                        trail.node.name
+                        path.node.name
                     )));
                 }
-                let arrival = Arrival::of_move(&trail, line);
-                self.note_move(&trail, line)?;
-                self.unmark_if_hidden(&trail, folder)?;
-                let mut entry = self.detach(trail)?.entry;
+                let arrival = Arrival::of_move(&path, line);
+                self.note_move(&path, line)?;
+                self.unmark_if_hidden(&path, folder)?;
+                let mut entry = self.detach(path)?.entry;
                 (entry.name, entry.line) = (name, line);
                 self.moved.insert(entry.id);
                 self.carry_rights(&mut entry, folder)?;
                 self.arrive(Node { folder, key, entry }, false, arrival)
             }
-            Op::Remove { what, replaced } => self.remove(self.seen(what)?, replaced),
+            Op::Remove { what, replaced } => self.remove(self.expect_unchanged(what)?, replaced),
             Op::Discard(what) => {
-                let node = self.seen(what).and_then(|trail| self.detach(trail))?;
+                let node = self.expect_unchanged(what).and_then(|path| self.detach(path))?;
                 self.attach(Node { folder: DISCARDED, ..node }, false)
             }
             Op::Set(id, setting) => self.set(id, setting),
             Op::Purge => self.purge(),
             Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),
-            // Proposed just before the cluster got claims.
+            // The command was proposed just before the cluster version was raised to have claims.
             Op::Erase(_) if self.has_claims => refuse(changed()),
             Op::Erase(cid) => self.erase(&cid.0),
             Op::Split(cid) => self.split(&cid.0),
@@ -118,8 +118,8 @@ impl<'d> TreeEditor<'d> {
             Op::Copies { cid, factors, holders } => self.copies(&cid.0, factors, &holders),
             Op::TakeOver(cid, request) => self.take_over(&cid.0, request).map(drop),
             Op::Review => Ok(self.ask_for_review()?),
-            Op::Note { note, from, to } if self.draft.note(note)? == from => {
-                Ok(self.draft.put(Table::Meta, rows::note(note), to)?)
+            Op::Note { note, from, to } if self.txn.note(note)? == from => {
+                Ok(self.txn.put(Table::Meta, rows::note(note), to)?)
             }
             Op::Note { .. } => Ok(()),
             Op::Claim(id, claim) => self.claim(id, claim),
@@ -128,11 +128,11 @@ impl<'d> TreeEditor<'d> {
             Op::Rekeep(id, keeper) => self.rekeep(id, keeper),
             Op::Rebundle { keeper, from, to, review } => self.rebundle(&keeper.0, &from, &to, review),
             Op::Recount { cid, factors, holders, review } => {
-                let may_lower = self.draft.note(LeaderNote::Review)? == review;
+                let may_lower = self.txn.note(LeaderNote::Review)? == review;
                 self.recount(&cid.0, factors, &holders, may_lower)
             }
             Op::Adopt { cid, request, is_replaced } => {
-                let requests = self.draft.pin(&cid.0)?.map(|pin| pin.requests).unwrap_or_default();
+                let requests = self.txn.pin(&cid.0)?.map(|pin| pin.requests).unwrap_or_default();
                 let has_changed =
                     requests.iter().any(|known| known.id == request && known.is_replaced() != is_replaced);
                 if has_changed || !self.take_over(&cid.0, request)? {
@@ -140,7 +140,7 @@ impl<'d> TreeEditor<'d> {
                 }
                 Ok(())
             }
-            Op::AdoptLink(id) => LinkChange::TakeBack(id).apply(self.draft).map(drop),
+            Op::AdoptLink(id) => LinkChange::TakeBack(id).apply(self.txn).map(drop),
             Op::Protect => {
                 self.protects = true;
                 Ok(())
@@ -150,12 +150,12 @@ impl<'d> TreeEditor<'d> {
                 Ok(())
             }
             Op::Spend(link, bytes) => self.spend(link, bytes),
-            Op::ForgetMove { index, id } => Ok(self.draft.replace(rows::moved(index, id), None)?),
+            Op::ForgetMove { index, id } => Ok(self.txn.replace(rows::moved(index, id), None)?),
             Op::ForgetAttributes { id, index } => {
-                Ok(self.draft.replace(rows::attributes_until(id, index), None)?)
+                Ok(self.txn.replace(rows::attributes_until(id, index), None)?)
             }
             Op::NoteMove(id, former) => Ok(self.note_former(id, &former)?),
-            Op::Check => Ok(rows::ask_for_check(self.draft)?),
+            Op::Check => Ok(rows::ask_for_check(self.txn)?),
             Op::PinOwn { id, kept_by, record } => {
                 self.pin_own(id, kept_by, record.as_deref().map(crate::Pin::decode).transpose()?)
             }
@@ -166,26 +166,23 @@ impl<'d> TreeEditor<'d> {
         }
     }
 
-    pub(super) fn remove(&mut self, trail: NodePath, replaced: bool) -> ApplyResult<()> {
+    pub(super) fn remove(&mut self, path: NodePath, replaced: bool) -> ApplyResult<()> {
         let at = self.at.unwrap_or_default();
-        let mut origin = match &trail.node.origin {
-            _ if trail.area() == ROOT => trail.origin(at, replaced),
-            Some(origin) if trail.node.folder == REMOVED => origin.clone(),
+        let mut origin = match &path.node.origin {
+            _ if path.area() == ROOT => path.origin(at, replaced),
+            Some(origin) if path.node.folder == REMOVED => origin.clone(),
             _ => return refuse(changed()),
         };
         origin.at = at;
-        if self.unmark(&trail.node)? && replaced {
-            self.marked_lines.insert(trail.node.line);
+        if self.unmark(&path.node)? && replaced {
+            self.marked_lines.insert(path.node.line);
         }
-        if replaced && trail.area() == ROOT {
-            self.replaced.insert(trail.node.line, trail.node.id);
+        if replaced && path.area() == ROOT {
+            self.replaced.insert(path.node.line, path.node.id);
         }
-        let stay = if trail.area() == ROOT {
-            Retention::of(&trail, self.protects)
-        } else {
-            trail.node.terms.retention
-        };
-        let mut node = self.detach(trail)?;
+        let stay =
+            if path.area() == ROOT { Retention::of(&path, self.protects) } else { path.node.terms.retention };
+        let mut node = self.detach(path)?;
         node.entry.terms.retention = stay;
         node.entry.origin = Some(origin);
         self.attach(Node { folder: REMOVED, ..node }, false)
@@ -194,7 +191,7 @@ impl<'d> TreeEditor<'d> {
     /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full folder.
     pub(super) fn finish(mut self) -> ApplyResult<Vec<Event>> {
         for (id, before) in &self.sizes {
-            let Some(node) = self.draft.node(*id)?.filter(|node| node.used() > *before) else { continue };
+            let Some(node) = self.txn.node(*id)?.filter(|node| node.used() > *before) else { continue };
             if let Some(quota) =
                 node.as_folder().and_then(|folder| folder.quota).filter(|quota| node.used() > *quota)
             {
@@ -210,26 +207,26 @@ impl<'d> TreeEditor<'d> {
     }
 
     pub(super) fn ask_for_review(&mut self) -> Result<()> {
-        rows::ask_for_review(self.draft)
+        rows::ask_for_review(self.txn)
     }
 
-    fn seen(&self, what: ExpectedEntry) -> ApplyResult<NodePath> {
+    fn expect_unchanged(&self, what: ExpectedEntry) -> ApplyResult<NodePath> {
         let is_same =
-            |trail: &NodePath| trail.node.version == what.version || planted::is(Bug::EntryWithoutCompare);
-        match self.draft.trail(what.id)?.filter(is_same) {
-            Some(trail) if !is_area(what.id) && trail.area() != DISCARDED => Ok(trail),
+            |path: &NodePath| path.node.version == what.version || planted::is(Bug::EntryWithoutCompare);
+        match self.txn.trail(what.id)?.filter(is_same) {
+            Some(path) if !is_area(what.id) && path.area() != DISCARDED => Ok(path),
             _ => refuse(changed()),
         }
     }
 
     fn put(&mut self, mut node: Node, rebuilds: bool) -> ApplyResult<()> {
-        if self.draft.node(node.id)?.is_some() {
+        if self.txn.node(node.id)?.is_some() {
             return refuse(changed());
         }
         self.check_pins(&node)?;
         if let Some(keeper) = node.keeper.filter(|keeper| !self.announced.contains(&keeper.0)) {
             self.keep_bundle(&keeper.0)?;
-            self.disturb_review()?;
+            self.invalidate_review()?;
         }
         let claim = if self.has_claims { Claim::Ordinary } else { Claim::Unrecorded };
         node.entry.terms = EntryTerms { claim, ..EntryTerms::default() };
@@ -240,38 +237,38 @@ impl<'d> TreeEditor<'d> {
     }
 
     fn set(&mut self, id: EntryId, setting: EntrySetting) -> ApplyResult<()> {
-        let is_open = |trail: &NodePath| match setting {
-            // A restore brings these back to what is in Removed too.
+        let is_open = |path: &NodePath| match setting {
+            // A restore also sets these on entries in Removed.
             EntrySetting::MinBoards(_) | EntrySetting::Keep(_) | EntrySetting::Dormant(_) => true,
-            EntrySetting::Remnant(_) | EntrySetting::Emptied(_) => trail.node.folder == REMOVED,
+            EntrySetting::Remnant(_) | EntrySetting::Emptied(_) => path.node.folder == REMOVED,
             EntrySetting::Stay(_) => {
-                trail.node.folder == REMOVED && trail.node.terms.retention.charge.is_none()
+                path.node.folder == REMOVED && path.node.terms.retention.charge.is_none()
             }
-            EntrySetting::Link(_) => trail.node.folder == LINKED,
-            _ => trail.area() == ROOT,
+            EntrySetting::Link(_) => path.node.folder == LINKED,
+            _ => path.area() == ROOT,
         };
-        let Some(mut trail) = self.draft.trail(id)?.filter(is_open) else {
+        let Some(mut path) = self.txn.trail(id)?.filter(is_open) else {
             return refuse(changed());
         };
         let is_restricted = matches!(setting, EntrySetting::Access(Some(_)));
         if let EntrySetting::Access(access) = &setting {
-            self.unmark_if_restricted(&trail.node, access.as_ref())?;
+            self.unmark_if_restricted(&path.node, access.as_ref())?;
         }
-        if is_restricted && trail.node.id < DERIVED_IDS && self.draft.checks_claims()? {
-            self.unmark_added(&mut trail.node)?;
+        if is_restricted && path.node.id < DERIVED_IDS && self.txn.checks_claims()? {
+            self.unmark_added(&mut path.node)?;
         } else if is_restricted || matches!(setting, EntrySetting::Form(_)) {
-            self.demote(&mut trail)?;
-            self.demote_above(&mut trail)?;
+            self.demote(&mut path)?;
+            self.demote_above(&mut path)?;
         }
         if let EntrySetting::Keep(keep) | EntrySetting::Stay(Retention { keep, .. }) = setting {
-            self.note_keep(&mut trail, keep)?;
+            self.note_keep(&mut path, keep)?;
         }
         let charge = match setting {
-            EntrySetting::Stay(stay) if self.draft.checks_claims()? => self.charge_restored(stay)?,
+            EntrySetting::Stay(stay) if self.txn.checks_claims()? => self.charge_restored(stay)?,
             _ => None,
         };
-        let old = trail.node.clone();
-        let entry = &mut *trail.node.entry;
+        let old = path.node.clone();
+        let entry = &mut *path.node.entry;
         match (setting, &mut entry.body) {
             (EntrySetting::Modified(at) | EntrySetting::Emptied(at), _) => entry.modified = at,
             (EntrySetting::Mode(mode), _) => entry.mode = Some(mode),
@@ -301,7 +298,7 @@ impl<'d> TreeEditor<'d> {
             }
             (EntrySetting::Form(form), EntryKind::Folder(folder)) => {
                 (folder.form, entry.content) = (form, None);
-                for above in &mut trail.above {
+                for above in &mut path.above {
                     above.entry.content = None;
                     self.write(above)?;
                 }
@@ -315,14 +312,14 @@ impl<'d> TreeEditor<'d> {
                 return refuse(Error::invalid(format!("{:?} cannot have this setting", old.name)))
             }
         }
-        trail.node.check().map_err(ApplyError::Answer)?;
-        self.check_pins(&trail.node)?;
-        self.loosened.extend(old.preview.map(|cid| (cid.0, false)));
-        if self.protects && trail.area() == ROOT {
-            self.note_attributes(&old, &trail)?;
+        path.node.check().map_err(ApplyError::Answer)?;
+        self.check_pins(&path.node)?;
+        self.dirty_pins.extend(old.preview.map(|cid| (cid.0, false)));
+        if self.protects && path.area() == ROOT {
+            self.note_attributes(&old, &path)?;
         }
-        self.tell("changed", &trail);
-        Ok(self.rewrite(&old, &trail.node)?)
+        self.emit_event("changed", &path);
+        Ok(self.rewrite(&old, &path.node)?)
     }
 
     pub(super) fn attach(&mut self, node: Node, rebuilds: bool) -> ApplyResult<()> {
@@ -334,7 +331,7 @@ impl<'d> TreeEditor<'d> {
             let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
             to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)
         };
-        let Some(to) = self.draft.trail(node.folder)?.filter(is_open) else {
+        let Some(to) = self.txn.trail(node.folder)?.filter(is_open) else {
             return refuse(Error::not_found(
                 "the folder has just been removed: restore it, or choose another one",
             ));
@@ -352,57 +349,57 @@ impl<'d> TreeEditor<'d> {
             node.entry.terms.retention = Retention::default();
             node.entry.terms.remnant = None;
         }
-        let has_actor = node.body == EntryKind::File
-            || node.folder == REMOVED && self.draft.speaks(version::REMOVED_BY)?;
+        let has_actor =
+            node.body == EntryKind::File || node.folder == REMOVED && self.txn.speaks(version::REMOVED_BY)?;
         let actor = self.actor.filter(|_| has_actor && !rebuilds);
         node.entry.terms.placed = actor.zip(self.at).map(|(actor, at)| PlacedBy { actor, at });
         let is_dated = self.has_claims && node.folder == REMOVED;
-        node.entry.terms.removed_in = self.draft.batch.applied.filter(|_| is_dated).unwrap_or_default().index;
+        node.entry.terms.removed_in = self.txn.batch.applied.filter(|_| is_dated).unwrap_or_default().index;
         if let (EntryKind::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
             (folder.access, folder.quota) = (None, None);
         }
-        if self.draft.child(node.folder, &node.key)?.is_some() {
+        if self.txn.child(node.folder, &node.key)?.is_some() {
             return refuse(Error::conflict(format!("{:?} already exists: choose another name", node.name)));
         }
-        let mut trail = to.down(node);
-        if !fits_at(self.draft, &trail.node, trail.above.len(), |_| true)? {
+        let mut path = to.down(node);
+        if !fits_at(self.txn, &path.node, path.above.len(), |_| true)? {
             return refuse(too_deep());
         }
-        if let EntryKind::Folder(folder) = &mut trail.node.entry.body {
-            // The folders above need not inherit a bound that has just been found too high.
-            folder.height = folder.height.min((MAX_DEPTH - trail.above.len()) as u16);
+        if let EntryKind::Folder(folder) = &mut path.node.entry.body {
+            // Clamp an overestimated height, so that the ancestors do not inherit it.
+            folder.height = folder.height.min((MAX_DEPTH - path.above.len()) as u16);
         }
-        self.index(&trail.node, true)?;
-        self.write(&trail.node)?;
-        self.tell("put", &trail);
-        if self.has_claims && trail.area() == ROOT {
-            self.restrict(&mut trail)?;
-            self.check_copies(&trail)?;
-            self.relink(&trail, arrival)?;
-            self.inherit_mark(&trail.node)?;
+        self.index(&path.node, true)?;
+        self.write(&path.node)?;
+        self.emit_event("put", &path);
+        if self.has_claims && path.area() == ROOT {
+            self.restrict(&mut path)?;
+            self.check_copies(&path)?;
+            self.relink(&path, arrival)?;
+            self.inherit_mark(&path.node)?;
         }
-        self.count(&mut trail, true, rebuilds)?;
-        self.charge(trail.node.terms.retention, true)
+        self.count(&mut path, true, rebuilds)?;
+        self.charge(path.node.terms.retention, true)
     }
 
     /// Takes a node out of its folder. Its contents stay under its id.
-    pub(super) fn detach(&mut self, mut trail: NodePath) -> ApplyResult<Node> {
-        self.index(&trail.node, false)?;
-        self.draft.put(Table::Meta, rows::entry(trail.node.folder, &trail.node.key), None)?;
-        self.tell("removed", &trail);
-        self.count(&mut trail, false, false)?;
-        self.charge(trail.node.terms.retention, false)?;
-        trail.node.entry.version = trail.node.version.wrapping_add(1);
-        Ok(trail.node)
+    pub(super) fn detach(&mut self, mut path: NodePath) -> ApplyResult<Node> {
+        self.index(&path.node, false)?;
+        self.txn.put(Table::Meta, rows::entry(path.node.folder, &path.node.key), None)?;
+        self.emit_event("removed", &path);
+        self.count(&mut path, false, false)?;
+        self.charge(path.node.terms.retention, false)?;
+        path.node.entry.version = path.node.version.wrapping_add(1);
+        Ok(path.node)
     }
 
-    /// Updates the folders above a node that has come or gone.
-    fn count(&mut self, trail: &mut NodePath, has_come: bool, rebuilds: bool) -> ApplyResult<()> {
+    /// Updates the ancestors' totals after a node was attached or detached.
+    fn count(&mut self, path: &mut NodePath, is_attached: bool, rebuilds: bool) -> ApplyResult<()> {
         if !rebuilds {
-            self.demote_above(trail)?;
+            self.demote_above(path)?;
         }
-        let NodePath { above, node } = trail;
-        let apply = if has_come { u64::wrapping_add } else { u64::wrapping_sub };
+        let NodePath { above, node } = path;
+        let apply = if is_attached { u64::wrapping_add } else { u64::wrapping_sub };
         let mut height = node.as_folder().map_or(0, |folder| folder.height);
         for folder in above.iter_mut().rev() {
             let used = folder.used();
@@ -439,20 +436,19 @@ impl<'d> TreeEditor<'d> {
     }
 
     pub(super) fn write(&mut self, node: &Node) -> Result<()> {
-        self.draft.put(Table::Meta, rows::entry(node.folder, &node.key), Some(node.encode()))
+        self.txn.put(Table::Meta, rows::entry(node.folder, &node.key), Some(node.encode()))
     }
 
     fn index(&mut self, node: &Node, is_there: bool) -> Result<()> {
         let mut rows = rows::indexes(node).into_iter();
-        rows.try_for_each(|(key, value)| self.draft.put(Table::Meta, key, is_there.then_some(value)))
+        rows.try_for_each(|(key, value)| self.txn.put(Table::Meta, key, is_there.then_some(value)))
     }
 
-    fn tell(&mut self, change: &'static str, trail: &NodePath) {
-        if trail.area() == ROOT {
+    fn emit_event(&mut self, change: &'static str, path: &NodePath) {
+        if path.area() == ROOT {
             let is_transient =
-                change == "removed" && trail.above.iter().any(|folder| self.moved.contains(&folder.id));
-            let event =
-                FileEvent { change, path: trail.path(), access: trail.access().cloned(), is_transient };
+                change == "removed" && path.above.iter().any(|folder| self.moved.contains(&folder.id));
+            let event = FileEvent { change, path: path.path(), access: path.access().cloned(), is_transient };
             self.events.push(Event::File(Arc::new(event)));
         }
     }

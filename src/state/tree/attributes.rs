@@ -10,7 +10,7 @@ use crate::{version, Command};
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
 
-/// This type is its own encoding.
+/// Serialized as is, so the fields must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerAttributes {
     /// When they were overwritten, in nanoseconds since 1970.
@@ -23,7 +23,7 @@ pub struct FormerAttributes {
 
 pub struct AttributeRecord {
     pub id: EntryId,
-    /// Of the log entry that overwrote them.
+    /// The index of the log entry that overwrote them.
     pub index: u64,
     pub former: FormerAttributes,
 }
@@ -31,28 +31,28 @@ pub struct AttributeRecord {
 impl TreeEditor<'_> {
     /// Records the attributes that an entry had before this command, if they have changed.
     pub(super) fn note_attributes(&mut self, old: &Node, new: &NodePath) -> Result<()> {
-        let key = rows::attributes_until(old.id, self.draft.batch.applied.unwrap_or_default().index);
+        let key = rows::attributes_until(old.id, self.txn.batch.applied.unwrap_or_default().index);
         if (old.modified, old.mode) == (new.node.modified, new.node.mode)
-            || !self.draft.speaks(version::FORMER_ATTRIBUTES)?
-            || self.draft.row(&key)?.is_some()
+            || !self.txn.speaks(version::FORMER_ATTRIBUTES)?
+            || self.txn.row(&key)?.is_some()
         {
             return Ok(());
         }
         let until = self.at.unwrap_or_default();
         let former = FormerAttributes { until, modified: old.modified, mode: old.mode, keep: new.keep() };
-        self.draft.put(Table::Meta, key, Some(record::encode(FORMAT_14, &former)))
+        self.txn.put(Table::Meta, key, Some(record::encode(FORMAT_14, &former)))
     }
 }
 
 impl Tree {
-    /// What an entry had at a time, if that has been overwritten since. Blocks.
+    /// An entry's attributes at `time`, if they have been overwritten since. Blocks.
     pub fn attributes_at(&self, id: EntryId, time: i64) -> Result<Option<FormerAttributes>> {
         let mut all =
             self.attribute_records(rows::attributes(id)).map(|found| found.map(|found| found.former));
         all.find(|former| !former.as_ref().is_ok_and(|former| former.until <= time)).transpose()
     }
 
-    /// Those of all entries. Blocks, and ends after an error.
+    /// The former attributes of all entries. Blocks, and ends after an error.
     pub fn former_attributes(&self) -> impl Iterator<Item = Result<AttributeRecord>> + Send {
         self.attribute_records(rows::ATTRIBUTES.to_vec())
     }

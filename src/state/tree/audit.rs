@@ -1,5 +1,5 @@
-//! Whether the tree's rows agree with each other, in one pass and without holding the entries: what the entries imply is added to a
-//! sum of hashes, and what indexes and folders state is subtracted.
+//! Checks that the tree's rows are consistent, in one pass and without keeping entries in memory. Hashes of
+//! the indexes and totals that the entries imply are added up, and those of the stored ones are subtracted.
 
 use super::{rows, Bundle, Entry, Node};
 use crate::digest;
@@ -17,7 +17,8 @@ pub struct TreeAudit {
 }
 
 impl TreeAudit {
-    /// Takes any row of [`Table::Meta`], and returns the node if it is one, naming the pin that keeps it now.
+    /// Accepts any row of [`Table::Meta`]. For an entry, returns its node with `keeper` set to the current
+    /// pin.
     pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Node>> {
         let hash = |key: &[u8], value: &[u8]| digest::row(Table::Meta, key, value);
         let indexes = [rows::PLACE, rows::USER, rows::VERSION, rows::ADDED, rows::KEEPER, rows::LINK];

@@ -1,7 +1,7 @@
 //! Replacing the pin of an added folder without touching its entries.
 //!
-//! The entries of an added folder name the CID that it was added with. When some of its files are deleted for good, a pin of
-//! what is left takes over, and one row leads from the old CID to it.
+//! The entries of an added folder refer to the CID that it was added with. When some of its files are deleted
+//! permanently, a pin of the remaining content takes over, and one row maps the old CID to it.
 
 use super::apply::{changed, refuse, TreeEditor};
 use super::{rows, EntryId, LeaderNote, Lookup, StoredCid};
@@ -12,18 +12,18 @@ use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
 
-/// The pins behind a keeper. This type is its own encoding.
+/// The pins behind a keeper. Serialized as is, so the fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bundle {
-    /// The one that keeps the entries.
+    /// The pin that currently keeps the entries.
     pub pin: StoredCid,
-    /// The one that takes over once its holders have verified it. If that is `pin` itself, the pins of its files take over.
+    /// Replaces `pin` once its holders have verified it. If equal to `pin`, per-file pins take over instead.
     pub next: Option<StoredCid>,
-    /// The one that stays until they have verified `pin`.
+    /// The replaced pin, kept until the holders have verified `pin`.
     pub previous: Option<StoredCid>,
 }
 
-/// The keepers that have more than one pin.
+/// The keepers whose pin is being replaced.
 pub fn unsettled(state: &impl Lookup) -> Result<Vec<(Cid, Bundle)>> {
     let mut found = Vec::new();
     for (key, row) in state.rows(rows::BUNDLE, b"", usize::MAX)? {
@@ -81,16 +81,16 @@ impl TreeEditor<'_> {
         to: &Bundle,
         review: Option<Vec<u8>>,
     ) -> ApplyResult<()> {
-        let is_outdated = review.is_some() && self.draft.note(LeaderNote::Review)? != review;
-        if is_outdated || self.draft.bundle(keeper)? != *from || self.draft.pin(&to.pin.0)?.is_none() {
+        let is_outdated = review.is_some() && self.txn.note(LeaderNote::Review)? != review;
+        if is_outdated || self.txn.bundle(keeper)? != *from || self.txn.pin(&to.pin.0)?.is_none() {
             return refuse(changed());
         }
         Ok(self.set_bundle(keeper, to)?)
     }
 
-    /// Calls off a replacement, because an entry has come that may need more than the next pin has.
+    /// Cancels a pending replacement, because a new entry may need content that the next pin lacks.
     pub(super) fn keep_bundle(&mut self, keeper: &Cid) -> Result<()> {
-        let old = self.draft.bundle(keeper)?;
+        let old = self.txn.bundle(keeper)?;
         if old.next.is_none() || old.is_splitting() {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl TreeEditor<'_> {
 
     /// Lets a keeper's own pin keep its entries again, because all of its content has just been stored.
     pub(super) fn unbundle(&mut self, keeper: &Cid) -> Result<()> {
-        let old = self.draft.bundle(keeper)?;
+        let old = self.txn.bundle(keeper)?;
         if old.pin.0 == *keeper {
             return self.keep_bundle(keeper);
         }
@@ -108,16 +108,16 @@ impl TreeEditor<'_> {
     }
 
     pub(super) fn set_bundle(&mut self, keeper: &Cid, to: &Bundle) -> Result<()> {
-        let old = self.draft.bundle(keeper)?;
+        let old = self.txn.bundle(keeper)?;
         for (bundle, value) in [(&old, None), (to, Some(Vec::new()))] {
             for pin in bundle.pins() {
-                self.loosened.entry(pin).or_default();
+                self.dirty_pins.entry(pin).or_default();
                 if pin != *keeper {
-                    self.draft.replace(rows::keeper(&pin, keeper), value.clone())?;
+                    self.txn.replace(rows::keeper(&pin, keeper), value.clone())?;
                 }
             }
         }
         let row = (*to != Bundle::only(*keeper)).then(|| record::encode(FORMAT_9, to));
-        self.draft.replace(rows::bundle(keeper), row)
+        self.txn.replace(rows::bundle(keeper), row)
     }
 }

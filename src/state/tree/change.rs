@@ -1,6 +1,6 @@
 //! The tree's command: a list of operations that succeed or fail together. Replacing a file is a `Remove` and a `Put`.
 //!
-//! These types are their own encoding: new variants go to the end.
+//! These types are serialized as is, so new variants must go at the end.
 
 use super::apply::TreeEditor;
 use super::model::TreeModel;
@@ -18,11 +18,11 @@ use pinfold_base::input::path::{Name, MAX_KEY};
 use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
-/// Most operations in one command: a few for each item of a [`OpBatch`].
+/// Most operations in one command: a few for each item of an [`OpBatch`].
 const MAX_OPS: usize = 4 * Command::MAX_BATCH;
-/// Most operations in one item of a [`OpBatch`].
+/// Most operations in one item of an [`OpBatch`].
 const MAX_ITEM: usize = 16;
-/// Longest name in bytes: 255 that are not text take four each.
+/// Longest name in bytes: 255 non-UTF-8 bytes take four each when escaped.
 const MAX_TEXT: usize = 1_020;
 const CHANGE: CommandTag = (FORMAT_7, 0);
 
@@ -80,7 +80,7 @@ pub enum Op {
         factors: ReplicationFactors,
         holders: Vec<Vec<u8>>,
     },
-    /// Ends a request for a pin that entries need; 0 is whoever pinned it without one.
+    /// Ends a request for a pin that entries need; id 0 is the plain pin.
     TakeOver(StoredCid, u64),
     /// Sets [`LeaderNote::Review`].
     Review,
@@ -90,9 +90,10 @@ pub enum Op {
         from: Option<Vec<u8>>,
         to: Option<Vec<u8>>,
     },
-    /// Sets what an entry is. This and the following need [`version::CLAIMS`], from which on a `Put` makes an ordinary file.
+    /// Sets an entry's kind of claim. This and the following need [`version::CLAIMS`]; from that version on,
+    /// `Put` creates an ordinary file.
     Claim(EntryId, Claim),
-    /// Changes what an added entry has as a pin, if that is still `from`, and shows it in the pin's record.
+    /// Changes the pin options of an added entry if they still equal `from`, and updates the pin's record.
     Repin {
         id: EntryId,
         from: Box<AddedClaim>,
@@ -137,14 +138,16 @@ pub enum Op {
     },
     /// Sets [`LeaderNote::Check`]. This and the following need [`version::CLAIM_CHECKS`].
     Check,
-    /// Has the pin of this record keep a file, or without a record, no pin a folder. Does nothing unless the entry is
-    /// [promised](super::NodePath::is_promised), and `kept_by` is still the recursive pin that keeps it.
+    /// Gives a file its own pin, `record`, or with `None` detaches a folder from its pin. Does nothing unless
+    /// the entry is [promised](super::NodePath::is_promised) and `kept_by` is still the recursive pin that
+    /// keeps it.
     PinOwn {
         id: EntryId,
         kept_by: Option<StoredCid>,
         record: Option<Vec<u8>>,
     },
-    /// Takes a board out of the holders of a pin that only entries need, if those who have verified it still hold it.
+    /// Removes a board from the holders of a pin that only entries need, provided that the `verified` boards
+    /// are still holders.
     DropCopy {
         cid: StoredCid,
         board: Vec<u8>,
@@ -175,7 +178,8 @@ pub enum EntrySetting {
     MinBoards(Option<u16>),
     /// Seconds in Removed. This and the following need [`version::ROLES`].
     Keep(Option<u64>),
-    /// For what a restore has put into Removed; before [`version::CLAIM_CHECKS`] it is charged to no folder.
+    /// The retention of an entry that a restore has put into Removed. Before [`version::CLAIM_CHECKS`] it is
+    /// charged to no folder.
     Stay(Retention),
     Link(Box<LinkTerms>),
     /// This and the following need [`version::CLAIM_CHECKS`].
@@ -190,7 +194,7 @@ pub enum EntrySetting {
     },
 }
 
-/// A change that people can see.
+/// A change to the visible tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FileEvent {
     /// `put`, `removed` or `changed`. A move is the first two.
@@ -198,7 +202,7 @@ pub struct FileEvent {
     pub path: String,
     #[serde(skip)]
     pub access: Option<FolderAccess>,
-    /// It leaves a folder that the same command has moved, so nobody has seen it at this path.
+    /// The entry was removed from a folder that the same command moved, so it was never visible at this path.
     #[serde(skip)]
     pub is_transient: bool,
 }
@@ -355,8 +359,8 @@ impl CommandFamily for TreeChange {
             .any(|op| matches!(op, Op::Put { .. } | Op::Keep(_) | Op::Set(_, EntrySetting::Property(..))))
     }
 
-    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
-        let mut editor = TreeEditor::new(draft, Some(self.at))?;
+    fn apply(self, txn: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let mut editor = TreeEditor::new(txn, Some(self.at))?;
         self.ops.into_iter().try_for_each(|op| editor.apply(op))?;
         Ok((Outcome::Done, editor.finish()?))
     }

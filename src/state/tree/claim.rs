@@ -1,7 +1,8 @@
-//! What an entry is as a claim on its content.
+//! Entries as claims on their content.
 //!
-//! An *added* entry is a pin and a file in one: pinning its CID changes it, and unpinning ends it. Every other entry is an
-//! *ordinary* file, which no pin, unpin or expiry affects. These types are their own encoding: new variants go to the end.
+//! An *added* entry is a pin and a file in one: pinning its CID changes it, and unpinning ends it. Every
+//! other entry is an *ordinary* file, which no pin, unpin or expiry affects. These types are serialized as
+//! is, so new variants must go at the end.
 
 use super::apply::{changed, refuse, TreeEditor};
 use super::{
@@ -32,7 +33,7 @@ pub enum Claim {
     Unpinned(Box<AddedClaim>),
 }
 
-/// What an added entry has as a pin.
+/// The pin options of an added entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedClaim {
     pub name: String,
@@ -41,7 +42,7 @@ pub struct AddedClaim {
     pub expires: Option<i64>,
     /// Never lowers a number that is set on the entry or above it.
     pub copies: Option<ReplicationFactors>,
-    /// It may have been meant as an ordinary file, so its end moves it to Removed with its content.
+    /// The entry may have been meant as an ordinary file, so ending the claim keeps its content in Removed.
     pub is_presumed: bool,
 }
 
@@ -56,7 +57,7 @@ pub struct AddedRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimEnd {
     Unpin,
-    /// As an unpin, if it still has this expiry.
+    /// Like `Unpin`, but only if the entry still has this expiry.
     Expiry(i64),
     /// It goes to Removed with its content.
     Removal,
@@ -132,31 +133,31 @@ impl Transaction {
         Ok(self.node(id)?.and_then(|node| node.terms.claim.added().cloned()))
     }
 
-    /// What to call the pin of an ordinary file. Those of private files have no names.
+    /// The name for an ordinary file's pin; empty if the file is restricted.
     pub(crate) fn file_name(&self, cid: &Cid) -> Result<Option<String>> {
         let Some(id) = self.users(cid, None, 1)?.pop() else { return Ok(None) };
-        let Some(trail) = self.trail(id)? else { return Ok(None) };
-        if self.is_restricted(&trail)? {
+        let Some(path) = self.trail(id)? else { return Ok(None) };
+        if self.is_restricted(&path)? {
             return Ok(Some(String::new()));
         }
-        Ok((!trail.node.is_bundled()).then(|| raw::shown(&trail.node.name)))
+        Ok((!path.node.is_bundled()).then(|| raw::shown(&path.node.name)))
     }
 }
 
-/// Changes the public marks of the added entries of a CID; whether it has any.
-pub(crate) fn mark_added(draft: &mut Transaction, cid: &Cid, on: bool) -> ApplyResult<bool> {
-    let mut editor = TreeEditor::new(draft, None)?;
-    let mut ids = editor.draft.added_rows(cid, usize::MAX)?;
+/// Changes the public marks of a CID's added entries. Returns whether any entry was marked.
+pub(crate) fn mark_added(txn: &mut Transaction, cid: &Cid, on: bool) -> ApplyResult<bool> {
+    let mut editor = TreeEditor::new(txn, None)?;
+    let mut ids = editor.txn.added_rows(cid, usize::MAX)?;
     ids.truncate(if on { Command::MAX_BATCH } else { usize::MAX });
-    let spares_restricted = on && editor.draft.checks_claims()?;
+    let spares_restricted = on && editor.txn.checks_claims()?;
     let mut has_any = false;
     for (id, _) in &ids {
-        let trail = editor.indexed(*id)?;
-        if spares_restricted && editor.draft.is_restricted(&trail)? {
+        let path = editor.indexed(*id)?;
+        if spares_restricted && editor.txn.is_restricted(&path)? {
             continue;
         }
         has_any = true;
-        let old = trail.node;
+        let old = path.node;
         let mut new = old.clone();
         if let Claim::Added(added) = &mut new.entry.terms.claim {
             added.metadata.insert(PUBLIC_KEY.to_owned(), on.to_string());
@@ -168,31 +169,31 @@ pub(crate) fn mark_added(draft: &mut Transaction, cid: &Cid, on: bool) -> ApplyR
 
 impl TreeEditor<'_> {
     pub(super) fn claim(&mut self, id: EntryId, claim: Claim) -> ApplyResult<()> {
-        let Some(mut trail) = self.draft.trail(id)? else { return refuse(changed()) };
+        let Some(mut path) = self.txn.trail(id)? else { return refuse(changed()) };
         match claim {
-            Claim::Ordinary if trail.node.terms.claim.added().is_some() => self.keep_mark(&trail.node)?,
-            Claim::Added(_) if trail.node.own_pin().is_none() => return refuse(changed()),
+            Claim::Ordinary if path.node.terms.claim.added().is_some() => self.keep_mark(&path.node)?,
+            Claim::Added(_) if path.node.own_pin().is_none() => return refuse(changed()),
             Claim::Unpinned(_) => {
                 return refuse(Error::invalid("only an unpin can release a file's content"))
             }
             _ => {}
         }
         if claim == Claim::Ordinary {
-            self.demote(&mut trail)?;
+            self.demote(&mut path)?;
         }
-        self.set_claim(&mut trail.node, claim)?;
-        self.restrict(&mut trail)
+        self.set_claim(&mut path.node, claim)?;
+        self.restrict(&mut path)
     }
 
     /// In a restricted folder an added entry has no public mark, and in a private one it becomes an ordinary file.
-    pub(super) fn restrict(&mut self, trail: &mut NodePath) -> ApplyResult<()> {
-        if trail.area() != ROOT || trail.access().is_none() || trail.node.terms.claim.added().is_none() {
+    pub(super) fn restrict(&mut self, path: &mut NodePath) -> ApplyResult<()> {
+        if path.area() != ROOT || path.access().is_none() || path.node.terms.claim.added().is_none() {
             return Ok(());
         }
-        if self.draft.is_private(trail)? {
-            return self.demote(trail);
+        if self.txn.is_private(path)? {
+            return self.demote(path);
         }
-        self.unmark_added(&mut trail.node)
+        self.unmark_added(&mut path.node)
     }
 
     pub(super) fn unmark_added(&mut self, node: &mut Node) -> ApplyResult<()> {
@@ -205,62 +206,61 @@ impl TreeEditor<'_> {
         self.set_claim(node, Claim::Added(added))
     }
 
-    /// Writing the same bytes over a public file does not take it off the network.
+    /// Preserves the mark, so that overwriting a public file with the same bytes does not unpublish it.
     fn keep_mark(&mut self, node: &Node) -> ApplyResult<()> {
         let public = node.terms.claim.added().and_then(|added| mark_in(&added.metadata));
         let Some(cid) = node.own_pin().filter(|_| public.is_some()) else { return Ok(()) };
-        let Some(mut claims) = Claims::load(self.draft, &cid)? else { return Ok(()) };
+        let Some(mut claims) = Claims::load(self.txn, &cid)? else { return Ok(()) };
         claims.shares.files = claims.shares.files.map(|files| ClaimShare { public, ..files });
-        claims.store(self.draft).map(drop)
+        claims.store(self.txn).map(drop)
     }
 
     pub(super) fn repin(&mut self, id: EntryId, from: &AddedClaim, added: AddedClaim) -> ApplyResult<()> {
-        let Some((mut trail, old)) =
-            self.added(id)?.filter(|(trail, old)| trail.area() == ROOT && old == from)
+        let Some((mut path, old)) = self.added(id)?.filter(|(path, old)| path.area() == ROOT && old == from)
         else {
             return refuse(changed());
         };
-        let Some(cid) = trail.node.own_pin() else { return refuse(changed()) };
-        let Some(mut claims) = Claims::load(self.draft, &cid)? else { return refuse(changed()) };
+        let Some(cid) = path.node.own_pin() else { return refuse(changed()) };
+        let Some(mut claims) = Claims::load(self.txn, &cid)? else { return refuse(changed()) };
         if added.copies != old.copies {
             self.ask_for_review()?;
         }
         if claims.shares.pin.is_none() {
             added.describe(&mut claims.record);
         }
-        // The mark that an entry of unknown origin had on its pin is now in `added`, or is to end.
-        if trail.node.terms.claim == Claim::Unrecorded {
+        // An unrecorded entry's mark was stored on its pin. From now on, only the one in `added` counts.
+        if path.node.terms.claim == Claim::Unrecorded {
             claims.shares.files = claims.shares.files.map(|files| ClaimShare { public: None, ..files });
         }
         let claim = Claim::Added(Box::new(AddedClaim { is_presumed: old.is_presumed, ..added }));
-        self.set_claim(&mut trail.node, claim)?;
-        self.restrict(&mut trail)?;
+        self.set_claim(&mut path.node, claim)?;
+        self.restrict(&mut path)?;
         self.announced.insert(cid);
-        claims.store(self.draft).map(drop)
+        claims.store(self.txn).map(drop)
     }
 
     pub(super) fn end_claim(&mut self, id: EntryId, ending: ClaimEnd) -> ApplyResult<()> {
         let found = self.added(id)?;
         if let ClaimEnd::Expiry(at) = ending {
             if found.as_ref().is_none_or(|(_, added)| added.expires != Some(at)) {
-                // A folder around it may have become private, and so must not look due again.
-                let trail = self.draft.trail(id)?.filter(|_| found.is_none());
-                return trail.map_or(Ok(()), |mut trail| self.demote(&mut trail));
+                // An ancestor may have become private. Demote the entry, so that it does not come due again.
+                let path = self.txn.trail(id)?.filter(|_| found.is_none());
+                return path.map_or(Ok(()), |mut path| self.demote(&mut path));
             }
-            self.expired.extend(found.as_ref().and_then(|(trail, _)| trail.node.own_pin()));
+            self.expired.extend(found.as_ref().and_then(|(path, _)| path.node.own_pin()));
         }
-        let Some((mut trail, added)) = found else { return refuse(changed()) };
+        let Some((mut path, added)) = found else { return refuse(changed()) };
         let added = Box::new(AddedClaim { expires: None, ..added });
         if added.is_presumed || ending == ClaimEnd::Removal {
-            if trail.node.terms.claim != Claim::Unrecorded {
-                self.set_claim(&mut trail.node, Claim::Added(added))?;
+            if path.node.terms.claim != Claim::Unrecorded {
+                self.set_claim(&mut path.node, Claim::Added(added))?;
             }
-            return if trail.area() == ROOT { self.remove(trail, false) } else { Ok(()) };
+            return if path.area() == ROOT { self.remove(path, false) } else { Ok(()) };
         }
-        self.relabelled.extend(trail.node.own_pin());
-        self.loosen(&trail.node, false);
-        let origin = self.origin_of(&trail);
-        let mut node = self.detach(trail)?;
+        self.relabelled.extend(path.node.own_pin());
+        self.mark_pins_dirty(&path.node, false);
+        let origin = self.origin_of(&path);
+        let mut node = self.detach(path)?;
         node.entry.origin = Some(origin);
         node.entry.terms.claim = Claim::Unpinned(added);
         node.entry.keeper = None;
@@ -269,12 +269,12 @@ impl TreeEditor<'_> {
     }
 
     /// Where an entry is, or where it was if it is in Removed.
-    fn origin_of(&self, trail: &NodePath) -> Box<RemovalOrigin> {
-        let mut origin = trail.origin(self.at.unwrap_or_default(), false);
-        match trail.top().and_then(|top| top.origin.as_ref()) {
-            Some(earlier) if trail.node.folder == REMOVED => origin = earlier.clone(),
+    fn origin_of(&self, path: &NodePath) -> Box<RemovalOrigin> {
+        let mut origin = path.origin(self.at.unwrap_or_default(), false);
+        match path.top().and_then(|top| top.origin.as_ref()) {
+            Some(earlier) if path.node.folder == REMOVED => origin = earlier.clone(),
             Some(earlier) => {
-                let below = trail.nodes().skip(2).map(|node| node.name.as_str());
+                let below = path.nodes().skip(2).map(|node| node.name.as_str());
                 origin.path = [earlier.path.as_str()].into_iter().chain(below).collect::<Vec<_>>().join("/");
             }
             None => {}
@@ -284,62 +284,62 @@ impl TreeEditor<'_> {
 
     /// Gives an entry another pin. Only what is in an unpinned folder can be left without one.
     pub(super) fn rekeep(&mut self, id: EntryId, keeper: Option<StoredCid>) -> ApplyResult<()> {
-        let Some(trail) = self.draft.trail(id)? else { return refuse(changed()) };
-        let is_released =
-            trail.top().is_some_and(|top| top.terms.claim.is_unpinned() && top.keeper.is_none());
+        let Some(path) = self.txn.trail(id)? else { return refuse(changed()) };
+        let is_released = path.top().is_some_and(|top| top.terms.claim.is_unpinned() && top.keeper.is_none());
         if keeper.is_none() && !is_released {
             return refuse(changed());
         }
-        let mut new = trail.node.clone();
+        let mut new = path.node.clone();
         new.entry.keeper = keeper;
         new.entry.preview = new.preview.filter(|_| keeper.is_some());
         if new.terms.claim == Claim::Unrecorded {
             new.entry.terms.claim = Claim::Ordinary;
         }
         self.check_pins(&new)?;
-        self.loosen(&trail.node, true);
-        Ok(self.rewrite(&trail.node, &new)?)
+        self.mark_pins_dirty(&path.node, true);
+        Ok(self.rewrite(&path.node, &new)?)
     }
 
-    /// Makes an added entry an ordinary file with as many copies.
-    pub(super) fn demote(&mut self, trail: &mut NodePath) -> ApplyResult<()> {
-        let Some(added) = trail.node.terms.claim.added() else { return Ok(()) };
-        let copies = if added.copies.is_some() { trail.copies() } else { trail.node.copies };
-        let old = trail.node.clone();
-        trail.node.entry.copies = copies;
-        trail.node.entry.terms.claim = Claim::Ordinary;
-        self.loosen(&old, false);
-        Ok(self.rewrite(&old, &trail.node)?)
+    /// Turns an added entry into an ordinary file with the same number of copies.
+    pub(super) fn demote(&mut self, path: &mut NodePath) -> ApplyResult<()> {
+        let Some(added) = path.node.terms.claim.added() else { return Ok(()) };
+        let copies = if added.copies.is_some() { path.copies() } else { path.node.copies };
+        let old = path.node.clone();
+        path.node.entry.copies = copies;
+        path.node.entry.terms.claim = Claim::Ordinary;
+        self.mark_pins_dirty(&old, false);
+        Ok(self.rewrite(&old, &path.node)?)
     }
 
     /// Makes the added folders above an entry ordinary, because something in them changes.
-    pub(super) fn demote_above(&mut self, trail: &mut NodePath) -> ApplyResult<()> {
-        for depth in 0..trail.above.len() {
-            if trail.above[depth].terms.claim.added().is_some() {
+    pub(super) fn demote_above(&mut self, path: &mut NodePath) -> ApplyResult<()> {
+        for depth in 0..path.above.len() {
+            if path.above[depth].terms.claim.added().is_some() {
                 let mut folder =
-                    NodePath { above: trail.above[..depth].to_vec(), node: trail.above[depth].clone() };
+                    NodePath { above: path.above[..depth].to_vec(), node: path.above[depth].clone() };
                 self.demote(&mut folder)?;
-                trail.above[depth] = folder.node;
+                path.above[depth] = folder.node;
             }
         }
         Ok(())
     }
 
     fn added(&self, id: EntryId) -> Result<Option<(NodePath, AddedClaim)>> {
-        let Some(trail) = self.draft.trail(id)? else { return Ok(None) };
-        Ok(self.draft.claim_of(&trail)?.map(|added| (trail, added)))
+        let Some(path) = self.txn.trail(id)? else { return Ok(None) };
+        Ok(self.txn.claim_of(&path)?.map(|added| (path, added)))
     }
 
     fn set_claim(&mut self, node: &mut Node, claim: Claim) -> ApplyResult<()> {
         let old = node.clone();
         node.entry.terms.claim = claim;
         node.check().map_err(ApplyError::Answer)?;
-        self.loosen(&old, false);
+        self.mark_pins_dirty(&old, false);
         Ok(self.rewrite(&old, node)?)
     }
 }
 
-/// The added entries of all CIDs that have an expiry, in one page of the index; the key to go on after, if there is more.
+/// Reads one page of the index of added entries. Returns those that expire, and the cursor for the next page,
+/// if any.
 pub fn expiries(state: &impl Lookup, after: &[u8]) -> Result<(Vec<(EntryId, i64)>, Option<Vec<u8>>)> {
     let page = state.rows(rows::ADDED, after, Command::MAX_BATCH)?;
     let mut found = Vec::new();

@@ -19,15 +19,15 @@ use pinfold_base::input::raw;
 use std::sync::Arc;
 
 /// Before cluster version 10: deletes the entries of a pin that is being removed.
-pub(crate) fn erase(draft: &mut Transaction, cid: &Cid) -> ApplyResult<Vec<Event>> {
-    let mut editor = TreeEditor::new(draft, None)?;
-    while editor.draft.needs(cid)? {
+pub(crate) fn erase(txn: &mut Transaction, cid: &Cid) -> ApplyResult<Vec<Event>> {
+    let mut editor = TreeEditor::new(txn, None)?;
+    while editor.txn.needs(cid)? {
         editor.erase(cid)?;
     }
     editor.finish()
 }
 
-/// The pin that takes over one file from the pin of a folder, on the same holders, and private if that is.
+/// Builds the pin for one file of a folder's pin. It inherits the holders and any private mark.
 pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
     let mut part = Pin {
         // The pins of private files have no names.
@@ -44,8 +44,8 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
 impl TreeEditor<'_> {
     pub(super) fn check_pins(&mut self, node: &Node) -> ApplyResult<()> {
         for cid in node.pins() {
-            let pin = self.draft.bundle(&cid)?.pin.0;
-            if self.draft.get(Table::Pins, &pin.to_bytes())?.is_none() {
+            let pin = self.txn.bundle(&cid)?.pin.0;
+            if self.txn.get(Table::Pins, &pin.to_bytes())?.is_none() {
                 return refuse(Error::not_found(format!(
                     "the content of {:?} was unpinned: add it again",
                     node.name
@@ -55,19 +55,21 @@ impl TreeEditor<'_> {
         Ok(())
     }
 
-    /// A review that is under way has not seen this command, so it must not lower or release anything.
-    pub(super) fn disturb_review(&mut self) -> ApplyResult<()> {
-        if self.has_claims && self.draft.note(LeaderNote::Review)?.is_some() {
+    /// Invalidates any review in progress: it has not seen this command, so it must not lower or release
+    /// anything.
+    pub(super) fn invalidate_review(&mut self) -> ApplyResult<()> {
+        if self.has_claims && self.txn.note(LeaderNote::Review)?.is_some() {
             self.ask_for_review()?;
         }
         Ok(())
     }
 
-    /// Asks for a review if an entry has arrived where another number of copies is set than its pin has for files.
-    pub(super) fn check_copies(&mut self, trail: &NodePath) -> ApplyResult<()> {
-        let (Some(wanted), Some(keeper)) = (trail.copies(), trail.node.keeper) else { return Ok(()) };
-        let pin = self.draft.bundle(&keeper.0)?.pin.0;
-        let files = Claims::load(self.draft, &pin)?.and_then(|claims| claims.shares.files);
+    /// Requests a review if the entry's new location needs another number of copies than its pin has for
+    /// files.
+    pub(super) fn check_copies(&mut self, path: &NodePath) -> ApplyResult<()> {
+        let (Some(wanted), Some(keeper)) = (path.copies(), path.node.keeper) else { return Ok(()) };
+        let pin = self.txn.bundle(&keeper.0)?.pin.0;
+        let files = Claims::load(self.txn, &pin)?.and_then(|claims| claims.shares.files);
         if files.is_none_or(|files| files.copies != wanted) {
             self.ask_for_review()?;
         }
@@ -75,48 +77,48 @@ impl TreeEditor<'_> {
     }
 
     pub(super) fn keep(&mut self, new: Pin) -> ApplyResult<()> {
-        self.loosened.entry(new.cid).or_default();
+        self.dirty_pins.entry(new.cid).or_default();
         if self.has_claims {
             return self.claim_for_files(new);
         }
-        let pin = match self.draft.pin(&new.cid)? {
+        let pin = match self.txn.pin(&new.cid)? {
             None => Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new },
             Some(old) => old,
         };
         let pin = Pin { mode: PinMode::Recursive, ..pin };
-        self.draft.put_pin(&pin)?;
+        self.txn.put_pin(&pin)?;
         // For an existing pin too: holders that had lost the content try again.
         self.events.push(Event::Pinned(Arc::new(pin)));
         Ok(())
     }
 
-    /// The holders of `new` have the content, so they join the earlier ones, which may be gone.
+    /// The holders of `new` have the content, so they are added to the existing holders, which may be gone.
     fn claim_for_files(&mut self, new: Pin) -> ApplyResult<()> {
         self.announced.insert(new.cid);
         self.unbundle(&new.cid)?;
-        let Some(mut claims) = Claims::load(self.draft, &new.cid)? else {
+        let Some(mut claims) = Claims::load(self.txn, &new.cid)? else {
             let pin = Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };
-            return Ok(self.draft.put_pin(&Pin { mode: PinMode::Recursive, ..pin })?);
+            return Ok(self.txn.put_pin(&Pin { mode: PinMode::Recursive, ..pin })?);
         };
         if claims.shares.files.is_some_and(|files| files.copies != new.factors()) {
             self.ask_for_review()?;
         }
-        self.disturb_review()?;
+        self.invalidate_review()?;
         claims.shares.files = Some(ClaimShare::joined(claims.shares.files, ClaimShare::of(&new)));
         claims.add_holders(&new.allocations);
         claims.record.mode = PinMode::Recursive;
         if !new.origins.is_empty() {
             claims.record.origins = new.origins;
         }
-        claims.store(self.draft).map(drop)
+        claims.store(self.txn).map(drop)
     }
 
     pub(super) fn purge(&mut self) -> ApplyResult<()> {
-        // Each folder with the key up to which it is done: reading from its start would pass all deleted rows again.
+        // Keep a cursor per folder, since restarting a scan would step over all deleted rows again.
         let mut open = vec![(DISCARDED, Vec::new())];
         for _ in 0..Command::MAX_BATCH {
             let Some((folder, after)) = open.last_mut() else { break };
-            let done = match self.draft.children(*folder, after, 1)?.pop() {
+            let done = match self.txn.children(*folder, after, 1)?.pop() {
                 Some(node) => {
                     after.clone_from(&node.key);
                     open.extend(node.is_folder().then(|| (node.id, Vec::new())));
@@ -125,48 +127,48 @@ impl TreeEditor<'_> {
                 None => open.pop().map(|(id, _)| id).filter(|id| *id != DISCARDED),
             };
             if let Some(id) = done {
-                let trail = self.indexed(id)?;
-                self.delete(trail)?;
+                let path = self.indexed(id)?;
+                self.delete(path)?;
             }
         }
         Ok(())
     }
 
     pub(super) fn erase(&mut self, cid: &Cid) -> ApplyResult<()> {
-        for id in self.draft.users(cid, None, Command::MAX_BATCH)? {
-            let trail = self.indexed(id)?;
-            let is_kept = trail.node.keeper == Some(StoredCid(*cid));
-            if is_kept && (!trail.node.is_folder() || self.draft.is_empty(id)?) {
-                self.delete(trail)?;
+        for id in self.txn.users(cid, None, Command::MAX_BATCH)? {
+            let path = self.indexed(id)?;
+            let is_kept = path.node.keeper == Some(StoredCid(*cid));
+            if is_kept && (!path.node.is_folder() || self.txn.is_empty(id)?) {
+                self.delete(path)?;
                 continue;
             }
-            let mut new = trail.node.clone();
+            let mut new = path.node.clone();
             new.entry.preview = None;
             if is_kept {
                 (new.entry.keeper, new.entry.content) = (None, None);
             }
-            self.rewrite(&trail.node, &new)?;
+            self.rewrite(&path.node, &new)?;
         }
-        self.loosened.remove(cid);
+        self.dirty_pins.remove(cid);
         Ok(())
     }
 
     pub(super) fn split(&mut self, cid: &Cid) -> ApplyResult<()> {
-        let Some(whole) = self.draft.pin(cid)? else { return Ok(()) };
-        for id in self.draft.users(cid, None, Command::MAX_BATCH)? {
-            let mut trail = self.indexed(id)?;
-            if trail.node.is_folder() {
-                self.demote(&mut trail)?;
+        let Some(whole) = self.txn.pin(cid)? else { return Ok(()) };
+        for id in self.txn.users(cid, None, Command::MAX_BATCH)? {
+            let mut path = self.indexed(id)?;
+            if path.node.is_folder() {
+                self.demote(&mut path)?;
             }
-            let old = trail.node;
+            let old = path.node;
             let Some(keeper) = old.keeper else { continue };
-            if self.draft.bundle(&keeper.0)?.pin.0 != *cid {
+            if self.txn.bundle(&keeper.0)?.pin.0 != *cid {
                 continue;
             }
-            self.loosened.entry(keeper.0).or_default();
-            let is_top = trail.above.last().is_none_or(|folder| folder.keeper != old.keeper);
+            self.dirty_pins.entry(keeper.0).or_default();
+            let is_top = path.above.last().is_none_or(|folder| folder.keeper != old.keeper);
             if self.has_claims && is_top && old.is_folder() {
-                self.draft.put(Table::Meta, rows::split_folder(old.id), Some(keeper.0.to_bytes()))?;
+                self.txn.put(Table::Meta, rows::split_folder(old.id), Some(keeper.0.to_bytes()))?;
             }
             let mut new = old.clone();
             if self.has_claims && old.is_bundled() {
@@ -178,14 +180,14 @@ impl TreeEditor<'_> {
             if let Some(StoredCid(own)) = new.keeper {
                 let mut part = pin_of_part(&whole, own, &old.name);
                 // The folder's mark says nothing about content that has a pin of its own.
-                if !self.draft.speaks(version::LASTING_MARKS)? || self.draft.pin(&own)?.is_some() {
+                if !self.txn.speaks(version::LASTING_MARKS)? || self.txn.pin(&own)?.is_some() {
                     part.set_mark(None);
                 }
                 self.keep(part)?;
             }
             self.rewrite(&old, &new)?;
         }
-        self.loosened.entry(*cid).or_default();
+        self.dirty_pins.entry(*cid).or_default();
         Ok(self.ask_for_review()?)
     }
 
@@ -195,7 +197,7 @@ impl TreeEditor<'_> {
         factors: ReplicationFactors,
         holders: &[Vec<u8>],
     ) -> ApplyResult<()> {
-        let Some(mut pin) = self.draft.pin(cid)? else { return Ok(()) };
+        let Some(mut pin) = self.txn.pin(cid)? else { return Ok(()) };
         let factors = match pin.is_only_filed() {
             true => factors,
             false => factors.highest(pin.factors()),
@@ -213,7 +215,7 @@ impl TreeEditor<'_> {
             return Ok(());
         }
         pin.check().map_err(ApplyError::Answer)?;
-        self.draft.put_pin(&pin)?;
+        self.txn.put_pin(&pin)?;
         self.events.push(Event::Moved(Arc::new(pin)));
         Ok(())
     }
@@ -225,17 +227,17 @@ impl TreeEditor<'_> {
         holders: &[Vec<u8>],
         may_lower: bool,
     ) -> ApplyResult<()> {
-        let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(()) };
+        let Some(mut claims) = Claims::load(self.txn, cid)? else { return Ok(()) };
         let Some(files) = &mut claims.shares.files else { return Ok(()) };
         files.copies = if may_lower { copies } else { copies.highest(files.copies) };
         claims.add_holders(&holders.iter().map(|holder| to_peer(holder)).collect::<Result<Vec<_>, _>>()?);
-        self.events.push(claims.store(self.draft)?);
+        self.events.push(claims.store(self.txn)?);
         Ok(())
     }
 
-    /// Hands a request, with its number of copies and its mark, to the entries; whether there was one.
+    /// Transfers a request's number of copies and mark to the entries. Returns whether it did.
     pub(super) fn take_over(&mut self, cid: &Cid, id: u64) -> ApplyResult<bool> {
-        let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(false) };
+        let Some(mut claims) = Claims::load(self.txn, cid)? else { return Ok(false) };
         let request = claims.record.requests.iter().find(|known| known.id == id).cloned();
         let share = match &request {
             Some(request) => {
@@ -244,29 +246,29 @@ impl TreeEditor<'_> {
             None => claims.shares.pin.take_if(|_| id == 0),
         };
         let Some(mut share) = share else { return Ok(false) };
-        if !self.draft.needs(cid)? {
+        if !self.txn.needs(cid)? {
             return Ok(false);
         }
         if !self.has_claims {
-            self.events.push(requests::end(self.draft, &RequestId { cid: *cid, id })?);
+            self.events.push(requests::end(self.txn, &RequestId { cid: *cid, id })?);
             return Ok(true);
         }
         if let Some(request) = request {
-            names::ended(self.draft, &claims.record, &request)?;
+            names::ended(self.txn, &claims.record, &request)?;
             claims.end_request(&request);
         }
-        let added = self.draft.added_index(cid)?;
+        let added = self.txn.added_index(cid)?;
         share.public.take_if(|mark| added.iter().any(|(_, row)| row.public == Some(*mark)));
         claims.shares.files = Some(ClaimShare::joined(claims.shares.files, share));
-        self.events.push(claims.store(self.draft)?);
+        self.events.push(claims.store(self.txn)?);
         Ok(true)
     }
 
     /// Derives the records of the pins whose entries have changed, and removes those without a claim.
     fn settle(&mut self) -> ApplyResult<()> {
         let mut has_lost_parts = false;
-        for (keeper, was_part) in self.loosened.clone() {
-            let is_named = !self.draft.naming(&keeper, None, 1)?.is_empty();
+        for (keeper, was_part) in self.dirty_pins.clone() {
+            let is_named = !self.txn.naming(&keeper, None, 1)?.is_empty();
             has_lost_parts |= is_named && was_part;
             if !is_named {
                 self.set_bundle(&keeper, &Bundle::only(keeper))?;
@@ -276,14 +278,14 @@ impl TreeEditor<'_> {
             self.ask_for_review()?;
         }
         let mut announcements = Vec::new();
-        for cid in std::mem::take(&mut self.loosened).into_keys() {
-            let Some(mut claims) = Claims::load(self.draft, &cid)? else { continue };
-            if !self.draft.needs(&cid)? {
+        for cid in std::mem::take(&mut self.dirty_pins).into_keys() {
+            let Some(mut claims) = Claims::load(self.txn, &cid)? else { continue };
+            if !self.txn.needs(&cid)? {
                 claims.shares.files = None;
             }
             claims.needs_label = self.relabelled.contains(&cid);
             let before = claims.record.clone();
-            match claims.store(self.draft)? {
+            match claims.store(self.txn)? {
                 // For an existing pin too: holders that had lost the content try again.
                 Event::Moved(pin) if self.announced.contains(&cid) => announcements.push(Event::Pinned(pin)),
                 Event::Moved(pin) if *pin == before => {}
@@ -295,20 +297,20 @@ impl TreeEditor<'_> {
         Ok(())
     }
 
-    /// Removes the pins whose last reason has gone.
+    /// Removes the pins that nothing needs any more.
     pub(super) fn release(&mut self) -> ApplyResult<()> {
         if self.has_claims {
             return self.settle();
         }
-        for (cid, was_part) in std::mem::take(&mut self.loosened) {
-            if self.draft.needs(&cid)? {
+        for (cid, was_part) in std::mem::take(&mut self.dirty_pins) {
+            if self.txn.needs(&cid)? {
                 if was_part {
                     self.ask_for_review()?;
                 }
                 continue;
             }
-            if let Some(pin) = self.draft.pin(&cid)?.filter(Pin::is_only_filed) {
-                self.events.push(requests::leave(self.draft, pin)?);
+            if let Some(pin) = self.txn.pin(&cid)?.filter(Pin::is_only_filed) {
+                self.events.push(requests::leave(self.txn, pin)?);
             }
         }
         Ok(())
@@ -316,24 +318,25 @@ impl TreeEditor<'_> {
 
     pub(super) fn indexed(&self, id: super::EntryId) -> ApplyResult<NodePath> {
         Ok(self
-            .draft
+            .txn
             .trail(id)?
             .ok_or_else(|| Error::corrupt(format!("entry {id} of the file tree is missing")))?)
     }
 
-    fn delete(&mut self, trail: NodePath) -> ApplyResult<()> {
-        let node = self.detach(trail)?;
-        self.loosen(&node, true);
+    fn delete(&mut self, path: NodePath) -> ApplyResult<()> {
+        let node = self.detach(path)?;
+        self.mark_pins_dirty(&node, true);
         if node.is_folder() {
-            self.draft.replace(rows::split_folder(node.id), None)?;
+            self.txn.replace(rows::split_folder(node.id), None)?;
         }
         Ok(())
     }
 
-    /// Notes that the pins of an entry need another look; `is_gone` if it no longer needs them.
-    pub(super) fn loosen(&mut self, node: &Node, is_gone: bool) {
+    /// Schedules an entry's pins to be re-evaluated when the command ends. Set `is_gone` if it no longer
+    /// needs them.
+    pub(super) fn mark_pins_dirty(&mut self, node: &Node, is_gone: bool) {
         for cid in node.pins() {
-            *self.loosened.entry(cid).or_default() |= is_gone && node.is_bundled() && !node.is_folder();
+            *self.dirty_pins.entry(cid).or_default() |= is_gone && node.is_bundled() && !node.is_folder();
         }
     }
 }

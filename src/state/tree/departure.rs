@@ -9,17 +9,17 @@ use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
 
 /// Ends a user's links and rights, and leaves their folders to the admins.
-pub(crate) fn forget_user(draft: &mut Transaction, user: &str) -> Result<()> {
+pub(crate) fn forget_user(txn: &mut Transaction, user: &str) -> Result<()> {
     for area in [ROOT, REMOVED, LINKED] {
         let mut after = Vec::new();
         loop {
-            let page = draft.children(area, &after, Command::MAX_BATCH)?;
+            let page = txn.children(area, &after, Command::MAX_BATCH)?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.key);
             for node in page {
                 let entry = without(user, (*node.entry).clone(), area == LINKED);
                 if entry != *node.entry {
-                    draft.put(Table::Meta, rows::entry(area, &node.key), Some(entry.encode()))?;
+                    txn.put(Table::Meta, rows::entry(area, &node.key), Some(entry.encode()))?;
                 }
             }
         }
@@ -51,7 +51,7 @@ impl Entry {
     }
 }
 
-/// A link of an earlier release that does not name its author counts as that of its folder's owner.
+/// Links from earlier releases may have no author, and then belong to the owner of their folder.
 fn is_link_of(user: &str, link: &Entry) -> bool {
     let owner = link.origin.as_ref().and_then(|origin| origin.access.as_ref()?.owner.as_deref());
     match (&link.terms.link, &link.body) {

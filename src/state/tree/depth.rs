@@ -10,7 +10,8 @@ use pinfold_base::input::path::MAX_DEPTH;
 
 const PAGE: usize = 128;
 
-/// Whether a node fits so many levels below its area, with those of its contents that `stays` accepts. Blocks.
+/// Whether a node fits `depth` levels below its area, counting only the descendants that `stays` accepts.
+/// Blocks.
 pub fn fits_at(tree: &impl Lookup, node: &Node, depth: usize, stays: impl Fn(&Node) -> bool) -> Result<bool> {
     let surely_fits = |node: &Node, depth: usize| {
         depth + node.as_folder().map_or(0, |folder| usize::from(folder.height)) <= MAX_DEPTH

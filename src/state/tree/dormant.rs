@@ -1,5 +1,5 @@
-//! Only top-level folders have rights and a quota. From cluster version 12 on, one that is moved into another keeps them for its
-//! return.
+//! Only top-level folders have permissions and a quota. From cluster version 12 on, these become dormant when
+//! the folder is moved into another, and apply again when it returns to the top level.
 
 use super::apply::TreeEditor;
 use super::{is_area, Entry, EntryId, EntryKind, Lookup as _, ROOT};
@@ -8,7 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
-/// This type is its own encoding.
+/// Serialized as is, so the fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DormantSettings {
     pub access: Option<FolderAccess>,
@@ -25,13 +25,10 @@ impl Entry {
 }
 
 impl TreeEditor<'_> {
-    /// Sets the rights of an entry aside, or brings them back, as it is moved to a folder.
+    /// Suspends or restores an entry's permissions and quota as it is moved to the folder `to`.
     pub(super) fn carry_rights(&mut self, entry: &mut Entry, to: EntryId) -> Result<()> {
         let EntryKind::Folder(folder) = &mut entry.body else { return Ok(()) };
-        if !is_area(to)
-            && (folder.access.is_some() || folder.quota.is_some())
-            && self.draft.checks_claims()?
-        {
+        if !is_area(to) && (folder.access.is_some() || folder.quota.is_some()) && self.txn.checks_claims()? {
             let since = self.at.unwrap_or_default();
             entry.terms.dormant = Some(Box::new(DormantSettings {
                 access: folder.access.take(),
@@ -42,8 +39,9 @@ impl TreeEditor<'_> {
         }
         let Some(dormant) = entry.terms.dormant.take_if(|_| to == ROOT) else { return Ok(()) };
         (folder.access, folder.quota) = (dormant.access.clone(), dormant.quota);
-        // Removing a user does not reach into folders.
-        let users = Roster::load(self.draft)?.users;
+        // Removing a user does not update dormant settings, so drop users who were removed or recreated
+        // since.
+        let users = Roster::load(self.txn)?.users;
         for name in dormant.access.iter().flat_map(|access| access.owner.iter().chain(access.users.keys())) {
             let is_same = users.get(name).is_some_and(|user| user.created <= dormant.since / 1_000_000_000);
             if !is_same && !name.starts_with(FolderAccess::TOKEN) {

@@ -1,7 +1,7 @@
 //! The record of a file or folder.
 //!
-//! These types are their own encoding, in rows, in the log and in exports: a new field means a new format, and new variants go
-//! to the end. Times are nanoseconds since 1970, by the proposer's clock.
+//! These types are serialized as is in rows, the log and exports: a new field requires a new format, and new
+//! variants go at the end. Times are nanoseconds since 1970, by the proposer's clock.
 
 use super::{Claim, DormantSettings, EntryId, LinkTerms, Remnant, Retention, FIRST_ID};
 use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_14, FORMAT_7, FORMAT_9};
@@ -56,9 +56,9 @@ pub struct Entry {
     /// The pin that keeps the content: its own, or that of the folder it was added with. [`Lookup::bundle`](super::Lookup::bundle)
     /// tells whether another pin has taken over.
     pub keeper: Option<StoredCid>,
-    /// A small picture of it, with a pin of its own. It is not stored here, because witnesses have these records.
+    /// A preview image with its own pin. Only the CID is stored here, because witnesses have these records.
     pub preview: Option<StoredCid>,
-    /// Of a folder, the bytes of all files below it.
+    /// For a folder, the total size of all files below it.
     pub size: u64,
     pub created: i64,
     pub modified: i64,
@@ -71,12 +71,12 @@ pub struct Entry {
     pub properties: BTreeMap<String, String>,
     /// Set on what is directly in [`REMOVED`](super::REMOVED) or [`LINKED`](super::LINKED).
     pub origin: Option<Box<RemovalOrigin>>,
-    /// Only rows have them beside the rest. In the log they are operations of their own.
+    /// Stored only in rows, after the other fields. In the log, separate operations set them.
     #[serde(skip)]
     pub terms: EntryTerms,
 }
 
-/// What an entry has from cluster version 10 on, and beginning with `keep`, from version 11 on.
+/// Fields that need cluster version 10; those from `keep` on need version 11.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryTerms {
     pub claim: Claim,
@@ -84,7 +84,7 @@ pub struct EntryTerms {
     pub min_boards: Option<u16>,
     /// The index of the log entry that moved it to [`REMOVED`](super::REMOVED), or 0.
     pub removed_in: u64,
-    /// Seconds for which what is removed in it can be restored; `None` inherits the folder's.
+    /// How many seconds entries removed from it stay restorable; `None` inherits the folder's.
     pub keep: Option<u64>,
     /// The longest such time that was ever set below it. Removing the folder must not cut that short.
     pub longest_keep: Option<u64>,
@@ -94,8 +94,8 @@ pub struct EntryTerms {
     pub retention: Retention,
     /// Set on what is directly in [`LINKED`](super::LINKED), unless an earlier release made it.
     pub link: Option<Box<LinkTerms>>,
-    /// Set on what a move has left directly in [`REMOVED`](super::REMOVED). This and the following are from cluster version 12,
-    /// and follow the others in a row.
+    /// Set on the copy that a move has left directly in [`REMOVED`](super::REMOVED). This and the following
+    /// need cluster version 12, and are encoded after the other fields.
     #[serde(skip)]
     pub remnant: Option<Box<Remnant>>,
     #[serde(skip)]
@@ -108,7 +108,7 @@ pub struct EntryTerms {
 /// Who last wrote, moved or removed a file, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacedBy {
-    /// Stands for a user or token, and is only compared.
+    /// An opaque id of a user or token.
     pub actor: u64,
     pub at: i64,
 }
@@ -120,10 +120,11 @@ pub enum EntryKind {
     File,
     Symlink(String),
     Folder(Folder),
-    /// A share link to what its [terms](LinkTerms) follow, or without those to whatever has this name in the folder of its
-    /// origin; as far as its creator may see that.
+    /// A share link to the entry that its [terms](LinkTerms) follow or, without terms, to whatever has this
+    /// name in its origin folder. It shows only what its creator may see.
     Pointer(Viewer),
-    /// A share link to a path in the content of a pin, which need not have arrived or be files. From cluster version 10 on.
+    /// A share link to a path within a pin, whose content may be unfetched or not UnixFS. From cluster
+    /// version 10 on.
     Pinned {
         path: String,
         name: String,
@@ -134,7 +135,7 @@ pub enum EntryKind {
 pub struct Folder {
     /// How many files are below it, at any depth.
     pub files: u64,
-    /// No fewer than the levels below it; removing some does not lower it.
+    /// An upper bound for the number of levels below it; removals do not lower it.
     pub height: u16,
     pub quota: Option<u64>,
     /// Only at the top level; `None` is for all users.
@@ -162,7 +163,7 @@ pub struct ContentRef {
 pub struct ReplicationFactors(pub i32, pub i32);
 
 impl ReplicationFactors {
-    /// Enough for both.
+    /// The factors that satisfy both.
     #[must_use]
     pub fn highest(self, other: ReplicationFactors) -> ReplicationFactors {
         let higher = |a: i32, b: i32| if a < 0 || b < 0 { -1 } else { a.max(b) };
@@ -197,7 +198,7 @@ pub enum Viewer {
     Board,
     /// A user of the cluster, by folded name.
     User(String),
-    /// Anyone else who was let in.
+    /// Any other authorized caller.
     Other,
 }
 

@@ -13,9 +13,9 @@ impl Entry {
     }
 }
 
-pub(crate) fn move_added_expiry(draft: &mut Transaction, cid: &Cid, from: i64, to: i64) -> ApplyResult<()> {
-    let mut editor = TreeEditor::new(draft, None)?;
-    let rows = editor.draft.added_rows(cid, usize::MAX)?;
+pub(crate) fn move_added_expiry(txn: &mut Transaction, cid: &Cid, from: i64, to: i64) -> ApplyResult<()> {
+    let mut editor = TreeEditor::new(txn, None)?;
+    let rows = editor.txn.added_rows(cid, usize::MAX)?;
     for (id, _) in rows.into_iter().filter(|(_, row)| row.expires == Some(from)) {
         let old = editor.indexed(id)?.node;
         let mut new = old.clone();
@@ -27,11 +27,11 @@ pub(crate) fn move_added_expiry(draft: &mut Transaction, cid: &Cid, from: i64, t
     Ok(())
 }
 
-pub(crate) fn move_link_expiry(draft: &mut Transaction, id: EntryId, from: i64, to: i64) -> ApplyResult<()> {
-    let link = draft.node(id)?.filter(|link| link.folder == LINKED && link.link_expiry() == Some(from));
+pub(crate) fn move_link_expiry(txn: &mut Transaction, id: EntryId, from: i64, to: i64) -> ApplyResult<()> {
+    let link = txn.node(id)?.filter(|link| link.folder == LINKED && link.link_expiry() == Some(from));
     let Some(mut link) = link else { return Ok(()) };
     link.entry.expires = Some(Timestamp::from_secs(to).unix_nanos());
-    // Whoever has read the old date must not discard it.
+    // Bump the version, so that a discard based on the old date is refused.
     link.entry.version = link.version.wrapping_add(1);
-    Ok(TreeEditor::new(draft, None)?.write(&link)?)
+    Ok(TreeEditor::new(txn, None)?.write(&link)?)
 }

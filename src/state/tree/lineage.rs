@@ -1,7 +1,7 @@
 //! Which file a version belongs to, where copies share a line. See decision 51.
 //!
-//! A version does not name its successor. So it is traced forwards: to what came next at its place, and with that through
-//! its moves. All calls block.
+//! A version does not record its successor. It is found by tracing forwards: to the next entry at the same
+//! place, and then through that entry's moves. All calls block.
 
 use super::{EntryId, Lookup as _, MoveRecord, Node, Tree, DISCARDED};
 use pinfold_base::error::Result;
@@ -43,11 +43,11 @@ impl Stay {
     }
 }
 
-/// The files of some lines, each known by its latest entry.
+/// Maps each version in some lines to the latest entry of its file.
 pub struct Lineage(HashMap<EntryId, EntryId>);
 
 impl Lineage {
-    /// Traces these lines in one pass over the moves. `known` is an entry to which perhaps no version leads.
+    /// Traces these lines in one pass over the moves. `known` is included even if no version leads to it.
     pub fn read(tree: &Tree, lines: &[EntryId], known: Option<&Node>) -> Result<Lineage> {
         let mut lines: HashMap<EntryId, Vec<Stay>> = lines.iter().map(|line| (*line, Vec::new())).collect();
         for moved in tree.moves() {
@@ -65,7 +65,8 @@ impl Lineage {
             }
             stays.sort_by_key(|stay| stay.until);
             let ends = trace(&stays);
-            // A trace breaks off where an entry was deleted for good. With only one file, there is no doubt all the same.
+            // A trace breaks off at a permanently deleted entry. If the line has only one file, assume that
+            // one.
             let all = BTreeSet::from_iter(ends.values().flatten().copied());
             let only = all.first().copied().filter(|_| all.len() == 1);
             files.extend(entries.iter().filter_map(|entry| Some((entry.id, ends[&entry.id].or(only)?))));
@@ -73,14 +74,14 @@ impl Lineage {
         Ok(Lineage(files))
     }
 
-    /// The same for all versions of one file. `None` for those whose file cannot be told.
+    /// An id shared by all versions of one file; `None` if the file cannot be determined.
     pub fn file_of(&self, entry: EntryId) -> Option<EntryId> {
         self.0.get(&entry).copied()
     }
 }
 
 impl Tree {
-    /// What Removed has of the file that an entry is a version of, newest first.
+    /// The versions in Removed that belong to the same file as `entry`, newest first.
     pub fn versions_of(&self, entry: &Node) -> Result<Vec<Node>> {
         let mut versions = self.versions(entry.line)?;
         versions.retain(|version| version.terms.remnant.is_none());
@@ -117,13 +118,14 @@ fn entries_of(tree: &Tree, line: EntryId, moves: &[Stay], known: Option<&Node>) 
     Ok(entries)
 }
 
-/// The latest entry that each entry leads to. The stays are in the order of their ends.
+/// Maps each entry to the latest entry of its file. `stays` must be sorted by end time.
 fn trace(stays: &[Stay]) -> HashMap<EntryId, Option<EntryId>> {
     let mut last = HashMap::new();
     let moved_from = Vec::from_iter(
         stays.iter().map(|stay| last.insert(stay.id, stay).filter(|before| before.exit == Exit::Moved)),
     );
-    // Where the next stay of each entry leads; and the same for each place, with the time of the move that began it.
+    // Going back in time, remember the final entry that the next stay leads to, per entry and per place. For
+    // a place, also remember when that stay's entry was moved in.
     let mut by_entry = HashMap::<EntryId, Option<EntryId>>::new();
     let mut by_place = HashMap::<_, (Option<EntryId>, Option<i64>)>::new();
     let mut ends = HashMap::new();

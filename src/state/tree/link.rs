@@ -1,6 +1,6 @@
 //! What a share link has besides its target: its author, a password, an allowance for uploads, and the entry that it follows.
 //!
-//! These types are their own encoding.
+//! These types are serialized as is, so their fields must not change.
 
 use super::apply::{refuse, TreeEditor};
 use super::succession::{continues, Arrival};
@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkTerms {
     pub author: Author,
-    /// The roster has the password. Until it does, nobody gets in.
+    /// The password is in the roster. Until it is set there, the link refuses everyone.
     pub has_password: bool,
-    /// Of an upload link, the bytes that it still accepts.
+    /// For an upload link, the bytes that it still accepts.
     pub upload: Option<u64>,
     pub follows: Option<LinkTarget>,
 }
 
-/// An entry wherever it is moved, and then the version that replaces it.
+/// The entry that a link follows across moves and new versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkTarget {
     pub line: EntryId,
@@ -40,7 +40,7 @@ impl Tree {
 }
 
 impl TreeEditor<'_> {
-    /// Points the links that have lost their entry to the one that has arrived, if that continues it.
+    /// Retargets links whose entry is gone to the new entry at `to`, if that is its successor.
     pub(super) fn relink(&mut self, to: &NodePath, arrival: Arrival<'_>) -> ApplyResult<()> {
         let arrived = &to.node;
         // The first version of a new file has no links.
@@ -48,13 +48,13 @@ impl TreeEditor<'_> {
             return Ok(());
         }
         let arrival = self.replaced.remove(&arrived.line).map_or(arrival, Arrival::Replaces);
-        for (key, _) in self.draft.rows(&rows::links(arrived.line), b"", usize::MAX)? {
+        for (key, _) in self.txn.rows(&rows::links(arrived.line), b"", usize::MAX)? {
             let mut link = self.indexed(rows::split_id(&key)?.0)?.node;
             let entry = &mut *link.entry;
             let Some(target) = entry.terms.link.as_mut().and_then(|terms| terms.follows.as_mut()) else {
                 continue;
             };
-            if continues(self.draft, to, arrival, target.id, entry.origin.as_deref())? {
+            if continues(self.txn, to, arrival, target.id, entry.origin.as_deref())? {
                 target.id = arrived.id;
                 self.write(&link)?;
             }
@@ -64,7 +64,7 @@ impl TreeEditor<'_> {
 
     /// Takes bytes off the allowance of an upload link.
     pub(super) fn spend(&mut self, id: EntryId, bytes: u64) -> ApplyResult<()> {
-        let Some(mut link) = self.draft.node(id)?.filter(|link| link.folder == LINKED) else {
+        let Some(mut link) = self.txn.node(id)?.filter(|link| link.folder == LINKED) else {
             return refuse(Error::not_found("the link has just been revoked: ask for a new one"));
         };
         let terms = link.entry.terms.link.get_or_insert_default();

@@ -10,7 +10,7 @@ pub struct TreeLoader {
     tree: Tree,
     batch: OpBatch,
     folders: HashSet<EntryId>,
-    /// What the batch uses, which the tree does not show yet.
+    /// The ids and names used by the pending batch, which are not in the tree yet.
     ids: HashSet<EntryId>,
     names: HashSet<(EntryId, Vec<u8>)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
@@ -22,7 +22,7 @@ impl TreeLoader {
         TreeLoader { tree, batch, folders: [ROOT, REMOVED].into(), ids, names, moves }
     }
 
-    /// Plans one record. What is returned must be applied before the next.
+    /// Adds one record. If this returns a batch, the caller must apply it before the next call.
     pub fn take(&mut self, mut record: EntryRecord) -> Result<Option<Vec<Op>>> {
         let (id, folder) = (record.entry.id, record.folder);
         let first = if id == ROOT {
@@ -46,7 +46,8 @@ impl TreeLoader {
         Ok(Some(self.batch.take()))
     }
 
-    /// Whether a record's id and name are free. The export of a running peer has twice what was moved meanwhile.
+    /// Reserves a record's id and name if they are free. An entry that was moved during the export can appear
+    /// twice.
     fn reserve(&mut self, EntryRecord { folder, entry, .. }: &EntryRecord) -> Result<bool> {
         let key = Name::new(&entry.name)?.key;
         Ok(self.tree.node(entry.id)?.is_none()

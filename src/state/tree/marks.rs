@@ -10,8 +10,8 @@ use pinfold_base::types::FolderAccess;
 impl TreeEditor<'_> {
     /// Ends the marks on an entry and below it. Returns whether it had one itself.
     pub(super) fn unmark(&mut self, node: &Node) -> Result<bool> {
-        let mut publicity = PublicSettings::load(self.draft)?;
-        if publicity.entries.is_empty() || !self.draft.has_roles()? {
+        let mut publicity = PublicSettings::load(self.txn)?;
+        if publicity.entries.is_empty() || !self.txn.has_roles()? {
             return Ok(false);
         }
         let count = publicity.entries.len();
@@ -19,7 +19,7 @@ impl TreeEditor<'_> {
         if node.is_folder() {
             for id in publicity.entries.clone() {
                 if self
-                    .draft
+                    .txn
                     .trail(id)?
                     .is_some_and(|marked| marked.above.iter().any(|above| above.id == node.id))
                 {
@@ -35,8 +35,8 @@ impl TreeEditor<'_> {
 
     /// Ends the marks of an entry that is about to be moved into a private folder from outside.
     pub(super) fn unmark_if_hidden(&mut self, moved: &NodePath, folder: EntryId) -> Result<()> {
-        let to = self.draft.trail(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
-        let top = |trail: &NodePath| trail.top().map(|top| top.id);
+        let to = self.txn.trail(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
+        let top = |path: &NodePath| path.top().map(|top| top.id);
         if to.is_some_and(|to| top(&to) != top(moved)) {
             self.unmark(&moved.node)?;
         }
@@ -49,7 +49,7 @@ impl TreeEditor<'_> {
         folder: &Node,
         access: Option<&FolderAccess>,
     ) -> Result<()> {
-        if Viewer::Other.sees(folder.access()) && !Viewer::Other.sees(access) && self.draft.checks_claims()? {
+        if Viewer::Other.sees(folder.access()) && !Viewer::Other.sees(access) && self.txn.checks_claims()? {
             self.unmark(folder)?;
         }
         Ok(())
@@ -60,13 +60,13 @@ impl TreeEditor<'_> {
         if !self.marked_lines.remove(&arrived.line) {
             return Ok(());
         }
-        let mut publicity = PublicSettings::load(self.draft)?;
+        let mut publicity = PublicSettings::load(self.txn)?;
         publicity.entries.insert(arrived.id);
         self.store_marks(&publicity)
     }
 
     fn store_marks(&mut self, publicity: &PublicSettings) -> Result<()> {
         self.events.push(Event::TrustChanged);
-        publicity.store(self.draft)
+        publicity.store(self.txn)
     }
 }

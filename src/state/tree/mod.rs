@@ -29,10 +29,12 @@
 //! | `audit` | whether the rows agree with each other |
 //! | `model` | the same rules over plain maps, for the simulator |
 //!
-//! Every entry is below one of five fixed folders, the *areas*. Removing, restoring and deleting are moves between them, and so
-//! cost the same for a file as for a folder of any size.
+//! Every entry is below one of five fixed folders, the *areas*. Removing, restoring and deleting are moves
+//! between them, and so cost the same for a file as for a folder of any size. An entry's *keeper* is the CID
+//! whose pin keeps its content, and its *line* is an id shared by all versions of a file.
 //!
-//! It must never: normalise a name while applying, or leave an entry without a pin for its content, unless it was unpinned.
+//! The tree must never normalise a name while applying, or leave an entry without a pin for its content,
+//! unless it was unpinned.
 
 mod apply;
 mod attributes;
@@ -93,15 +95,15 @@ pub use succession::{continues, Arrival};
 /// Identifies an entry wherever it is moved. The proposer chooses it.
 pub type EntryId = u64;
 
-/// What people see.
+/// The tree that users see.
 pub const ROOT: EntryId = 1;
 /// What was removed or replaced, oldest first.
 pub const REMOVED: EntryId = 2;
-/// What share links show.
+/// Share links and their content.
 pub const LINKED: EntryId = 3;
 /// Folders that take several log entries to build, until they are complete.
 pub const STAGED: EntryId = 4;
-/// What waits for the leader to delete it.
+/// Entries waiting for the leader to delete them.
 pub const DISCARDED: EntryId = 5;
 /// Lower ids are reserved for areas.
 pub const FIRST_ID: EntryId = 16;

@@ -19,7 +19,7 @@ struct ModelEntry {
 }
 
 impl TreeModel {
-    /// An id and all above it.
+    /// An id and its ancestors.
     fn upwards(&self, id: EntryId) -> impl Iterator<Item = EntryId> + '_ {
         std::iter::successors(Some(id), |id| self.0.get(id).map(|item| item.folder))
     }

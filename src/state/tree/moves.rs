@@ -13,10 +13,10 @@ use pinfold_base::input::path::MAX_DEPTH;
 use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
-/// Most places of one entry that an export has: the latest.
+/// An export includes only this many of an entry's most recent places.
 const MAX_EXPORTED: usize = 100;
 
-/// A place that an entry has left. This type is its own encoding.
+/// A place that an entry has left. Serialized as is, so the fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerPlace {
     /// When it left, in nanoseconds since 1970.
@@ -26,10 +26,11 @@ pub struct FormerPlace {
     pub line: EntryId,
     /// As in [`Retention`](super::Retention).
     pub keep: Option<u64>,
-    /// If it left for Removed, when it came back. This and the following are recorded from cluster version 12 on.
+    /// If the entry went to Removed, the time when it was restored. This and the following are recorded from
+    /// cluster version 12 on.
     #[serde(default)]
     pub restored: Option<i64>,
-    /// What it had before it replaced something, whose settings it took over.
+    /// Its own settings, from before it replaced another entry and took over that entry's settings.
     #[serde(default)]
     pub settings: Option<Box<OwnSettings>>,
     /// If it was restored from a [`Remnant`](super::Remnant), the entry of which it is a copy.
@@ -37,7 +38,7 @@ pub struct FormerPlace {
     pub copy_of: Option<EntryId>,
 }
 
-/// This type is its own encoding.
+/// Serialized as is, so the fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnSettings {
     pub copies: Option<ReplicationFactors>,
@@ -61,7 +62,7 @@ impl OwnSettings {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveRecord {
-    /// Of the log entry that moved it.
+    /// The index of the log entry that moved it.
     pub index: u64,
     pub id: EntryId,
     pub former: FormerPlace,
@@ -69,15 +70,15 @@ pub struct MoveRecord {
 
 impl TreeEditor<'_> {
     /// Records the place of an entry that is about to be moved, and will continue `line`.
-    pub(super) fn note_move(&mut self, trail: &NodePath, line: EntryId) -> Result<()> {
-        let node = &trail.node;
-        let (until, folder, keep) = match (trail.area(), &node.origin) {
-            _ if !self.draft.has_roles()? => return Ok(()),
+    pub(super) fn note_move(&mut self, path: &NodePath, line: EntryId) -> Result<()> {
+        let node = &path.node;
+        let (until, folder, keep) = match (path.area(), &node.origin) {
+            _ if !self.txn.has_roles()? => return Ok(()),
             (REMOVED, Some(origin)) => (origin.at, origin.folder, node.terms.retention.keep),
-            (ROOT | REMOVED, _) => (self.at.unwrap_or_default(), node.folder, trail.keep()),
+            (ROOT | REMOVED, _) => (self.at.unwrap_or_default(), node.folder, path.keep()),
             _ => return Ok(()),
         };
-        let is_recorded = self.draft.checks_claims()?;
+        let is_recorded = self.txn.checks_claims()?;
         let restored = self.at.filter(|_| is_recorded && node.folder == REMOVED);
         let settings = (is_recorded && line != node.line).then(|| Box::new(OwnSettings::of(node)));
         let (name, copy_of) = (node.name.clone(), node.terms.remnant.as_ref().map(|remnant| remnant.of));
@@ -89,16 +90,16 @@ impl TreeEditor<'_> {
 
     /// Records the first place that an entry leaves in this command.
     pub(super) fn note_former(&mut self, id: EntryId, former: &FormerPlace) -> Result<()> {
-        let key = rows::moved(self.draft.batch.applied.unwrap_or_default().index, id);
-        if self.draft.row(&key)?.is_some() {
+        let key = rows::moved(self.txn.batch.applied.unwrap_or_default().index, id);
+        if self.txn.row(&key)?.is_some() {
             return Ok(());
         }
-        self.draft.put(Table::Meta, key, Some(former.encode()))
+        self.txn.put(Table::Meta, key, Some(former.encode()))
     }
 }
 
-/// The operations of the commands that record earlier places of entries, each given oldest first. A command has one place
-/// of an entry at most.
+/// Batches the operations that record former places, which are given oldest first for each entry. One command
+/// can record only one place per entry.
 pub fn noting_moves(mut moves: Vec<(EntryId, Vec<FormerPlace>)>) -> impl Iterator<Item = Vec<Op>> {
     std::iter::from_fn(move || {
         let mut batch = OpBatch::default();
@@ -116,7 +117,7 @@ pub fn noting_moves(mut moves: Vec<(EntryId, Vec<FormerPlace>)>) -> impl Iterato
 pub struct MoveHistory(Vec<(EntryId, u64)>);
 
 impl MoveHistory {
-    /// A folder and the folders that were above it at a time, from the inside out and as far as they still exist.
+    /// A folder and its ancestors at `time`, innermost first, as far as they still exist.
     pub fn ancestors_at(&self, tree: &Tree, mut id: EntryId, time: i64) -> Result<Vec<Node>> {
         let mut ancestors = Vec::new();
         while let Some(node) = tree.node(id)?.filter(|_| !is_area(id) && ancestors.len() <= MAX_DEPTH) {

@@ -1,4 +1,5 @@
-//! Reading the tree, from the store or from a log entry's draft. Every call blocks briefly, and none holds a transaction.
+//! Reading the tree, from the store or through a log entry's pending writes. Every call blocks briefly, and
+//! none keeps a database transaction open.
 
 use super::rows::{self, Row};
 use super::{
@@ -19,7 +20,8 @@ use std::sync::Arc;
 
 /// Entries that a [`TreeWalk`] holds for each level.
 const PAGE: usize = 128;
-/// Rows of the first read under a prefix. The store reads on beyond the prefix, and most have few rows.
+/// Size of the first read under a prefix. It is small because the store reads past the prefix, and most
+/// prefixes have few rows.
 const FIRST_ROWS: usize = 4;
 
 /// An entry, and where it is.
@@ -60,7 +62,7 @@ impl NodePath {
         self.above.first().unwrap_or(&self.node).id
     }
 
-    /// What is directly in the area.
+    /// The first node below the area.
     pub fn top(&self) -> Option<&Node> {
         self.nodes().nth(1)
     }
@@ -74,7 +76,7 @@ impl NodePath {
         self.top()?.entry.access()
     }
 
-    /// The innermost number that is set, or more if an added entry on the way asks for more as a pin.
+    /// The innermost replication setting, raised to what added entries along the path request as pins.
     pub fn copies(&self) -> Option<ReplicationFactors> {
         self.nodes().fold(None, |above, node| {
             let pinned = node.terms.claim.added().and_then(|added| added.copies);
@@ -86,7 +88,7 @@ impl NodePath {
         self.nodes().rev().find_map(|node| node.terms.min_boards)
     }
 
-    /// The innermost time that is set for what is removed, in seconds.
+    /// The innermost retention time for removed entries, in seconds.
     pub fn keep(&self) -> Option<u64> {
         self.nodes().rev().find_map(|node| node.terms.keep)
     }
@@ -127,7 +129,7 @@ pub trait Lookup {
 
     fn rows_after(&self, key: &[u8], limit: usize) -> Result<Vec<Row>>;
 
-    /// Rows under a prefix, without it.
+    /// The rows under a prefix, with the prefix stripped from their keys.
     fn rows(&self, prefix: &[u8], after: &[u8], limit: usize) -> Result<Vec<Row>> {
         let mut found: Vec<Row> = Vec::new();
         while found.len() < limit {
@@ -167,7 +169,7 @@ pub trait Lookup {
         if is_area(id) {
             return self.area(id).map(Some);
         }
-        // It can be moved between the two reads.
+        // Retry if the entry is moved between the two reads.
         let mut tried = None;
         while let Some(place) = self.row(&rows::place(id))?.filter(|place| tried.as_ref() != Some(place)) {
             let (folder, key) = rows::split_id(&place)?;
@@ -194,38 +196,39 @@ pub trait Lookup {
         Ok(Some(NodePath { above, node }))
     }
 
-    fn descend(&self, mut trail: NodePath, path: &TreePath) -> Result<Option<NodePath>> {
+    fn descend(&self, mut current: NodePath, path: &TreePath) -> Result<Option<NodePath>> {
         for name in &path.0 {
-            let Some(node) = self.child(trail.node.id, &name.key)? else { return Ok(None) };
-            trail = trail.down(node);
+            let Some(node) = self.child(current.node.id, &name.key)? else { return Ok(None) };
+            current = current.down(node);
         }
-        Ok(Some(trail))
+        Ok(Some(current))
     }
 
     fn root(&self) -> Result<NodePath> {
         Ok(NodePath { above: Vec::new(), node: self.area(ROOT)? })
     }
 
-    /// Who may use something. A remnant opens to nobody by its content.
-    fn access(&self, trail: &NodePath) -> Result<Option<FolderAccess>> {
-        match trail.top().and_then(|top| top.origin.as_ref()) {
-            _ if trail.remnant().is_some() => Ok(Some(FolderAccess::default())),
+    /// The permissions of an entry in any area. A remnant gives nobody access to its content.
+    fn access(&self, path: &NodePath) -> Result<Option<FolderAccess>> {
+        match path.top().and_then(|top| top.origin.as_ref()) {
+            _ if path.remnant().is_some() => Ok(Some(FolderAccess::default())),
             Some(origin) => self.access_at(origin),
-            None if trail.area() == ROOT => Ok(trail.access().cloned()),
+            None if path.area() == ROOT => Ok(path.access().cloned()),
             None => Ok(Some(FolderAccess::default())),
         }
     }
 
-    /// Whether applying the log takes something to be restricted. Before cluster version 12, what was removed goes by its folder
-    /// alone.
-    fn is_restricted(&self, trail: &NodePath) -> Result<bool> {
-        match trail.top().and_then(|top| top.origin.as_ref()) {
+    /// Whether an entry counts as restricted when the log is applied. Before cluster version 12, a removed
+    /// entry is judged only by its former folder.
+    fn is_restricted(&self, path: &NodePath) -> Result<bool> {
+        match path.top().and_then(|top| top.origin.as_ref()) {
             Some(origin) if !self.checks_claims()? => Ok(self.folder_access(origin)?.is_some()),
-            _ => Ok(self.access(trail)?.is_some()),
+            _ => Ok(self.access(path)?.is_some()),
         }
     }
 
-    /// Who may use what was removed or linked: those who could then and may use its folder now, and its owner then.
+    /// The permissions of a removed or linked entry: its former ones, narrowed to the current ones of its
+    /// folder. The former owner keeps access.
     fn access_at(&self, origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
         Ok(readers::narrowed(origin.access.clone(), self.folder_access(origin)?.as_ref()))
     }
@@ -245,7 +248,7 @@ pub trait Lookup {
         self.row(&rows::bundle(keeper))?.map_or(Ok(Bundle::only(*keeper)), |row| Bundle::decode(&row))
     }
 
-    /// The keepers whose bundle has a pin.
+    /// The keepers whose bundle contains `pin`.
     fn keepers(&self, pin: &Cid) -> Result<Vec<Cid>> {
         let others = self.rows(&rows::keepers(pin), b"", usize::MAX)?;
         let own = self.bundle(pin)?.pins().find(|known| known == pin);
@@ -277,31 +280,31 @@ pub trait Lookup {
         Ok(!self.users(cid, None, 1)?.is_empty())
     }
 
-    /// What an entry has as a pin; `None` for an ordinary file.
-    fn claim_of(&self, trail: &NodePath) -> Result<Option<AddedClaim>> {
-        let node = &trail.node;
+    /// The pin options of an added entry; `None` for an ordinary file.
+    fn claim_of(&self, path: &NodePath) -> Result<Option<AddedClaim>> {
+        let node = &path.node;
         let added = match &node.terms.claim {
-            _ if node.own_pin().is_none() || ![ROOT, REMOVED].contains(&trail.area()) => return Ok(None),
+            _ if node.own_pin().is_none() || ![ROOT, REMOVED].contains(&path.area()) => return Ok(None),
             Claim::Ordinary | Claim::Unpinned(_) => return Ok(None),
             Claim::Added(added) => (**added).clone(),
             Claim::Unrecorded => {
                 AddedClaim { name: raw::shown(&node.name), is_presumed: true, ..AddedClaim::default() }
             }
         };
-        Ok((!self.is_private(trail)?).then_some(added))
+        Ok((!self.is_private(path)?).then_some(added))
     }
 
     /// Whether something is in a user's private folder, or may have come from one. Before cluster version 12, every
     /// restricted folder counts as that.
-    fn is_private(&self, trail: &NodePath) -> Result<bool> {
-        if !self.is_restricted(trail)? {
+    fn is_private(&self, path: &NodePath) -> Result<bool> {
+        if !self.is_restricted(path)? {
             return Ok(false);
         }
-        let came_from = match trail.top().and_then(|top| top.origin.as_ref()) {
+        let came_from = match path.top().and_then(|top| top.origin.as_ref()) {
             Some(origin) if origin.folder != ROOT => {
                 self.trail(origin.folder)?.filter(|folder| folder.area() == ROOT)
             }
-            _ => Some(trail.clone()),
+            _ => Some(path.clone()),
         };
         let is_shared = came_from.is_some_and(|place| place.top().is_some_and(|top| top.id < DERIVED_IDS));
         Ok(!is_shared || !self.checks_claims()?)
@@ -313,7 +316,7 @@ pub trait Lookup {
         rows.iter().map(|(key, row)| Ok((!rows::split_id(key)?.0, AddedRow::decode(row)?))).collect()
     }
 
-    /// As many of those as count for the pin's record.
+    /// The newest added entries of a CID. Only these contribute to the pin's record.
     fn added_index(&self, cid: &Cid) -> Result<Vec<(EntryId, AddedRow)>> {
         self.added_rows(cid, Command::MAX_BATCH)
     }
@@ -390,38 +393,38 @@ impl Tree {
 
     /// Whether a pin is there only for files, and one of them is an added entry that has not been removed.
     pub fn is_listed_entry(&self, pin: &Pin) -> Result<bool> {
-        Ok(pin.is_only_filed() && self.any_added(&pin.cid, |trail, _| Ok(trail.area() == ROOT))?)
+        Ok(pin.is_only_filed() && self.any_added(&pin.cid, |path, _| Ok(path.area() == ROOT))?)
     }
 
-    /// Calls `visit` with the added entries of a CID until it returns true; whether it did.
+    /// Calls `visit` with the added entries of a CID until it returns true. Returns whether it did.
     pub fn any_added(
         &self,
         cid: &Cid,
         mut visit: impl FnMut(NodePath, AddedClaim) -> Result<bool>,
     ) -> Result<bool> {
         let mut visit = |id: EntryId| {
-            let Some(trail) = self.trail(id)? else { return Ok(false) };
-            self.claim_of(&trail)?.map_or(Ok(false), |added| visit(trail, added))
+            let Some(path) = self.trail(id)? else { return Ok(false) };
+            self.claim_of(&path)?.map_or(Ok(false), |added| visit(path, added))
         };
         for (id, _) in self.added_rows(cid, usize::MAX)? {
             if visit(id)? {
                 return Ok(true);
             }
         }
-        // Entries of unknown origin are in no index of their own.
+        // Entries with an unrecorded claim are not in the index of added entries.
         let is_unrecorded =
             |node: Node| node.terms.claim == Claim::Unrecorded && node.own_pin() == Some(*cid);
         self.any_id(cid, |id| Ok(self.node(id)?.is_some_and(is_unrecorded) && visit(id)?))
     }
 
-    /// Calls `visit` with the entries that need a pin until it returns true; whether it did.
+    /// Calls `visit` with the entries that need a pin until it returns true. Returns whether it did.
     pub fn any_user(&self, cid: &Cid, mut visit: impl FnMut(NodePath) -> Result<bool>) -> Result<bool> {
         self.any_id(cid, |id| self.trail(id)?.map_or(Ok(false), &mut visit))
     }
 
     /// Whether a pin keeps files or folders, and not just links to it.
     pub fn has_files(&self, cid: &Cid) -> Result<bool> {
-        self.any_user(cid, |trail| Ok(!matches!(trail.node.body, EntryKind::Pinned { .. })))
+        self.any_user(cid, |path| Ok(!matches!(path.node.body, EntryKind::Pinned { .. })))
     }
 
     fn any_id(&self, cid: &Cid, mut visit: impl FnMut(EntryId) -> Result<bool>) -> Result<bool> {

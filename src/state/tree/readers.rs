@@ -1,4 +1,4 @@
-//! Who may read what, as sets: comparing two permissions, and those of something in Removed.
+//! Comparing and intersecting folder permissions.
 
 use super::Viewer;
 use pinfold_base::types::{AccessLevel, FolderAccess};
@@ -16,7 +16,7 @@ pub fn opens_wider(from: Option<&FolderAccess>, to: Option<&FolderAccess>) -> bo
     viewers.any(|viewer| viewer.sees(to) && !viewer.sees(from))
 }
 
-/// What everybody may do under both permissions. The owner is that of `then`.
+/// The intersection of two permissions, with the owner of `then`.
 pub(super) fn narrowed(then: Option<FolderAccess>, now: Option<&FolderAccess>) -> Option<FolderAccess> {
     if now.is_none() || then.as_ref() == now {
         return then;

@@ -1,5 +1,5 @@
-//! Changing what keeps an entry, on the leader's word: giving it a pin of its own, and taking one board's copy away. Each
-//! checks again what the leader saw, and does nothing if that has changed.
+//! Two operations that the leader proposes: giving an entry its own pin, and dropping one board's copy. Each
+//! rechecks what the leader saw, and does nothing if that has changed.
 
 use super::apply::TreeEditor;
 use super::{Claim, EntryId, Lookup, Node, NodePath, ReplicationFactors, StoredCid, LINKED, REMOVED, ROOT};
@@ -21,8 +21,8 @@ impl TreeEditor<'_> {
     /// The pin that keeps an entry, if that exists and keeps more than its root block.
     fn kept_by(&mut self, node: &Node) -> ApplyResult<Option<StoredCid>> {
         let Some(keeper) = node.keeper else { return Ok(None) };
-        let pin = self.draft.bundle(&keeper.0)?.pin;
-        Ok(self.draft.pin(&pin.0)?.filter(|record| record.mode == PinMode::Recursive).map(|_| pin))
+        let pin = self.txn.bundle(&keeper.0)?.pin;
+        Ok(self.txn.pin(&pin.0)?.filter(|record| record.mode == PinMode::Recursive).map(|_| pin))
     }
 
     pub(super) fn pin_own(
@@ -31,42 +31,42 @@ impl TreeEditor<'_> {
         kept_by: Option<StoredCid>,
         pin: Option<Pin>,
     ) -> ApplyResult<()> {
-        let Some(mut trail) = self.draft.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
+        let Some(mut path) = self.txn.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
         let fits = match &pin {
-            Some(pin) => !trail.node.is_folder() && trail.node.cid() == Some(pin.cid),
-            None => trail.node.is_folder() && !trail.above.is_empty(),
+            Some(pin) => !path.node.is_folder() && path.node.cid() == Some(pin.cid),
+            None => path.node.is_folder() && !path.above.is_empty(),
         };
-        if !fits || self.kept_by(&trail.node)? != kept_by {
+        if !fits || self.kept_by(&path.node)? != kept_by {
             return Ok(());
         }
         let keeper = pin.as_ref().map(|pin| StoredCid(pin.cid));
         if let Some(pin) = pin {
             self.keep(pin)?;
         }
-        self.unmark_added(&mut trail.node)?;
-        if keeper.is_some() && keeper == trail.node.keeper {
+        self.unmark_added(&mut path.node)?;
+        if keeper.is_some() && keeper == path.node.keeper {
             return Ok(());
         }
         // The folders that it was added with no longer have all their content in that pin.
-        self.demote_above(&mut trail)?;
-        for folder in trail.above.iter_mut().filter(|folder| folder.content.is_some()) {
+        self.demote_above(&mut path)?;
+        for folder in path.above.iter_mut().filter(|folder| folder.content.is_some()) {
             folder.entry.content = None;
             self.write(folder)?;
         }
-        self.demote(&mut trail)?;
-        let mut new = trail.node.clone();
+        self.demote(&mut path)?;
+        let mut new = path.node.clone();
         new.entry.keeper = keeper;
         new.entry.content = new.content.filter(|_| keeper.is_some());
         new.entry.terms.claim = Claim::Ordinary;
-        self.loosen(&trail.node, true);
+        self.mark_pins_dirty(&path.node, true);
         self.ask_for_review()?;
-        Ok(self.rewrite(&trail.node, &new)?)
+        Ok(self.rewrite(&path.node, &new)?)
     }
 
     pub(super) fn drop_copy(&mut self, cid: &Cid, board: PeerId, verified: &[PeerId]) -> ApplyResult<()> {
-        let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(()) };
+        let Some(mut claims) = Claims::load(self.txn, cid)? else { return Ok(()) };
         let pin = &mut claims.record;
-        let mut holders = if pin.is_everywhere() { self.draft.holders()? } else { pin.allocations.clone() };
+        let mut holders = if pin.is_everywhere() { self.txn.holders()? } else { pin.allocations.clone() };
         let is_held = holders.contains(&board);
         holders.retain(|holder| *holder != board);
         let is_safe = !verified.is_empty() && verified.iter().all(|peer| holders.contains(peer));
@@ -77,7 +77,7 @@ impl TreeEditor<'_> {
         let copies = i32::try_from(holders.len()).unwrap_or(i32::MAX);
         files.copies = ReplicationFactors(copies, copies);
         (pin.replication_min, pin.replication_max, pin.allocations) = (copies, copies, holders);
-        self.events.push(claims.store(self.draft)?);
+        self.events.push(claims.store(self.txn)?);
         // A file may have been restored meanwhile.
         Ok(self.ask_for_review()?)
     }

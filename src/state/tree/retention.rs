@@ -8,10 +8,10 @@ use crate::draft::ApplyResult;
 use crate::roster::Author;
 use serde::{Deserialize, Serialize};
 
-/// The terms of an entry that is directly in Removed. This type is its own encoding.
+/// The terms of an entry that is directly in Removed. Serialized as is, so the fields must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Seconds, as set where it was; `None` is the cluster's default.
+    /// The retention time of its former location, in seconds; `None` is the cluster's default.
     pub keep: Option<u64>,
     /// An append-only token removed it, so it stays for the full time.
     pub is_protected: bool,
@@ -19,11 +19,11 @@ pub struct Retention {
     pub charge: Option<(EntryId, u64)>,
 }
 
-/// Marks the copy that a move leaves in Removed if it hides something from people, or shortens its time there. This type is its
-/// own encoding.
+/// Marks the copy that a move leaves in Removed if it hides something from people, or shortens its time
+/// there. Serialized as is, so the fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remnant {
-    /// The entry that was moved. The ids below the copy differ from the original ones in the same bits as these two.
+    /// The entry that was moved. Each id below the copy is the original id XOR `of` XOR the copy's id.
     pub of: EntryId,
     pub mover: Author,
 }
@@ -36,19 +36,20 @@ impl NodePath {
 }
 
 impl Retention {
-    pub(super) fn of(trail: &NodePath, is_protected: bool) -> Retention {
-        let charge = trail.above.get(1).filter(|_| is_protected).map(|top| (top.id, trail.node.size));
-        Retention { keep: trail.keep(), is_protected, charge }
+    pub(super) fn of(path: &NodePath, is_protected: bool) -> Retention {
+        let charge = path.above.get(1).filter(|_| is_protected).map(|top| (top.id, path.node.size));
+        Retention { keep: path.keep(), is_protected, charge }
     }
 }
 
 impl TreeEditor<'_> {
-    /// Counts an entry that has come to Removed, or left it, in the history of its folder.
-    pub(super) fn charge(&mut self, stay: Retention, has_come: bool) -> ApplyResult<()> {
+    /// Adds an entry's charge to its folder's `history` when it enters Removed, or subtracts it when it
+    /// leaves.
+    pub(super) fn charge(&mut self, stay: Retention, is_attached: bool) -> ApplyResult<()> {
         let Some((id, bytes)) = stay.charge else { return Ok(()) };
-        let Some(mut folder) = self.draft.node(id)? else { return Ok(()) };
+        let Some(mut folder) = self.txn.node(id)? else { return Ok(()) };
         self.sizes.entry(id).or_insert(folder.used());
-        let apply = if has_come { u64::saturating_add } else { u64::saturating_sub };
+        let apply = if is_attached { u64::saturating_add } else { u64::saturating_sub };
         folder.entry.terms.history = apply(folder.terms.history, bytes);
         Ok(self.write(&folder)?)
     }
@@ -57,19 +58,19 @@ impl TreeEditor<'_> {
     /// unless that folder is gone.
     pub(super) fn charge_restored(&mut self, stay: Retention) -> ApplyResult<Option<(EntryId, u64)>> {
         let Some((id, bytes)) = stay.charge else { return Ok(None) };
-        let Some(mut folder) = self.draft.node(id)? else { return Ok(None) };
+        let Some(mut folder) = self.txn.node(id)? else { return Ok(None) };
         self.sizes.entry(id).and_modify(|before| *before = before.saturating_add(bytes));
         folder.entry.terms.history = folder.terms.history.saturating_add(bytes);
         self.write(&folder)?;
         Ok(stay.charge)
     }
 
-    /// Tells the folders above an entry of a time that was set on it. An area tells itself.
-    pub(super) fn note_keep(&mut self, trail: &mut NodePath, keep: Option<u64>) -> ApplyResult<()> {
-        if trail.above.is_empty() {
-            trail.node.entry.terms.longest_keep = trail.node.terms.longest_keep.max(keep);
+    /// Raises `longest_keep` on an entry's ancestors, or on the entry itself if it is an area.
+    pub(super) fn note_keep(&mut self, path: &mut NodePath, keep: Option<u64>) -> ApplyResult<()> {
+        if path.above.is_empty() {
+            path.node.entry.terms.longest_keep = path.node.terms.longest_keep.max(keep);
         }
-        for folder in &mut trail.above {
+        for folder in &mut path.above {
             folder.entry.terms.longest_keep = folder.terms.longest_keep.max(keep);
             self.write(folder)?;
         }

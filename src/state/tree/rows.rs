@@ -11,7 +11,7 @@
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
 //! | `t/l`, line, id | nothing: this link follows a version of that file |
-//! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) place of an entry that was moved |
+//! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) of an entry that was moved |
 //! | `t/o`, id, log index | the [`FormerAttributes`](super::FormerAttributes) of an entry |
 //! | `t/n`, number | a [`LeaderNote`] |
 
@@ -37,7 +37,7 @@ pub(super) const ATTRIBUTES: &[u8] = b"t/o";
 
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 
-/// What one leader leaves for the next.
+/// The leader's bookkeeping, replicated so that the next leader can continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaderNote {
     /// Named pins are still to be turned into entries: those after this CID.
@@ -50,7 +50,7 @@ pub enum LeaderNote {
     Ages,
     /// The claims of all entries are to be checked, since this log index.
     Check,
-    /// Names with versions that are paths are still to be turned into entries.
+    /// Versioned names that are paths still have to be turned into entries.
     Paths,
 }
 
@@ -58,25 +58,25 @@ pub(super) fn note(note: LeaderNote) -> Vec<u8> {
     [b"t/n", &[note as u8][..]].concat()
 }
 
-pub(crate) fn begin_upgrade(draft: &mut Transaction) -> Result<()> {
-    draft.put(Table::Meta, note(LeaderNote::Upgrade), Some(Vec::new()))
+pub(crate) fn begin_upgrade(txn: &mut Transaction) -> Result<()> {
+    txn.put(Table::Meta, note(LeaderNote::Upgrade), Some(Vec::new()))
 }
 
-pub(crate) fn ask_for_review(draft: &mut Transaction) -> Result<()> {
-    ask_for(LeaderNote::Review, draft)
+pub(crate) fn ask_for_review(txn: &mut Transaction) -> Result<()> {
+    ask_for(LeaderNote::Review, txn)
 }
 
-pub(crate) fn ask_for_check(draft: &mut Transaction) -> Result<()> {
-    ask_for(LeaderNote::Check, draft)
+pub(crate) fn ask_for_check(txn: &mut Transaction) -> Result<()> {
+    ask_for(LeaderNote::Check, txn)
 }
 
-pub(crate) fn ask_for_paths(draft: &mut Transaction) -> Result<()> {
-    ask_for(LeaderNote::Paths, draft)
+pub(crate) fn ask_for_paths(txn: &mut Transaction) -> Result<()> {
+    ask_for(LeaderNote::Paths, txn)
 }
 
-fn ask_for(work: LeaderNote, draft: &mut Transaction) -> Result<()> {
-    let index = draft.batch.applied.unwrap_or_default().index;
-    draft.put(Table::Meta, note(work), Some(index.to_be_bytes().to_vec()))
+fn ask_for(work: LeaderNote, txn: &mut Transaction) -> Result<()> {
+    let index = txn.batch.applied.unwrap_or_default().index;
+    txn.put(Table::Meta, note(work), Some(index.to_be_bytes().to_vec()))
 }
 
 pub(super) fn added(cid: &Cid) -> Vec<u8> {

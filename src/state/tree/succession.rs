@@ -1,7 +1,7 @@
 //! Whether an entry continues another, and so gets its versions and links. See decision 51.
 //!
-//! A common line does not prove that, because copies can have one: those in restored remnants and from backups, and every
-//! version that an earlier release has restored.
+//! Sharing a line does not prove that, because copies can share one too: those restored from remnants or
+//! backups, and every version that an earlier release restored.
 
 use super::{moves, rows, EntryId, FormerPlace, Lookup, Node, NodePath, RemovalOrigin, REMOVED, ROOT};
 use crate::version;
@@ -9,15 +9,15 @@ use pinfold_base::error::Result;
 
 /// How many moves are searched for the one that took a file away from the place of an earlier version.
 const SEARCHED_MOVES: usize = 2_000;
-/// In the name of the folder that macOS makes beside a file while saving it.
+/// Part of the name of the temporary folder that macOS creates next to a file while saving it.
 const SCRATCH_FOLDER: &str = ".sb-";
 
-/// How an entry has got its place.
+/// How an entry came to be at its place.
 #[derive(Clone, Copy)]
 pub enum Arrival<'a> {
     /// It has taken the name of a file that was renamed or deleted, and is not in that file's line yet.
     TakesName {
-        /// Who may be saving, and since when.
+        /// Both files must have been placed by this actor, at `since` or later, to count as one save.
         actor: u64,
         since: i64,
         /// The place that it has just left, if it was not written under this name.
@@ -58,9 +58,9 @@ pub fn continues(
     old: EntryId,
     shared_at: Option<&RemovalOrigin>,
 ) -> Result<bool> {
-    let trail = state.trail(old)?;
+    let path = state.trail(old)?;
     let is_recorded = state.speaks(version::SUCCESSION)?;
-    let removed = trail.as_ref().and_then(last_place);
+    let removed = path.as_ref().and_then(last_place);
     let last = removed.as_ref().or(shared_at);
     let has_its_place = last.is_some_and(|last| {
         last.path == new.path()
@@ -69,7 +69,7 @@ pub fn continues(
     Ok(match arrival {
         // One save: by the same user or token, in the same folder, moments apart.
         Arrival::TakesName { actor, since, from } => {
-            let Some(NodePath { node: old, .. }) = &trail else { return Ok(false) };
+            let Some(NodePath { node: old, .. }) = &path else { return Ok(false) };
             let is_theirs = |file: &Node| {
                 file.terms.placed.map_or(!is_recorded, |placed| placed.actor == actor && placed.at >= since)
             };
@@ -83,7 +83,7 @@ pub fn continues(
                     old.origin.as_ref().map_or(old.folder, |origin| origin.folder),
                 )?
         }
-        _ if trail.as_ref().is_some_and(|trail| trail.area() == ROOT) => false,
+        _ if path.as_ref().is_some_and(|path| path.area() == ROOT) => false,
         _ if !is_recorded => true,
         Arrival::Replaces(replaced) => replaced == old,
         Arrival::Joins => has_its_place,
@@ -98,7 +98,7 @@ fn is_beside(state: &impl Lookup, file: &Node, folder: EntryId) -> Result<bool> 
     Ok(folder == file.folder || state.node(folder)?.is_some_and(is_scratch))
 }
 
-/// Whether a version has left this place since a log index, and was removed at `to`.
+/// Whether a version was moved away from `from` since this log index, and later removed at `to`.
 fn was_moved(state: &impl Lookup, from: &NodePath, to: Option<&RemovalOrigin>, since: u64) -> Result<bool> {
     let (from, Some(to)) = (&from.node, to) else { return Ok(false) };
     for (key, row) in state.rows(rows::MOVED, &since.to_be_bytes(), SEARCHED_MOVES)? {

@@ -293,7 +293,7 @@ fn an_export_has_only_pins_for_lines_and_restores_the_tree_once() {
     assert_eq!(world.tree.export(Viewer::Other).count(), 0);
     other.pin(PinChange::Put(Box::new(pin("a"))));
     let mut load = super::TreeLoader::new(other.tree.clone());
-    // As if all had been moved while it was exported.
+    // Load every record twice, as if all had been moved during the export.
     for record in lines.iter().chain(&lines).flat_map(|line| records_in(line).expect("records")) {
         load.take(record).expect("planned").into_iter().for_each(|ops| other.apply(ops));
     }

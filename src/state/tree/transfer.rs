@@ -24,9 +24,10 @@ const MAX_LINE: u64 = 4 << 20;
 pub struct EntryRecord {
     pub folder: EntryId,
     pub entry: Entry,
-    /// Its pins that have no plain pin.
+    /// The CIDs that the entry needs and that have no plain pin.
     owns: Vec<StoredCid>,
-    /// When those were made, in seconds. A plain pin of another time is not the one that importing the list has made.
+    /// The creation times of `owns`, in seconds. A plain pin with another time was not created by this
+    /// import.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pinned: Vec<i64>,
     #[serde(default)]
@@ -54,7 +55,8 @@ impl EntryRecord {
         }
     }
 
-    /// Takes the pins that a tree lacks off the entry. Returns false for a file that is left without its content.
+    /// Clears the entry's references to pins that do not exist. Returns false for a file that is left without
+    /// content.
     pub fn drop_missing_pins(&mut self, tree: &Tree) -> Result<bool> {
         let (pins, entry) = (PinReader::new(tree.0.clone()), &mut self.entry);
         for cid in [&mut entry.preview, &mut entry.keeper] {
@@ -92,7 +94,7 @@ impl EntryRecord {
         Ok(ops)
     }
 
-    /// The operations that end the plain pins which importing the list has made for this entry alone.
+    /// The operations that hand over to this entry the plain pins that the import created only for it.
     pub fn handovers(&self, tree: &Tree) -> Result<Vec<Op>> {
         let pins = PinReader::new(tree.0.clone());
         let mut ops = Vec::new();
@@ -100,7 +102,7 @@ impl EntryRecord {
             let is_imported = |pin: Pin| {
                 !pin.only_requested && self.pinned.get(at).is_none_or(|then| *then == pin.timestamp.secs)
             };
-            // Importing makes no plain pin beside entries.
+            // The import creates no plain pin for a CID that already has entries.
             if pins.get(&cid.0)?.is_some_and(is_imported) && !tree.needs(&cid.0)? {
                 ops.push(Op::TakeOver(*cid, 0));
             }
@@ -116,19 +118,20 @@ fn exported(pin: &Pin) -> PinJson {
 }
 
 impl Tree {
-    /// Whether someone may know of a pin: it has another reason than the tree, or they may read one of its entries. The pin of
-    /// a folder that was uploaded to a restricted one has no name, and one file that was taken out of it does not reveal the rest.
+    /// Whether `viewer` may see a pin: it has a claim outside the tree, or they may read one of its entries.
+    /// The unnamed pin of a folder that was uploaded to a restricted one is not revealed by a single file
+    /// moved out of it.
     pub fn shows(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
         if *viewer == Viewer::Board || !pin.is_only_filed() {
             return Ok(true);
         }
         let (mut sees_some, mut sees_all) = (false, true);
-        let is_shown = self.any_user(&pin.cid, |trail| {
-            let sees = viewer.sees(self.access(&trail)?.as_ref());
+        let is_shown = self.any_user(&pin.cid, |path| {
+            let sees = viewer.sees(self.access(&path)?.as_ref());
             sees_some |= sees;
-            sees_all &= sees || ![ROOT, REMOVED].contains(&trail.area()) || trail.remnant().is_some();
-            let is_whole = trail.nodes().any(|node| node.cid() == Some(pin.cid))
-                || trail.node.preview == Some(StoredCid(pin.cid));
+            sees_all &= sees || ![ROOT, REMOVED].contains(&path.area()) || path.remnant().is_some();
+            let is_whole = path.nodes().any(|node| node.cid() == Some(pin.cid))
+                || path.node.preview == Some(StoredCid(pin.cid));
             Ok(sees && (is_whole || !pin.name.is_empty()))
         })?;
         Ok(is_shown || sees_some && sees_all)
@@ -171,7 +174,7 @@ impl Tree {
             };
             let mut moves = Vec::new();
             for former in history.of(&tree, entry.id)? {
-                // The name that it had in a folder is as private as that folder is, and was.
+                // Show a former name only to viewers who may read its folder now, and could at the time.
                 let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
                 let mut is_shown = folder.is_some_and(|access| reader.sees(access.as_ref()));
                 if is_shown && reader != Viewer::Board {
@@ -198,13 +201,13 @@ impl Tree {
         })
     }
 
-    /// An entry that names the pin which keeps it now, as it must where its bundle is not known.
+    /// Resolves the entry's keeper to its current pin, for consumers that do not have the bundle rows.
     pub fn with_present_keeper(&self, entry: Entry) -> Result<Entry> {
         let keeper = entry.keeper.map(|keeper| self.bundle(&keeper.0)).transpose()?.map(|bundle| bundle.pin);
         Ok(Entry { keeper, ..entry })
     }
 
-    /// Whether a pin only waits beside the one that keeps its entries.
+    /// Whether only the tree needs this pin, and it is not the current pin of any entry.
     fn is_spare(&self, pin: &Pin) -> Result<bool> {
         for keeper in self.keepers(&pin.cid)? {
             if self.bundle(&keeper)?.pin.0 == pin.cid && !self.naming(&keeper, None, 1)?.is_empty() {

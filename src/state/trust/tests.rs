@@ -106,7 +106,7 @@ fn former_secrets_are_remembered_in_their_order() {
         assert_eq!((now.present, now.former.last()), ([n + 1; 32], Some(&[n; 32])));
         assert_eq!(now.former.len(), usize::from(n).min(MAX_FORMER));
     }
-    // Two boards had the same idea.
+    // Two boards change the same secret concurrently.
     bench.apply(TrustChange::ChangeSecret { from: [30; 32], to: [99; 32] }).expect("changed");
     let now = secrets(&*bench.store).expect("read").expect("there");
     assert!(now.former.contains(&[31; 32]) && now.former.contains(&[30; 32]) && now.present == [99; 32]);

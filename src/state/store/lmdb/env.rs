@@ -1,19 +1,19 @@
 //! An LMDB environment that grows, and [shrinks](compaction).
 //!
-//! LMDB maps its file into memory, with a size that must be named when it is opened. Small boards have
-//! little address space (a map of hundreds of GiB fails on a Pi 4), so maps start small and grow when they
-//! are full. Growing needs a moment at which no transaction is alive: every short transaction runs under the
-//! read side of a lock, growing takes the write side, closes the environment and opens it again, larger.
-//! (LMDB can also be resized while open; when the system has no room for the larger map, that leaves
-//! it without any map at all, and there is no way back.) The long read transactions of snapshots are
-//! *revoked* by growing: their reader gets an error and starts again, writers are never held up.
+//! LMDB maps its file into memory, with a size that is fixed on opening. Small boards have little address
+//! space (a map of hundreds of GiB fails on a Pi 4), so maps start small and grow when they are full. No
+//! transaction may be open while the map grows: short transactions hold a read lock, and growing takes the
+//! write lock, closes the environment and reopens it with a larger map. (LMDB can resize an open environment,
+//! but if the larger mapping fails, it is left without any map and cannot recover.) Growing *revokes* the
+//! long read transactions of snapshots: the reader gets an error and starts again, so writers are never held
+//! up.
 //!
-//! LMDB enters every reader into a page of a file that processes share, and the system writes that page to the disk like
-//! any other. On an idle board this would be all that is written, a million times a year. So the last read transaction is
-//! kept for the next reader, until something is committed; a writer ends it first, lest it keep pages from being used again.
+//! LMDB registers every reader in its shared lock file, and the kernel writes the dirtied page back to disk.
+//! On an idle board these would be the only writes, a million a year. So the last read transaction is reused
+//! until the next commit. A writer ends it first, so that it does not prevent page reuse.
 //!
-//! Opened with LMDB's default flags, always: each commit is two flushes and survives a power cut. No other
-//! process may open the same directory; the daemon's folder lock sees to that.
+//! The environment always uses LMDB's default flags: each commit takes two flushes and survives a power cut.
+//! The daemon's folder lock keeps other processes from opening the same directory.
 
 mod compaction;
 
@@ -39,21 +39,21 @@ use std::sync::{Arc, Weak};
 pub(super) type Db = Database<'static, Bytes, Bytes>;
 
 /// Maps are a multiple of this: LMDB wants whole pages, and a Pi 5 has pages of 16 KiB.
-const GRAIN: usize = 64 << 10;
+const MAP_ALIGNMENT: usize = 64 << 10;
 /// Maps double up to this size and then grow by it.
 const GROWTH_STEP: usize = 1 << 30;
 /// The smallest map worth opening when the system refuses larger ones.
 const SMALLEST_MAP: usize = 1 << 20;
-/// Read transactions at once, in all threads: the blocking pool and a few snapshots fit many times.
+/// Most concurrent read transactions; ample for the blocking pool and a few snapshots.
 const MAX_READERS: u32 = 256;
 /// Tables per environment.
 const MAX_TABLES: u32 = 8;
-/// Largest part of a map that may be in use when a snapshot starts; growing later would revoke it.
+/// A map that is more than `1 / SNAPSHOT_FILL` full grows before a snapshot starts, since growing later would
+/// revoke the snapshot.
 const SNAPSHOT_FILL: usize = 2;
 
-/// `size`, in whole grains.
 fn round(size: usize) -> usize {
-    size.div_ceil(GRAIN).saturating_mul(GRAIN)
+    size.div_ceil(MAP_ALIGNMENT).saturating_mul(MAP_ALIGNMENT)
 }
 
 fn grown(size: usize) -> usize {
@@ -76,9 +76,9 @@ struct OpenEnv<const N: usize> {
     env: Env<WithoutTls>,
     tables: [Db; N],
     size: usize,
-    /// Write transactions that ended here, well or not.
+    /// Counts finished write transactions, including failed ones.
     writes: AtomicU64,
-    /// The last read transaction, and after how many writes it was begun.
+    /// The last read transaction, with the value of `writes` when it began.
     spare: Mutex<Option<(u64, RoTxn<'static, WithoutTls>)>>,
 }
 
@@ -87,7 +87,7 @@ impl<const N: usize> OpenEnv<N> {
         &self,
         work: impl FnOnce(&[Db; N], &RoTxn<'_, WithoutTls>) -> heed::Result<T>,
     ) -> heed::Result<T> {
-        // Before the transaction begins: it may see more than this says, and never less.
+        // Load the counter first, so that the transaction sees at least this many writes.
         let now = self.writes.load(Ordering::Acquire);
         let spare = self.spare.lock().take().filter(|(begun, _)| *begun == now);
         let txn = match spare {
@@ -124,19 +124,19 @@ pub(super) struct LongRead<const N: usize> {
 }
 
 impl<const N: usize> Environment<N> {
-    /// Opens the environment in `dir`, making what is not there.
+    /// Opens the environment in `dir`, creating it if necessary.
     pub(super) fn open(dir: &Path, tables: [&'static str; N], options: &StoreOptions) -> Result<Self> {
         durable::make_folder(dir)?;
         let file = dir.join("data.mdb");
         let used = std::fs::metadata(&file).map_or(0, |m| usize::try_from(m.len()).unwrap_or(usize::MAX));
         pages::verify(&file)?;
         compaction::remove_copy(dir);
-        // A quarter more than the file, so that opening is not followed by growing at once.
+        // Leave 25% headroom, so that the map need not grow right after opening.
         let wanted = round(options.map_size.max(used.saturating_add(used / 4))).min(round(options.map_limit));
-        let live = open_falling(dir, &tables, wanted, round(used).max(SMALLEST_MAP))
+        let live = open_with_fallback(dir, &tables, wanted, round(used).max(SMALLEST_MAP))
             .context(format!("opening the database in {}", dir.display()))?;
-        // LMDB flushes the file; that the file exists at all is the directory's matter. Whoever made it may have been
-        // killed before this.
+        // LMDB syncs the file but not its directory entry. Sync that on every open, because the process that
+        // created the file may have been killed before it could.
         durable::sync_folder(dir)?;
         Ok(Environment {
             dir: dir.to_path_buf(),
@@ -159,13 +159,12 @@ impl<const N: usize> Environment<N> {
         live.read(work).map_err(|e| self.error("reading", e))
     }
 
-    /// The room on its disk.
     pub(super) fn space(&self) -> &SpaceMonitor {
         &self.space
     }
 
-    /// Runs a write transaction and commits it durably; nothing is written when this fails. `work` runs
-    /// again when the map had to grow, or room was made.
+    /// Runs a write transaction and commits it durably; nothing is written on failure. `work` is retried
+    /// after the map has grown or the reserved space has been released.
     pub(super) fn write<T>(
         &self,
         mut work: impl FnMut(&[Db; N], &mut RwTxn<'_>) -> heed::Result<T>,
@@ -179,7 +178,8 @@ impl<const N: usize> Environment<N> {
                     Err(heed::Error::Mdb(MdbError::MapFull)) => live.size,
                     Err(error) => {
                         let error = self.error("writing", error);
-                        // A write transaction keeps others from making the file longer.
+                        // Hold a write transaction so that nothing extends the file while the reserve is
+                        // released.
                         let alone = live.env.write_txn();
                         if error.kind() == Kind::Full && alone.is_ok() && self.space.give_up() {
                             continue;
@@ -234,7 +234,7 @@ impl<const N: usize> Environment<N> {
         Ok(LongRead { txn, tables: live.tables })
     }
 
-    /// Opens again with a larger map, unless somebody else has done so since `size` was seen to be full.
+    /// Reopens with a larger map, unless another thread has already grown it beyond `size`.
     fn grow(&self, size: usize) -> Result<()> {
         let mut live = self.live.write();
         let now = live.as_ref().ok_or_else(|| self.closed())?.size;
@@ -255,7 +255,7 @@ impl<const N: usize> Environment<N> {
             }
         }
         *live = None; // The last handle: this closes the environment.
-        let again = open_falling(&self.dir, &self.tables, wanted, now)
+        let again = open_with_fallback(&self.dir, &self.tables, wanted, now)
             .context(format!("opening the database in {} with a larger map", self.dir.display()))?;
         let size = again.size;
         *live = Some(again);
@@ -287,7 +287,7 @@ impl<const N: usize> Environment<N> {
         let error = lmdb_error(error).context(format!("{doing} the database in {}", self.dir.display()));
         // LMDB reports a write that a full disk cut short as "input/output error".
         let space = || rustix::fs::statvfs(&self.dir).map(|s| s.f_bavail.saturating_mul(s.f_frsize));
-        if error.kind() == Kind::Io && space().is_ok_and(|free| free < GRAIN as u64) {
+        if error.kind() == Kind::Io && space().is_ok_and(|free| free < MAP_ALIGNMENT as u64) {
             return Error::full(format!("{error} (the disk is full)"));
         }
         error
@@ -308,17 +308,16 @@ impl<const N: usize> LongRead<N> {
     }
 }
 
-/// Opens with a map of `wanted` bytes, or of half as much as often as the system says that it has no
-/// room, down to `least`.
-fn open_falling<const N: usize>(
+/// Opens with a map of `wanted` bytes, halving it after each `ENOMEM`, down to `least`.
+fn open_with_fallback<const N: usize>(
     dir: &Path,
     tables: &[&'static str; N],
     wanted: usize,
     least: usize,
 ) -> Result<OpenEnv<N>> {
-    let mut size = wanted.max(GRAIN);
+    let mut size = wanted.max(MAP_ALIGNMENT);
     loop {
-        // A failed environment stays failed: each try makes its own.
+        // An environment that failed to open cannot be reused, so each attempt creates a new one.
         let error = match open_mapped(dir, size) {
             Ok(env) => return with_tables(env, tables, size).map_err(lmdb_error),
             Err(error) => error,
@@ -343,15 +342,14 @@ fn open_mapped(dir: &Path, size: usize) -> heed::Result<Env<WithoutTls>> {
     unsafe { options.open(dir) }
 }
 
-/// A read transaction of another process's environment: its pages stay as they are while this lives. Nothing is read
-/// through it; whoever holds it reads the file's pages of that transaction (`store::pages`).
+/// A read transaction on another process's environment, held only to keep its pages from being reused. The
+/// holder reads those pages directly from the file (`store::pages`).
 pub(in crate::store) struct Reader {
     txn: RoTxn<'static, WithoutTls>,
 }
 
 impl Reader {
-    /// Registers beside whoever has the environment open. What readers that died left behind is cleared away, so that it
-    /// does not keep pages from being used again.
+    /// Registers as a reader. Also clears the slots of dead readers, which would prevent page reuse.
     #[allow(unsafe_code)]
     pub(in crate::store) fn hold(dir: &Path) -> Result<Reader> {
         let size = std::fs::metadata(dir.join("data.mdb")).map_or(0, |m| m.len());
@@ -408,18 +406,19 @@ fn with_tables<const N: usize>(
     Ok(OpenEnv { env, tables, size, writes: AtomicU64::new(0), spare: Mutex::new(None) })
 }
 
-/// LMDB's error in pinfold's terms. Damage is only what LMDB has read and found wrong; a disk that refused something is an
-/// error of the system, after which the process may start again and find everything as it was.
+/// Converts an LMDB error. Only invalid data counts as corruption; a failed disk operation is an I/O error,
+/// after which a restart may find everything intact.
 pub fn lmdb_error(error: heed::Error) -> Error {
     match error {
         heed::Error::Io(error) => Error::from_io("the database", &error),
         heed::Error::Mdb(MdbError::MapFull) => Error::full("the database's map is full"),
-        // A commit has failed at its very end, and LMDB lets nobody at the environment until it is opened again.
+        // A commit failed in its last step, and LMDB refuses all access until the environment is reopened.
         heed::Error::Mdb(MdbError::Panic) => Error::io(
             "the database was closed because the disk refused a write: check the disk and its cable, then start \
              pinfold again",
         ),
-        // Pages were verified before LMDB opened them, and lock.mdb is made anew unless somebody has it open.
+        // The data file was verified before opening, so the cause is lock.mdb, which LMDB reinitializes
+        // unless another process has it open.
         heed::Error::Mdb(e @ (MdbError::Invalid | MdbError::VersionMismatch)) => Error::io(format!(
             "the database is used by an incompatible program ({e}): stop that one, then start pinfold again"
         )),

@@ -6,15 +6,14 @@
 //! state/generation-8/  a snapshot being installed, or what a crash left of one
 //! ```
 //!
-//! A snapshot is written into the next generation, and becomes the state in the moment in which
-//! `CURRENT` is renamed over. Whatever instant the power fails at, opening finds exactly one of the two
-//! states whole, because
+//! A snapshot is written into the next generation, and becomes the state when `CURRENT` is replaced by a
+//! rename. After a power cut at any point, opening finds exactly one complete state, because
 //!
 //! 1. before the rename, `CURRENT` names the old generation, and the new one is removed as a leftover;
 //! 2. after the rename, `CURRENT` names the new one, which was flushed before, and the old one is removed.
 //!
-//! `CURRENT` is first written after the first generation is; a lone generation without it is therefore
-//! adopted, and several without it are nobody's guess but the owner's.
+//! The first generation is created before `CURRENT`, so if `CURRENT` is missing, a single generation is
+//! adopted. If there are several, the owner has to choose.
 
 use crate::store::files;
 use pinfold_base::advice::here;
@@ -24,8 +23,8 @@ use std::path::{Path, PathBuf};
 
 const CURRENT: &str = "CURRENT";
 const PREFIX: &str = "generation-";
-/// No `CURRENT` of ours is longer than this, in bytes.
-const LONGEST: u64 = 64;
+/// Size limit of a valid `CURRENT`, in bytes.
+const MAX_CURRENT_BYTES: u64 = 64;
 
 pub(super) fn path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("{PREFIX}{generation}"))
@@ -33,7 +32,7 @@ pub(super) fn path(dir: &Path, generation: u64) -> PathBuf {
 
 /// Makes `generation` the live one, durably.
 pub(super) fn switch(dir: &Path, generation: u64) -> Result<()> {
-    // Its own name first: `CURRENT` must never name what a power cut could take away.
+    // Sync the generation's directory first: `CURRENT` must never name one that a power cut could lose.
     durable::sync_folder(&path(dir, generation))?;
     durable::sync_folder(dir)?;
     pinfold_base::durable::write_private_with(&dir.join(CURRENT), |file| {
@@ -64,7 +63,7 @@ pub(super) fn current(dir: &Path) -> Result<Option<u64>> {
             file.display()
         )))
     };
-    if size > LONGEST {
+    if size > MAX_CURRENT_BYTES {
         return Err(unreadable());
     }
     let text = std::fs::read(&file).context(format!("reading {}", file.display()))?;
@@ -114,6 +113,6 @@ fn all(dir: &Path) -> Result<Vec<u64>> {
 fn number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix(PREFIX)?;
     let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-    // One number has one name.
+    // Reject leading zeros, so that each number has exactly one name.
     plain.then(|| digits.parse().ok()).flatten().filter(|n| format!("{n}") == digits)
 }

@@ -1,8 +1,9 @@
-//! The two environments as `pinfold state check` sees them: files of pages, and what the rows of their own tables say.
+//! Raw access to the two environments for `pinfold state check`: their page files, and decoders for their
+//! internal rows.
 //!
-//! No row is read through LMDB here. Beside a running daemon a [`Reader`] is held for as long as the pages of its
-//! transaction are read, the state's first and then the log's: the log is truncated only below what the state has
-//! durably, so the log that is read later still begins where the state ends.
+//! No row is read through LMDB here. If a daemon is running, a [`Reader`] is held while the pages of its
+//! transaction are read. The state is read before the log: the log is only truncated below the state's
+//! durable index, so it still begins where the state ends.
 
 use super::env::Reader;
 use super::{generation, log, number, state, FORMAT, FORMAT_KEY};
@@ -13,7 +14,7 @@ use pinfold_base::error::{Error, Result};
 use raft::eraftpb::{Entry, HardState};
 use std::path::{Path, PathBuf};
 
-/// Times that a transaction is taken anew because the daemon wrote over its meta page before that was read.
+/// Attempts to read a transaction's meta page before the daemon overwrites it.
 const TRIES: usize = 20;
 
 pub fn log_dir(data: &Path) -> PathBuf {
@@ -29,7 +30,7 @@ pub fn state_dir(data: &Path) -> Result<Option<PathBuf>> {
     Ok(generation::current(&dir)?.map(|live| generation::path(&dir, live)))
 }
 
-/// Whether the data has an older format than the present one, looked up beside a daemon that may have it open.
+/// Whether the data has an older format. Safe to call while a daemon has it open.
 pub fn is_older(data: &Path) -> Result<bool> {
     let dir = log_dir(data);
     if !dir.join("data.mdb").exists() {
@@ -44,13 +45,14 @@ pub fn is_older(data: &Path) -> Result<bool> {
     Ok(format? < FORMAT)
 }
 
-/// A file of pages that nobody changes while this lives.
+/// A page file whose pages stay unchanged until this is dropped.
 pub struct LockedPages {
     pub pages: PageFile,
     _reader: Option<Reader>,
 }
 
-/// Opens the file of an environment; `beside` a process that has it open, at a transaction that is held.
+/// Opens the file of an environment. Set `beside` if another process has it open: a read transaction then
+/// keeps the pages stable.
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] with a clause on what is wrong with the file.
@@ -92,7 +94,7 @@ pub fn log_row(table: &str, key: &[u8], value: &[u8]) -> Result<LogRow> {
     }
 }
 
-/// A row of the state's own marks.
+/// A row of the state's table of marks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MarkRow {
     Applied(Applied),

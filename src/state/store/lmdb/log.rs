@@ -1,12 +1,12 @@
 //! The log environment: every append is one durable commit.
 //!
-//! Entries lie under their index (u64, big-endian); beside them hard state, truncation mark, format and
-//! incarnation. The marks are kept in memory and follow a commit, never precede it. Truncation is lazy: it
-//! moves the mark in memory and the next append carries it to disk, deleting a slice of old entries at a
-//! time, so that it never costs a flush of its own and never makes an append long. After a power cut a
-//! truncation may therefore be undone; the entries are still right.
+//! Entries are keyed by index (big-endian u64). A second table holds the hard state, truncation mark, format
+//! and incarnation. Their in-memory copies are updated only after a commit, except for truncation, which is
+//! lazy: it moves the mark in memory, and later appends persist it and delete a bounded number of old entries
+//! each. So truncation needs no flush of its own and never makes an append slow. A power cut may undo a
+//! truncation, but the entries are still valid.
 //!
-//! After an error of the disk the log refuses everything: what is on disk is known only after opening again.
+//! After a disk error the log refuses further use, because its contents are unknown until it is reopened.
 
 #[cfg(feature = "testing")]
 #[path = "../../../../tests/fuzz/targets/log_entries.rs"]
@@ -35,11 +35,11 @@ const CACHED_ENTRIES: usize = 1_024;
 const CACHED_BYTES: usize = 4 << 20;
 /// Old entries that one append deletes at most.
 const DELETE_SLICE: usize = 2_000;
-/// What an entry weighs besides data and context, when reads are limited by bytes.
+/// Bytes counted per entry, in addition to its data and context.
 const ENTRY_OVERHEAD: u64 = 24;
 /// Format of entries and marks up to pinfold 0.2.
 const RECORD: u8 = 1;
-/// The same with a checksum behind it: an entry that a card changed must not be sent on, or applied.
+/// The same format with a trailing checksum, so that a corrupted entry is never replicated or applied.
 const SUMMED: u8 = 2;
 
 pub(super) const TABLES: [&str; 2] = ["entries", "meta"];
@@ -111,14 +111,12 @@ pub(super) fn decode_hard_state(bytes: &[u8]) -> Result<HardState> {
     Ok(HardState { term: v1.term, vote: v1.vote, commit: v1.commit, ..HardState::default() })
 }
 
-/// Who the data folder is, from its record.
 pub(super) fn decode_incarnation(bytes: &[u8]) -> Result<Incarnation> {
     let v1: IncarnationV1 = record::decode_summed(RECORD, SUMMED, b"", bytes)
         .map_err(|f| f.into_error("this peer's Raft id", Kind::Corrupt))?;
     Ok(Incarnation { raft_id: v1.raft_id, cluster_id: v1.cluster_id })
 }
 
-/// The truncation mark, from its record.
 pub(super) fn decode_mark(bytes: &[u8]) -> Result<Applied> {
     record::decode_summed(RECORD, SUMMED, b"", bytes)
         .map_err(|f| f.into_error("the log's truncation mark", Kind::Corrupt))
@@ -129,9 +127,9 @@ pub struct LmdbLog {
     env: Environment<2>,
     incarnation: Incarnation,
     hard_state: HardState,
-    /// Index and term of the last entry that was forgotten.
+    /// Index and term of the last truncated entry.
     mark: Applied,
-    /// Whether the mark on disk is older, or forgotten entries are still there.
+    /// Whether the mark on disk is stale, or truncated entries remain to be deleted.
     mark_moved: bool,
     last: u64,
     terms: TermIndex,
@@ -212,7 +210,7 @@ impl LmdbLog {
         }
     }
 
-    /// Index and term as they will be after the batch; refuses one that does not fit.
+    /// Refuses a batch whose entries would leave a gap or overlap the truncated part of the log.
     fn check(&self, batch: &LogBatch) -> Result<()> {
         let (mark, last) = match batch.reset_to {
             Some(mark) => (mark.index, mark.index),
@@ -301,7 +299,7 @@ impl LmdbLog {
     }
 }
 
-/// Deletes up to [`DELETE_SLICE`] entries up to `mark`; whether there are more.
+/// Deletes at most [`DELETE_SLICE`] entries up to `mark`. Returns whether more remain.
 fn delete_slice(entries: &super::Db, txn: &mut heed::RwTxn<'_>, mark: u64) -> heed::Result<bool> {
     let Some((first, _)) = entries.first(txn)? else { return Ok(false) };
     let first = first.try_into().map_or(0, u64::from_be_bytes);
@@ -384,7 +382,7 @@ impl LogStore for LmdbLog {
         }
         let mut found: Vec<Entry> = Vec::new();
         let mut bytes = 0;
-        // Says whether there is room for one more; the first always fits.
+        // Adds the entry if it fits within `max_bytes`, and returns whether it did. The first always fits.
         let mut take = |entry: Entry| {
             bytes += weight(&entry);
             let fits = found.is_empty() || bytes <= max_bytes;
@@ -410,7 +408,7 @@ impl LogStore for LmdbLog {
                 match entry.map(&mut take) {
                     Ok(true) => next += 1,
                     Ok(false) => break,
-                    // What comes before it is whole; who asks for this very entry is told.
+                    // Return the intact entries so far. A read that starts at the damaged one gets the error.
                     Err(_) if next > lo => break,
                     Err(error) => return Ok(Err(error)),
                 }
@@ -475,7 +473,7 @@ impl LogStore for LmdbLog {
                 self.last
             )));
         }
-        // The mark needs a term: where damage has hidden it, the log keeps a little more.
+        // The mark needs a term. If this entry's term is lost to damage, truncate at an earlier entry.
         let known = (self.mark.index + 1..=index).rev().find_map(|at| Some((at, self.terms.at(at)?)));
         let Some((index, term)) = known else { return Ok(()) };
         self.mark = Applied { index, term };

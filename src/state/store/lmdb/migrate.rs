@@ -1,12 +1,12 @@
-//! From one data format to the next.
+//! Migration between data formats.
 //!
 //! | format | what it means |
 //! |---|---|
 //! | 1 | pinfold 0.1: commands and records of format 1 |
 //! | 2 | pinfold 0.2: besides these, the log may hold commands and the state rows that came with cluster version 2. Tables and keys are those of format 1, and so are the rows until the cluster version is raised: a row is a function of the log alone, so that peers of both builds agree on the digest |
 //!
-//! Data is never changed where it lies: [`copy`] makes a compact copy and brings that to the present format. The
-//! copy is somebody else's to verify and to put in place (`store::upgrade`).
+//! Data is never migrated in place: [`copy`] makes a compact copy and migrates that. The caller
+//! (`store::upgrade`) verifies the copy and swaps it in.
 //!
 //! A format that is not in the table here, or is damaged, is an error and nothing is copied.
 
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 type LogEnv = Environment<2>;
 
-/// What the environments of a data folder are now.
+/// A summary of the environments in a data folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::store) struct Present {
     /// The older of their formats.
@@ -34,11 +34,11 @@ pub(in crate::store) struct Present {
     pub(in crate::store) local: u64,
     /// How far the state has applied the log.
     pub(in crate::store) applied: Applied,
-    /// Bytes of both on disk: a copy is not larger.
+    /// Their combined size on disk, an upper bound for the size of a copy.
     pub(in crate::store) bytes: u64,
 }
 
-/// The environments that are there: a first start that was cut off may have left only one.
+/// The environments that exist. An interrupted first start may have created only one.
 struct OpenedEnvs {
     log: Option<LogEnv>,
     state: Option<(u64, StateEnv)>,
@@ -60,7 +60,7 @@ fn size(dir: &Path) -> u64 {
 fn open(data: &Path, options: &StoreOptions) -> Result<OpenedEnvs> {
     let mut opened = OpenedEnvs { log: None, state: None, bytes: 0 };
     let dir = log_dir(data);
-    // Opening would make what is not there.
+    // Opening would create a missing environment.
     if dir.join("data.mdb").exists() {
         opened.bytes += size(&dir);
         opened.log = Some(Environment::open(&dir, log::TABLES, options)?);
@@ -74,7 +74,7 @@ fn open(data: &Path, options: &StoreOptions) -> Result<OpenedEnvs> {
     Ok(opened)
 }
 
-/// The format of an environment; the present one for an environment in which nothing was ever written.
+/// The format of an environment. An empty one counts as having the current format.
 fn format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir: &Path) -> Result<u32> {
     let found = env.read(|tables, txn| {
         let record = tables[at].get(txn, FORMAT_KEY)?.map(<[u8]>::to_vec);
@@ -115,11 +115,11 @@ pub(in crate::store) fn look(data: &Path, options: &StoreOptions) -> Result<Opti
     Ok(Some(present))
 }
 
-/// Copies the environments under `data` into the folder `to`, which must not be there, and brings the copy to the
-/// present format. Durable when this returns; the folder above `to` is the caller's to flush.
+/// Copies the environments under `data` into the new folder `to`, and migrates the copy to the current
+/// format. The copy is synced, but the caller must sync the parent of `to`.
 ///
 /// # Errors
-/// When the disk refuses or is full, or a format is one that cannot be brought forward. `to` is then as far as it got.
+/// A disk error, or a format that cannot be migrated. A partial copy may be left in `to`.
 pub(in crate::store) fn copy(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
     let opened = open(data, options)?;
     durable::make_folder(to)?;
@@ -135,7 +135,7 @@ pub(in crate::store) fn copy(data: &Path, to: &Path, options: &StoreOptions) -> 
     durable::sync_folder(to)
 }
 
-/// Copies the state alone, as [`copy`] does both; the log of the copy is the caller's to make.
+/// Like [`copy`], but only for the state. The caller creates the copy's log.
 pub(in crate::store) fn copy_state(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
     let state = open(data, options)?.state.ok_or_else(|| {
         Error::corrupt(here(format!(
@@ -163,7 +163,7 @@ fn copy_opened_state(
     generation::switch(&dir, live)
 }
 
-/// Takes an environment through all the steps that are ahead of it, in one transaction.
+/// Applies all pending migration steps in one transaction.
 fn bring_forward<const N: usize>(env: &Environment<N>, at: usize, what: &str, from: &Path) -> Result<()> {
     let found = format(env, at, what, from)?;
     if found == 0 {

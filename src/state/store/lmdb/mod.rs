@@ -1,16 +1,16 @@
-//! The stores that ship: LMDB through heed.
+//! The production stores: LMDB through heed.
 //!
-//! [`LmdbLog`] commits with every append; [`LmdbState`] commits when it is told to flush. Each lives in a
-//! directory of its own, which one process at a time may open (the daemon's folder lock). Both carry a
-//! format record: data of a newer pinfold is refused with a sentence, and so is older data, which only
-//! `pinfold state upgrade` may touch, because it makes a backup first.
+//! [`LmdbLog`] commits on every append; [`LmdbState`] commits when it is flushed. Each has its own directory,
+//! which one process at a time may open (the daemon's folder lock). Both carry a format record and refuse to
+//! open newer or older data. Older data has to go through `pinfold state upgrade`, which makes a backup
+//! first.
 
 mod env;
 mod generation;
 pub mod inspect;
 pub mod log;
 mod migrate;
-// The layout and the numbers in there are those of musl on these.
+// The module hard-codes musl's layout and the system call numbers of these architectures.
 #[cfg(all(target_env = "musl", any(target_arch = "x86_64", target_arch = "aarch64", target_arch = "arm")))]
 mod robust;
 mod space;
@@ -31,9 +31,9 @@ use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Result};
 use std::path::Path;
 
-/// Format of the environments. It changes when the tables or the meaning of their keys do, and when they may hold
-/// records of a format that the programs before cannot read (records carry versions of their own): such a
-/// program must not start on them, instead of stopping in the middle. What each step means is in [`migrate`].
+/// The data format of the environments. It changes with the tables or the meaning of their keys, and when
+/// they may hold records that earlier releases cannot read (records have their own versions), so that such a
+/// release refuses to start instead of failing later. [`migrate`] describes each format.
 pub(super) const FORMAT: u32 = 2;
 const FORMAT_KEY: &[u8] = b"format";
 
@@ -44,7 +44,7 @@ pub struct StoreOptions {
     pub map_size: usize,
     /// Largest map, bytes.
     pub map_limit: usize,
-    /// Bytes to keep free on the disk (at most a twentieth of it); 0 does not look.
+    /// Bytes to keep free on the disk (at most a twentieth of it); 0 disables the check.
     pub reserve: u64,
     /// A file of the state of at least this many bytes is compacted once most of it is free.
     pub compact_from: u64,
@@ -76,12 +76,12 @@ pub fn open_state(dir: &Path, options: &StoreOptions) -> Result<LmdbState> {
     LmdbState::open(dir, options)
 }
 
-/// Programs up to pinfold 0.7 set room aside in a file of its own.
+/// Removes the file in which releases up to pinfold 0.7 reserved disk space.
 fn drop_ballast(dir: &Path) {
     let _ = std::fs::remove_file(dir.join("ballast"));
 }
 
-/// Gives back the room that is set aside behind databases which nobody uses any more.
+/// Frees the disk space reserved for databases that are no longer in use.
 pub(in crate::store) fn release(dir: &Path) {
     let state = dir.join("state");
     let live = generation::current(&state).ok().flatten().map(|live| generation::path(&state, live));
@@ -90,7 +90,7 @@ pub(in crate::store) fn release(dir: &Path) {
     }
 }
 
-/// Checks the format record in table `at`, writing it into an environment that has none and is `fresh`.
+/// Checks the format record in table `at`, or writes it if the environment is empty.
 fn check_format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir: &Path) -> Result<()> {
     let found = env.read(|tables, txn| {
         let record = tables[at].get(txn, FORMAT_KEY)?.map(<[u8]>::to_vec);
@@ -112,7 +112,7 @@ fn check_format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir
     }
 }
 
-/// The format that a record tells, if this program knows it.
+/// Decodes a format record, and refuses a format that is too new.
 fn number(record: Option<Vec<u8>>, what: &str, dir: &Path) -> Result<u32> {
     let dir = dir.display();
     let number = record.and_then(|bytes| <[u8; 4]>::try_from(bytes).ok()).map(u32::from_be_bytes);

@@ -1,17 +1,17 @@
-//! `pthread_mutexattr_setrobust` for static executables: musl's own refuses where the kernel has no robust futexes, and LMDB
-//! then opens nothing ("function not implemented").
+//! Replaces `pthread_mutexattr_setrobust` in static executables. musl's version fails if the kernel has no
+//! robust futexes, and LMDB then cannot open anything ("function not implemented").
 //!
-//! Every Linux kernel of the last twenty years has them; qemu's emulation of a single program does not, and neither do some
-//! sandboxes. What LMDB wants them for is this: `state check` may be killed while it enters itself into the table of
-//! readers beside a running daemon, and the daemon must not wait for its mutex for ever. On kernels that is kept, by the very
-//! flag that musl sets. Elsewhere the mutex is an ordinary one, which is enough for one process alone: whoever opens an
-//! environment that nobody else has open makes its mutexes anew.
+//! Every Linux kernel of the last twenty years has them, but qemu's user-mode emulation and some sandboxes do
+//! not. They matter because `state check` may be killed while it holds the reader table's mutex, which must
+//! not block a running daemon forever. Where they are supported, this sets the same flag as musl. Elsewhere
+//! the mutex is an ordinary one, which is enough for a single process: the first process to open an
+//! environment reinitializes its mutexes.
 //!
-//! (To build LMDB without robust mutexes would give that up on every board; its semaphores have names that outlive a
-//! crash.) A symbol of the program comes before that of an archive, so that musl's function is left out of the executable.
+//! Building LMDB without robust mutexes would lose that protection on every board, and its named semaphores
+//! outlive a crash. The linker prefers the program's symbols to an archive's, so musl's function is left out.
 //!
-//! It must never say that it set the flag on a kernel that then ignores it: a mutex with this flag is kept in a list that
-//! the kernel must know of.
+//! The flag must never be set without kernel support: a robust mutex is kept on a list that the kernel must
+//! know about.
 
 #![allow(unsafe_code)]
 
@@ -21,18 +21,18 @@ extern "C" {
     fn syscall(number: c_long, ...) -> c_long;
 }
 
-/// The system call that shows whether the kernel knows such lists, by musl's own choice.
+/// The system call that musl itself uses to probe for robust lists.
 const GET_ROBUST_LIST: c_long = if cfg!(target_arch = "x86_64") {
     274
 } else if cfg!(target_arch = "arm") {
     339
 } else {
-    // The numbers that all younger architectures share.
+    // From the generic table that newer architectures share.
     100
 };
-/// No error of ours: `errno.h`, the same everywhere.
+/// From `errno.h`; the same on all architectures.
 const EINVAL: c_int = 22;
-/// The bit of musl's attribute word, its only content.
+/// The robust bit of musl's mutex attribute, which is a single word.
 const ROBUST: c_uint = 4;
 
 fn kernel_has_lists() -> bool {
@@ -44,10 +44,10 @@ fn kernel_has_lists() -> bool {
     unsafe { syscall(GET_ROBUST_LIST, this_thread, &raw mut head, &raw mut length) == 0 }
 }
 
-/// As POSIX has it, but that a kernel without robust futexes is no error.
+/// As specified by POSIX, except that it succeeds on a kernel without robust futexes.
 ///
 /// # Safety
-/// `attributes` is an initialised `pthread_mutexattr_t`, as the callers (LMDB, in C) must see to.
+/// `attributes` must point to an initialised `pthread_mutexattr_t`. The caller is LMDB's C code.
 #[no_mangle]
 unsafe extern "C" fn pthread_mutexattr_setrobust(attributes: *mut c_uint, robust: c_int) -> c_int {
     // SAFETY: musl's type is a struct of one unsigned word.

@@ -1,14 +1,16 @@
 //! Free space on the disk: stop taking new work while there is still room to finish the old.
 //!
-//! Two marks. Below the *reserve* the store asks for new work to be refused ([`SpaceMonitor::full`]). When next to nothing of it
-//! is left, it refuses to write at all ([`SpaceMonitor::check`]): what lies between is for entries that are already agreed on
-//! and for the commits that make room. LMDB itself survives a full disk (the commit fails as a whole), so the marks are
-//! about being useful, not about being safe.
+//! There are two thresholds. Below the *reserve*, the store asks for new work to be refused
+//! ([`SpaceMonitor::full`]). When almost none of the reserve is left, it refuses all writes
+//! ([`SpaceMonitor::check`]). The space in between is for entries that are already committed and for commits
+//! that free space. LMDB itself survives a full disk (the commit fails atomically), so the thresholds protect
+//! availability, not integrity.
 //!
-//! Others do not look at our marks: a system upgrade takes the last byte, and removing a pin, which would help, has to
-//! be written down first. So a quarter of the reserve is really set aside, behind the end of the database ([`ReservedSpace`]).
+//! Other programs ignore these thresholds: a system upgrade can take the last byte, and even removing a pin
+//! needs a write. So a quarter of the reserve is preallocated past the end of the database file
+//! ([`ReservedSpace`]).
 //!
-//! Blocks stop far earlier (`ipfs::embedded::blocks::room`).
+//! The block store stops accepting data much earlier.
 
 use parking_lot::Mutex;
 use pinfold_base::durable::ReservedSpace;
@@ -16,16 +18,16 @@ use pinfold_base::error::{Error, Result};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a measurement counts: statvfs is quick, but not free.
-const FRESH: Duration = Duration::from_secs(1);
-/// On a small file system the reserve is this part of it at most.
-const LARGEST_PART: u64 = 20;
-/// This part of the reserve is set aside.
-const SPARE_PART: u64 = 4;
+/// How long a measurement is cached: statvfs is quick, but not free.
+const SAMPLE_TTL: Duration = Duration::from_secs(1);
+/// The reserve is at most the file system's size divided by this.
+const MAX_RESERVE_DIVISOR: u64 = 20;
+/// The preallocated space is the reserve divided by this.
+const SPARE_DIVISOR: u64 = 4;
 /// Less would not hold the pages of one commit.
 const SMALLEST_SPARE: u64 = 256 << 10;
-/// This part of the reserve, free or set aside, is what nobody writes into.
-const LAST_PART: u64 = 16;
+/// Writes are refused once both the free and the preallocated space are below the reserve divided by this.
+const HARD_LIMIT_DIVISOR: u64 = 16;
 
 /// Watches the file system of one environment.
 pub(super) struct SpaceMonitor {
@@ -50,7 +52,7 @@ impl SpaceMonitor {
         space
     }
 
-    /// The database's file has been replaced.
+    /// Moves the reservation to the new database file after the old one was replaced.
     pub(super) fn follow_file(&self) {
         *self.spare.lock() = ReservedSpace::of(&self.dir.join("data.mdb"));
         *self.seen.lock() = None;
@@ -68,26 +70,25 @@ impl SpaceMonitor {
         (now.free < now.reserve).then(|| {
             format!(
                 "{}; pins can still be removed (pin rm) and garbage collected (ipfs gc)",
-                self.sentence(now)
+                self.full_message(now)
             )
         })
     }
 
-    /// Refuses to write when even the room for work already agreed on is used up.
+    /// Fails when even the space for committed entries is used up.
     pub(super) fn check(&self) -> Result<()> {
         match self.measure() {
             Some(now)
-                if now.free < now.reserve / LAST_PART
-                    && self.spare.lock().left() < now.reserve / LAST_PART =>
+                if now.free < now.reserve / HARD_LIMIT_DIVISOR
+                    && self.spare.lock().left() < now.reserve / HARD_LIMIT_DIVISOR =>
             {
-                Err(Error::full(self.sentence(now)))
+                Err(Error::full(self.full_message(now)))
             }
             _ => Ok(()),
         }
     }
 
-    /// Gives what is set aside back to the file system; whether there was any. Nobody may write to the environment
-    /// meanwhile.
+    /// Releases the preallocated space, and returns whether there was any. The caller must exclude writers.
     pub(super) fn give_up(&self) -> bool {
         let given_up = self.spare.lock().give_up();
         if given_up {
@@ -99,15 +100,15 @@ impl SpaceMonitor {
         given_up
     }
 
-    /// From now on the disk has this many bytes free, and the reserve is what was asked for.
+    /// Fakes the amount of free space from now on, with an uncapped reserve.
     #[cfg(test)]
     pub(super) fn pretend(&self, free: u64) {
-        // A moment that is never more than FRESH ago.
+        // Date the sample in the future, so that it does not expire.
         let always = Instant::now() + Duration::from_secs(3_600);
         *self.seen.lock() = Some((always, SpaceSample { free, reserve: self.reserve }));
     }
 
-    fn sentence(&self, now: SpaceSample) -> String {
+    fn full_message(&self, now: SpaceSample) -> String {
         format!(
             "the disk with {} is nearly full ({} KiB free, {} KiB reserved for the databases): free some space on it",
             self.dir.display(),
@@ -116,24 +117,24 @@ impl SpaceMonitor {
         )
     }
 
-    /// `None` when nothing is watched or the system does not say: then LMDB's own error must do.
+    /// `None` if monitoring is off or statvfs fails; LMDB's own error is then the only signal.
     fn measure(&self) -> Option<SpaceSample> {
         if self.reserve == 0 {
             return None;
         }
         let mut seen = self.seen.lock();
         match *seen {
-            Some((at, measured)) if at.elapsed() < FRESH => Some(measured),
+            Some((at, measured)) if at.elapsed() < SAMPLE_TTL => Some(measured),
             _ => {
                 let stat = rustix::fs::statvfs(&self.dir).ok()?;
                 let total = stat.f_blocks.saturating_mul(stat.f_frsize);
                 let measured = SpaceSample {
                     free: stat.f_bavail.saturating_mul(stat.f_frsize),
-                    reserve: self.reserve.min(total / LARGEST_PART),
+                    reserve: self.reserve.min(total / MAX_RESERVE_DIVISOR),
                 };
                 *seen = Some((Instant::now(), measured));
                 drop(seen);
-                let spare = measured.reserve / SPARE_PART;
+                let spare = measured.reserve / SPARE_DIVISOR;
                 if measured.free >= measured.reserve * 2 && spare >= SMALLEST_SPARE {
                     self.spare.lock().load(spare);
                 }

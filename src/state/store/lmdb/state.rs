@@ -42,7 +42,7 @@ pub(super) const MARK: usize = 4;
 pub(super) const APPLIED_KEY: &[u8] = b"applied";
 /// Format of the applied mark up to pinfold 0.2.
 const MARK_FORMAT: u8 = 1;
-/// The same with a checksum behind it.
+/// The same format with a trailing checksum.
 const MARK_SUMMED: u8 = 2;
 
 pub(super) type StateEnv = Environment<5>;
@@ -93,7 +93,8 @@ impl LmdbState {
         let found = generation::current(dir)?;
         let live = found.unwrap_or(1);
         let env = open_env(&generation::path(dir, live), options)?;
-        // Not before the live one is known to be readable: a leftover may be all there is to look at.
+        // Clean up only after the live generation has opened: otherwise a leftover may be the only usable
+        // data.
         generation::switch_if_new(dir, live)?;
         generation::remove_others(dir, live)?;
         let overlay = Overlay::new(row_counts(&env)?, read_applied(&env)?);
@@ -245,7 +246,7 @@ impl StateStore for LmdbState {
         self.shared.read().env.space().check()?;
         let generation = self.newest.fetch_add(1, Ordering::Relaxed) + 1;
         let dir = generation::path(&self.dir, generation);
-        // What an earlier attempt left under this name would be mixed into the snapshot.
+        // Leftovers of an earlier attempt would be mixed into the snapshot.
         files::remove_dir(&dir)?;
         let env = open_env(&dir, &self.options)?;
         Ok(Box::new(LmdbSnapshotSink {
@@ -273,8 +274,8 @@ impl StateStore for LmdbState {
         }
         let env = sink.env.take().expect("a sink has its environment until it is installed");
         let _one = self.committing.lock();
-        // Local records may go on being written until the swap, so the swap excludes them; what has
-        // been applied meanwhile is replaced anyway.
+        // Block writes of local records until the swap is done. Entries applied meanwhile do not matter,
+        // since the snapshot replaces them.
         let mut shared = self.shared.write();
         let changed = changed_local(&shared, &env)?;
         if planted::is(Bug::SnapshotOnTop) {
@@ -298,7 +299,7 @@ impl StateStore for LmdbState {
         generation::switch(&self.dir, sink.generation)?;
         *shared = Shared { overlay: Overlay::new(counts, applied), env: Arc::new(env) };
         drop(shared);
-        // Readers of the old one keep it open until they are done; its name can go.
+        // The old generation can be unlinked now: its readers keep the file open until they are done.
         if let Err(error) = generation::remove_others(&self.dir, sink.generation) {
             log::warn!("store: {error} (it will be tried again at the next start)");
         }
@@ -331,13 +332,13 @@ fn copy_local(from: &RwLock<Shared>, to: &StateEnv) -> Result<()> {
     }
 }
 
-/// What has become of the local records since they were copied; `None` for one that is gone.
+/// The local records that changed since they were copied; the value is `None` for a deleted one.
 fn changed_local(from: &Shared, to: &StateEnv) -> Result<Vec<(Vec<u8>, Option<Vec<u8>>)>> {
     let (mut changed, mut after): (Vec<_>, Option<Vec<u8>>) = Default::default();
     loop {
         let rows = local_rows(from, after.as_deref())?;
         let last = rows.last().map(|(key, _)| key.clone());
-        // The copies of these rows, and of those between them that are gone.
+        // The copied rows in this page's key range, including any that have since been deleted.
         let mut copies: BTreeMap<Vec<u8>, Vec<u8>> = to.read(|tables, txn| {
             let start = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let end = last.as_deref().map_or(Bound::Unbounded, Bound::Included);
@@ -422,7 +423,7 @@ impl SnapshotSource for LmdbSnapshotSource {
 
 /// A snapshot being written into the next generation. Dropped without being installed, it leaves nothing.
 struct LmdbSnapshotSink {
-    /// What it is to replace.
+    /// The state that the snapshot will replace.
     live: Arc<RwLock<Shared>>,
     env: Option<StateEnv>,
     dir: PathBuf,

@@ -1,9 +1,9 @@
-//! The term of every entry of the log, in memory: terms only grow, and change with elections, so that they are a handful of
-//! numbers.
+//! An in-memory index of the term of every log entry. Terms only increase, and only at elections, so the
+//! index is tiny.
 //!
-//! Raft asks for terms all the time and cannot go on without an answer. The disk is therefore asked once, when the log is
-//! opened: where two entries have the same term, so has everything between them, and a damaged entry among them is told by
-//! its neighbours. Only where the term changes next to a damaged entry can its own not be told any more.
+//! Raft looks up terms constantly and cannot proceed without them, so they are read from disk once, when the
+//! log is opened. If two entries have the same term, so does every entry between them, even a damaged one. A
+//! term is unknown only for damaged entries next to a change of term.
 
 use crate::store::Applied;
 use pinfold_base::error::Result;
@@ -12,12 +12,13 @@ use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
 pub(super) struct TermIndex {
-    /// From which index on which term holds, in order; `None` where it cannot be told.
+    /// The first index and the term of each run, in order; `None` if the term is unknown.
     starts: VecDeque<(u64, Option<u64>)>,
 }
 
 impl TermIndex {
-    /// The terms from `mark` to `last`. `read` gives the term of an entry, `None` of a damaged one; none is above `highest`.
+    /// Builds the index from `mark` to `last`. `read` returns an entry's term, or `None` if the entry is
+    /// damaged. No term exceeds `highest`.
     pub(super) fn learn(
         mark: Applied,
         last: u64,
@@ -40,7 +41,7 @@ impl TermIndex {
         Ok(terms)
     }
 
-    /// Learns where the term changes between two entries.
+    /// Finds the changes of term between two `(index, term)` pairs by binary search.
     fn between(
         &mut self,
         low: (u64, u64),
@@ -64,13 +65,13 @@ impl TermIndex {
         Ok(())
     }
 
-    /// The term of an entry that is in the log; `None` when it cannot be told.
+    /// The term of an entry in the log; `None` if it is unknown.
     pub(super) fn at(&self, index: u64) -> Option<u64> {
         let after = self.starts.partition_point(|(from, _)| *from <= index);
         self.starts.get(after.checked_sub(1)?)?.1
     }
 
-    /// These entries are in the log, in place of everything from the first one's index on.
+    /// Records appended entries, which replace everything from the first one's index on.
     pub(super) fn put(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.starts.back().is_some_and(|(from, _)| *from >= first.index) {
@@ -83,12 +84,12 @@ impl TermIndex {
         }
     }
 
-    /// The log is empty behind this mark.
+    /// Resets the index to a log that is empty after `mark`.
     pub(super) fn reset(&mut self, mark: Applied) {
         self.starts = VecDeque::from([(mark.index, Some(mark.term))]);
     }
 
-    /// Nobody asks for what is below `index` any more.
+    /// Drops the runs that end before `index`.
     pub(super) fn forget_below(&mut self, index: u64) {
         while self.starts.get(1).is_some_and(|(from, _)| *from <= index) {
             self.starts.pop_front();
@@ -100,7 +101,8 @@ impl TermIndex {
 mod tests {
     use super::*;
 
-    /// The terms of entries from 1 on, 0 for a damaged one, learnt behind a mark at 0; and how many were read for that.
+    /// Indexes a log with these terms from entry 1 on (0 is a damaged entry). Also returns the number of
+    /// reads.
     fn learn(log: &[u64], highest: u64) -> (TermIndex, usize) {
         let mut reads = 0;
         let mut read = |index: u64| {

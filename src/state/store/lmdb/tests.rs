@@ -251,7 +251,7 @@ fn a_commit_that_runs_into_the_end_of_the_disk_gets_what_was_set_aside() {
     assert_eq!(again.kind(), Kind::Full);
 }
 
-/// The real thing, where the test may mount a file system (as root); elsewhere it says that it did not.
+/// Fills a real file system. Skipped without permission to mount one.
 #[test]
 fn a_full_disk_fails_the_commit_as_a_whole() {
     let dir = tempfile::tempdir().expect("tempdir");
@@ -461,13 +461,13 @@ fn a_crash_at_any_point_of_an_install_leaves_one_whole_state() {
         let store = open_state(dir, &TINY).expect("open");
         store.write(batch(7, &[(Table::Pins, "old", Some("row"))])).expect("write");
         store.flush().expect("flush");
-        // Cut off while receiving: the process is gone, its destructors with it.
+        // Simulate a crash while receiving: no destructor runs.
         let mut sink = store.begin_install().expect("begin");
         let mut source = from.snapshot().expect("snapshot");
         sink.put(source.next(usize::MAX).expect("next")).expect("put");
         std::mem::forget(sink);
     }
-    // heed knows which paths this process has open, so the crashed state lives on under another name.
+    // heed refuses to open a path twice in one process, so continue on a copy of the crashed state.
     let crash = |name: &str| {
         let copy = dir
             .parent()
@@ -485,7 +485,7 @@ fn a_crash_at_any_point_of_an_install_leaves_one_whole_state() {
     assert!(!copy.join("generation-2").exists(), "the leftover is gone");
     drop(store);
 
-    // 2. While CURRENT was being written: a draft lies beside it.
+    // 2. While CURRENT was being written: its temporary file is left behind.
     std::fs::write(copy.join("CURRENT.tmp"), "generat").expect("draft");
     assert_eq!(old(&open_state(&copy, &TINY).expect("open")), whole_old);
 
@@ -508,7 +508,7 @@ fn a_crash_at_any_point_of_an_install_leaves_one_whole_state() {
     assert_eq!(open_state(&copy, &TINY).expect("adopted").applied(), at(50));
     assert!(copy.join("CURRENT").exists());
 
-    // What no crash can do is refused, not guessed at.
+    // States that no crash can produce are refused.
     std::fs::remove_file(copy.join("CURRENT")).expect("remove");
     copy_dir(&copy.join("generation-2"), &copy.join("generation-3"));
     assert_eq!(open_state(&copy, &TINY).map(drop).expect_err("two").kind(), Kind::Corrupt);
@@ -544,7 +544,7 @@ fn local_records_that_change_while_a_snapshot_waits_are_as_they_were_last() {
     let mut sink = store.begin_install().expect("begin");
     sink.put(vec![(Table::Pins, b"pin".to_vec(), b"1".to_vec())]).expect("put");
     sink.finish().expect("finish");
-    // In each place: changed, gone, new; some of it is on the disk when the snapshot comes in, some is not.
+    // Change, delete and add rows across the key range. Only some are flushed before the install.
     store.write(batch(0, &[local("a", None), local("b", Some("new")), local("g", None)])).expect("write");
     store.flush().expect("flush");
     store.write(batch(0, &[local("c", Some("new")), local("h", Some("new"))])).expect("write");
@@ -725,7 +725,7 @@ fn a_damaged_entry_costs_itself_alone() {
     let error = read(&log, 20).expect_err("damaged");
     assert_eq!(error.kind(), Kind::Corrupt);
     assert!(error.message().contains("log entry 20 is malformed"), "{error}");
-    // Its neighbours tell its term, unless the term changes there.
+    // A damaged entry's term follows from its neighbours, unless the term changes there.
     assert_eq!((log.term(20), log.term(39), log.term(41)), (Ok(Some(1)), Ok(Some(1)), Ok(Some(2))));
     assert_eq!(log.term(40).expect_err("which of the two?").kind(), Kind::Corrupt);
     log.truncate(40).expect("truncated");

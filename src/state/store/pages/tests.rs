@@ -1,12 +1,12 @@
-//! The verifier against LMDB itself: whatever it writes is whole, and no flipped byte on a page in use stays unnoticed
-//! unless everything still reads the same.
+//! Tests the verifier against LMDB itself: everything that LMDB writes passes, and a flipped byte is either
+//! detected or changes at most one row.
 
 use super::*;
 use crate::store::lmdb::{open_state, StoreOptions};
 use crate::store::Applied;
 use crate::store::{StateStore, Table, WriteBatch};
 
-/// Random numbers that follow from a seed.
+/// A seeded random number generator.
 struct Random(u64);
 
 impl Random {
@@ -52,7 +52,7 @@ fn whatever_lmdb_writes_is_whole() {
                 let key = random.below(2_000) as u32;
                 let mut key = key.to_be_bytes().to_vec();
                 key.resize(key.len() + (key[3] as usize * 7) % 300, b'k');
-                // Many small ones, some of several pages, some gone again.
+                // Mostly small values, with some multi-page ones and some deletions.
                 let value = match random.below(10) {
                     0..=2 => None,
                     3 => Some(vec![round as u8; 2_000 + random.below(28_000)]),
@@ -79,7 +79,7 @@ fn whatever_lmdb_writes_is_whole() {
 fn a_file_of_a_system_with_other_words_is_told_from_a_damaged_one() {
     let dir = tempfile::tempdir().expect("folder");
     let file = dir.path().join("data.mdb");
-    // The beginning of a meta page as the other kind of system writes it: a word, a page's kind, LMDB's marks.
+    // The start of a meta page with the other word size: page number, flags, magic and version.
     let other = 12 - WORD;
     let mut page = vec![0; 2 * 4096];
     page[other + 2..other + 4].copy_from_slice(&META_PAGE.to_ne_bytes());
@@ -94,7 +94,7 @@ fn a_file_of_a_system_with_other_words_is_told_from_a_damaged_one() {
         clause.starts_with(&format!("it was written by a {}-bit system, but this is", 8 * other)),
         "{clause}"
     );
-    // With any of the marks gone it is damaged, and nothing else.
+    // With wrong flags, magic or version, the file is merely corrupt.
     for at in [other + 2, other + 8, other + 12] {
         let mut damaged = page.clone();
         damaged[at] ^= 1;
@@ -136,7 +136,7 @@ fn no_flipped_byte_of_a_page_in_use_is_read_as_something_else_but_in_a_value() {
     let scratch = dir.path().join("scratch.mdb");
     for _ in 0..4_000 {
         let mut bytes = whole.clone();
-        // Heads of pages twice as often as the rest.
+        // Hit page headers twice as often as arbitrary bytes.
         let at = match random.below(3) {
             0 => random.below(whole.len()),
             _ => random.below(whole.len() / 4_096) * 4_096 + random.below(64),
@@ -154,7 +154,7 @@ fn no_flipped_byte_of_a_page_in_use_is_read_as_something_else_but_in_a_value() {
         } else if read == truth {
             harmless += 1;
         } else {
-            // A value, or a key that still is in its place: for the checks of what is in them.
+            // A changed value, or a key that still sorts correctly: only content checks can find these.
             let differs = read.iter().zip(&truth).filter(|(a, b)| a != b).count();
             assert_eq!((differs, read.len()), (1, truth.len()), "byte {at}");
             values += 1;

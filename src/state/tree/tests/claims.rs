@@ -185,7 +185,7 @@ fn an_entry_is_a_claim_however_it_came_to_a_pin_with_other_claims() {
             .command(Command::Request(RequestChange::Add { pin: requested, instead_of: None }))
             .expect("accepted");
         world.apply([file(20, ROOT, "a", "a")]);
-        // Past the test's own audit, which the rules of earlier versions fail.
+        // Bypass the fixture's audit, which fails under the rules of earlier versions.
         let at = Applied { index: world.machine.applied().index + 1, term: 1 };
         let unpin = Command::Pin(PinChange::Remove(cid("a"))).encode();
         world.machine.apply_entry(at, &unpin).expect("the peer goes on").0.expect("accepted");

@@ -3,7 +3,7 @@
 //! The copy is flushed and renamed over the file, and nothing is committed until that rename is durable. A power cut leaves one
 //! of two files with the same rows.
 
-use super::{open_falling, Environment};
+use super::{open_with_fallback, Environment};
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Result};
 use std::path::Path;
@@ -58,11 +58,11 @@ impl<const N: usize> Environment<N> {
         let mut live = self.live.write();
         let map_size = live.take().ok_or_else(|| self.closed())?.size;
         std::fs::rename(self.dir.join(COPY), self.dir.join("data.mdb"))?;
-        // It has the old file's transaction number, which LMDB would keep if `state check` has it open.
+        // The lock file has the old transaction number, which LMDB would keep if `state check` has it open.
         std::fs::remove_file(self.dir.join("lock.mdb"))?;
         durable::sync_folder(&self.dir)?;
         self.space.follow_file();
-        *live = Some(open_falling(&self.dir, &self.tables, map_size, map_size / SPARSE as usize)?);
+        *live = Some(open_with_fallback(&self.dir, &self.tables, map_size, map_size / SPARSE as usize)?);
         Ok(())
     }
 }
