@@ -25,8 +25,7 @@ impl HostPort {
         self.ip().map_or(self.host.eq_ignore_ascii_case("localhost"), |ip| ip.is_loopback())
     }
 
-    /// Where a client on this machine reaches a server that listens here: one that listens on all addresses
-    /// is asked on loopback.
+    /// The address at which a local client reaches this listener: a wildcard address becomes loopback.
     #[must_use]
     pub fn for_client(&self) -> Self {
         let host = match self.ip() {
@@ -74,7 +73,7 @@ pub fn socket_path(address: &Multiaddr) -> Option<PathBuf> {
     }
 }
 
-/// The sentence for an address of another kind.
+/// The error for an address that is not TCP.
 pub(super) fn not_tcp(key: &str, address: &Multiaddr) -> Error {
     Error::invalid(format!(
         "{key} is \"{address}\", which is not a TCP address; write it like \"/ip4/127.0.0.1/tcp/9094\""
@@ -87,7 +86,7 @@ pub(super) fn with_port(address: &Multiaddr, port: u16) -> Multiaddr {
         .iter()
         .map(|part| match part {
             Protocol::Tcp(_) => Protocol::Tcp(port),
-            // The port of the unused QUIC address follows, or the file would show two different ones.
+            // Change the unused QUIC address too, or the file would show two different ports.
             Protocol::Udp(_) => Protocol::Udp(port),
             other => other,
         })

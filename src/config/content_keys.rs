@@ -1,8 +1,8 @@
-//! The keys that the cluster made for its content: those of the IPFS nodes' private network that do not follow from
+//! Content keys: keys of the private IPFS network that the cluster generated instead of deriving them from
 //! `cluster.secret`.
 //!
-//! They lie in a file of the folder, with mode 0600, and never in the log, where a witness would find them. Which of them
-//! is in force is for the cluster to say.
+//! They are stored in a 0600 file in the peer's folder, and never in the log, which witnesses can read. The
+//! replicated state determines which key is current.
 
 use super::{PeerFolder, SECRET_BYTES};
 use data_encoding::HEXLOWER;
@@ -15,12 +15,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 const FILE: &str = "content-keys.json";
-/// So many former keys are kept for members that were off.
+/// How many former keys are kept, for members that were offline.
 const MAX_FORMER: usize = 16;
 
 type Key = [u8; SECRET_BYTES];
 
-/// The file. Clones are the same one.
+/// A handle to the key file. Clones share a write lock.
 #[derive(Clone)]
 pub struct ContentKeys {
     path: PathBuf,
@@ -29,9 +29,9 @@ pub struct ContentKeys {
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct KnownContentKeys {
-    /// By which the node goes; `None` while the key follows from the secret.
+    /// The key that the node uses; `None` while it is derived from the secret.
     pub present: Option<Key>,
-    /// All others: former ones, and one that the cluster may still agree on. The latest is the last.
+    /// Former keys, and any that is not committed yet; newest last.
     pub others: Vec<Key>,
 }
 
@@ -60,7 +60,6 @@ impl ContentKeys {
         ContentKeys { path: folder.path().join(FILE), writing: Arc::default() }
     }
 
-    /// All that are known here.
     pub fn read(&self) -> Result<KnownContentKeys> {
         let text = match std::fs::read(&self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
@@ -92,7 +91,7 @@ impl ContentKeys {
         })
     }
 
-    /// From now on the node goes by this one.
+    /// Makes `key` the current key, and keeps the previous one as a former key.
     pub fn go_by(&self, key: Option<Key>) -> Result<()> {
         self.change(|known| {
             if known.present != key {

@@ -1,20 +1,20 @@
-//! `config set`: some keys of service.json get other values, all of them or none.
+//! `config set`: changes keys of service.json atomically.
 //!
-//! What is asked for comes as *assignments*: words `KEY=VALUE`, whose value is read as the key's variable would be, or
-//! a JSON object shaped like service.json, in which only what is to change stands. Names may have dashes where the file
-//! has underscores, since some who configure programs (snapd) allow no underscores; no key has a dash of its own.
+//! The input is a set of *assignments*: either `KEY=VALUE` words, whose values are parsed like the key's
+//! environment variable, or a partial service.json. Names may use dashes for underscores, because some tools
+//! (snapd) allow no underscores; no real key contains a dash.
 //!
-//! Only what is asked for is touched: the rest of the file keeps its values, its order and what is unknown to this
-//! program. A section that is made on the way gets the keys of a fresh file, as a boolean missing from a section that
-//! is there would be false. The new file is read as the daemon would read it before it takes the place of the old one.
+//! The rest of the file keeps its values, order and unknown keys. A newly created section gets the keys of a
+//! fresh file, because a boolean missing from an existing section would be false. Before the new file
+//! replaces the old one, it is loaded as the daemon would load it.
 //!
-//! *Managed* assignments are declarative: beside the file lies a record of what stood there before, and each time that is
-//! put back first. So a key that is no longer asked for gets its old value again, and doing the same twice changes
-//! nothing. The record is written in an order in which every power cut leaves one that leads back.
+//! *Managed* assignments are declarative: an undo record stores the original values, and each run restores
+//! them first. So a key that is no longer assigned reverts to its original value, and runs are idempotent.
+//! Writes are ordered so that the record stays valid after a power cut.
 //!
 //! This module must never show a secret, nor take one from the command line, where every user of the machine can read it.
 
-use super::file::{self, shown, tame};
+use super::file::{self, shorten_reason, shown};
 use super::schema::{insert, lookup, remove, KeyAt, KeyFlag, KeyVisitor, Section};
 use super::setting::Setting;
 use super::{keys, old, unknown, Config, Env, KeyInfo, PeerFolder, SecretString};
@@ -28,14 +28,14 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-/// What is to be set: by dotted path, in the order of their names.
+/// The values to set, by dotted path.
 #[derive(Clone, Debug, Default)]
 pub struct Assignments(BTreeMap<String, GivenValue>);
 
-/// A value as it was given. Its `Debug` is silent, as it may be a secret.
+/// A value as it was given. `Debug` hides it, as it may be a secret.
 #[derive(Clone)]
 enum GivenValue {
-    /// As a variable would say it.
+    /// In the syntax of an environment variable.
     Text(String),
     Json(Value),
 }
@@ -51,13 +51,13 @@ impl std::fmt::Debug for GivenValue {
 pub struct ChangedKey {
     /// Dotted path.
     pub key: String,
-    /// What stood there, as JSON; `None` when nothing did. Never a secret.
+    /// The old value as JSON, with secrets redacted; `None` if the key was absent.
     pub before: Option<String>,
-    /// What stands there now.
+    /// The new value, in the same form.
     pub after: Option<String>,
 }
 
-/// What setting would do, or nothing.
+/// A planned edit, which may be empty.
 #[derive(Debug)]
 pub struct ConfigEdit {
     /// What changes, in the order of the table.
@@ -66,7 +66,7 @@ pub struct ConfigEdit {
     pub after: Config,
     text: SecretString,
     record: UndoRecord,
-    /// The record that leads back from the old file as well as from the new one.
+    /// An undo record that is valid for both the old and the new file.
     bridge: UndoRecord,
     old_record: UndoRecord,
 }
@@ -94,14 +94,15 @@ impl Assignments {
         self.add(path, GivenValue::Text(text.to_owned()))
     }
 
-    /// Adds what standard input said: a JSON object, or one `KEY=VALUE` in a line. Here secrets are welcome.
+    /// Adds assignments from standard input: a JSON object, or one `KEY=VALUE` per line. Secrets are allowed
+    /// here.
     pub fn read(&mut self, text: &str) -> Result<()> {
         if text.trim_start().starts_with('{') {
             let tree = file::parse_json("standard input", text)?;
             return self.flatten("", tree);
         }
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-            // The line may be a secret whose key is misspelt: it is not repeated.
+            // Do not echo the line, which may contain a secret.
             let (name, text) = line
                 .split_once('=')
                 .ok_or_else(|| Error::invalid("a line of standard input has no \"=\"; write KEY=VALUE"))?;
@@ -110,7 +111,6 @@ impl Assignments {
         Ok(())
     }
 
-    /// Whether nothing is to be set.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -121,7 +121,7 @@ impl Assignments {
             let name = underscored(&name);
             let path = if prefix.is_empty() { name } else { format!("{prefix}.{name}") };
             let inside = format!("{path}.");
-            // A map of texts is a value; any other object is a section to look into.
+            // Descend into sections; any other object is a map value.
             let section = keys().iter().any(|key| key.path.starts_with(&inside));
             if section && value.is_object() {
                 self.flatten(&path, value)?;
@@ -146,17 +146,17 @@ fn underscored(name: &str) -> String {
     name.trim().replace('-', "_")
 }
 
-/// A name for a message.
+/// Shortens a name for a message.
 fn clip(text: &str) -> String {
     const MOST: usize = 100;
     file::one_line(text, MOST)
 }
 
-/// Where keys are whose value a typing mistake is told of before anything else.
+/// Checks each assigned value against its key's type, before anything is changed.
 struct TypeChecker<'a> {
     given: &'a Assignments,
-    /// By path, as it will stand in the file.
-    fitted: Vec<(String, Value)>,
+    /// The checked values by path, as they will be written.
+    checked: Vec<(String, Value)>,
     /// The sections that may be absent.
     optional: Vec<String>,
 }
@@ -166,28 +166,33 @@ impl KeyVisitor for TypeChecker<'_> {
         let Some(given) = self.given.0.get(&at.path) else { return Ok(()) };
         let as_variable =
             |text: &str| unquoted(text).and_then(T::from_env).and_then(|json| T::parse(&json).map(|_| json));
-        let (raw, fitted) = match given {
+        let (raw, checked) = match given {
             GivenValue::Text(text) => (Value::String(text.clone()), as_variable(text)),
             GivenValue::Json(Value::String(text)) => (Value::String(text.clone()), as_variable(text)),
-            // 1234 may well be meant as a name: whoever hands it on may have made a number of it.
+            // Fall back to text: the calling tool may have turned a name like "1234" into a number.
             GivenValue::Json(raw @ (Value::Number(_) | Value::Bool(_))) => {
-                let fitted = T::parse(raw).map(|_| raw.clone());
-                (raw.clone(), fitted.or_else(|why| as_variable(&raw.to_string()).map_err(|_| why)))
+                let checked = T::parse(raw).map(|_| raw.clone());
+                (raw.clone(), checked.or_else(|why| as_variable(&raw.to_string()).map_err(|_| why)))
             }
             GivenValue::Json(raw) => (raw.clone(), T::parse(raw).map(|_| raw.clone())),
         };
-        let fitted = fitted.map_err(|why| {
-            Error::invalid(format!("{} is {}: {}", at.path, shown(&raw, T::SECRET), tame(why, &raw)))
+        let checked = checked.map_err(|why| {
+            Error::invalid(format!(
+                "{} is {}: {}",
+                at.path,
+                shown(&raw, T::SECRET),
+                shorten_reason(why, &raw)
+            ))
         })?;
-        if let Some(doubt) = T::doubt(&fitted) {
+        if let Some(doubt) = T::doubt(&checked) {
             return Err(Error::invalid(format!("{} is {}: {doubt}", at.path, shown(&raw, T::SECRET))));
         }
-        // A list of one is written as a fresh file has it.
-        let fitted = match (T::parse(&fitted).map(|value| value.to_json(at.has(KeyFlag::List))), fitted) {
+        // Write a one-element list as a plain string where a fresh file does.
+        let checked = match (T::parse(&checked).map(|value| value.to_json(at.has(KeyFlag::List))), checked) {
             (Ok(Value::String(one)), Value::Array(_)) => Value::String(one),
-            (_, fitted) => fitted,
+            (_, checked) => checked,
         };
-        self.fitted.push((at.path.clone(), fitted));
+        self.checked.push((at.path.clone(), checked));
         Ok(())
     }
 
@@ -197,7 +202,7 @@ impl KeyVisitor for TypeChecker<'_> {
     }
 }
 
-/// What stood where something was changed, in the order of the changes; `null` for nothing.
+/// The original value of each changed path, in order of change; `null` if it was absent.
 #[derive(Clone, PartialEq)]
 struct UndoRecord(Vec<(String, Value)>);
 
@@ -238,7 +243,7 @@ impl UndoRecord {
         }
     }
 
-    /// This record, and what only the other one has.
+    /// Merges two records; `self` wins where both have a path.
     fn with(&self, other: &UndoRecord) -> UndoRecord {
         let mut both = other.clone();
         both.0.retain(|(path, _)| !self.0.iter().any(|(mine, _)| mine == path));
@@ -248,8 +253,8 @@ impl UndoRecord {
 }
 
 impl ConfigEdit {
-    /// Reads service.json of a folder and says what setting would do. `managed` names the record of assignments that
-    /// are meant to be all there are.
+    /// Plans an edit of a folder's service.json. `managed` is the path of the undo record, if `given`
+    /// replaces all earlier managed assignments.
     pub fn plan(
         folder: &PeerFolder,
         given: &Assignments,
@@ -270,7 +275,7 @@ impl ConfigEdit {
         let mut record = UndoRecord(Vec::new());
         let optional = assign(&mut after, given, &mut record)?;
         let text = file::to_text(&after)?;
-        let (config, mut warnings) = good(folder, &before, &text, env)?;
+        let (config, mut warnings) = validate_edit(folder, &before, &text, env)?;
         for key in keys().iter().filter(|key| given.0.contains_key(&key.path)) {
             if env.get(&key.env).is_some() {
                 let (path, variable) = (&key.path, &key.env);
@@ -305,7 +310,7 @@ impl ConfigEdit {
     /// Writes service.json, and the record of `managed` assignments.
     ///
     /// # Errors
-    /// Names the file and what the system said; service.json is then as it was.
+    /// An I/O error that names the file. Each file is replaced atomically.
     pub fn apply(&self, folder: &PeerFolder, managed: Option<&Path>) -> Result<()> {
         if let Some(path) = managed.filter(|_| self.is_needed()) {
             self.bridge.save(path)?;
@@ -320,8 +325,8 @@ impl ConfigEdit {
     }
 }
 
-/// Keeps two commands from editing one file at a time, until it is dropped. The daemon's own lock is left alone: it
-/// reads the file only when it starts.
+/// Serializes edits of service.json until the lock is dropped. The daemon's folder lock is not taken, so the
+/// file can be edited while the daemon runs.
 pub fn lock(folder: &PeerFolder) -> Result<FileLock> {
     let path = folder.path();
     let held = File::open(path).context(format!("opening {}", path.display()))?;
@@ -330,15 +335,21 @@ pub fn lock(folder: &PeerFolder) -> Result<FileLock> {
     })
 }
 
-/// Reads the new file as the daemon would. Gives it, and the warnings that the old one did not have.
-fn good(folder: &PeerFolder, before: &Value, text: &str, env: &Env) -> Result<(Config, Vec<String>)> {
+/// Loads the new file as the daemon would. Returns its configuration, and the warnings that the old file did
+/// not have.
+fn validate_edit(
+    folder: &PeerFolder,
+    before: &Value,
+    text: &str,
+    env: &Env,
+) -> Result<(Config, Vec<String>)> {
     let name = "service.json as it would be";
     let known = Config::parse(name, &before.to_string(), env);
     let (config, mut warnings) = Config::parse(name, text, env)?;
     let mut exposed = config.check_exposure(false).err();
     if let Ok((before, old)) = known {
         warnings.retain(|warning| !old.contains(warning));
-        // Whoever starts the daemon with --insecure-no-secret lives with that already.
+        // Tolerate an exposure that existed before, as with a daemon started with `--insecure-no-secret`.
         exposed = exposed.filter(|now| before.check_exposure(false).err().as_ref() != Some(now));
     }
     match exposed {
@@ -347,20 +358,20 @@ fn good(folder: &PeerFolder, before: &Value, text: &str, env: &Env) -> Result<(C
     }
 }
 
-/// Makes the assignments, and notes what stood there. Gives the sections that may be absent.
+/// Applies the assignments, and records the old values. Returns the paths of the optional sections.
 fn assign(tree: &mut Value, given: &Assignments, record: &mut UndoRecord) -> Result<Vec<String>> {
-    let mut fitting = TypeChecker { given, fitted: Vec::new(), optional: Vec::new() };
-    Config::default().visit(&mut fitting)?;
-    let TypeChecker { fitted, optional, .. } = fitting;
+    let mut checker = TypeChecker { given, checked: Vec::new(), optional: Vec::new() };
+    Config::default().visit(&mut checker)?;
+    let TypeChecker { checked, optional, .. } = checker;
     for (path, value) in &given.0 {
-        if fitted.iter().any(|(known, _)| known == path) {
+        if checked.iter().any(|(known, _)| known == path) {
             continue;
         }
         if !optional.contains(path) {
             return Err(no_key(path));
         }
         match switch(path, value)? {
-            true => make(tree, path, record),
+            true => create_section(tree, path, record),
             false => {
                 let inside = format!("{path}.");
                 if let Some((key, _)) = given.0.iter().find(|(key, _)| key.starts_with(&inside)) {
@@ -373,9 +384,9 @@ fn assign(tree: &mut Value, given: &Assignments, record: &mut UndoRecord) -> Res
             }
         }
     }
-    for (path, value) in fitted {
+    for (path, value) in checked {
         if let Some((section, _)) = path.rsplit_once('.') {
-            make(tree, section, record);
+            create_section(tree, section, record);
         }
         record.note(tree, &path);
         insert(tree, &path, value);
@@ -383,7 +394,7 @@ fn assign(tree: &mut Value, given: &Assignments, record: &mut UndoRecord) -> Res
     Ok(optional)
 }
 
-/// Whether a section is to be there.
+/// Parses the on or off value of a section.
 fn switch(path: &str, given: &GivenValue) -> Result<bool> {
     let text = match given {
         GivenValue::Text(text) | GivenValue::Json(Value::String(text)) => text.as_str(),
@@ -419,8 +430,8 @@ fn example(section: &str) -> &'static str {
     keys().iter().find(|key| key.path.starts_with(&inside)).map_or("", |key| key.path.as_str())
 }
 
-/// Makes a section that is not there, and those that it is in, each with the keys of a fresh file.
-fn make(tree: &mut Value, section: &str, record: &mut UndoRecord) {
+/// Creates a missing section and its missing parents, each with the keys of a fresh file.
+fn create_section(tree: &mut Value, section: &str, record: &mut UndoRecord) {
     let ends = section.match_indices('.').map(|(at, _)| at).chain([section.len()]);
     for level in ends.filter_map(|end| section.get(..end)) {
         if lookup(tree, level).is_some() {
@@ -431,7 +442,7 @@ fn make(tree: &mut Value, section: &str, record: &mut UndoRecord) {
         let inside = format!("{level}.");
         let direct = |key: &&KeyInfo| key.path.strip_prefix(&inside).is_some_and(|name| !name.contains('.'));
         for key in keys().iter().filter(direct).filter(|key| !key.optional) {
-            // A default that is said in words differs from machine to machine, and is no boolean.
+            // Skip defaults that are described in words: they depend on the machine, and none is a boolean.
             if let Ok(default) = serde_json::from_str(&key.default) {
                 insert(tree, &key.path, default);
             }
@@ -439,7 +450,8 @@ fn make(tree: &mut Value, section: &str, record: &mut UndoRecord) {
     }
 }
 
-/// What is not the same in both trees: sections that come or go as one line each, with what was asked for in them.
+/// Lists the differences between two trees. An added or removed section is one change, plus its explicitly
+/// assigned keys.
 fn differences(before: &Value, after: &Value, given: &Assignments, optional: &[String]) -> Vec<ChangedKey> {
     let there = |tree: &Value, section: &str| lookup(tree, section).is_some();
     let mut changes = Vec::new();
@@ -462,7 +474,7 @@ fn differences(before: &Value, after: &Value, given: &Assignments, optional: &[S
         changes.push(ChangedKey { key: key.path.clone(), before: display(old), after: display(new) });
     }
     if changes.is_empty() {
-        // Something that no key is about, like an empty section that was put back.
+        // The difference is not in any key; for example, an empty section was restored.
         changes.push(ChangedKey { key: "service.json".into(), before: None, after: None });
     }
     changes

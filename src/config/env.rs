@@ -26,7 +26,7 @@ const MAX_CREDENTIAL: u64 = 64 << 10;
 pub struct Env(BTreeMap<String, String>);
 
 impl Env {
-    /// Those of this process. Bytes that are not UTF-8 are replaced, and then refused by the key's own check.
+    /// Reads this process's variables. Invalid UTF-8 is replaced, and left to the key's own validation.
     pub fn process() -> Self {
         let env = Self::from_pairs(std::env::vars_os().filter_map(|(name, value)| {
             let name = name.into_string().ok()?;
@@ -71,8 +71,8 @@ impl Env {
     }
 }
 
-/// The value of a credential, without the end of its line. One that cannot be read must not count as one that is not
-/// there (a peer would make itself another secret): it becomes a value that the key's own check refuses.
+/// Reads a credential, without its trailing newline. An unreadable one must not count as absent, or the peer
+/// would generate a new secret, so it becomes a value that validation rejects.
 fn credential(path: &Path) -> String {
     let mut bytes = Vec::new();
     let text = match File::open(path).and_then(|file| file.take(MAX_CREDENTIAL).read_to_end(&mut bytes)) {

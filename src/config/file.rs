@@ -1,8 +1,8 @@
-//! service.json as text: read with limits and positions, walked into the typed configuration and back.
+//! Reads service.json into the typed configuration and writes it back, with a size limit and error positions.
 //!
-//! Reading goes key by key: the default, then the file, then the environment variable. A value that does
-//! not fit is an error that names the key (or the variable), the value and what would be right. Writing
-//! changes only what it knows: a section or key that this program has never heard of stays where it was.
+//! Each key is taken from its default, then the file, then the environment variable. An invalid value is an
+//! error that names the key (or the variable), the value and what is expected. Writing preserves unknown
+//! sections and keys.
 
 use super::env::Env;
 use super::old::{self, KeyChange};
@@ -21,7 +21,7 @@ use std::path::Path;
 pub const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The most characters of a wrong value that are shown.
 const MAX_SHOWN: usize = 120;
-/// The most characters that say what is wrong with it.
+/// The most characters of the explanation that follows it.
 const MAX_WHY: usize = 400;
 
 /// Reads a text file, refusing what is too large or not text.
@@ -49,7 +49,7 @@ pub(super) fn read_text(path: &Path) -> Result<String> {
     text::whole(bytes).context(path.display())
 }
 
-/// Parses JSON whose top is an object. Comments are read over, as in the file that the guide of ipfs-cluster prints.
+/// Parses a JSON object. Comments are allowed, because the example in ipfs-cluster's guide has them.
 pub(super) fn parse_json(name: &str, text: &str) -> Result<Value> {
     if text.trim().is_empty() {
         return Err(Error::invalid(format!("{name} is empty; create a new one with init")));
@@ -75,8 +75,8 @@ pub(super) fn shown(value: &Value, secret: bool) -> String {
     }
 }
 
-/// What is wrong with a value, in one line of a length for people: it often repeats the value itself.
-pub(super) fn tame(why: String, value: &Value) -> String {
+/// Shortens a parser's explanation to one line. It often quotes the value, which may be long.
+pub(super) fn shorten_reason(why: String, value: &Value) -> String {
     let short = match value.as_str() {
         Some(text) if text.chars().count() > MAX_SHOWN => why.replace(text, "…"),
         _ => why,
@@ -84,7 +84,7 @@ pub(super) fn tame(why: String, value: &Value) -> String {
     one_line(&short, MAX_WHY)
 }
 
-/// A message without what would make it several lines, and with at most so many characters.
+/// Replaces control characters with spaces, and truncates the text to `most` characters.
 pub(super) fn one_line(text: &str, most: usize) -> String {
     let mut line: String = text.chars().take(most).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(most).is_some() {
@@ -93,10 +93,10 @@ pub(super) fn one_line(text: &str, most: usize) -> String {
     line
 }
 
-/// Walks a file (and the environment) into the configuration.
+/// Fills the configuration from a file and the environment.
 pub(super) struct ConfigReader<'a> {
     pub(super) tree: &'a Value,
-    /// What became of the file's keys of older versions.
+    /// How the file's legacy keys were migrated.
     pub(super) changes: &'a [KeyChange],
     pub(super) env: &'a Env,
     pub(super) warnings: &'a mut Vec<String>,
@@ -107,14 +107,14 @@ impl ConfigReader<'_> {
         let Some(raw) = lookup(self.tree, &at.path) else {
             let parent = at.path.rsplit_once('.').map_or("", |(parent, _)| parent);
             let trimmed = T::ZERO_WHEN_MISSING || at.has(KeyFlag::ZeroWhenMissing);
-            // The section is there and the key is not: a boolean is then false, whatever its default.
+            // A boolean missing from an existing section is false, whatever its default.
             if trimmed && !at.has(KeyFlag::Optional) && lookup(self.tree, parent).is_some() {
                 return Ok(T::zero().unwrap_or_else(|| default.clone()));
             }
             return Ok(default.clone());
         };
         let value = T::parse(raw).map_err(|why| {
-            Error::invalid(format!("{} is {}: {}", at.path, shown(raw, T::SECRET), tame(why, raw)))
+            Error::invalid(format!("{} is {}: {}", at.path, shown(raw, T::SECRET), shorten_reason(why, raw)))
         })?;
         let value = self.or_default(at, value, default);
         if let Some(doubt) = T::doubt(raw) {
@@ -150,7 +150,7 @@ impl KeyVisitor for ConfigReader<'_> {
                     "the environment variable {name} ({}) is {}: {}",
                     at.path,
                     shown(&raw, T::SECRET),
-                    tame(why, &raw)
+                    shorten_reason(why, &raw)
                 ))
             })?;
             if unquoted(text).is_err() {
@@ -161,7 +161,7 @@ impl KeyVisitor for ConfigReader<'_> {
             *value = self.or_default(at, parsed, default);
         }
         if let Some(KeyFlag::NoEffect(why)) = at.flags.iter().find(|f| matches!(f, KeyFlag::NoEffect(_))) {
-            // A missing boolean is no wish of anybody's; only what was written down is worth a word.
+            // Warn only about explicit settings, not about a boolean that is false because it is missing.
             let given = match self.env.get(&name) {
                 Some(_) => Some(&name),
                 None => lookup(self.tree, &at.path).map(|_| &at.path),
@@ -178,7 +178,7 @@ impl KeyVisitor for ConfigReader<'_> {
     }
 }
 
-/// Walks the configuration into a file.
+/// Writes the configuration into a JSON tree.
 pub(super) struct ConfigWriter<'a> {
     pub(super) tree: &'a mut Value,
 }
@@ -189,7 +189,7 @@ impl KeyVisitor for ConfigWriter<'_> {
             return Ok(());
         }
         let json = value.to_json(at.has(KeyFlag::List));
-        // "90s" and "1m30s" are the same: what a person wrote stays as it was written.
+        // Keep the user's spelling of an unchanged value, such as "90s" for "1m30s".
         let same =
             lookup(self.tree, &at.path).and_then(|old| T::parse(old).ok()).is_some_and(|old| old == *value);
         if !same {
@@ -201,7 +201,7 @@ impl KeyVisitor for ConfigWriter<'_> {
     fn optional<T: Section>(&mut self, _at: &KeyAt, _section: &mut Option<T>, _default: &T) {}
 }
 
-/// Walks the declaration into the table of keys.
+/// Collects the declared keys into a table.
 pub(super) struct KeyLister {
     pub(super) keys: Vec<KeyInfo>,
 }

@@ -1,7 +1,7 @@
-//! The folder of a peer: where it is, who may read it, who holds it.
+//! A peer's folder: its location, permissions and lock.
 //!
-//! The folder is 0700 and its files with secrets are 0600, from their first byte on. Whoever works with the folder's data
-//! holds [`FolderLock`]; the kernel gives it back when the process ends, however it ends.
+//! The folder is created with mode 0700, and files with secrets with 0600. Any process that uses the folder's
+//! data holds [`FolderLock`], which the kernel releases however the process ends.
 
 use libp2p::Multiaddr;
 use pinfold_base::durable::write_private;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// The most addresses that are read from a peerstore.
 const MAX_PEERSTORE: usize = 4096;
-/// The most bytes of the lock file that are shown to the one who finds it held.
+/// The most bytes of the lock file that are read to describe its holder.
 const MAX_HOLDER: u64 = 200;
 /// SIGKILL among the signals that /proc shows as pending.
 const KILLED: u64 = 1 << 8;
@@ -37,17 +37,17 @@ impl ProgramName {
     }
 }
 
-/// The folder of a peer. Making one touches nothing on disk.
+/// The folder of a peer. Constructing one does not touch the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerFolder {
     path: PathBuf,
-    /// Relative to the folder, unless it is a whole path.
+    /// Relative to the folder, unless it is absolute.
     peerstore: PathBuf,
 }
 
-/// Where the packaged service keeps its peer, and what its units are started for.
+/// The folder of the packaged service, as used by its systemd units.
 pub const SERVICE_FOLDER: &str = "/var/lib/pinfold";
-/// Longest path of a socket, with its end (`sockaddr_un`).
+/// Longest socket path, including the terminating NUL (`sockaddr_un`).
 pub(super) const MAX_SOCKET_PATH: usize = 108;
 
 /// Where the addresses of other peers are kept, unless `cluster.peerstore_file` says otherwise.
@@ -59,15 +59,15 @@ impl PeerFolder {
         PeerFolder { path: path.into(), peerstore: PEERSTORE.into() }
     }
 
-    /// The same with another file of addresses: `cluster.peerstore_file`.
+    /// Overrides the peerstore's path, for `cluster.peerstore_file`.
     #[must_use]
     pub fn with_peerstore(self, file: &str) -> Self {
         PeerFolder { peerstore: file.into(), ..self }
     }
 
-    /// The folder to use: the `-c` option, else `$IPFS_CLUSTER_PATH`, else the default of the name in `$HOME`. Under
-    /// the name pinfold, [`SERVICE_FOLDER`] stands in for that default where the package is installed, unless the
-    /// user has a peer there already: `sudo pinfold invite` is about the peer that the machine runs.
+    /// The folder to use: the `-c` option, else `$IPFS_CLUSTER_PATH`, else the program's default in `$HOME`.
+    /// When run as pinfold with the package installed, the default is [`SERVICE_FOLDER`] unless the user
+    /// already has a peer in `$HOME`, so that `sudo pinfold invite` acts on the system service.
     pub fn find(option: Option<&Path>, program_name: ProgramName) -> Result<Self> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         Self::find_in(option, program_name, Path::new(SERVICE_FOLDER), variable)
@@ -110,7 +110,7 @@ impl PeerFolder {
         &self.path
     }
 
-    /// A path of the configuration, relative to this folder unless it is absolute; `None` where nothing is named.
+    /// Resolves a configured path against this folder; `None` if it is empty.
     pub fn file(&self, name: &str) -> Option<PathBuf> {
         (!name.is_empty()).then(|| self.path().join(name))
     }
@@ -128,7 +128,6 @@ impl PeerFolder {
         self.path.join(&self.peerstore)
     }
 
-    /// `cluster.lock`.
     pub fn lock_file(&self) -> PathBuf {
         self.path.join("cluster.lock")
     }
@@ -139,7 +138,7 @@ impl PeerFolder {
         (path.to_str()?.len() < MAX_SOCKET_PATH).then_some(path)
     }
 
-    /// Makes the folder, 0700, with the folders above it, if it is not there.
+    /// Creates the folder with mode 0700, including any missing parents.
     pub fn create(&self) -> Result<()> {
         pinfold_base::durable::make_folder(&self.path).map_err(|e| {
             Error::new(e.kind(), format!("{e} (does the parent folder exist, and is it writable?)"))
@@ -160,7 +159,8 @@ impl PeerFolder {
             .collect()
     }
 
-    /// Takes the folder for this process; `what` is who it is, for the next one who asks: `pinfold up`.
+    /// Locks the folder for this process. `what` describes the holder in error messages, for example
+    /// `pinfold up`.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Conflict`] saying who holds it.
@@ -194,7 +194,7 @@ impl PeerFolder {
                 return Err(Error::from_io(format!("{doing}: locking {}", path.display()), &e));
             }
         };
-        // Who holds it is a courtesy to the next one. On a full disk the lock is good without it.
+        // The holder's name is only informational, so ignore errors such as a full disk.
         let clean: String = what.chars().filter(|c| !c.is_control()).collect();
         let _ = file.set_len(0);
         let _ = write!(file, "{} {clean}", std::process::id());
@@ -209,7 +209,7 @@ impl PeerFolder {
         }
         let text = super::file::read_text(&path)?;
         let (mut addresses, mut warnings) = (Vec::new(), Vec::new());
-        // ipfs-cluster, too, takes lines with another beginning for comments.
+        // Like ipfs-cluster, treat lines that do not start with a slash as comments.
         for (n, line) in text.lines().enumerate().filter(|(_, line)| line.starts_with('/')) {
             if addresses.len() == MAX_PEERSTORE {
                 warnings
@@ -233,7 +233,7 @@ impl PeerFolder {
     }
 }
 
-/// Who holds the lock, as it wrote itself down.
+/// Reads the holder's description and pid from the lock file.
 fn holder(file: &mut File) -> (String, Option<u32>) {
     let mut text = String::new();
     let _ = file.rewind();
@@ -251,8 +251,8 @@ fn status_of(pid: u32) -> String {
     std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default()
 }
 
-/// Whether a process that still holds something was killed, by its `/proc/PID/status`: it hangs in a call that nothing
-/// can interrupt, or its first thread has ended and another one hangs.
+/// Whether `/proc/PID/status` shows a process that was killed but cannot exit: it is stuck in an
+/// uninterruptible call, or its main thread has ended while another is stuck.
 fn was_killed(status: &str) -> bool {
     let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let pending = |name| field(name).and_then(|mask| u64::from_str_radix(mask, 16).ok()).unwrap_or(0);
@@ -260,7 +260,7 @@ fn was_killed(status: &str) -> bool {
         || (pending("SigPnd:") | pending("ShdPnd:")) & KILLED != 0
 }
 
-/// Holds a folder for this process. Given back on drop and at the end of the process.
+/// An exclusive lock on a folder, released on drop or when the process ends.
 #[derive(Debug)]
 pub struct FolderLock {
     file: File,
@@ -268,7 +268,8 @@ pub struct FolderLock {
 }
 
 impl Drop for FolderLock {
-    /// ipfs-cluster takes a lock file with anything in it for held: whoever goes back to it must find it empty.
+    /// Empties the file, because ipfs-cluster considers a non-empty lock file held, and a user may switch
+    /// back to it.
     fn drop(&mut self) {
         let _ = self.file.set_len(0);
     }
@@ -362,7 +363,7 @@ mod tests {
         );
         drop(first);
         let again = folder.lock("pinfold daemon").expect("free again");
-        // The text of a longer-named holder before it is gone.
+        // The previous holder's name was overwritten.
         assert!(folder.lock("x").expect_err("held").message().contains("(pinfold daemon)"));
         drop(again);
         std::fs::write(folder.lock_file(), b"\xff\xfe garbage").expect("write");

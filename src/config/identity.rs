@@ -1,10 +1,10 @@
-//! identity.json: who this peer is, for ever.
+//! identity.json: the peer's permanent id and private key.
 //!
-//! `{"id": "12D3…", "private_key": "<base64 of libp2p's protobuf>"}`, as ipfs-cluster writes it. New ones
-//! are Ed25519; RSA, from ipfs-cluster before 0.10, is read and kept as it is. The id must be that of the
-//! key: a file put together from two peers would otherwise make the cluster see a stranger.
+//! `{"id": "12D3…", "private_key": "<base64 of libp2p's protobuf>"}`, as ipfs-cluster writes it. New keys are
+//! Ed25519; RSA keys, from ipfs-cluster before 0.10, are read and kept as they are. The id must match the
+//! key, or a file mixed from two peers would appear to the cluster as a different peer.
 //!
-//! An identity is never overwritten, by nothing: losing it means losing the place in the cluster.
+//! An identity is never overwritten: losing it means losing membership of the cluster.
 
 use super::env::Env;
 use super::file::read_text;
@@ -20,7 +20,7 @@ use std::fmt;
 /// The longest private key that is read, in base64: RSA with 8192 bits has some 6,500.
 const MAX_KEY_TEXT: usize = 16 * 1024;
 
-/// The file's two texts.
+/// The contents of identity.json.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdentityFile {
     pub(crate) id: String,
@@ -37,7 +37,7 @@ impl fmt::Debug for IdentityFile {
 #[derive(Clone)]
 pub struct Identity {
     keypair: Keypair,
-    /// As in the file: RSA keys can be read and not be encoded again.
+    /// The original text, kept because RSA keys can be decoded but not re-encoded.
     private_key: String,
 }
 
@@ -65,9 +65,9 @@ impl Identity {
         self.keypair.public().to_peer_id()
     }
 
-    /// Loads the identity of a folder. `CLUSTER_ID` and `CLUSTER_PRIVATEKEY` win over the file. Where there is
-    /// none and the configuration is an old one that carries it, it is moved into identity.json; the second
-    /// value then says so.
+    /// Loads the identity of a folder. `CLUSTER_ID` and `CLUSTER_PRIVATEKEY` override the file. If the file
+    /// is missing and an old service.json contains the identity, it is copied to identity.json and a notice
+    /// is returned.
     pub fn load(
         folder: &PeerFolder,
         config: Option<&super::Config>,
@@ -134,11 +134,11 @@ impl Identity {
                 "{what}; restore {name} from a backup, or move it away and make a new identity with init"
             ))
         };
-        // What a power cut may leave of a file that was being written.
+        // A power cut during a write can leave an empty or zero-filled file.
         if text.trim_matches(|c: char| c == '\0' || c.is_whitespace()).is_empty() {
             return Err(damaged(&format!("{name} is empty")));
         }
-        // Not serde's own message: it could repeat a piece of the key.
+        // Avoid serde's error messages, which could quote part of the key.
         let value = super::file::parse_json(name, text).map_err(|error| damaged(error.message()))?;
         let get = |key: &str| {
             let found = value.get(key).and_then(serde_json::Value::as_str).map(str::to_owned);

@@ -1,7 +1,7 @@
 //! Making a new peer: its folder, service.json, identity.json and peerstore.
 //!
-//! [`init`] writes; it asks nothing. Whether an existing configuration may be overwritten is the command
-//! line's question ([`would_overwrite`]). An identity that is there stays, whatever is asked.
+//! [`init`] never prompts. The command line asks before overwriting a configuration ([`would_overwrite`]). An
+//! existing identity is always kept.
 
 use super::{
     ports, Config, CrdtSection, EmbeddedSection, Env, GatewayConfig, Identity, IpfsSection, PeerFolder,
@@ -52,12 +52,13 @@ pub struct InitOptions {
     pub secret: Option<Secret>,
     /// Addresses of peers that are known, each with `/p2p/<peer id>`.
     pub peers: Vec<Multiaddr>,
-    /// Overwrite a configuration that is there.
+    /// Overwrite an existing configuration.
     pub force: bool,
     pub ports: PortChoice,
-    /// The embedded IPFS node and the times of our own; otherwise exactly what ipfs-cluster writes, with Kubo.
+    /// Use the embedded IPFS node and pinfold's own timeouts. Otherwise write ipfs-cluster's defaults, with
+    /// Kubo.
     pub embedded: bool,
-    /// Make a dead peer's copies again, also with Kubo.
+    /// Re-replicate a dead peer's content even with Kubo.
     pub repins: bool,
     /// Name of the peer; the host's when `None`.
     pub peername: Option<String>,
@@ -65,11 +66,11 @@ pub struct InitOptions {
     pub swarm_key: Option<SwarmKey>,
     /// A witness: it votes and holds no content.
     pub witness: bool,
-    /// Listen to this machine only, until somebody opens the peer ([`super::reach`]).
+    /// Listen on loopback only, until the peer is opened ([`super::reach`]).
     pub loopback: bool,
     pub public: Option<pinfold_base::types::PublicScope>,
-    /// `cluster.bootstrap`: the peers to join through. In the file from its first moment on, so that a peer that is cut
-    /// off while it joins never founds another cluster with the secret of this one.
+    /// `cluster.bootstrap`: the peers to join through. It is written with the initial file, so that a peer
+    /// interrupted while joining never founds a second cluster with the same secret.
     pub bootstrap: Vec<Multiaddr>,
 }
 
@@ -83,7 +84,7 @@ pub struct InitReport {
     pub peer_id: PeerId,
     pub new_identity: bool,
     pub ports: Vec<PortChange>,
-    /// What to tell, line by line, in ipfs-cluster's words.
+    /// Lines to print, worded as in ipfs-cluster.
     pub messages: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -94,13 +95,13 @@ pub fn would_overwrite(folder: &PeerFolder) -> Option<PathBuf> {
     path.symlink_metadata().is_ok().then_some(path)
 }
 
-/// Whether the folder has nothing of a peer yet.
+/// Whether the folder has neither a configuration nor an identity.
 pub fn is_fresh(folder: &PeerFolder) -> bool {
     would_overwrite(folder).is_none() && folder.identity_json().symlink_metadata().is_err()
 }
 
-/// Whether an [`init`] was cut off: no configuration and no data yet, but an identity. Doing it again keeps that.
-/// Where there is data, a configuration was lost, and a new one with another secret would not do.
+/// Whether [`init`] was interrupted, leaving an identity but no configuration or data. Running it again is
+/// then safe. If there is data, the configuration was lost, and a new one would have the wrong secret.
 pub fn is_unfinished(folder: &PeerFolder) -> bool {
     let data = folder.path().join(&Config::default().consensus.data_folder);
     would_overwrite(folder).is_none() && data.symlink_metadata().is_err() && !is_fresh(folder)
@@ -116,8 +117,8 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
     if let Some(name) = &options.peername {
         config.cluster.peername.clone_from(name);
     }
-    // ipfs-cluster's default is to do nothing when a peer dies; with the time of grace that it lacks, a reboot
-    // copies nothing, and what its user expects of a cluster holds.
+    // ipfs-cluster does not repin by default. Users expect it, though, and pinfold's grace period keeps a
+    // reboot from triggering any copying.
     config.cluster.disable_repinning = !(options.embedded || options.repins);
     if options.embedded {
         let swarm_key_file = options.swarm_key.as_ref().map_or("", |_| SWARM_KEY).to_owned();
@@ -127,20 +128,20 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
             ..EmbeddedSection::default()
         });
         config.cluster.listen_multiaddress.truncate(1);
-        // Beside Kubo it is off: that has a gateway itself, at the same port.
+        // The gateway is only for the embedded node: Kubo has its own on the same port.
         config.gateway = (!options.witness).then(GatewayConfig::default);
         config.observations.metrics.enable_stats = true;
-        // There every web page may read.
+        // ipfs-cluster's default would let any web page read from the API.
         if let Some(api) = &mut config.restapi {
             api.cors_allowed_origins = vec![SAME_ORIGIN.to_owned()];
         }
-        // Ten heartbeats: a leader that dies closes its connections, which is seen at once; for any other reason to
-        // miss it there is time, and a vote needs some on a slow disk.
+        // Ten heartbeats. A crashed leader is noticed at once by its closed connections; other failures are
+        // less urgent, and voting takes time on a slow disk.
         let (heartbeat, election) = (Duration::from_millis(100), Duration::from_secs(1));
         config.consensus = RaftSection {
             heartbeat_timeout: heartbeat,
             election_timeout: election,
-            // ipfs-cluster refuses a lease longer than the heartbeat, should the file ever go back there.
+            // Keep the file valid for ipfs-cluster, which refuses a lease longer than the heartbeat.
             leader_lease_timeout: heartbeat,
             ..RaftSection::default()
         };
@@ -182,10 +183,10 @@ pub struct OwnIdentity {
     pub notice: Option<String>,
 }
 
-/// The identity of a folder, which is made if there is none.
+/// Loads a folder's identity, creating it if there is none.
 pub fn identity(folder: &PeerFolder, env: &Env) -> Result<OwnIdentity> {
     folder.create()?;
-    // A power cut or a failed copy leaves an empty file, which is nobody's identity.
+    // An empty file, left by a power cut or a failed copy, is safe to replace.
     let empty = std::fs::read(folder.identity_json()).is_ok_and(|file| file.trim_ascii().is_empty());
     if empty {
         std::fs::remove_file(folder.identity_json()).context("removing the empty identity.json")?;
@@ -227,12 +228,12 @@ pub fn init(folder: &PeerFolder, options: &InitOptions, env: &Env) -> Result<Ini
         PortChoice::Free => ports::settle_ports(&mut config)?,
         PortChoice::Random => ports::random_ports(&mut config)?,
     };
-    // The variables come last, as at every load: whoever sets a port by one means it.
+    // Apply the variables last, as on every load, so that a port set by one is never changed.
     let (config, mut warnings) = config.with_env(env)?;
 
     folder.create()?;
     let mut messages = Vec::new();
-    // The configuration last: where there is one, the rest is there too, whenever the power goes.
+    // Write the configuration last, so that its presence implies the other files even after a power cut.
     let OwnIdentity { identity, is_new, notice } = self::identity(folder, env)?;
     warnings.extend(notice);
     if let Some(key) = &options.swarm_key {

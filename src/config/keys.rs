@@ -28,12 +28,12 @@ fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|s| (*s).to_owned()).collect()
 }
 
-/// Addresses of the table itself.
+/// Parses the table's default addresses.
 fn at(list: &[&str]) -> Vec<Multiaddr> {
     list.iter().map(|s| s.parse().expect("the table's own addresses are multiaddresses")).collect()
 }
 
-/// The name of this machine, as peers are called by default.
+/// The host name, which is the default peer name.
 fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() {
@@ -215,12 +215,12 @@ section! {
 pub const MIN_HEARTBEAT: Duration = Duration::from_millis(20);
 
 impl RaftSection {
-    /// What Raft runs with: time between heartbeats, and the shortest election timeout.
+    /// The effective heartbeat interval and minimum election timeout.
     ///
-    /// ipfs-cluster's `heartbeat_timeout` is how long a follower waits in vain for a heartbeat (its library
-    /// sends one about every tenth of that), so its files have `heartbeat_timeout` near or equal to
-    /// `election_timeout`. Files of our own name the interval itself, well below the election timeout. The
-    /// two are told apart by their ratio: from a half upwards it cannot be an interval.
+    /// In ipfs-cluster, `heartbeat_timeout` is how long a follower waits for a heartbeat (they are sent about
+    /// ten times as often), so its files set it close to `election_timeout`. pinfold's files give the
+    /// interval itself, well below the election timeout. The ratio tells them apart: a value above half the
+    /// election timeout cannot be an interval.
     pub fn timing(&self) -> (Duration, Duration) {
         let (heartbeat, election) = if self.heartbeat_timeout.saturating_mul(2) <= self.election_timeout {
             (self.heartbeat_timeout, self.election_timeout)
@@ -230,11 +230,11 @@ impl RaftSection {
         (heartbeat.max(MIN_HEARTBEAT), election.max(MIN_HEARTBEAT * 4))
     }
 
-    /// How long a leader that hears from no majority stays one, in all.
+    /// The total time for which a leader stays in office without hearing from a majority.
     ///
-    /// Never less than an election timeout: followers would not elect another one earlier, and a disk that stalls
-    /// for a moment must not cost an election. ipfs-cluster refuses a lease longer than its heartbeat_timeout, so
-    /// that the longest that can be written there is the longest that Raft allows here.
+    /// It is at least one election timeout: followers would not elect another leader sooner, and a brief disk
+    /// stall must not cause an election. ipfs-cluster refuses a lease longer than its `heartbeat_timeout`, so
+    /// that value maps to the longest lease that Raft allows here.
     pub fn lease(&self) -> Duration {
         let (_, election) = self.timing();
         let beyond = if self.leader_lease_timeout >= self.heartbeat_timeout {
@@ -553,8 +553,8 @@ impl Default for IpfsSection {
 }
 
 impl ConfigNode for IpfsSection {
-    /// Both kinds are walked as sections that may be absent. The loader has made sure that a file has
-    /// only one; a walk that lists the keys meets both and throws the values away.
+    /// Visits both variants as optional sections. The loader ensures that a file has only one; the key lister
+    /// visits both and discards the values.
     fn visit<V: KeyVisitor>(&mut self, at: &KeyAt, _default: &Self, visitor: &mut V) -> Result<()> {
         let (mut http, mut embedded) = match self.clone() {
             IpfsSection::Http(section) => (Some(section), None),
@@ -725,7 +725,7 @@ section! {
 }
 
 impl NotificationsSection {
-    /// Whether it says how to reach anybody.
+    /// Whether any recipient is configured.
     pub fn reaches_somebody(&self) -> bool {
         !(self.webhook.0.is_empty() && self.command.is_empty() && self.mail_to.is_empty())
     }

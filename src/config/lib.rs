@@ -6,11 +6,10 @@
 //!
 //! # Invariants
 //! - Loading is a function of the file's text and an [`Env`]: defaults, then the file, then the variables,
-//!   then checks. It prints nothing: what is worth a word comes back as a list of warnings.
+//!   then checks. It prints nothing; warnings are returned as a list.
 //! - Every message names the key, the value and the fix; secrets appear in none, nor in any `Debug`.
-//! - What is not known is kept when the file is written again.
-//! - Files with secrets are 0600 from their first byte, and replaced whole or not at all. An identity is
-//!   never overwritten.
+//! - Unknown keys are preserved when the file is rewritten.
+//! - Files with secrets are created with mode 0600 and replaced atomically. An identity is never overwritten.
 //!
 //! # Tasks
 //! None, and it never opens a connection.
@@ -79,7 +78,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// service.json, typed. Field by field what the sections say; see [`keys()`] for the table.
+/// The typed contents of service.json. [`keys()`] lists all keys.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     pub cluster: ClusterConfig,
@@ -105,17 +104,17 @@ pub struct Config {
     pub allocator: AllocatorSection,
     pub informer: InformerSection,
     pub observations: Observations,
-    /// Section `notifications`; `None`: nobody is told.
+    /// Section `notifications`; `None` is off.
     pub notifications: Option<NotificationsSection>,
     /// Peer id and private key that an old file carries in its `cluster` section.
     pub old_identity: Option<identity::IdentityFile>,
     /// The keys that environment variables have set.
     by_variable: Vec<&'static KeyInfo>,
-    /// The file as it was read, with all that is not known here.
+    /// The file as it was read, including unknown keys.
     raw: RawConfig,
 }
 
-/// The tree of the file. Its `Debug` is silent, as secrets are in it.
+/// The file's JSON tree. `Debug` hides it, because it contains secrets.
 #[derive(Clone, PartialEq)]
 struct RawConfig(Value);
 
@@ -133,7 +132,7 @@ struct ParsedConfig {
     modern: Value,
 }
 
-/// A file may say that the configuration is elsewhere.
+/// Rejects ipfs-cluster's `source` key, which refers to a remote configuration.
 fn refuse_source(name: &str, tree: &Value) -> Result<()> {
     if lookup(tree, "source").is_none() {
         return Ok(());
@@ -170,7 +169,7 @@ pub fn keys() -> &'static [KeyInfo] {
     static TABLE: OnceLock<Vec<KeyInfo>> = OnceLock::new();
     TABLE.get_or_init(|| {
         let mut lister = KeyLister { keys: Vec::new() };
-        // A walk that only lists has nothing to fail on.
+        // `KeyLister` never fails.
         let _ = Config::default().visit(&mut lister);
         lister.keys
     })
@@ -223,8 +222,8 @@ impl Config {
         self.notifications.visit(&at("notifications"), &None, v)
     }
 
-    /// Loads service.json of a folder, with the variables of `env`, and checks it. Returns the configuration
-    /// and what is worth a warning.
+    /// Loads and validates a folder's service.json with the variables of `env`. Returns the configuration and
+    /// any warnings.
     pub fn load(folder: &PeerFolder, env: &Env) -> Result<(Config, Vec<String>)> {
         let path = folder.service_json();
         let text = file::read_text(&path)?;
@@ -240,7 +239,7 @@ impl Config {
         Ok((config, warnings))
     }
 
-    /// Like [`Config::load`], with what was done with each key of an older version instead of a word about all.
+    /// Like [`Config::load`], but lists the migration of each legacy key instead of warning about them.
     pub fn inspect(folder: &PeerFolder, env: &Env) -> Result<(Config, Vec<String>, Vec<KeyChange>)> {
         let path = folder.service_json();
         let read = Self::read(&path.display().to_string(), &file::read_text(&path)?, env)?;
@@ -260,7 +259,7 @@ impl Config {
         Ok(ParsedConfig { config, warnings, changes, modern })
     }
 
-    /// Takes over a tree of present keys and the variables, and checks the whole.
+    /// Reads the modernised tree and the variables into `self`, and validates the result.
     fn fill(
         &mut self,
         tree: &Value,
@@ -276,13 +275,14 @@ impl Config {
         let known = warnings.len();
         let checked = validate::check(self, warnings);
         for warning in warnings.iter_mut().skip(known) {
-            *warning = self.sourced(warning);
+            *warning = self.with_variable_names(warning);
         }
-        checked
-            .map_err(|error| old::explain(Error::new(error.kind(), self.sourced(error.message())), changes))
+        checked.map_err(|error| {
+            old::explain(Error::new(error.kind(), self.with_variable_names(error.message())), changes)
+        })
     }
 
-    /// Whether both say the same, whatever their files look like.
+    /// Whether two configurations are equivalent, however their files are written.
     fn means(&self, other: &Config) -> bool {
         let bare = |config: &Config| Config {
             old_identity: None,
@@ -307,7 +307,7 @@ impl Config {
         let had_raft = lookup(&tree, "consensus.raft").is_some();
         self.clone().visit(&mut ConfigWriter { tree: &mut tree })?;
         if self.crdt.is_some() && !had_raft {
-            // A file for the other consensus stays one: ipfs-cluster accepts a single section only.
+            // Do not add `raft` to a CRDT file: ipfs-cluster accepts only one consensus section.
             schema::remove(&mut tree, "consensus.raft");
         }
         match self.ipfs {
@@ -317,7 +317,7 @@ impl Config {
         file::to_text(&tree)
     }
 
-    /// Writes service.json into a folder: whole or not at all, readable by the owner only.
+    /// Atomically writes service.json into a folder, readable by the owner only.
     pub fn save(&self, folder: &PeerFolder) -> Result<()> {
         let path = folder.service_json();
         write_private(&path, self.to_text()?.as_bytes())
@@ -327,7 +327,7 @@ impl Config {
     /// password, and a cluster network without a secret beyond loopback (unless `insecure_no_secret`).
     pub fn check_exposure(&self, insecure_no_secret: bool) -> Result<()> {
         validate::exposure(self, insecure_no_secret)
-            .map_err(|error| Error::new(error.kind(), self.sourced(error.message())))
+            .map_err(|error| Error::new(error.kind(), self.with_variable_names(error.message())))
     }
 
     /// The environment variable that has set a key; editing the file would change nothing then.
@@ -335,7 +335,8 @@ impl Config {
         self.by_variable.iter().find(|key| key.path == path).map(|key| key.env.as_str())
     }
 
-    /// What to write to set a key of `section`: in the file, or as a variable where `beside`, another key, was set by one.
+    /// Shows how to set a key of `section`: as a variable if the related key `beside` came from one,
+    /// otherwise as JSON.
     fn setting(&self, section: &str, name: &str, value: &str, beside: &str) -> String {
         match self.variable(beside) {
             Some(_) => {
@@ -345,8 +346,8 @@ impl Config {
         }
     }
 
-    /// A message about the configuration, with the variable's name in place of each key that one has set.
-    fn sourced(&self, message: &str) -> String {
+    /// Replaces each key in a message with the name of its environment variable, if that is what set it.
+    fn with_variable_names(&self, message: &str) -> String {
         self.by_variable.iter().fold(message.to_owned(), |printed, key| {
             let places: Vec<usize> = schema::mentions(&printed, &key.path).collect();
             let end = |at: usize| at + key.path.len();
@@ -357,7 +358,7 @@ impl Config {
         })
     }
 
-    /// The keys that name a file for access logs, with what they say.
+    /// The access log keys and their values.
     pub fn access_logs(&self) -> Vec<(&'static str, &str)> {
         let rest =
             [("api.restapi.http_log_file", &self.restapi), ("api.pinsvcapi.http_log_file", &self.pinsvcapi)];

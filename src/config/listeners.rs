@@ -1,7 +1,7 @@
-//! The table of listeners: every port that a peer opens, and who may come in by it.
+//! The table of listeners: every port that a peer opens, and whom it admits.
 //!
-//! Ports for a fresh folder, the checks of service.json, the doctor, the watch over certificates, the daemon that opens them
-//! and `docs/reference/api.md` read this table. A new listener is a row here and an [`Api`] behind it.
+//! It drives port selection, validation, the doctor, certificate monitoring, the daemon and
+//! `docs/reference/api.md`. A new listener needs a row here and an [`Api`] variant.
 
 use super::keys::{GatewayConfig, IpfsProxyConfig, IpfsSection, MetricsSection, RestApiConfig};
 use super::reach::is_local;
@@ -11,15 +11,15 @@ use libp2p::Multiaddr;
 use pinfold_base::types::PublicScope;
 use std::time::Duration;
 
-/// Who may come in.
+/// Whom a listener admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdmissionRule {
     /// Boards of this cluster.
     Boards,
-    /// Users and tokens. Where the section requires no login, programs of this machine; those of others only if
-    /// `open_to_network` says so.
+    /// Users and tokens. If the section requires no login, also local programs and, with `open_to_network`,
+    /// remote ones.
     Users,
-    /// The same, but without a password whoever reaches it: there is nothing to command.
+    /// Like `Users`, but open to anyone if no login is required, because the listener is read-only.
     Readers,
     /// Any node of the public IPFS network.
     Strangers,
@@ -66,28 +66,28 @@ macro_rules! login_keys {
 pub struct ListenerSpec {
     /// Its section of service.json.
     pub section: &'static str,
-    /// The key of its addresses in there.
+    /// The key in that section that holds its addresses.
     pub key: &'static str,
-    /// Its port, unless that key says another.
+    /// The default port.
     pub port: u16,
     pub admits: AdmissionRule,
     /// Whether a witness opens it, too.
     pub on_witness: bool,
-    /// Whether a peer does not start without it. Another program may have taken the port since the last start: that must not
-    /// keep a board from its content.
+    /// Whether failing to listen stops the peer from starting. For the other listeners, a port taken by
+    /// another program must not make the board's content unavailable.
     pub is_needed: bool,
     /// Whether `pinfold open` opens it to users.
     pub for_people: bool,
-    /// A word for it.
+    /// A short name for messages.
     pub name: &'static str,
-    /// What it is for; `ADDRESS` stands for where it is.
+    /// A description for users; `ADDRESS` is replaced with its address.
     pub purpose: &'static str,
     addresses: fn(&mut Config) -> Option<&mut Vec<Multiaddr>>,
     api: fn(&Config) -> Option<Api<'_>>,
     pub(super) login_keys: fn(&mut Config) -> Option<LoginKeys<'_>>,
 }
 
-/// All of them, in the order in which they are opened and told.
+/// All listeners, in the order in which they are opened and listed.
 pub static LISTENERS: [ListenerSpec; 8] = [
     ListenerSpec {
         section: "cluster",
@@ -218,7 +218,7 @@ pub static LISTENERS: [ListenerSpec; 8] = [
 ];
 
 impl ListenerSpec {
-    /// The whole name of the key of its addresses.
+    /// The dotted path of its address key.
     pub fn path(&self) -> String {
         format!("{}.{}", self.section, self.key)
     }
@@ -229,7 +229,7 @@ impl ListenerSpec {
     }
 }
 
-/// What answers behind a listener that speaks HTTP, with its section of service.json.
+/// The API that an HTTP listener serves, with its section of service.json.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Api<'c> {
     Rest(&'c RestApiConfig),
@@ -239,7 +239,7 @@ pub enum Api<'c> {
     Figures(&'c MetricsSection),
 }
 
-/// A listener that speaks HTTP, and what all their sections say alike.
+/// An HTTP listener, with the settings common to all such sections.
 #[derive(Clone, Copy)]
 pub struct HttpListener<'c> {
     pub listener: &'static ListenerSpec,
@@ -250,20 +250,20 @@ pub struct HttpListener<'c> {
     pub ssl_key_file: &'c str,
     pub open_to_users: bool,
     require_login: bool,
-    /// Who may ask besides the cluster's users.
+    /// Users that are accepted in addition to the cluster's.
     pub users: &'c Credentials,
     /// Those of them who may only read.
     pub read_only_users: &'c [String],
-    /// Whether other machines may ask without a password, on purpose.
+    /// Whether other machines are explicitly allowed in without a password.
     pub open_to_network: bool,
-    /// Further names under which it may be asked while it asks for no password; `None`: any.
+    /// Additional host names to accept while no password is required; `None` accepts any.
     pub allowed_hosts: Option<&'c [String]>,
-    /// The file for a line per request; empty: the log.
+    /// The access log; if empty, the daemon's log is used.
     pub log_file: &'c str,
     pub limits: HttpLimits,
 }
 
-/// How much a listener that speaks HTTP puts up with. Zero times stand for the usual ones.
+/// The limits of an HTTP listener. A zero duration selects the default.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
     pub max_connections: u32,
@@ -275,8 +275,8 @@ pub struct HttpLimits {
     pub idle_timeout: Duration,
 }
 
-/// Programs that scrape figures are a few, and ask for little.
-const FIGURES_LIMITS: HttpLimits = HttpLimits {
+/// Metrics scrapers are few, and send small requests.
+const METRICS_LIMITS: HttpLimits = HttpLimits {
     max_connections: 32,
     max_connections_per_address: 32,
     max_header_bytes: super::validate::MIN_HEADER_BYTES,
@@ -286,7 +286,7 @@ const FIGURES_LIMITS: HttpLimits = HttpLimits {
     idle_timeout: Duration::ZERO,
 };
 
-/// Sections name their limits alike, but for that of what a client sends.
+/// All sections use the same field names, but not all have a `read_timeout`.
 macro_rules! limits {
     ($section:expr, $read_timeout:expr) => {
         HttpLimits {
@@ -345,7 +345,7 @@ impl<'c> HttpListener<'c> {
                 users: &section.basic_auth_credentials,
                 read_only_users: &[],
                 open_to_network: section.open_to_network,
-                // Each content has a name of its own there, and every page may read.
+                // The gateway gives each CID its own host name, and lets any web page read.
                 allowed_hosts: None,
                 log_file: &section.http_log_file,
                 limits: limits!(section, Duration::ZERO),
@@ -361,11 +361,11 @@ impl<'c> HttpListener<'c> {
                 users: &section.basic_auth_credentials,
                 read_only_users: &[],
                 open_to_network: true,
-                // Beyond this machine anybody may read them, by any name.
+                // Metrics that are exposed to the network may be read under any host name.
                 allowed_hosts: Some(&*section.allowed_hosts)
                     .filter(|_| section.prometheus_endpoint.iter().all(is_local)),
                 log_file: "",
-                limits: FIGURES_LIMITS,
+                limits: METRICS_LIMITS,
             },
         }
     }
@@ -378,12 +378,12 @@ impl<'c> HttpListener<'c> {
         }
     }
 
-    /// Whether it shows a certificate that the cluster issues.
+    /// Whether it presents a certificate issued by the cluster.
     pub fn issued_tls(&self) -> bool {
         self.open_to_users && !self.tls()
     }
 
-    /// How other machines talk to it.
+    /// The URL scheme for clients on other machines.
     pub fn scheme(&self) -> &'static str {
         if self.tls() || self.issued_tls() {
             "https"
@@ -392,7 +392,7 @@ impl<'c> HttpListener<'c> {
         }
     }
 
-    /// Whether it has a certificate of the owner's, and so accepts nothing but TLS.
+    /// Whether it has a configured certificate, and so accepts only TLS.
     pub fn tls(&self) -> bool {
         !self.ssl_cert_file.is_empty()
     }

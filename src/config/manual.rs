@@ -1,7 +1,7 @@
-//! The table of keys for people: in a terminal, and as the page `docs/reference/configuration.md`.
+//! Renders the table of keys for a terminal, and as `docs/reference/configuration.md`.
 //!
-//! Both come from the declaration that the program itself reads by, so that neither can promise what is not
-//! there. A test compares the page in the repository with what is written here.
+//! Both are generated from the declarations that the loader uses, so they cannot drift. A test checks that
+//! the page in the repository is up to date.
 
 use super::KeyInfo;
 use std::fmt::Write;
@@ -86,7 +86,7 @@ pub fn kind(key: &KeyInfo) -> String {
     }
 }
 
-/// A default is JSON, but for the few that differ from machine to machine and are said in words.
+/// Defaults are JSON, except for the few machine-dependent ones, which are described in words.
 fn default(key: &KeyInfo) -> String {
     match serde_json::from_str::<serde_json::Value>(&key.default) {
         Ok(_) => format!("`{}`", key.default),

@@ -1,5 +1,5 @@
-//! What a file says of the API of its own peer, read whatever else is wrong in it: who looks after a running daemon must
-//! reach it while its file is being edited.
+//! Reads only the API settings from service.json, ignoring invalid values elsewhere, so that commands can
+//! reach a running daemon while its file is being edited.
 
 use super::env::Env;
 use super::file::{parse_json, ConfigReader};
@@ -10,11 +10,11 @@ use super::{old, refuse_source};
 use pinfold_base::error::{Error, Result};
 use serde_json::{Map, Value};
 
-/// What is needed to ask; other keys may say what they want.
+/// The keys that a client needs. No others are validated.
 const NEEDED: [&str; 4] =
     ["http_listen_multiaddress", "ssl_cert_file", "basic_auth_credentials", "read_only_users"];
 
-/// What a file says of the API of its peer.
+/// What a client needs to reach the local peer's API.
 pub struct OwnApiKeys {
     /// Section `api.restapi`, of which only the address, TLS and the users are read.
     pub api: RestApiConfig,
@@ -24,7 +24,7 @@ pub struct OwnApiKeys {
     pub peer: Option<String>,
 }
 
-/// Reads them. `name` is what messages call the file.
+/// `name` identifies the file in error messages.
 pub fn own_api(name: &str, text: &str, env: &Env) -> Result<OwnApiKeys> {
     let mut tree = parse_json(name, text)?;
     refuse_source(name, &tree)?;
@@ -48,7 +48,7 @@ pub fn own_api(name: &str, text: &str, env: &Env) -> Result<OwnApiKeys> {
     api.visit(&KeyAt::section(section), &RestApiConfig::default(), &mut reader)?;
     let written = lookup(&tree, "cluster.secret").and_then(Value::as_str);
     let secret = env.get("CLUSTER_SECRET").filter(|text| !text.is_empty()).or(written);
-    // A damaged one is the daemon's to refuse; here it would only sign a token.
+    // Ignore an invalid secret: the daemon reports it, and here it is only used to sign a token.
     let secret = secret.and_then(|text| Secret::from_hex(text).ok()).unwrap_or_default();
     Ok(OwnApiKeys { api, secret, peer })
 }

@@ -1,9 +1,9 @@
 //! Ports for a fresh folder: the default ones where they are free, others where they are taken.
 //!
-//! Two peers on one machine, or a peer beside Kubo, must start without anybody reading about ports. A port is tried by
-//! binding it and letting go, and reserved among all pinfolds of the machine until this process ends, so that two that
-//! start at the same moment do not choose the same one. Any other program can still take it before the real start,
-//! which then fails with its own sentence. Only ever done for a configuration that was just made.
+//! Two peers on one machine, or a peer next to Kubo, must start without manual port configuration. A port is
+//! probed by binding and releasing it, then reserved against other pinfold processes until this one exits, so
+//! that two peers starting together choose different ports. Another program can still take it first, and the
+//! start then fails with an error. Ports are only ever changed in a newly created configuration.
 
 use super::address::{host_port, with_port, HostPort};
 use super::{Config, LISTENERS};
@@ -18,14 +18,14 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// How many ports above a taken default are tried before the system is asked for any free one. Near ones
 /// are easier to remember.
-const NEAR: u16 = 20;
+const NEARBY_ATTEMPTS: u16 = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortChange {
     pub key: String,
     pub from: u16,
     pub to: u16,
-    /// Why, as a half sentence.
+    /// The reason, as a clause for the message.
     pub why: String,
 }
 
@@ -35,12 +35,12 @@ impl std::fmt::Display for PortChange {
     }
 }
 
-/// Tries to bind every address at this port; the error of the first that is taken.
+/// Tries to bind this port on every host, and returns the first error.
 fn try_bind(hosts: &[HostPort], port: u16) -> std::io::Result<()> {
     let no_ipv6 = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
     for target in hosts {
         for socket in (target.host.as_str(), port).to_socket_addrs()? {
-            // Closed again at once: 0.0.0.0 and :: would else be counted as taken by each other.
+            // Close each socket at once, or 0.0.0.0 and :: would conflict with each other.
             match TcpListener::bind(socket) {
                 Ok(_) => {}
                 // A machine without IPv6 (or without that address) says nothing about the port.
@@ -52,8 +52,8 @@ fn try_bind(hosts: &[HostPort], port: u16) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Binds the name that stands for a port among the pinfolds of this machine. It lives in the kernel, in the same network
-/// namespace as the port, and is gone with the process.
+/// Binds the abstract Unix socket that reserves a port among pinfold processes. It is in the same network
+/// namespace as the port, and disappears with the process.
 fn bind_name(port: u16) -> std::io::Result<UnixDatagram> {
     UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("pinfold-port-{port}"))?)
 }
@@ -68,7 +68,7 @@ fn reserve(port: u16) -> std::io::Result<()> {
     match bind_name(port) {
         Ok(name) => drop(reserved.insert(port, name)),
         Err(e) if e.kind() == ErrorKind::AddrInUse => return Err(e),
-        // Where the system allows no such names the port is still likely to be free.
+        // If abstract sockets are unavailable, the port is still likely to be free.
         Err(_) => {}
     }
     Ok(())
@@ -96,7 +96,7 @@ fn any_free(hosts: &[HostPort], used: &BTreeSet<u16>) -> Result<u16> {
 fn shared_port(addresses: &[Multiaddr]) -> Option<(Vec<HostPort>, u16)> {
     let hosts: Vec<HostPort> = addresses.iter().filter_map(host_port).collect();
     let port = hosts.first()?.port;
-    // Several ports in one key were chosen by somebody: they are left alone.
+    // Different ports within one key are deliberate, so leave them alone.
     (port != 0 && hosts.iter().all(|h| h.port == port)).then_some((hosts, port))
 }
 
@@ -140,7 +140,7 @@ pub fn settle_ports(config: &mut Config) -> Result<Vec<PortChange>> {
                 Err(e) => format!("it cannot be used ({e})"),
             }
         };
-        let near = (1..=NEAR)
+        let near = (1..=NEARBY_ATTEMPTS)
             // Steps of ten keep the order of the defaults (9094, 9095, …) visible in the next peer's.
             .filter_map(|n| from.checked_add(n * 10))
             .find(|port| !used.contains(port) && take(&hosts, *port).is_ok());

@@ -1,9 +1,9 @@
 //! Whether other machines can reach a peer: its cluster port and the port of its embedded IPFS node, together.
 //!
-//! The packaged service begins *closed*, on loopback, because installing a package is no wish to be reached. It is
-//! opened by the one who invites another board, or who joins another one's cluster. Both ports ask for the cluster's
-//! secret, so that opening them lets nobody in who has no token. The HTTP APIs are opened and closed
-//! separately ([`open_to_users`], [`close_to_users`]).
+//! The packaged service starts *closed*, on loopback, because installing a package should not expose
+//! anything. Inviting another board or joining a cluster opens it. Both ports require the cluster secret, so
+//! opening them admits nobody without a token. The HTTP APIs are opened and closed separately
+//! ([`open_to_users`], [`close_to_users`]).
 
 use super::address::{host_port, is_tcp};
 use super::keys::ClusterConfig;
@@ -18,7 +18,7 @@ use std::time::Duration;
 pub const PAGE_PORT: u16 = 9094;
 pub const REDIRECT_PORT: u16 = 80;
 
-/// Whether an address leads to this machine only. What is not TCP counts for neither side.
+/// Whether this is a loopback address. A non-TCP address is neither local nor [`is_beyond`].
 pub fn is_local(address: &Multiaddr) -> bool {
     host_port(address).is_some_and(|at| at.is_loopback())
 }
@@ -33,7 +33,7 @@ pub fn is_closed(config: &Config) -> bool {
     config.cluster.listen_multiaddress.iter().filter(|a| host_port(a).is_some()).all(is_local)
 }
 
-/// Makes a new configuration listen to this machine only, and be silent on the network: nobody could come.
+/// Restricts a new configuration to loopback. Also turns mDNS off, since no other board could connect.
 pub(super) fn close(config: &mut Config) {
     config.cluster.mdns_interval = Duration::ZERO;
     for listener in swarms() {
@@ -43,7 +43,7 @@ pub(super) fn close(config: &mut Config) {
     }
 }
 
-/// Lets other machines reach a peer that is closed. What was changed, line by line; nothing when it was open.
+/// Lets other machines reach a closed peer. Returns one line per change; none if it was already open.
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Invalid`] when there is no secret that would keep strangers out.
@@ -68,7 +68,7 @@ pub fn open(config: &mut Config) -> Result<Vec<String>> {
     Ok(changes)
 }
 
-/// Opens the listeners for people to the cluster's users on other machines.
+/// Opens the user-facing listeners to the cluster's users on other machines.
 pub fn open_to_users(config: &mut Config) {
     for listener in LISTENERS.iter().filter(|listener| listener.for_people) {
         // A Unix socket cannot be opened, and a login would shut out the visitors of a web server in front of it.
@@ -76,7 +76,8 @@ pub fn open_to_users(config: &mut Config) {
             continue;
         }
         let is_reachable = listener.addresses(config).is_some_and(|all| all.iter().any(is_beyond));
-        // The page is what was asked for. Another listener that the owner has opened keeps its clients.
+        // Apart from the page, do not add a login to a listener that is already exposed: it would lock out
+        // its clients.
         if is_reachable && !listener.is_needed {
             continue;
         }
@@ -105,7 +106,8 @@ pub fn is_page_open(config: &Config) -> bool {
         .is_some_and(|api| api.open_to_users && api.http_listen_multiaddress.iter().any(is_beyond))
 }
 
-/// Has port 80 lead to the page, if that is open at its usual port and `is_free` agrees; whether that is a change.
+/// Redirects port 80 to the page, if that is open on its default port and `is_free` returns true. Returns
+/// whether anything changed.
 pub fn add_redirect(config: &mut Config, is_free: impl FnOnce() -> bool) -> bool {
     let is_open = is_page_open(config);
     let Some(api) = config.restapi.as_mut().filter(|api| is_open && api.redirect_port == 0) else {
@@ -127,7 +129,7 @@ fn lift_local_limit(config: &mut Config) {
     }
 }
 
-/// Makes every listener that admits users listen on this machine only. What was changed, line by line.
+/// Restricts every listener that admits users to loopback. Returns one line per change.
 pub fn close_to_users(config: &mut Config) -> Vec<String> {
     let mut changes = Vec::new();
     for listener in LISTENERS.iter().filter(|listener| listener.admits == AdmissionRule::Users) {

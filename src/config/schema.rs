@@ -18,13 +18,13 @@ pub(super) enum KeyFlag {
     Optional,
     /// An explicit zero (`0`, `"0s"`, `""`) is a value of its own; elsewhere it stands for the default.
     Zero,
-    /// Missing from a section that is there means zero, as it does for booleans.
+    /// If the key is missing from an existing section, it is zero, as booleans are.
     ZeroWhenMissing,
     /// Always written as a list, even with one element.
     List,
     /// Accepted and kept, but this version does nothing with it; the text says why.
     NoEffect(&'static str),
-    /// Without effect and without a warning: whatever it says, nobody misses anything.
+    /// Suppresses the warning of `NoEffect`, because ignoring the value does no harm.
     Silent,
     Unit(&'static str),
     /// The default differs from machine to machine; this is what the documentation says instead.
@@ -50,7 +50,6 @@ impl KeyAt {
         KeyAt { path: format!("{}.{name}", self.path), meaning, flags }
     }
 
-    /// Whether the declaration carries this flag.
     pub(super) fn has(&self, flag: KeyFlag) -> bool {
         self.flags.contains(&flag)
     }
@@ -58,9 +57,9 @@ impl KeyAt {
 
 /// What is done at each key of a walk.
 pub(super) trait KeyVisitor {
-    /// At a key. `default` is what the declaration says.
+    /// Called for each key, with its declared default.
     fn leaf<T: Setting>(&mut self, at: &KeyAt, value: &mut T, default: &T) -> Result<()>;
-    /// Before a section that may be absent: which sections are walked is the visitor's choice.
+    /// Called before an optional section, which is visited only if the visitor leaves it `Some`.
     fn optional<T: Section>(&mut self, at: &KeyAt, section: &mut Option<T>, default: &T);
 }
 
@@ -89,7 +88,7 @@ impl<T: Section> ConfigNode for Option<T> {
     }
 }
 
-/// Declares a section: see the module's essay.
+/// Declares a section; see the module documentation.
 macro_rules! section {
     (
         $(#[doc = $about:literal])+
@@ -140,8 +139,8 @@ pub(super) fn lookup<'v>(tree: &'v Value, path: &str) -> Option<&'v Value> {
     (!found.is_null()).then_some(found)
 }
 
-/// Puts a value at a dotted path, making the objects on the way. What is in the way and is no object is
-/// replaced: it cannot have been read as a section.
+/// Puts a value at a dotted path, creating intermediate objects. A non-object on the path is replaced, since
+/// it cannot be a valid section.
 pub(super) fn insert(tree: &mut Value, path: &str, value: Value) {
     let mut at = tree;
     let mut names = path.split('.').peekable();
@@ -169,7 +168,7 @@ pub(super) fn remove(tree: &mut Value, path: &str) -> Option<Value> {
     }
 }
 
-/// Where a message names this key, and no longer one.
+/// The offsets at which a message mentions exactly this key, not as part of a longer one.
 pub(super) fn mentions<'m>(message: &'m str, key: &'m str) -> impl Iterator<Item = usize> + 'm {
     let inside = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '.';
     let found = message.match_indices(key).filter(move |(at, _)| {

@@ -23,17 +23,17 @@ use std::time::Duration;
 pub const MAX_ELEMENTS: usize = 4096;
 /// The cluster secret's length.
 pub const SECRET_BYTES: usize = 32;
-/// In the place of an origin of web pages: none but those that the API serves itself. No browser sends it as one.
+/// A pseudo-origin that allows only the pages served by the API itself. No browser sends this value.
 pub const SAME_ORIGIN: &str = "same-origin";
 
-/// A kind of value. Errors are half sentences that go behind `<key> is <value>: `.
+/// A kind of value. Errors are clauses that follow `<key> is <value>: `.
 pub(super) trait Setting: Clone + PartialEq {
     /// What the documentation calls this kind.
     const KIND: &'static str;
     /// Its value must not appear in messages.
     const SECRET: bool = false;
-    /// A key that is missing from a section that is there means [`Setting::zero`], not the default.
-    /// True for booleans, as in ipfs-cluster.
+    /// Whether a key missing from an existing section means [`Setting::zero`] instead of the default. True
+    /// for booleans, as in ipfs-cluster.
     const ZERO_WHEN_MISSING: bool = false;
 
     /// Reads it from JSON.
@@ -42,14 +42,14 @@ pub(super) trait Setting: Clone + PartialEq {
     fn from_env(text: &str) -> Result<Value, String> {
         Ok(Value::String(text.to_owned()))
     }
-    /// What else a value could mean that [`Setting::parse`] reads: told where it has worked so far, asked about where it is
-    /// new.
+    /// Explains why a value that [`Setting::parse`] accepts is ambiguous. This is a warning when a file is
+    /// loaded, and an error in `config set`.
     fn doubt(_value: &Value) -> Option<String> {
         None
     }
     /// Writes it as JSON. `list`: a list stays a list, even with one element.
     fn to_json(&self, list: bool) -> Value;
-    /// The value that JSON's absence stands for.
+    /// The type's zero value, if it has one.
     fn zero() -> Option<Self> {
         None
     }
@@ -151,7 +151,7 @@ impl Setting for Duration {
         }
     }
     fn from_env(text: &str) -> Result<Value, String> {
-        // What only we read is written as ipfs-cluster and older versions read it too.
+        // Normalize pinfold-only syntax, so that ipfs-cluster and older releases can read the result.
         let plain = text.chars().all(|c| c.is_ascii_digit() || ".+nuµμmsh".contains(c));
         let spelled = match value::duration(text) {
             Ok(wait) if !plain => clock::format_duration(wait),
@@ -167,7 +167,7 @@ impl Setting for Duration {
     }
 }
 
-/// The elements of a list that may also be written as one text.
+/// The elements of a list, which may also be written as a single string.
 fn texts(value: &Value) -> Result<Vec<&str>, String> {
     let list = match value {
         Value::String(one) if one.is_empty() => Vec::new(),
@@ -216,7 +216,6 @@ impl Setting for Vec<Multiaddr> {
     }
 }
 
-/// One multiaddress, with a sentence when it is none.
 fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     // All that follows is the path, as in Go; the library would end it at the next slash.
     if let Some(path) = text.trim().strip_prefix("/unix/").filter(|path| !path.is_empty()) {
@@ -288,7 +287,6 @@ impl Secret {
     /// No secret: anyone who reaches the port can talk to the peer.
     pub const NONE: Secret = Secret(None);
 
-    /// This secret.
     pub fn new(bytes: [u8; SECRET_BYTES]) -> Self {
         Secret(Some(bytes))
     }
@@ -305,7 +303,8 @@ impl Secret {
     /// Reads 64 hexadecimal digits (or nothing: no secret).
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Invalid`] with ipfs-cluster's sentence; never with the text itself.
+    /// [`pinfold_base::Kind::Invalid`], in ipfs-cluster's wording for a wrong length. It never quotes the
+    /// input.
     pub fn from_hex(text: &str) -> pinfold_base::Result<Self> {
         Self::read_hex(text).map_err(pinfold_base::Error::invalid)
     }
@@ -331,7 +330,6 @@ impl Secret {
         self.0
     }
 
-    /// Whether there is no secret.
     pub fn is_none(&self) -> bool {
         self.0.is_none()
     }
@@ -363,7 +361,7 @@ impl Setting for Secret {
     }
 }
 
-/// User names and passwords of an API; `None` asks nobody for a password.
+/// User names and passwords of an API; `None` requires no password.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Credentials(pub Option<BTreeMap<String, String>>);
 
@@ -474,9 +472,8 @@ impl Setting for ByteSize {
 /// How much of a disk content may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StorageLimit {
-    /// What the disk has, but for the reserve that the rest of the board needs.
+    /// The whole disk, except for the reserve that the rest of the board needs.
     Disk,
-    /// So many bytes at most.
     Limited(ByteSize),
 }
 
@@ -581,7 +578,7 @@ words! {
 }
 
 words! {
-    /// What a web address takes as a notice.
+    /// The payload format of alert webhooks.
     WebhookFormat: "\"json\" or \"ntfy\"" {
         /// One JSON object.
         Json = "json",

@@ -1,9 +1,10 @@
 //! The key of a private IPFS network: `swarm.key` as Kubo reads it, and the one a cluster derives from its secret.
 //!
-//! IPFS nodes with the same key of 32 bytes (libp2p's pre-shared key, PSK) talk to each other and to nobody else. The
-//! file has three lines: `/key/swarm/psk/1.0.0/`, `/base16/` (or `/base64/`, or `/bin/`) and the key. The embedded node takes the file
-//! that `ipfs_connector.embedded.swarm_key_file` names; without one it goes by the key that the cluster made for its content
-//! ([`ContentKeys`]), or derives one from `cluster.secret`, so that the cluster's own secret is on no other wire. A key appears in no message and no `Debug`.
+//! IPFS nodes connect only to nodes with the same 32-byte key (libp2p's pre-shared key, PSK). The file has
+//! three lines: `/key/swarm/psk/1.0.0/`, `/base16/` (or `/base64/`, or `/bin/`) and the key. The embedded
+//! node uses the file named by `ipfs_connector.embedded.swarm_key_file`, else the cluster's content key
+//! ([`ContentKeys`]), else a key derived from `cluster.secret`, so that the secret itself is not reused for a
+//! second network. Keys never appear in messages or `Debug` output.
 
 use super::{Config, ContentKeys, IpfsSection, Network, PeerFolder, SECRET_BYTES};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
@@ -17,9 +18,9 @@ use std::path::Path;
 
 /// Longest swarm.key that is read, bytes.
 const MAX_FILE: u64 = 4 << 10;
-/// First line of the file: what it is.
+/// The file's first line.
 const HEADER: &str = "/key/swarm/psk/1.0.0/";
-/// Second line: how the key is written. This is how pinfold does.
+/// The second line names the key's encoding. pinfold writes this one.
 const BASE16: &str = "/base16/";
 /// 44 characters of base64.
 const BASE64: &str = "/base64/";
@@ -51,7 +52,7 @@ impl SwarmKey {
         SwarmKey(hash.finalize().into())
     }
 
-    /// Reads a swarm.key, in each of the three ways to write one.
+    /// Parses a swarm.key in any of its three encodings.
     pub fn parse(file: &[u8]) -> Option<Self> {
         let text = text::whole(file.to_vec());
         if let Ok(text) = &text {
@@ -65,7 +66,7 @@ impl SwarmKey {
                 return Some(SwarmKey(key.try_into().ok()?));
             }
         }
-        // The key itself, of which any byte may be the end of a line.
+        // A binary key may contain newline bytes, so it cannot be parsed by lines.
         let raw = file.strip_prefix(format!("{HEADER}\n{BINARY}\n").as_bytes())?;
         Some(SwarmKey(raw.get(..SECRET_BYTES)?.try_into().ok()?))
     }
@@ -115,10 +116,10 @@ impl SwarmKey {
         format!("{HEADER}\n{BASE16}\n{}\n", HEXLOWER.encode(&self.0))
     }
 
-    /// Writes a file of mode 0600 that is not there yet.
+    /// Creates a new file with mode 0600.
     ///
     /// # Errors
-    /// Conflict when it is there: a network lives by its key.
+    /// `Conflict` if the file exists, since overwriting a key would cut the node off from its network.
     pub fn write_new(&self, path: &Path) -> Result<()> {
         write_new_private(path, self.to_text().as_bytes())
     }

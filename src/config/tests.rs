@@ -1,4 +1,4 @@
-//! The configuration as a whole: real files, files of other ages, bad files, variables, a new peer.
+//! Tests of the configuration as a whole: real and invalid files, variables, identities and `init`.
 
 mod edit;
 mod values;
@@ -787,7 +787,7 @@ fn a_saved_file_is_the_owner_s_alone_and_survives_a_failed_write() {
     assert!(warnings.len() == 1 && warnings[0].contains("chmod 600"), "{warnings:?}");
     let before = std::fs::read(folder.service_json()).expect("read");
     config.cluster.peername = "other".into();
-    // A folder that cannot be written to. (Root writes everywhere, so it is taken away altogether.)
+    // Use a missing folder to make the write fail, since permissions do not stop root.
     let away = PeerFolder::new(folder.path().join("gone"));
     let error = config.save(&away).expect_err("no folder");
     assert!(error.message().contains("gone/service.json"), "{error}");

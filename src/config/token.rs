@@ -6,10 +6,10 @@
 //! version (1 byte) | length of the rest (2 bytes, big endian) | body (postcard) | checksum (4 bytes)
 //! ```
 //!
-//! The checksum is the beginning of SHA-256 over everything before it, and the length tells a paste that
-//! lost its end from one that was changed. Versions 2 and 3 are invitations, which end; version 1 carries the cluster's secret
-//! itself, for clusters in which a board runs a release that knows no invitations. Neither may reach a log, so the `Debug`
-//! of both shows only the cluster's name.
+//! The checksum is a truncated SHA-256 of everything before it, and the length distinguishes a truncated
+//! paste from a corrupted one. Versions 2 and 3 are invitations, which expire. Version 1 carries the cluster
+//! secret itself, for clusters with a board whose release predates invitations. Credentials must never be
+//! logged, so `Debug` omits them.
 
 use super::setting::Secret;
 use data_encoding::BASE64URL_NOPAD;
@@ -39,18 +39,17 @@ const HEAD: usize = 3;
 /// Bytes after the body.
 const CHECKSUM: usize = 4;
 
-/// What opens the cluster to who has the token.
+/// The credential with which the token's bearer joins.
 #[derive(Clone, PartialEq, Eq)]
 pub enum JoinCredential {
     Secret(Secret),
-    /// The key of an invitation, with which the secret can be asked for.
+    /// An invitation's key, with which the bearer requests the cluster secret.
     Invitation {
         id: u64,
         key: [u8; 32],
     },
 }
 
-/// What a token says.
 #[derive(Clone, PartialEq, Eq)]
 pub struct InviteToken {
     pub opener: JoinCredential,
@@ -162,7 +161,7 @@ impl InviteToken {
                 "the token is incomplete: {have} of its {want} characters are there; copy it again, to its end"
             ))
         };
-        // Cut base64 may end within a byte. What is whole is decoded, to learn how much there should be.
+        // Truncated base64 may end mid-byte. Decode the complete part, to learn the expected length.
         let bytes = match BASE64URL_NOPAD.decode(encoded.as_bytes()) {
             Ok(bytes) => bytes,
             Err(e) => {
@@ -173,7 +172,8 @@ impl InviteToken {
                         "the token is damaged: it contains {wrong:?}, which no token has; copy it again, completely"
                     )));
                 }
-                // All letters are good, so the end is: it lies where no whole token ends, or has odd bits.
+                // All characters are valid, so the error is at the end: a bad length, or non-zero trailing
+                // bits.
                 let whole = encoded.get(..e.position / 4 * 4).unwrap_or_default();
                 BASE64URL_NOPAD.decode(whole.as_bytes()).unwrap_or_default()
             }
@@ -209,7 +209,7 @@ impl InviteToken {
         Self::decode_body(version, signed.get(HEAD..).unwrap_or_default())
     }
 
-    /// From here on the checksum is right: what is wrong was written so.
+    /// The checksum has been verified, so any error here was in the token when it was created.
     fn decode_body(version: u8, bytes: &[u8]) -> Result<Self> {
         let broken = |what: &str| {
             let fix = "create a new one with `pinfold invite`";

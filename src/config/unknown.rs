@@ -1,8 +1,7 @@
-//! Keys and variables that mean nothing, and what was probably meant.
+//! Warnings about unknown keys and variables, with suggestions.
 //!
-//! ipfs-cluster ignores what it does not know, so that a spelling mistake there is never noticed. Here each is
-//! named, once, with the known one that looks most like it; a file that is something else altogether is not
-//! answered with thousands of lines.
+//! ipfs-cluster ignores unknown keys, so typos go unnoticed. Here each is reported once, with the most
+//! similar known name.
 
 use super::env::Env;
 use super::schema::lookup;
@@ -12,13 +11,13 @@ use serde_json::Value;
 
 /// The most warnings about unknown keys; a file that is something else altogether has thousands.
 const MAX_UNKNOWN: usize = 30;
-/// Names longer than this are not compared for likeness (the cost grows with the square).
+/// Names in messages are truncated to twice this many characters.
 const MAX_COMPARED: usize = 64;
 
-/// Sections of ipfs-cluster that say nothing to this program and are no mistake either.
+/// Sections of ipfs-cluster that are ignored without a warning.
 const QUIET: &[&str] = &["state", "datastore"];
 
-/// Names every key and variable that means nothing, with the known one that looks most like it.
+/// Warns about unknown keys and variables, and suggests the most similar known name.
 pub(super) fn warn(tree: &Value, env: &Env, keys: &[KeyInfo], warnings: &mut Vec<String>) {
     let mut unknown = Vec::new();
     collect_unknown(tree, "", keys, &mut unknown);
@@ -52,7 +51,7 @@ pub(super) fn warn(tree: &Value, env: &Env, keys: &[KeyInfo], warnings: &mut Vec
     }
 }
 
-/// The section of a key, if it is one that is off when it is absent, and is absent.
+/// The key's section, if that is optional and missing from the file.
 fn absent_section<'p>(tree: &Value, path: &'p str) -> Option<&'p str> {
     let optional = ["api.", "informer.", "ipfs_connector.", "consensus.crdt."];
     if !optional.iter().any(|prefix| path.starts_with(prefix)) {
@@ -100,7 +99,7 @@ pub(super) fn nearest(path: &str, keys: &[KeyInfo]) -> Option<String> {
     keys.iter().find(|key| last(key) == name).map(|key| key.path.clone())
 }
 
-/// A name for a message, without what could disturb a terminal, and not endless.
+/// Replaces control characters in a name and truncates it, for a message.
 fn clip(name: &str) -> String {
     let clean: String = name.chars().map(|c| if c.is_control() { '?' } else { c }).collect();
     match clean.char_indices().nth(MAX_COMPARED * 2) {

@@ -1,12 +1,11 @@
-//! `config upgrade`: today's service.json from one of any age.
+//! `config upgrade`: rewrites any older service.json in the current format.
 //!
-//! The new file means exactly what the old one meant: it is written from what was read, with every key that a
-//! fresh file has, in a fresh file's order, and what is not known stays. Variables have no part in it, or the
-//! value of one start would be there for ever.
+//! The new file means exactly what the old one did. It has every key of a fresh file, in the same order, and
+//! keeps unknown keys. Environment variables are ignored, or a temporary override would become permanent.
 //!
-//! [`PlannedUpgrade::plan`] only reads. [`PlannedUpgrade::apply`] writes in an order in which every power cut leaves a folder
-//! that starts: first the backup, then identity.json, then service.json, each whole or not at all. It never
-//! overwrites a backup or an identity. Done twice, the second time finds nothing to do.
+//! [`PlannedUpgrade::plan`] only reads. [`PlannedUpgrade::apply`] writes the backup, identity.json and
+//! service.json, each atomically and in that order, so the peer can start after a power cut at any point. It
+//! never overwrites a backup or an identity. Upgrading is idempotent.
 
 use super::file;
 use super::identity::{Identity, IdentityFile};
@@ -18,13 +17,13 @@ use pinfold_base::error::{Context, Error, Kind, Result};
 use serde_json::{Map, Value};
 use std::path::PathBuf;
 
-/// The most backups of one file: whoever has more keeps them on purpose, and elsewhere.
+/// The most backups of service.json in one folder.
 const MAX_BACKUPS: usize = 1000;
 
-/// What an upgrade would do, or nothing.
+/// A planned upgrade, which may be empty.
 #[derive(Debug)]
 pub struct PlannedUpgrade {
-    /// What moves, goes and comes, in the order of the file.
+    /// The keys that are moved, dropped or added.
     pub changes: Vec<KeyChange>,
     pub warnings: Vec<String>,
     before: SecretText,
@@ -103,7 +102,7 @@ impl PlannedUpgrade {
     /// Writes the backup, identity.json and service.json. The caller holds the folder's lock.
     ///
     /// # Errors
-    /// Names the file and what the system said; service.json is then as it was.
+    /// An I/O error that names the file; service.json is then unchanged.
     pub fn apply(&self, folder: &PeerFolder) -> Result<UpgradedFiles> {
         let backup = back_up(folder, self.before.0.as_bytes())?;
         if let Some(identity) = &self.identity {
@@ -114,7 +113,8 @@ impl PlannedUpgrade {
     }
 }
 
-/// Where there is an identity.json, it has always been the one that counts.
+/// An existing identity.json takes precedence. If it differs, reports the identity in service.json as
+/// dropped.
 fn another_identity(folder: &PeerFolder, old: &IdentityFile, changes: &mut [KeyChange]) -> Result<()> {
     let (kept, _) = Identity::load(folder, None, &Env::empty())?;
     if kept.peer_id().to_string() == old.id.trim() {

@@ -1,7 +1,7 @@
-//! What a configuration must be, beyond the kinds of its values.
+//! Validation of a configuration, beyond the types of its values.
 //!
-//! Every message names the key, what it says, and what to write instead. A mistake that would make the peer
-//! do something else than was meant is an error; one that only makes it do less is a warning.
+//! Every message names the key, its value and the fix. A mistake that would make the peer behave wrongly is
+//! an error; one that only makes it do less is a warning.
 
 use super::address::{host_port, is_tcp, not_tcp, socket_path};
 use super::folder::MAX_SOCKET_PATH;
@@ -35,12 +35,12 @@ const MAX_COPIES: i32 = 10_000;
 const MAX_ELECTION: Duration = Duration::from_secs(600);
 /// The most old data folders that are kept: each is a whole state.
 const MAX_BACKUPS: u32 = 1000;
-/// Fewest names in the whole path of a data folder: `/srv` or `/home` is nobody's own.
+/// Fewest components of an absolute data folder, to rule out shared folders like `/srv` or `/home`.
 const MIN_DEPTH: usize = 2;
 /// Smallest storage limit with which an embedded node can work.
 const MIN_STORAGE: u64 = 10_000_000;
 
-/// One sentence, whatever the value that it repeats looks like.
+/// Fails with a bounded one-line message, whatever value it quotes.
 fn fail<T>(message: String) -> Result<T> {
     Err(Error::invalid(super::file::one_line(&message, MAX_MESSAGE)))
 }
@@ -74,7 +74,7 @@ pub(super) fn shape(tree: &Value) -> Result<()> {
     }
 }
 
-/// What depends on a section being absent as a whole.
+/// Fills in the defaults that apply only when a whole section is missing.
 pub(super) fn fill_gaps(config: &mut Config, tree: &Value, warnings: &mut Vec<String>) {
     if lookup(tree, "allocator.balanced").is_none() {
         // Older files have no allocator, and no tags either: they always chose by free space.
@@ -181,7 +181,7 @@ fn cluster(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// A list of other peers: who is there must be said. Our own address may be among them.
+/// Checks that every address ends in a peer id. This peer's own address may be among them.
 fn peers(key: &str, list: &[Multiaddr], warnings: &mut Vec<String>) -> Result<()> {
     for (n, address) in list.iter().enumerate() {
         if !matches!(address.iter().last(), Some(Protocol::P2p(_))) {
@@ -242,8 +242,8 @@ fn raft(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     data_folder(&r.data_folder, "consensus.raft.data_folder", "raft")
 }
 
-/// The folder of the data: inside the peer's own, or anywhere by its whole path, as on a better disk. It is
-/// moved aside and replaced as a whole at times, so that it must be a folder of its own.
+/// A data folder is either inside the peer's folder or an absolute path, for example on another disk. It is
+/// sometimes moved or replaced as a whole, so it must not be used for anything else.
 fn data_folder(folder: &str, key: &str, usual: &str) -> Result<()> {
     use std::path::{Component, Path};
     let path = Path::new(folder);
@@ -260,7 +260,7 @@ fn data_folder(folder: &str, key: &str, usual: &str) -> Result<()> {
     Ok(())
 }
 
-/// A folder of data must stay inside the peer's own.
+/// A relative data folder must stay inside the peer's folder.
 fn relative(folder: &str, key: &str, usual: &str) -> Result<()> {
     let path = std::path::Path::new(folder);
     let inside = path.components().all(|c| matches!(c, std::path::Component::Normal(_)));
@@ -282,7 +282,7 @@ fn all_tcp(key: &str, addresses: &[Multiaddr], example: &str) -> Result<()> {
     }
 }
 
-/// The same, but a Unix socket will do as well.
+/// Like `all_tcp`, but also accepts Unix sockets.
 fn all_sockets(key: &str, addresses: &[Multiaddr], example: &str) -> Result<()> {
     if let Some(path) =
         addresses.iter().filter_map(socket_path).find(|path| path.as_os_str().len() >= MAX_SOCKET_PATH)
@@ -316,7 +316,7 @@ fn notifications(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
                 .into(),
         );
     }
-    // The address may be as good as a password, and is not repeated.
+    // Do not quote the URL, which may act as a password.
     if !webhook.0.is_empty() && !["http://", "https://"].iter().any(|scheme| webhook.0.starts_with(scheme)) {
         return fail(
             "notifications.webhook is not a web address; write it like \"https://ntfy.sh/TOPIC\"".into(),
@@ -342,7 +342,7 @@ fn apis(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     for http in config.http_sections() {
         http_listener(&http)?;
         match (secured(&http), &http.api) {
-            // A peer does its work without its metrics.
+            // Only a warning, because the peer can run without metrics.
             (Err(error), Api::Figures(_)) => warnings.push(error.message().to_owned()),
             (result, _) => result?,
         }
@@ -360,7 +360,7 @@ fn apis(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// What all sections have that speak HTTP.
+/// Checks the settings common to all HTTP sections.
 fn http_listener(http: &HttpListener<'_>) -> Result<()> {
     let (section, key) = (http.listener.section, http.listener.path());
     let example = format!("/ip4/127.0.0.1/tcp/{}", http.listener.port);
@@ -370,7 +370,7 @@ fn http_listener(http: &HttpListener<'_>) -> Result<()> {
         _ => all_sockets(&key, http.listen, &example)?,
     }
     header_bytes(section, http.limits.max_header_bytes)?;
-    places(section, http.limits.max_connections, http.limits.max_connections_per_address)?;
+    connection_limits(section, http.limits.max_connections, http.limits.max_connections_per_address)?;
     host_names(&format!("{section}.allowed_hosts"), http.allowed_hosts.unwrap_or_default())
 }
 
@@ -382,7 +382,7 @@ fn secured(http: &HttpListener<'_>) -> Result<()> {
 /// Most connections that a configuration may grant: each holds a file descriptor.
 const MAX_CONNECTIONS: u32 = 100_000;
 
-fn places(section: &str, connections: u32, per_address: u32) -> Result<()> {
+fn connection_limits(section: &str, connections: u32, per_address: u32) -> Result<()> {
     for (key, value) in [("max_connections", connections), ("max_connections_per_address", per_address)] {
         if !(1..=MAX_CONNECTIONS).contains(&value) {
             return fail(format!("{section}.{key} is {value}; it must be between 1 and {MAX_CONNECTIONS}"));
@@ -421,7 +421,7 @@ fn credentials(section: &str, credentials: &Credentials) -> Result<()> {
     Ok(())
 }
 
-/// A misspelt name would leave its user every right.
+/// Rejects unknown names in `read_only_users`: a typo would leave the real user with full rights.
 fn readers(section: &str, api: &RestApiConfig) -> Result<()> {
     let users = api.basic_auth_credentials.0.as_ref();
     let has_password =
@@ -435,12 +435,15 @@ fn readers(section: &str, api: &RestApiConfig) -> Result<()> {
     }
 }
 
-/// Passwords that anybody on the way can read.
+/// Warns about listeners that receive passwords over the network without TLS.
 fn unencrypted(config: &Config, warnings: &mut Vec<String>) {
-    // The proxy says so itself.
-    let could = |http: &HttpListener<'_>| http.scheme() == "http" && !matches!(http.api, Api::Proxy(_));
-    for http in config.http_listeners().filter(|http| http.login() == LoginRule::Everyone && could(http)) {
-        if let Some(address) = beyond(http.listen) {
+    // The proxy logs its own warning.
+    let is_plain_http =
+        |http: &HttpListener<'_>| http.scheme() == "http" && !matches!(http.api, Api::Proxy(_));
+    for http in
+        config.http_listeners().filter(|http| http.login() == LoginRule::Everyone && is_plain_http(http))
+    {
+        if let Some(address) = first_exposed(http.listen) {
             warnings.push(format!(
                 "{} asks for passwords at \"{address}\" without TLS, so anyone on the network path can read them; \
                  set ssl_cert_file and ssl_key_file, or listen on 127.0.0.1 behind a proxy with TLS",
@@ -450,8 +453,8 @@ fn unencrypted(config: &Config, warnings: &mut Vec<String>) {
     }
 }
 
-/// The first address that others than this machine can reach.
-fn beyond(addresses: &[Multiaddr]) -> Option<Multiaddr> {
+/// The first address that other machines can reach.
+fn first_exposed(addresses: &[Multiaddr]) -> Option<Multiaddr> {
     addresses.iter().find(|a| host_port(a).is_some_and(|target| !target.is_loopback())).cloned()
 }
 
@@ -568,7 +571,7 @@ fn allocation(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     let informer = &config.informer;
     for metric in by {
         let disk = |kind| informer.disk.as_ref().is_some_and(|d| d.metric_type == kind);
-        let (told, fix) = match metric.as_str() {
+        let (is_reported, fix) = match metric.as_str() {
             "freespace" => (disk(DiskMetric::FreeSpace), "set informer.disk.metric_type to \"freespace\"".to_owned()),
             "reposize" => (disk(DiskMetric::RepoSize), "set informer.disk.metric_type to \"reposize\"".to_owned()),
             "pinqueue" => (informer.pinqueue.is_some(), "add the section informer.pinqueue".to_owned()),
@@ -586,7 +589,7 @@ fn allocation(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
                 }
             },
         };
-        if !told {
+        if !is_reported {
             warnings.push(format!(
                 "{key} has \"{metric}\", which this peer does not report, so it would get no pins; {fix}, or remove it"
             ));
@@ -595,7 +598,7 @@ fn allocation(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// Intervals of a timer: shorter ones would be a busy loop.
+/// Rejects intervals and timeouts so short that they would cause a busy loop.
 fn times(config: &Config) -> Result<()> {
     const SHORTEST: Duration = Duration::from_millis(10);
     let c = &config.cluster;
@@ -651,7 +654,7 @@ fn times(config: &Config) -> Result<()> {
 /// See [`Config::check_exposure`].
 pub(super) fn exposure(config: &Config, insecure_no_secret: bool) -> Result<()> {
     if config.cluster.secret.is_none() && !insecure_no_secret {
-        if let Some(address) = beyond(&config.cluster.listen_multiaddress) {
+        if let Some(address) = first_exposed(&config.cluster.listen_multiaddress) {
             return fail(format!(
                 "cluster.secret is empty and cluster.listen_multiaddress is \"{address}\": anyone who can reach it \
                  could join; set a secret of 64 hexadecimal digits, listen on 127.0.0.1, or start with \
@@ -664,7 +667,7 @@ pub(super) fn exposure(config: &Config, insecure_no_secret: bool) -> Result<()> 
     {
         let keyless = config.cluster.secret.is_none() && node.swarm_key_file.is_empty();
         if let Some(address) =
-            beyond(&node.listen_multiaddress).filter(|_| keyless && node.network == Network::Private)
+            first_exposed(&node.listen_multiaddress).filter(|_| keyless && node.network == Network::Private)
         {
             return fail(format!(
                 "cluster.secret is empty, so the private network of the IPFS node has no key, and \
@@ -679,12 +682,12 @@ pub(super) fn exposure(config: &Config, insecure_no_secret: bool) -> Result<()> 
             ));
         }
     }
-    let asks_nobody = |http: &HttpListener<'_>| http.login() == LoginRule::Nobody && !http.open_to_network;
+    let lacks_login = |http: &HttpListener<'_>| http.login() == LoginRule::Nobody && !http.open_to_network;
     for http in config
         .http_listeners()
-        .filter(|http| http.listener.admits == AdmissionRule::Users && asks_nobody(http))
+        .filter(|http| http.listener.admits == AdmissionRule::Users && lacks_login(http))
     {
-        if let Some(address) = beyond(http.listen) {
+        if let Some(address) = first_exposed(http.listen) {
             let (key, section) = (http.listener.path(), http.listener.section);
             let users = match config.variable(&key) {
                 Some(_) => env_name(&format!("{section}.basic_auth_credentials")),

@@ -1,8 +1,8 @@
 //! The flat file of ipfs-cluster 0.0.x: every key at the top level, times as numbers of seconds.
 //!
-//! Its REST API and its proxy had no switch: they were always on, and so they are here. Where one number did the
-//! work of two keys of today (`monitoring_interval_seconds` was both the rhythm of the pings and that of looking
-//! at them), both get it.
+//! The REST API and the proxy were always on in those versions, so they are enabled here. An old key that
+//! corresponds to two current ones sets both: `monitoring_interval_seconds` was the interval for both sending
+//! and checking pings.
 
 use super::{dropped, follow_the_connector, put, KeyChange};
 use crate::schema::{insert, lookup, remove};
@@ -46,14 +46,14 @@ const FLAT: &[(&str, &[&str], Conversion)] = &[
     ("raft_config.snapshot_interval_seconds", &["consensus.raft.snapshot_interval"], Conversion::Seconds),
 ];
 
-/// What chose the metric to allocate by, under its names of several versions, and the informer that tells it.
+/// The values of `allocation_strategy` in various versions, and the metric that each selects.
 const STRATEGIES: &[(&[&str], &str)] = &[
     (&["", "reposize", "disk-reposize"], "reposize"),
     (&["freespace", "disk", "disk-freespace"], "freespace"),
     (&["pincount", "numpin"], "numpin"),
 ];
 
-/// Brings the keys of a flat file into the sections of today; does nothing to another one.
+/// Moves the keys of a flat file into the current sections. Other files are left unchanged.
 pub(super) fn unfold(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     let listed = FLAT.iter().map(|(old, ..)| *old);
     let more = ["replication_factor", "allocation_strategy", "raft_config"];
@@ -79,7 +79,7 @@ pub(super) fn unfold(tree: &mut Value, changes: &mut Vec<KeyChange>) {
         }
     }
     if lookup(tree, "informer").is_none() {
-        // There was no such section, and every peer told something to allocate by.
+        // Flat files have no `informer` section, but every peer reported a metric for allocation.
         insert(tree, "informer.disk", json!({}));
     }
     follow_the_connector(tree);
@@ -108,7 +108,7 @@ fn strategy(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     let Some(value) = remove(tree, OLD) else { return };
     let known = STRATEGIES.iter().find(|(names, _)| value.as_str().is_some_and(|v| names.contains(&v)));
     let Some((_, metric)) = known else {
-        // Whatever it is, the check of the key that it became says what would be right.
+        // Pass an unknown value on, so that validation of the new key lists the valid ones.
         put(tree, OLD, "allocator.balanced.allocate_by", json!([value]), changes);
         return;
     };
@@ -122,7 +122,7 @@ fn strategy(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     put(tree, OLD, "allocator.balanced.allocate_by", json!([metric]), changes);
 }
 
-/// What the first versions had of Raft's own settings.
+/// Removes what is left of the earliest versions' `raft_config`.
 fn raft(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     if remove(tree, "raft_config.enable_single_node").is_some() {
         dropped(changes, "raft_config.enable_single_node", "a single peer always elects itself");

@@ -1,13 +1,12 @@
-//! Files of other ages: keys that have moved, keys that are gone, keys that were never there.
+//! Support for older service.json formats, whose keys have since been moved or removed.
 //!
-//! ipfs-cluster ignores every key that it does not know, so that an upgrade from its 0.3 silently turned
-//! repinning on and the proxy off. Here an old key takes effect under its present name where there is one, and
-//! every key that has none is named with the reason. Three ages are told apart by their shape alone: the flat
-//! file of 0.0.x ([`flat`]), the sections of 0.1 to 0.14, and today's.
+//! ipfs-cluster ignores unknown keys, so upgrading from its 0.3 silently turned repinning on and the proxy
+//! off. Here an old key takes effect under its current name, and one without a successor is reported with the
+//! reason. Three formats are recognized by their shape: the flat file of 0.0.x ([`flat`]), the sections of
+//! 0.1 to 0.14, and the current one.
 //!
-//! What is done here is done to the tree that is read, never to the file, and is written down as a list of
-//! [`KeyChange`]s: the daemon makes warnings of it, `config upgrade` a new file. A modernised tree modernises to
-//! itself.
+//! Only the parsed tree is changed, never the file. The changes are returned as [`KeyChange`]s, which the
+//! daemon turns into warnings and `config upgrade` into a new file. Modernising is idempotent.
 
 mod flat;
 #[cfg(test)]
@@ -29,10 +28,10 @@ pub enum KeyChange {
     Moved { from: String, to: String },
     Dropped {
         key: String,
-        /// What does its work now, or which key wins.
+        /// What replaces it, or which key overrides it.
         why: String,
     },
-    /// It was not in the file, and is written with the value that it had all the same.
+    /// It was missing, and is now written out with its implicit value.
     Added {
         key: String,
         /// Its value as JSON; never a secret.
@@ -46,7 +45,8 @@ const MOVED: &[(&str, &str)] = &[
     ("monitor.monbasic.check_interval", "monitor.pubsubmon.check_interval"),
     ("pin_tracker.maptracker.concurrent_pins", "pin_tracker.stateless.concurrent_pins"),
     ("pin_tracker.maptracker.max_pin_queue_size", "pin_tracker.stateless.max_pin_queue_size"),
-    // Counted from the start of a pin then, from its last progress now: never shorter than it was.
+    // The old timeout ran from the start of a pin and the new one from its last progress, so it is never
+    // stricter.
     ("pin_tracker.maptracker.pinning_timeout", "ipfs_connector.ipfshttp.pin_timeout"),
     ("pin_tracker.maptracker.unpinning_timeout", "ipfs_connector.ipfshttp.unpin_timeout"),
 ];
@@ -60,7 +60,7 @@ const PROXY: &[(&str, &str)] = &[
     ("proxy_idle_timeout", "idle_timeout"),
 ];
 
-/// Keys without an effect any more, and what does their work now.
+/// Obsolete keys, and why they are no longer needed.
 const GONE: &[(&str, &str)] = &[
     ("consensus.raft.start_as_leader", "a single peer elects itself immediately"),
     ("ipfs_connector.ipfshttp.pin_method", "content is always pinned, never only fetched"),
@@ -70,7 +70,7 @@ const GONE: &[(&str, &str)] = &[
 /// Lists of addresses in which old files write a peer as `/ipfs/<peer id>`.
 const ADDRESS_LISTS: &[&str] = &["cluster.peers", "cluster.bootstrap", "cluster.peer_addresses"];
 
-/// What was found in a file of another age.
+/// The result of modernising a file.
 #[derive(Debug, Default)]
 pub(super) struct LegacyFindings {
     pub(super) changes: Vec<KeyChange>,
@@ -189,7 +189,7 @@ fn proxy(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     }
 }
 
-/// A proxy that an old file turned on stands in front of the daemon that the connector talks to.
+/// Points a proxy enabled by an old file at the connector's IPFS daemon.
 fn follow_the_connector(tree: &mut Value) {
     if lookup(tree, "api.ipfsproxy.node_multiaddress").is_none() {
         if let Some(node) = lookup(tree, "ipfs_connector.ipfshttp.node_multiaddress").cloned() {
@@ -222,7 +222,7 @@ fn identity(tree: &mut Value, changes: &mut Vec<KeyChange>) -> Option<IdentityFi
     stored
 }
 
-/// What a person should hear about a file of another age at every start.
+/// Adds the warnings about legacy keys that are shown at every start.
 pub(super) fn warn(changes: &[KeyChange], warnings: &mut Vec<String>) {
     let mut moves: Vec<(&String, String)> = Vec::new();
     for change in changes {
@@ -251,7 +251,7 @@ pub(super) fn warn(changes: &[KeyChange], warnings: &mut Vec<String>) {
     )));
 }
 
-/// Names the key as the file has it, when the message speaks of the one that it became.
+/// If an error mentions a migrated key, appends the old name that the file uses.
 pub(super) fn explain(error: Error, changes: &[KeyChange]) -> Error {
     let from = changes.iter().find_map(|change| match change {
         KeyChange::Moved { from, to } if mentions(error.message(), to).next().is_some() => {

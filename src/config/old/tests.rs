@@ -1,4 +1,4 @@
-//! Files of every age of ipfs-cluster, as they were: what each of their keys means here.
+//! Checks how each key in files from older ipfs-cluster versions is interpreted.
 
 use crate::schema::{insert, lookup, remove};
 use crate::tests::{error_of, golden, parse, temp};
@@ -369,7 +369,7 @@ fn files_of_today_need_no_upgrade() {
             .expect("init");
         assert!(!PlannedUpgrade::plan(&folder).expect("plan").is_needed());
     }
-    // Another indentation or order is no reason to write a file anew.
+    // Different formatting alone does not require an upgrade.
     let tree: Value = serde_json::from_str(&golden()).expect("JSON");
     let (_dir, folder) = folder_with(&tree.to_string());
     assert!(!PlannedUpgrade::plan(&folder).expect("plan").is_needed());

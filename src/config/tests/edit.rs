@@ -1,4 +1,4 @@
-//! Keys that get other values: all of them or none, secrets unseen, and everything else as it was.
+//! `config set`: edits are atomic, reveal no secrets, and preserve the rest of the file.
 
 use super::*;
 use crate::edit::{Assignments, ConfigEdit};
@@ -32,7 +32,7 @@ fn input(text: &str) -> Assignments {
     given
 }
 
-/// Sets, and gives what changed.
+/// Applies the assignments, and returns the changed keys.
 fn set(folder: &PeerFolder, given: &Assignments) -> Result<Vec<String>> {
     let plan = ConfigEdit::plan(folder, given, None, &Env::empty())?;
     plan.apply(folder, None)?;
@@ -54,7 +54,7 @@ fn every_key_of_the_table_can_be_set_to_its_default() {
         let mut given = json!({});
         schema::insert(&mut given, &key.path.replace('_', "-"), default);
         let plan = ConfigEdit::plan(&folder, &input(&given.to_string()), None, &Env::empty());
-        // Without a secret strangers could come in; that must be refused, and nothing else.
+        // Only the empty default secret must be refused, because it would expose the peer.
         match plan {
             Ok(_) => assert_ne!(key.path, "cluster.secret"),
             Err(error) => assert_eq!(key.path, "cluster.secret", "{error}"),
@@ -98,7 +98,7 @@ fn one_mistake_and_nothing_is_written() {
         message.starts_with("cluster.replication_factor_min is \"many\": it must be a whole number"),
         "{message}"
     );
-    // Each for itself is right; together they are not.
+    // Each value is valid, but the combination is not.
     let given = words(&["cluster.replication_factor_min=3", "cluster.replication_factor_max=2"]);
     let message = refused(&folder, &given);
     assert!(message.starts_with("service.json as it would be: cluster.replication_factor_min"), "{message}");
@@ -219,7 +219,7 @@ fn managed_values_are_put_back_when_they_are_no_longer_asked_for() {
     assert!(manage(kubo.clone()).expect("set"));
     assert_eq!(tree(&folder)["ipfs_connector"]["ipfshttp"]["node_multiaddress"], "/ip4/10.0.0.9/tcp/5001");
     assert!(!manage(kubo).expect("the same again"), "nothing to do");
-    // Another value over the first one: what comes back is what stood there at the very first.
+    // After a second override, undoing still restores the original value.
     assert!(manage(json!({"cluster": {"peername": "cellar", "repin-grace": "5s"}})).expect("set"));
     assert_eq!(tree(&folder)["cluster"]["peername"], "cellar");
     assert_eq!(
@@ -227,7 +227,7 @@ fn managed_values_are_put_back_when_they_are_no_longer_asked_for() {
         before["ipfs_connector"],
         "the embedded node is back, as it was"
     );
-    // What does not load leaves both files alone.
+    // An invalid edit changes neither file.
     let kept = std::fs::read(&record).expect("record");
     manage(json!({"cluster": {"peername": "x", "repin-grace": "soon"}})).expect_err("refused");
     assert_eq!(std::fs::read(&record).expect("record"), kept);
@@ -248,7 +248,7 @@ fn a_power_cut_between_the_two_files_leaves_a_way_back() {
     let first = json!({"cluster": {"peername": "shed", "repin-grace": "5s"}});
     let second = json!({"cluster": {"peername": "cellar", "dial-peer-timeout": "7s"}});
     plan(first).apply(&folder, Some(&record)).expect("apply");
-    // The second time the power goes after each of the three writes.
+    // Simulate a power cut at each step of the second edit.
     let (old_file, old_record) = (text(&folder), std::fs::read(&record).expect("record"));
     let next = plan(second);
     next.apply(&folder, Some(&record)).expect("apply");

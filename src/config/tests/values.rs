@@ -9,9 +9,9 @@ use serde_json::{json, Value};
 /// The most characters of a message about a value.
 const LONGEST_MESSAGE: usize = 1_000;
 
-/// A file with the section that a key is in, and little else: hundreds of keys times dozens of values are read here.
+/// A minimal file with the key's section. It is kept small because it is parsed thousands of times.
 fn file_for(path: &str) -> Value {
-    // Where there is no allocator, it follows the informers: not what is looked at here.
+    // Set the allocator explicitly, or it would change with the informers.
     let allocator = json!({"balanced": {"allocate_by": ["freespace"]}});
     let mut tree = json!({"informer": {"disk": {}, "tags": {}}, "allocator": allocator});
     let mut dots = path.match_indices('.').map(|(at, _)| &path[..at]);
@@ -23,7 +23,7 @@ fn file_for(path: &str) -> Value {
         insert(&mut tree, "cluster.replication_factor_min", json!(1));
         insert(&mut tree, "cluster.replication_factor_max", json!(9));
     }
-    // What belongs together is all there, so that one of them can be another.
+    // Set all keys that require each other, so that one of them can be varied.
     let (section, name) = path.rsplit_once('.').unwrap_or(("", path));
     let together: &[(&str, &str)] = match name {
         "ssl_cert_file" | "ssl_key_file" => &[("ssl_cert_file", "cert.pem"), ("ssl_key_file", "key.pem")],
@@ -157,7 +157,7 @@ fn every_variable_given_what_does_not_belong_is_refused_by_its_name() {
                 Ok((config, _)) => drop(config.to_text().expect(&told)),
                 Err(error) => {
                     let message = error.message();
-                    // What is wrong only in company is told by the key.
+                    // An error about a combination of values may name the key instead of the variable.
                     let named = message.contains(&key.env) || names(message, &key.path);
                     assert!(named, "{told}: {message}");
                     assert!(message.chars().count() <= LONGEST_MESSAGE, "{told}: {} bytes", message.len());
@@ -168,7 +168,7 @@ fn every_variable_given_what_does_not_belong_is_refused_by_its_name() {
     }
 }
 
-/// What a variable is set to, and what the file then would say; never the default.
+/// A non-default sample value, as a variable's text and as the JSON that it becomes.
 fn sample(key: &KeyInfo) -> (String, Value) {
     const PEER: &str = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";
     let text = |text: &str| (text.to_owned(), json!(text));
