@@ -1,7 +1,7 @@
 //! Makes thumbnails of JPEG, PNG, WebP and GIF pictures, and reads the date they were taken. See decision 58.
 //!
-//! Pictures come from strangers and a panic ends the process, so the peer never parses one. It runs [`child::main`] in a
-//! process of its own, and gets a [`PictureInfo`] back.
+//! Pictures are untrusted input and a panic aborts the process, so the peer never parses one. It runs
+//! [`child::main`] in a separate process, and gets a [`PictureInfo`] back.
 //!
 //! | file | contents |
 //! |---|---|
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 /// The child holds the whole file in memory.
 const MAX_FILE_BYTES: u64 = 48 << 20;
 
-/// What a board could make of a file.
+/// The result of examining a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PictureInfo {
     pub thumbnail: Result<Thumbnail, Failure>,
