@@ -1,6 +1,6 @@
-//! The embedded node: its index, and whether every block lies where the index says.
+//! The embedded node: its index, and whether every block is where the index says.
 //!
-//! Beside a running daemon only the index's pages are looked at: collections move blocks about.
+//! While a daemon is running, only the index is checked, because garbage collection moves blocks.
 
 use super::Findings;
 use pinfold_ipfs::embedded::survey::{self, BlockAt};
@@ -9,7 +9,7 @@ use std::path::Path;
 
 const PART: &str = "blocks";
 
-/// Looks at it: blocks in the index, and blocks that were read and have their hash.
+/// Checks the store. Returns the number of indexed blocks, and of blocks that were read and match their hash.
 pub(super) fn look(
     folder: &Path,
     beside: bool,

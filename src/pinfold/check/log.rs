@@ -11,19 +11,19 @@ use raft::eraftpb::{EntryType, HardState};
 use std::collections::BTreeMap;
 
 const PART: &str = "log";
-/// Places of terms that are remembered: where the term changes, so a few per election ever held in the log.
+/// Maximum number of entries whose term is remembered.
 const MAX_TERMS: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct LogSummary {
     pub(super) incarnation: Option<Incarnation>,
     pub(super) hard_state: Option<HardState>,
-    /// Up to where it was truncated.
+    /// The entry up to which the log was truncated.
     pub(super) mark: Applied,
     /// The last entry, or the mark.
     pub(super) last: Applied,
     pub(super) entries: u64,
-    /// Terms by index, of each entry where they are few.
+    /// The terms of the first `MAX_TERMS` entries, by index.
     pub(super) terms: BTreeMap<u64, u64>,
     first: Option<u64>,
 }
@@ -75,7 +75,7 @@ fn take(look: &mut LogSummary, entry: raft::eraftpb::Entry, findings: &mut Findi
     }
     let read = match entry.get_entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => Ok(()),
-        // A command that no version reads is refused by every peer alike; one of a newer version is not.
+        // An undecodable command counts as damage, unless it comes from a newer version.
         EntryType::EntryNormal => Command::decode(&entry.data).map(drop),
         _ => membership::decode_change(&entry.context).map(drop),
     };
@@ -88,7 +88,7 @@ fn take(look: &mut LogSummary, entry: raft::eraftpb::Entry, findings: &mut Findi
     }
 }
 
-/// What the marks say of the entries.
+/// Checks the entries against the truncation mark and the hard state.
 fn bounds(look: &mut LogSummary, findings: &mut Findings) {
     if let Some(first) = look.first {
         if first > look.mark.index + 1 {

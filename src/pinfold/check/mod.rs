@@ -6,11 +6,11 @@
 //! | `log` | the log environment: every page, every entry, hard state, marks |
 //! | `blocks` | the embedded node: its index, and every block's place and, if asked for, hash |
 //!
-//! Nothing is read through LMDB: its pages are read and verified by `store::pages`, so that no damage can take this
-//! process down or lead it astray. It works on a stopped peer, whose folder it holds meanwhile, and beside a running
-//! daemon, on what that has on disk at one moment. It changes nothing in either case.
+//! The pages are read and verified by `store::pages`, not through LMDB, so that damage cannot crash or
+//! mislead this process. For a stopped peer, the check holds the folder's lock. Beside a running daemon, it
+//! examines what is on disk at one moment. It never changes anything.
 //!
-//! A finding is one sentence that names the thing and what to do about it. A *note* is worth knowing and no damage.
+//! A finding describes a problem in one sentence and says what to do. A *note* is informational, not damage.
 
 mod blocks;
 mod log;
@@ -27,16 +27,17 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// Findings of one kind that are told; the rest is counted.
+/// Maximum number of findings of one kind to list. The rest are only counted.
 const MAX_ALIKE: u64 = 5;
-/// How often a look beside a daemon that contradicts itself is taken again: a snapshot may have come in between.
-const LOOKS: usize = 5;
+/// How many times to check if log and state disagree beside a running daemon, which may have installed a
+/// snapshot between the two reads.
+const MAX_ATTEMPTS: usize = 5;
 
-/// What mends a damaged log or state.
-const MEND: &str = "if the other voters form a majority without this one: stop it, run `pinfold state cleanup` and \
+/// The remedy for a damaged log or state.
+const REMEDY: &str = "if the other voters form a majority without this one: stop it, run `pinfold state cleanup` and \
     start it again; it then gets everything from them. If only one of two is left, or it is the only one: run \
     `pinfold state recover` on the healthy one, or `pinfold state import` with the newest file in backups/";
-const MEND_BLOCKS: &str =
+const BLOCKS_REMEDY: &str =
     "start the peer and run `pinfold scrub --wait`: it keeps every intact block, rebuilds a damaged \
     index, and fetches the rest from the other peers";
 
@@ -50,9 +51,9 @@ pub struct CheckOptions {
 pub struct Finding {
     /// Where: `log`, `state`, `blocks`, or `log and state`.
     pub part: &'static str,
-    /// Whether it is only worth knowing.
+    /// Whether the finding is informational, not damage.
     pub note: bool,
-    /// In a sentence.
+    /// A one-sentence description.
     pub what: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fix: String,
@@ -67,7 +68,7 @@ pub struct CheckReport {
     pub cluster_id: String,
     /// The Raft id, likewise.
     pub raft_id: String,
-    /// The entry that the state is of.
+    /// The index of the last entry applied to the state.
     pub applied: u64,
     /// The first entry of the log.
     pub first: u64,
@@ -77,7 +78,7 @@ pub struct CheckReport {
     pub digest: String,
     /// Rows of each table of the state, and entries of the log.
     pub rows: BTreeMap<String, u64>,
-    /// Blocks in the index of the embedded node; of them read and found right.
+    /// The number of blocks in the embedded node's index, and how many of them were read and verified.
     pub blocks: (u64, u64),
     pub findings: Vec<Finding>,
 }
@@ -126,7 +127,7 @@ impl CheckReport {
     }
 }
 
-/// Gathers findings, of many that are alike only the first.
+/// Collects findings, keeping only the first few of each kind.
 #[derive(Default)]
 struct Findings {
     all: Vec<Finding>,
@@ -134,7 +135,7 @@ struct Findings {
 }
 
 impl Findings {
-    /// Adds one. `kind` says which are alike.
+    /// Adds a finding. Those with the same `part` and `kind` count towards `MAX_ALIKE`.
     fn add(
         &mut self,
         part: &'static str,
@@ -151,7 +152,7 @@ impl Findings {
     }
 
     fn damage(&mut self, part: &'static str, kind: &'static str, what: impl Into<String>) {
-        self.add(part, kind, false, what, if part == "blocks" { MEND_BLOCKS } else { MEND });
+        self.add(part, kind, false, what, if part == "blocks" { BLOCKS_REMEDY } else { REMEDY });
     }
 
     fn note(&mut self, part: &'static str, kind: &'static str, what: impl Into<String>) {
@@ -182,10 +183,10 @@ impl Findings {
     }
 }
 
-/// Looks at a peer's folder.
+/// Checks a peer's folder.
 ///
 /// # Errors
-/// There is no data, or the configuration cannot be read. Damage is no error: it is in the report.
+/// There is no data, or the configuration cannot be read. Damage is not an error: it is in the report.
 pub fn examine(
     folder: &PeerFolder,
     options: CheckOptions,
@@ -207,7 +208,7 @@ pub fn examine(
         let mut findings = Findings::default();
         let blocks = config.resolve(folder, &section.data_folder);
         let place = StoreLocation { blocks: blocks.clone(), home: folder.path().to_owned() };
-        // An empty place is no store without a fault.
+        // A missing disk must not pass for an empty, undamaged store.
         if let Err(cause) = removable::look(&place) {
             findings.add("blocks", "disk", false, cause.message(), "check again once the disk is connected");
         }
@@ -220,7 +221,7 @@ pub fn examine(
     Ok(report)
 }
 
-/// Looks at the folder of an embedded node that is stopped, reading every block.
+/// Checks the folder of a stopped embedded node, reading every block.
 pub fn examine_blocks(folder: &Path) -> CheckReport {
     let (mut report, mut findings) = (CheckReport::default(), Findings::default());
     report.blocks = blocks::look(folder, false, true, &mut |_, _| (), &mut findings);
@@ -228,20 +229,20 @@ pub fn examine_blocks(folder: &Path) -> CheckReport {
     report
 }
 
-/// Looks at the two environments of a data folder; `beside` a daemon that has them open.
+/// Checks the log and the state in a data folder. `beside` means that a running daemon has them open.
 pub fn examine_data(data: &Path, beside: bool) -> CheckReport {
-    let mut looks = 0;
+    let mut attempts = 0;
     loop {
-        looks += 1;
+        attempts += 1;
         let (report, torn) = look(data, beside);
-        // The two were not of one moment.
-        if !torn || !beside || looks == LOOKS {
+        // Retry if the daemon may have written between the two reads.
+        if !torn || !beside || attempts == MAX_ATTEMPTS {
             return report;
         }
     }
 }
 
-/// One look; whether log and state contradict each other.
+/// Checks once. Also returns whether log and state contradict each other.
 fn look(data: &Path, beside: bool) -> (CheckReport, bool) {
     let mut findings = Findings::default();
     let mut report = CheckReport { beside_daemon: beside, ..CheckReport::default() };
@@ -275,14 +276,14 @@ fn look(data: &Path, beside: bool) -> (CheckReport, bool) {
         report.rows.extend(state.rows.clone());
     }
     if let (Ok(log), Ok(state)) = (&log, &state) {
-        torn = cross(log, state, &mut findings);
+        torn = cross_check(log, state, &mut findings);
     }
     report.findings = findings.done();
     (report, torn)
 }
 
-/// What log and state say of each other; whether they contradict.
-fn cross(log: &log::LogSummary, state: &state::StateSummary, findings: &mut Findings) -> bool {
+/// Checks log and state against each other, and returns whether they disagree.
+fn cross_check(log: &log::LogSummary, state: &state::StateSummary, findings: &mut Findings) -> bool {
     let before = findings.all.len();
     let part = "log and state";
     if state.applied.index < log.mark.index {
@@ -297,7 +298,8 @@ fn cross(log: &log::LogSummary, state: &state::StateSummary, findings: &mut Find
         );
     }
     if state.applied.index > log.last.index.max(log.mark.index) {
-        // A snapshot was installed and the power went before the log was told: the next start does that.
+        // The peer was interrupted between installing a snapshot and resetting the log. The next start
+        // finishes that.
         let what =
             format!("the state is at entry {}, but the log ends at {}", state.applied.index, log.last.index);
         if log.entries == 0 {
@@ -315,7 +317,7 @@ fn cross(log: &log::LogSummary, state: &state::StateSummary, findings: &mut Find
         if committed >= state.applied.index {
             findings.damage(part, "term", what);
         } else {
-            // As above, where the log was as long as the snapshot.
+            // The same interruption, with an old log that reaches the snapshot's index.
             findings.note(part, "ahead", what + "; the next start replaces the log");
         }
     }

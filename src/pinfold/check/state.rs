@@ -14,7 +14,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 const PART: &str = "state";
-/// Rows of members and small records that are read into memory; there are a few hundred.
+/// Maximum number of member and metadata rows to load into memory. A few hundred are normal.
 const MAX_SMALL: usize = 100_000;
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(super) struct StateSummary {
 
 struct ScannedRows {
     sum: digest::DigestBuilder,
-    /// Members and small records, for a machine over them.
+    /// Member and metadata rows, from which an in-memory state machine is opened.
     small: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
     keys: RandomState,
     pins: HashSet<u64>,
@@ -103,7 +103,7 @@ fn take(g: &mut ScannedRows, table: &str, key: &[u8], value: &[u8], findings: &m
             }
             small(g, Table::Members, key, value);
         }
-        // There may be as many as pins, and the machine does not read them at its start.
+        // These rows can be as numerous as pins, and the state machine does not need them to open.
         "meta" if Command::is_one_of_many(key) => match g.tree.take(key, value) {
             Ok(Some(node))
                 if node.pins().any(|cid| !g.pins.contains(&g.keys.hash_one(&cid.to_bytes()[..]))) =>
@@ -158,7 +158,7 @@ fn pin(g: &mut ScannedRows, key: &[u8], value: &[u8], findings: &mut Findings) {
     }
 }
 
-/// What only the small records together say: members, Raft's configuration, the digest.
+/// Checks what spans several rows: the members, Raft's configuration and the digest.
 fn machine(g: ScannedRows, look: &mut StateSummary, findings: &mut Findings) {
     let stored = g.sum.stored;
     let store = MemoryState::new();

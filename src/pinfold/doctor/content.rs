@@ -1,4 +1,4 @@
-//! What the cluster is there for: whether everything that is pinned has its copies, and whether there is room for more.
+//! Checks that every pin has its copies, and that there is space for more.
 
 use super::Finding;
 use pinfold_api::own::OwnApi;
@@ -9,12 +9,12 @@ use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
 use std::time::Duration;
 
 /// How long the daemon may take to look at all pins and ask all members.
-const ANSWER: Duration = Duration::from_secs(40);
-/// A store with less room than for the largest block …
+const REPLY_TIMEOUT: Duration = Duration::from_secs(40);
+/// A store is full if its free space is less than the largest block.
 const FULL: u64 = 2 << 20;
-/// … or less than this part of its limit takes hardly anything more.
+/// It is also full if less than its limit divided by this is free.
 const FULL_PART: u64 = 100;
-/// A store with less than this part left will be full soon.
+/// It is nearly full if less than its limit divided by this is free.
 const NEARLY_FULL_PART: u64 = 10;
 
 /// Asks the running daemon, and returns its answer.
@@ -23,7 +23,7 @@ pub(super) fn look(
     config: &Config,
     findings: &mut Vec<Finding>,
 ) -> Option<ContentHealth> {
-    let api = OwnApi::of(folder, config, ANSWER).ok()?;
+    let api = OwnApi::of(folder, config, REPLY_TIMEOUT).ok()?;
     // An older daemon has no such route.
     let health: ContentHealth = serde_json::from_value(api.get("/health/content").ok()?).ok()?;
     let at = command(folder.path(), "");
@@ -32,11 +32,11 @@ pub(super) fn look(
     findings.extend(pins(&health, at, config.cluster.disable_repinning, private));
     if [&health.lost, &health.awaited, &health.short, &health.copying].iter().any(|group| group.count > 0) {
         let graph = api.get("/health/graph").ok().and_then(|graph| serde_json::from_value(graph).ok());
-        findings.extend(graph.as_ref().and_then(apart));
+        findings.extend(graph.as_ref().and_then(disconnected_nodes));
     }
     findings.extend(zones(&health, at));
     findings.extend(health.scrubs.iter().filter_map(|board| disk(board, at)));
-    findings.extend(health.stores.iter().filter_map(|store| room(store, at, &config.ipfs)));
+    findings.extend(health.stores.iter().filter_map(|store| free_space(store, at, &config.ipfs)));
     Some(health)
 }
 
@@ -64,7 +64,7 @@ fn zones(health: &ContentHealth, at: &str) -> Option<Finding> {
 }
 
 /// Two boards whose IPFS nodes do not see each other.
-fn apart(graph: &ConnectGraph) -> Option<Finding> {
+fn disconnected_nodes(graph: &ConnectGraph) -> Option<Finding> {
     let sees = |one: &str, other: &str| {
         graph.ipfs_links.get(one).is_some_and(|seen| seen.iter().any(|id| id == other))
     };
@@ -89,7 +89,7 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
         1 => format!("{} {one}", group.example),
         n => format!("{n} pins {many}, for example {}", group.example),
     };
-    // Who has just moved from Kubo looks for the content there, and the embedded node cannot.
+    // After a migration the content may still be in Kubo, which a private embedded node cannot reach.
     let kubo = match private {
         true => format!(
             "; to copy it from a Kubo of yours: ipfs dag export CID > pin.car && {at} add --no-pin --format car pin.car"
@@ -198,7 +198,7 @@ fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
 }
 
 /// A store that is full, or soon will be.
-fn room(store: &StoreOf, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
+fn free_space(store: &StoreOf, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
     let left = store.limit.saturating_sub(store.used);
     if store.limit == 0 || left >= (store.limit / NEARLY_FULL_PART).max(FULL) {
         return None;
@@ -235,7 +235,7 @@ mod tests {
     fn a_store_is_full_before_its_last_byte() {
         let level = |used: u64, limit: u64| {
             let store = StoreOf { used: used << 20, limit: limit << 20, ..StoreOf::default() };
-            room(&store, "pinfold", &IpfsSection::Embedded(EmbeddedSection::default())).map(|f| f.level)
+            free_space(&store, "pinfold", &IpfsSection::Embedded(EmbeddedSection::default())).map(|f| f.level)
         };
         assert_eq!(level(90, 100), None);
         assert_eq!(level(91, 100), Some(Severity::Warn));
@@ -279,9 +279,9 @@ mod tests {
             }
             graph
         };
-        // It is enough that one of two says so.
-        assert_eq!(apart(&graph(&[("a", "b"), ("a", "c"), ("c", "b")])), None);
-        let found = apart(&graph(&[("a", "b"), ("a", "c")])).expect("two of them");
+        // A link counts if either side reports it.
+        assert_eq!(disconnected_nodes(&graph(&[("a", "b"), ("a", "c"), ("c", "b")])), None);
+        let found = disconnected_nodes(&graph(&[("a", "b"), ("a", "c")])).expect("two of them");
         assert!(found.what.contains("board b and board c do not see each other"), "{}", found.what);
     }
 }

@@ -13,9 +13,9 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 /// How long the daemon may take for one answer: it may wait for dead members itself.
-const ANSWER: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Clocks further apart than this make expiry times and certificates differ between boards, seconds.
-const DRIFT: i64 = 30;
+const MAX_CLOCK_SKEW: i64 = 30;
 
 /// The process that holds the folder.
 pub(super) struct RunningDaemon {
@@ -25,11 +25,11 @@ pub(super) struct RunningDaemon {
 }
 
 pub(super) struct DaemonReport {
-    /// Members by peer id: empty, or why they do not answer.
+    /// Each member's error by peer id; empty if the member answers.
     pub(super) members: BTreeMap<String, String>,
-    /// Their names, by peer id.
+    /// Members' names, by peer id.
     pub(super) names: BTreeMap<String, String>,
-    /// What its IPFS node says of itself, or why it says nothing.
+    /// The id of the daemon's IPFS node, or its error.
     pub(super) ipfs: Result<String, String>,
     /// Its block store is still being opened, so its node neither answers nor listens.
     pub(super) is_opening: bool,
@@ -88,7 +88,7 @@ pub(super) fn look(
         findings.push(Finding::ok("daemon", format!("it runs as {process}, without a REST API to ask")));
         return None;
     }
-    let id = OwnApi::of(folder, config, ANSWER).and_then(|api| api.get("/id").map(|id| (api, id)));
+    let id = OwnApi::of(folder, config, REPLY_TIMEOUT).and_then(|api| api.get("/id").map(|id| (api, id)));
     let (api, id) = match id {
         Ok(asked) => asked,
         Err(error) => {
@@ -127,24 +127,24 @@ pub(super) fn look(
         "if they run and have got new addresses (from another router, say), tell this peer one of them: {}, and start it again",
         command(folder.path(), "config set cluster.peer_addresses=/ip4/ADDRESS/tcp/9096/p2p/PEER-ID")
     );
-    let mut told = DaemonReport {
+    let mut report = DaemonReport {
         ipfs: ipfs(&id),
         is_opening: false,
         is_split: false,
         members: BTreeMap::new(),
         names: BTreeMap::new(),
     };
-    let removable = match consensus(&api, (&moved, &recover), &mut told, findings) {
+    let removable = match consensus(&api, (&moved, &recover), &mut report, findings) {
         true => Ok(command(folder.path(), "peers rm")),
         false => Err(recover),
     };
-    members(&api, &removable, &mut told, findings);
+    members(&api, &removable, &mut report, findings);
     clocks(&api, findings);
     logins::look(&api, config, findings);
     super::public::look(&api, config, findings);
     let stores = content::look(folder, config, findings).unwrap_or_default().stores;
-    told.is_opening = stores.iter().any(|store| store.opening && id["id"] == store.peer);
-    Some(told)
+    report.is_opening = stores.iter().any(|store| store.opening && id["id"] == store.peer);
+    Some(report)
 }
 
 fn ipfs(id: &Value) -> Result<String, String> {
@@ -154,18 +154,18 @@ fn ipfs(id: &Value) -> Result<String, String> {
     }
 }
 
-/// Whether there is a leader; whether a majority of the voters is there to change anything.
+/// Checks that there is a leader. Returns false if a majority of the voters is known to be unreachable.
 fn consensus(
     api: &OwnApi,
     (moved, recover): (&str, &str),
-    told: &mut DaemonReport,
+    report: &mut DaemonReport,
     findings: &mut Vec<Finding>,
 ) -> bool {
     let Ok(health) = api.get("/health/consensus") else { return true };
     let members = health["members"].as_array().map_or(&[][..], Vec::as_slice);
     for member in members {
         let (name, why) = (member["peername"].as_str(), member["undelivered"].as_str());
-        told.names.extend(
+        report.names.extend(
             member["peer"].as_str().zip(name).map(|(id, name)| (id.to_owned(), plain(name).into_owned())),
         );
         if let (Some(name), Some(why)) = (name, why) {
@@ -180,7 +180,7 @@ fn consensus(
         let [what, remedy] =
             ["what", "remedy"].map(|field| plain(split[field].as_str().unwrap_or("")).into_owned());
         findings.push(Finding::warn("split", what, remedy));
-        told.is_split = true;
+        report.is_split = true;
     }
     if health["witness_has_key"] == true {
         findings.push(Finding::warn(
@@ -192,7 +192,7 @@ fn consensus(
     if let Some(leader) = health["leader"].as_str() {
         findings.push(Finding::ok(
             "cluster",
-            format!("{} member(s), led by {}", members.len(), told.name(leader)),
+            format!("{} member(s), led by {}", members.len(), report.name(leader)),
         ));
         return true;
     }
@@ -227,11 +227,12 @@ fn silence(member: &Value) -> String {
     }
 }
 
-/// Who of the members answers. `removable` is how one that never will is removed, or why that cannot work.
+/// Checks which members answer. `removable` is the command that removes a dead member or, without a majority,
+/// the advice to recover.
 fn members(
     api: &OwnApi,
     removable: &Result<String, String>,
-    told: &mut DaemonReport,
+    report: &mut DaemonReport,
     findings: &mut Vec<Finding>,
 ) {
     let Ok(answer) = api.get("/peers") else { return };
@@ -250,15 +251,15 @@ fn members(
             };
             findings.push(Finding::fail(
                 "peers",
-                format!("{} does not answer the daemon: {error}", told.name(&id)),
+                format!("{} does not answer the daemon: {error}", report.name(&id)),
                 fix,
             ));
         }
-        told.members.insert(id, error);
+        report.members.insert(id, error);
     }
 }
 
-/// Another board that has been upgraded: what a release mends, this one still has.
+/// Warns if another board runs a newer release, whose fixes this one lacks.
 fn newer(peers: &[Value]) -> Option<Finding> {
     let known = |peer: &&Value| number(peer["version"].as_str().unwrap_or_default());
     let newest = peers.iter().max_by_key(known)?;
@@ -272,7 +273,7 @@ fn newer(peers: &[Value]) -> Option<Finding> {
     ))
 }
 
-/// `0.4.1` as numbers; what is no version comes first.
+/// Parses a version such as `0.4.1`. An invalid one gives `None`, which sorts first.
 fn number(version: &str) -> Option<[u32; 3]> {
     let plain = version.split(['-', '+']).next()?;
     let parts: Vec<u32> = plain.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
@@ -286,7 +287,7 @@ fn clocks(api: &OwnApi, findings: &mut Vec<Finding>) {
     for member in answer.as_array().into_iter().flatten() {
         let Some(ahead) = member["ahead_ms"].as_i64().map(|ms| ms / 1000) else { continue };
         compared += 1;
-        if ahead.abs() > DRIFT {
+        if ahead.abs() > MAX_CLOCK_SKEW {
             let who = member["peername"].as_str().unwrap_or("a member");
             findings.push(Finding::warn(
                 "clock",
@@ -301,7 +302,7 @@ fn clocks(api: &OwnApi, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Seconds in the largest unit that says enough.
+/// Formats seconds in a suitable unit.
 fn span(secs: u64) -> String {
     let (unit, name) = match secs {
         0..120 => (1, "seconds"),

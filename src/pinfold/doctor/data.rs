@@ -1,7 +1,7 @@
-//! The databases of log and state, from outside: whether their meta pages are whole, and the rest of a small one.
+//! A quick check of the log and state databases: their meta pages, and all pages of a small one.
 //!
-//! A first look, by the pages alone, without a lock: a running daemon may write meanwhile, so what looks damaged is looked
-//! at again. `pinfold state check` reads everything.
+//! The pages are read without a lock while a daemon may be writing, so apparent damage is checked again.
+//! `pinfold state check` reads everything.
 
 use super::Finding;
 use crate::daemon::check_old_data;
@@ -11,10 +11,10 @@ use pinfold_state::store::lmdb::inspect;
 use pinfold_state::store::pages::PageFile;
 use std::time::Duration;
 
-/// Looks at a database that contradicts itself before it is called damaged.
-const LOOKS: u32 = 5;
-/// Between two of them: longer than a commit.
-const PAUSE: Duration = Duration::from_millis(100);
+/// How many times a database must fail the check to be reported as damaged.
+const MAX_ATTEMPTS: u32 = 5;
+/// Longer than a commit takes.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     if let Err(error) = check_old_data(config, folder) {
@@ -23,16 +23,16 @@ pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Find
     let data = config.resolve(folder, &config.consensus.data_folder);
     let state = inspect::state_dir(&data).ok().flatten();
     let dirs: Vec<_> = [Some(inspect::log_dir(&data)), state].into_iter().flatten().collect();
-    let mut whole = 0;
+    let mut intact = 0;
     for file in dirs.iter().map(|dir| dir.join("data.mdb")).filter(|file| file.exists()) {
         let mut fault = None;
-        for look in 0..LOOKS {
+        for look in 0..MAX_ATTEMPTS {
             if look > 0 {
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(RETRY_DELAY);
             }
             fault = PageFile::open(&file, None).err();
             if fault.is_none() {
-                whole += 1;
+                intact += 1;
                 break;
             }
         }
@@ -42,7 +42,7 @@ pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Find
             findings.push(Finding::fail("data", what, fix));
         }
     }
-    if whole > 0 && whole == dirs.len() {
+    if intact > 0 && intact == dirs.len() {
         findings.push(Finding::ok(
             "data",
             of(folder.path(), "the databases open; `pinfold state check` verifies their contents"),

@@ -1,7 +1,7 @@
-//! The disks that the folder lies on: space, whether they can be written, and how long a flush takes.
+//! The disks that the peer uses: space, whether they can be written, and how long a flush takes.
 //!
-//! A commit waits for two flushes, so the time of a flush is the speed of the cluster. It is measured on a file without a
-//! name (`O_TMPFILE`), of which nothing is left, however this ends.
+//! A commit waits for two flushes, so flush latency determines the cluster's write speed. It is measured on
+//! an unnamed file (`O_TMPFILE`), which leaves nothing behind even after a crash.
 
 use super::{quoted, Finding};
 use pinfold_config::{ByteSize, Config, IpfsSection, PeerFolder};
@@ -17,14 +17,14 @@ use std::time::{Duration, Instant};
 const FULL: u64 = 64 << 20;
 /// Below this it is time to make room.
 const NEARLY_FULL: u64 = 1 << 30;
-/// Flushes that are timed; the middle one counts.
+/// The number of flushes to time. The median is reported.
 const FLUSHES: usize = 5;
 /// Bytes before each flush: a page, as in a commit.
 const PAGE: usize = 4096;
 /// A flush that takes longer makes writes slow.
 const SLOW: Duration = Duration::from_millis(50);
 
-/// Looks at the folder's disk, and at that of the blocks if it is another.
+/// Checks the folder's disk, and the block store's if that is a different one.
 pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     let mut places: Vec<(PathBuf, u64)> = vec![(folder.path().to_owned(), 0)];
     if let IpfsSection::Embedded(node) = &config.ipfs {
@@ -67,20 +67,20 @@ fn space(path: &Path, storage_max: u64, config: &Config, folder: &PeerFolder, fi
         return findings.push(Finding::fail("disk", what, fix));
     }
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-    let room = format!("{} free", amount(free));
+    let free_text = format!("{} free", amount(free));
     let du = format!("du -xsh {}/* | sort -h", quoted(path));
     if free < FULL {
-        let what = format!("{shown} has {room}: no more content is accepted");
+        let what = format!("{shown} has {free_text}: no more content is accepted");
         return findings.push(Finding::fail("disk", what, du));
     }
     if free < NEARLY_FULL {
-        return findings.push(Finding::warn("disk", format!("{shown} has only {room}"), du));
+        return findings.push(Finding::warn("disk", format!("{shown} has only {free_text}"), du));
     }
     if storage_max > 0 {
         let used = used_by_blocks(&blocks(config, folder));
         if storage_max.saturating_sub(used) > free {
             let what = format!(
-                "{shown} has {room}, less than ipfs_connector.embedded.storage_max ({}) promises to the cluster",
+                "{shown} has {free_text}, less than ipfs_connector.embedded.storage_max ({}) promises to the cluster",
                 ByteSize(storage_max)
             );
             let fix = format!(
@@ -91,10 +91,10 @@ fn space(path: &Path, storage_max: u64, config: &Config, folder: &PeerFolder, fi
             return findings.push(Finding::warn("disk", what, fix));
         }
     }
-    findings.push(Finding::ok("disk", format!("{shown} has {room}")));
+    findings.push(Finding::ok("disk", format!("{shown} has {free_text}")));
 }
 
-/// A folder that is no longer there after a power cut.
+/// Warns if the folder is on an in-memory file system.
 fn memory(path: &Path, findings: &mut Vec<Finding>) {
     if let Some(kind) = mounts::in_memory(path) {
         let what = format!(
@@ -148,7 +148,7 @@ fn blocks(config: &Config, folder: &PeerFolder) -> PathBuf {
     }
 }
 
-/// Bytes on disk in a folder and the folders directly in it, which is as deep as blocks lie.
+/// Bytes on disk in a folder and the folders directly in it, which is as deep as the block store goes.
 fn used_by_blocks(path: &Path) -> u64 {
     let sizes = |path: &Path| -> (u64, Vec<PathBuf>) {
         let (mut sum, mut folders) = (0, Vec::new());
@@ -210,7 +210,7 @@ pub(crate) fn flush_time(path: &Path) -> std::io::Result<Duration> {
     Ok(times[FLUSHES / 2])
 }
 
-/// A file without a name; on filesystems that have none, one whose name is gone at once.
+/// Creates an unnamed file. Without `O_TMPFILE` support, creates a named one and unlinks it.
 fn unnamed(path: &Path) -> std::io::Result<File> {
     let flags = i32::try_from(OFlags::TMPFILE.bits()).unwrap_or(0);
     let made = OpenOptions::new().write(true).mode(0o600).custom_flags(flags).open(path);
@@ -226,7 +226,7 @@ fn unnamed(path: &Path) -> std::io::Result<File> {
     }
 }
 
-/// Whether the filesystem lies on an SD or MMC card.
+/// Whether the filesystem is on an SD or MMC card.
 pub(crate) fn on_a_card(path: &Path) -> bool {
     let Ok(meta) = path.metadata() else { return false };
     let (major, minor) = (rustix::fs::major(meta.dev()), rustix::fs::minor(meta.dev()));

@@ -11,21 +11,24 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long Kubo may take to say who it is.
-const ANSWER: Duration = Duration::from_secs(10);
-/// Older releases answer in ways that were never tried.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Older releases are untested.
 const OLDEST_KUBO: (u32, u32) = (0, 18);
 /// Longest swarm.key that is read, bytes.
 const MAX_KEY: u64 = 4 << 10;
 
 /// Looks at whichever node the configuration names.
-pub(super) async fn look(folder: &PeerFolder, config: &Config, told: Option<&DaemonReport>) -> Vec<Finding> {
+pub(super) async fn look(
+    folder: &PeerFolder,
+    config: &Config,
+    report: Option<&DaemonReport>,
+) -> Vec<Finding> {
     if config.consensus.witness {
         return vec![Finding::ok("ipfs", "none: this peer is a witness, which votes but holds no content")];
     }
     match &config.ipfs {
         IpfsSection::Http(http) => kubo(http).await,
-        IpfsSection::Embedded(node) => embedded(folder, config, node, told),
+        IpfsSection::Embedded(node) => embedded(folder, config, node, report),
     }
 }
 
@@ -33,11 +36,11 @@ async fn kubo(http: &IpfsHttpConfig) -> Vec<Finding> {
     let Some(node) = http.node_multiaddress.first() else { return Vec::new() };
     let client = Kubo::new(&IpfsHttpConfig {
         node_multiaddress: vec![node.clone()],
-        ipfs_request_timeout: ANSWER,
+        ipfs_request_timeout: REPLY_TIMEOUT,
         ..http.clone()
     });
     let asked = match &client {
-        Ok(client) => runtime::timeout(ANSWER, "the IPFS daemon", client.id()).await,
+        Ok(client) => runtime::timeout(REPLY_TIMEOUT, "the IPFS daemon", client.id()).await,
         Err(error) => Err(error.clone()),
     };
     let id = match asked {
@@ -75,7 +78,7 @@ fn private_network_of_kubo() -> Option<Finding> {
     key_file(&repository.join("swarm.key"), "the IPFS daemon")
 }
 
-/// What a swarm.key says, told by its fingerprint; `None` when there is no such file.
+/// Validates a swarm.key and reports its fingerprint. Returns `None` if the file does not exist.
 fn key_file(path: &Path, whose: &str) -> Option<Finding> {
     let shown = path.display();
     let make = format!("create a new one (pinfold swarm-key > {}) and copy it to every board", quoted(path));
@@ -105,7 +108,7 @@ fn key_file(path: &Path, whose: &str) -> Option<Finding> {
     })
 }
 
-/// The store is not there, or is not ours: the sentence has the cure.
+/// The finding for a block store that is missing or belongs to another peer.
 fn without_disk(cause: &str) -> Finding {
     Finding::fail(
         "ipfs",
@@ -118,17 +121,17 @@ fn embedded(
     folder: &PeerFolder,
     config: &Config,
     node: &EmbeddedSection,
-    told: Option<&DaemonReport>,
+    report: Option<&DaemonReport>,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let blocks = config.resolve(folder, &node.data_folder);
     let place = StoreLocation { blocks: blocks.clone(), home: folder.path().to_owned() };
-    match told.map(|told| &told.ipfs) {
+    match report.map(|report| &report.ipfs) {
         Some(Err(_)) | None if blocks.is_dir() != blocks.exists() => {
             let what = format!("{} should be the folder for blocks, but is a file", blocks.display());
             findings.push(Finding::fail("ipfs", what, format!("mv {0} {0}.aside", quoted(&blocks))));
         }
-        Some(Err(_)) if told.is_some_and(|told| told.is_opening) => {}
+        Some(Err(_)) if report.is_some_and(|report| report.is_opening) => {}
         Some(Err(error)) => match removable::look(&place) {
             Err(cause) => findings.push(without_disk(cause.message())),
             Ok(()) => findings.push(Finding::fail(

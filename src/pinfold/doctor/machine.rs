@@ -7,12 +7,12 @@ use rustix::process::{getrlimit, Resource};
 
 /// A clock beyond this (2100-01-01) is a typing mistake.
 const LATEST: i64 = 4_102_444_800;
-/// Below this much free memory a board kills programs, kibibytes.
+/// With less free memory than this, in KiB, the kernel may kill processes.
 const LITTLE_MEMORY: u64 = 64 << 10;
 /// Open files that a busy peer needs: connections of the APIs and of the cluster, blocks, stores.
 const FILES: u64 = 2_048;
 
-/// The year, at least.
+/// Checks that the date is plausible.
 pub(super) fn clock(findings: &mut Vec<Finding>) {
     let now = Timestamp::now();
     let message = format!("it says {} UTC", now.plain());
@@ -43,7 +43,7 @@ pub(super) fn memory(findings: &mut Vec<Finding>) {
     });
 }
 
-/// A number of `/proc/meminfo` or of a process's `status`, in kibibytes.
+/// A value from `/proc/meminfo` or from a process's `status`, in kibibytes.
 pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
 }

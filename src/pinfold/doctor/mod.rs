@@ -1,10 +1,11 @@
-//! `pinfold doctor`: looks at everything that a peer needs and says what is wrong, and the command that mends it.
+//! `pinfold doctor`: checks everything that a peer needs, and prints each problem with the command that fixes
+//! it.
 //!
 //! | file | looks at |
 //! |---|---|
 //! | `settings` | folder and modes, service.json, secret, identity, certificate |
 //! | `machine` | clock, memory, file limits |
-//! | `data` | the databases of log and state: whether their pages are whole |
+//! | `data` | the databases of log and state: whether their pages are intact |
 //! | `disk` | space, read-only mounts, time of a flush |
 //! | `ports` | whether each listener's port is free, or held by our own daemon, or by whom |
 //! | `daemon` | the running daemon: leader, members, clocks, IPFS as it sees them |
@@ -14,10 +15,10 @@
 //! | `peers` | the addresses of the others: dialled with the cluster's secret, as the daemon would |
 //! | `ipfs` | the IPFS node: reachable, version, private network |
 //!
-//! It works beside a running daemon and without one. It changes nothing: no lock is taken, no store opened, no
-//! file left behind (the flush is timed on a file without a name), and other peers are dialled under a fresh
-//! identity, so that they do not take us for our own daemon. Everything that waits has a limit, and one
-//! broken thing never keeps it from looking at the next. It must never print a secret.
+//! It works with or without a running daemon, and changes nothing: it takes no lock, opens no store and
+//! leaves no file behind. Other peers are dialled under a fresh identity, so that they do not mistake it for
+//! the daemon. Every wait has a timeout, and a failed check does not stop the others. It must never print a
+//! secret.
 
 mod content;
 mod daemon;
@@ -42,19 +43,19 @@ use std::fmt::Write as _;
 #[serde(rename_all = "UPPERCASE")]
 pub enum Severity {
     Ok,
-    /// It works, and is worth a look.
+    /// Works, but needs attention.
     Warn,
     Fail,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What was looked at, one word: `clock`.
+    /// The one-word name of the check, such as `clock`.
     pub check: &'static str,
     pub level: Severity,
-    /// In a sentence.
+    /// A one-sentence description.
     pub what: String,
-    /// A command, or what to do, when there is something to do.
+    /// A command or advice; empty if there is nothing to do.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fix: String,
 }
@@ -76,7 +77,7 @@ impl Finding {
 #[derive(Clone, Debug, Serialize)]
 pub struct DoctorReport {
     pub folder: String,
-    /// In the order of looking.
+    /// In the order of the checks.
     pub findings: Vec<Finding>,
 }
 
@@ -128,15 +129,15 @@ pub fn examine(folder: &PeerFolder, env: &Env) -> DoctorReport {
         disk::look(folder, &config, &mut findings);
         data::look(folder, &config, &mut findings);
         let mut of_daemon = Vec::new();
-        let told = daemon::look(folder, &config, running.as_ref(), &mut of_daemon);
+        let daemon_report = daemon::look(folder, &config, running.as_ref(), &mut of_daemon);
         // Probing the node's port could take it just when the node binds it.
-        if !told.as_ref().is_some_and(|told| told.is_opening) {
+        if !daemon_report.as_ref().is_some_and(|daemon_report| daemon_report.is_opening) {
             ports::look(&config, running.as_ref(), &mut findings);
         }
         findings.extend(of_daemon);
         findings.extend(runtime::block_on(async {
-            let mut network = peers::look(folder, &config, env, told.as_ref()).await;
-            network.extend(ipfs::look(folder, &config, told.as_ref()).await);
+            let mut network = peers::look(folder, &config, env, daemon_report.as_ref()).await;
+            network.extend(ipfs::look(folder, &config, daemon_report.as_ref()).await);
             network
         }));
     }

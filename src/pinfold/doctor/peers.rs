@@ -1,8 +1,8 @@
 //! The other peers: their addresses from the peerstore and the configuration, dialled as the daemon would.
 //!
-//! The whole handshake is done (secret, noise, peer id), under a fresh identity, so that a wrong secret, another peer at
-//! the address and a firewall each show as what they are. A member that the running daemon reaches counts as
-//! reached, whatever became of an old address of it.
+//! The full handshake (secret, Noise, peer id) runs under a fresh identity, to distinguish a wrong secret,
+//! another peer at the address and a firewall. A member that the running daemon reaches counts as reachable,
+//! even if a stored address is stale.
 
 use super::daemon::DaemonReport;
 use super::{quoted, Finding};
@@ -15,20 +15,18 @@ use pinfold_net::{split_p2p, DialFailure, Host, HostConfig};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most peers that are dialled.
 const MAX_PEERS: usize = 64;
-/// Peers that are dialled at once.
-const AT_ONCE: usize = 8;
-/// A dial may take at least this long, and at most [`LONGEST`], whatever the configuration says.
-const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(10);
+const CONCURRENT_DIALS: usize = 8;
+/// Bounds for the configured dial timeout.
+const MIN_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Dials all that are known.
+/// Dials every known peer that the daemon has not reported on.
 pub(super) async fn look(
     folder: &PeerFolder,
     config: &Config,
     env: &Env,
-    told: Option<&DaemonReport>,
+    report: Option<&DaemonReport>,
 ) -> Vec<Finding> {
     let (stored, mut findings) = match folder.read_peerstore() {
         Ok((addresses, warnings)) => {
@@ -46,17 +44,17 @@ pub(super) async fn look(
     let mut known: BTreeMap<PeerId, Vec<Multiaddr>> = BTreeMap::new();
     for address in stored.iter().chain(&c.peer_addresses).chain(&c.peers).chain(&c.bootstrap) {
         let Ok((peer, address)) = split_p2p(address) else { continue };
-        let reached = told.and_then(|told| told.members.get(&peer.to_string()));
-        // What the daemon said of a member was told already, good or bad.
+        let reached = report.and_then(|report| report.members.get(&peer.to_string()));
+        // The daemon check has already reported on members, reachable or not.
         if Some(peer) != me && reached.is_none() {
             known.entry(peer).or_default().push(address);
         }
     }
     if known.is_empty() {
-        let others = told.map_or(0, |told| told.members.len().saturating_sub(1));
+        let others = report.map_or(0, |report| report.members.len().saturating_sub(1));
         let unreached =
-            told.map_or(0, |told| told.members.values().filter(|error| !error.is_empty()).count());
-        if findings.is_empty() && unreached == 0 && !told.is_some_and(|told| told.is_split) {
+            report.map_or(0, |report| report.members.values().filter(|error| !error.is_empty()).count());
+        if findings.is_empty() && unreached == 0 && !report.is_some_and(|report| report.is_split) {
             findings.push(Finding::ok(
                 "peers",
                 if others > 0 {
@@ -68,7 +66,7 @@ pub(super) async fn look(
         }
         return findings;
     }
-    let limit = c.dial_peer_timeout.clamp(SHORTEST, LONGEST);
+    let limit = c.dial_peer_timeout.clamp(MIN_DIAL_TIMEOUT, MAX_DIAL_TIMEOUT);
     let host = Host::start(HostConfig {
         listen_key: "cluster.listen_multiaddress",
         keypair: libp2p::identity::Keypair::generate_ed25519(),
@@ -93,10 +91,14 @@ pub(super) async fn look(
         let host = host.clone();
         let id = peer.to_string();
         async move {
-            judge(folder, told.map_or(&id, |told| told.name(&id)), host.try_connect(peer, addresses).await)
+            judge(
+                folder,
+                report.map_or(&id, |report| report.name(&id)),
+                host.try_connect(peer, addresses).await,
+            )
         }
     });
-    findings.extend(stream::iter(dials).buffered(AT_ONCE).collect::<Vec<_>>().await);
+    findings.extend(stream::iter(dials).buffered(CONCURRENT_DIALS).collect::<Vec<_>>().await);
     host.close().await;
     findings
 }

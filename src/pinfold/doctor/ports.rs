@@ -14,7 +14,7 @@ use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs};
 use std::path::Path;
 
-/// Processes that are looked at for the holder of a port: more than any board runs.
+/// Maximum number of processes to search for the owner of a port; more than any board runs.
 const MAX_PROCESSES: usize = 20_000;
 /// A listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
@@ -31,7 +31,7 @@ pub(super) fn look(config: &Config, running: Option<&RunningDaemon>, findings: &
     }
 }
 
-/// A finding about one address of a key.
+/// Checks one TCP address of a configuration key.
 fn one(key: &str, target: &HostPort, running: Option<&RunningDaemon>, ours: &BTreeSet<u64>) -> Finding {
     let at = target.authority();
     let free = match bind(target) {
@@ -97,7 +97,8 @@ fn judge(key: &str, found: AddressUse, running: Option<&RunningDaemon>, ours: &B
             Finding::ok("ports", format!("{key}: {at} is in use, as it should be while the daemon runs"))
         }
         (false, _) => {
-            // What runs there may be needed, another peer above all: nobody is told to end it.
+            // The other program may be needed, especially if it is another peer, so suggest no `kill`
+            // command.
             let (who, look) = match holder(&holders) {
                 Some((pid, name)) => (format!("process {pid} ({name})"), String::new()),
                 None => ("another program".to_owned(), format!("    (which one it is: {lookup})")),

@@ -10,7 +10,7 @@ use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolde
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// Looks at all of it; gives the configuration if it can be used.
+/// Runs these checks, and returns the configuration if it is usable.
 pub(super) fn look(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Config>) {
     let mut findings = Vec::new();
     let at = folder.path();
