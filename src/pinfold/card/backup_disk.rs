@@ -14,10 +14,11 @@ use std::process::Command;
 
 /// `pinfold.service.d/card.conf` allows backups there.
 const MOUNT: &str = "/media/backup";
-/// Has the UUIDs of the chosen file systems, the latest first. Several disks can take turns.
+/// The file with the UUIDs of the chosen file systems, latest first. Several disks can be used in rotation.
 const CHOSEN: &str = "backup-disks";
 const MAX_CHOSEN: usize = 8;
-/// Has the id of a disk that stays unmounted until it is plugged in again; then, unless it was released, why.
+/// The file with the id of a disk that stays unmounted until it is plugged in again, followed by the error if
+/// mounting failed.
 const LEFT_ALONE: &str = "backup-disk-left-alone";
 /// The file systems that `mount-backup-disk` takes.
 const WRITABLE: [&str; 4] = ["ext3", "ext4", "vfat", "exfat"];
@@ -85,8 +86,8 @@ fn is_suitable(disk: &Device) -> bool {
     disk.is_usb() && !disk.is_for_content()
 }
 
-/// The partition with the newest backup, or else the largest one, if it can be written to. Any other might be a small one
-/// that a computer starts from.
+/// The partition with the newest backup, or else the largest one, if it can be written to. Any other might be
+/// a small boot partition.
 fn usable_part(disk: &Disk) -> Option<&Device> {
     let has_newest =
         |part: &Device| disk.findings.backups.first().is_some_and(|(with, _)| with.path == part.path);
@@ -106,7 +107,7 @@ pub fn offers(board: &Board, devices: &[Device]) -> Vec<BackupDiskOffer> {
         .collect()
 }
 
-/// Mounts the chosen disk when it comes, and clears its place when it was pulled out.
+/// Mounts the chosen disk when it is plugged in, and clears the mount point after it is unplugged.
 pub fn follow(board: &Board, devices: &[Device], _: &DiskLock<'_>) -> Result<()> {
     let places = &board.places;
     if devices.iter().any(|disk| disk.is_mounted_at(MOUNT)) {
@@ -121,7 +122,7 @@ pub fn follow(board: &Board, devices: &[Device], _: &DiskLock<'_>) -> Result<()>
     }
 }
 
-/// Unmounts it, even if it is in use or gone.
+/// Unmounts the backup disk, even if it is in use or gone.
 fn detach() -> Result<()> {
     match programs::run(Command::new("findmnt").args(["--mountpoint", MOUNT])) {
         Ok(_) => programs::run(Command::new("umount").args(["--lazy", MOUNT])).map(drop),
@@ -158,7 +159,7 @@ pub fn choose(board: &Board, id: u64, erase: bool, erase_backups: bool) -> Resul
     Ok(Some("The backup disk is ready. To back up to it, save a schedule under Boards, Backups.".into()))
 }
 
-/// Unmounts it until it is plugged in again, or for good.
+/// Unmounts the backup disk until it is plugged in again, or for good.
 pub fn release(board: &Board, for_good: bool) -> Result<Option<String>> {
     let (places, lock) = (&board.places, board.disks.lock());
     if let Some(disk) = devices::list()?.iter().find(|disk| disk.is_mounted_at(MOUNT)) {
@@ -170,7 +171,7 @@ pub fn release(board: &Board, for_good: bool) -> Result<Option<String>> {
     if for_good {
         forget(places, &lock)?;
     }
-    // Now, and not while the owner pulls the plug.
+    // Scan the disk now, so that the watcher does not do so while the owner unplugs it.
     disk_watch::catch_up(board, &lock)?;
     let done =
         if for_good { "This board has no backup disk any more." } else { "You can unplug the backup disk." };

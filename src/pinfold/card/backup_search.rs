@@ -22,13 +22,13 @@ use std::time::{Duration, Instant};
 /// The file systems that `with-disk` can mount.
 const READABLE: [&str; 8] = ["ext2", "ext3", "ext4", "vfat", "exfat", "ntfs", "xfs", "btrfs"];
 const MAX_PARTITIONS: usize = 16;
-/// Folders that wait to be searched.
+/// Maximum number of folders queued for searching.
 const MAX_WAITING: usize = 10_000;
-/// Backups that are described, of one file system and of one folder. The others are only counted.
+/// Maximum number of backups to describe per file system and per folder. The rest are only counted.
 const MAX_DESCRIBED: usize = 200;
 const MAX_PER_FOLDER: usize = 50;
 /// How long one file system is searched, and after how many seconds the process is ended.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 const KILL_AFTER: &str = "180";
 const CONTENT: &str = "content";
 
@@ -36,7 +36,7 @@ const CONTENT: &str = "content";
 pub struct DiskFindings {
     /// With the partition of each, newest first.
     pub backups: Vec<(Device, FoundBackup)>,
-    /// Also those that are not described, such as tar files.
+    /// Includes backups that are not described, such as tar files.
     pub count: usize,
     pub is_complete: bool,
 }
@@ -92,12 +92,12 @@ fn search_partition(places: &CardPaths, part: &Device) -> Option<FolderFindings>
     serde_json::from_str(&programs::run(&mut search).ok()?).ok()
 }
 
-/// Goes level by level, since most backups are near the top. It follows no links.
+/// Searches breadth-first, since most backups are near the top. Does not follow links.
 pub fn search_folder(top: &Path) -> FolderFindings {
     let mut search = Search {
         found: FolderFindings { is_complete: true, ..FolderFindings::default() },
         waiting: VecDeque::from([top.to_owned()]),
-        until: Instant::now() + PATIENCE,
+        until: Instant::now() + SEARCH_TIMEOUT,
     };
     while let Some(folder) = search.waiting.pop_front() {
         search.found.is_complete &= search.visit(&folder).is_ok();
@@ -148,19 +148,19 @@ impl Search {
         Ok(())
     }
 
-    /// Of the files in a folder, as far as there is time; `None` if it is missing.
+    /// The total size of the files in a folder, counted until the deadline; `None` if the folder is missing.
     fn size_of(&self, folder: &Path) -> Option<u64> {
         let files = fs::read_dir(folder).ok()?.flatten().take_while(|_| self.check_time().is_ok());
         Some(files.filter_map(|file| Some(file.metadata().ok()?.len())).fold(0, u64::saturating_add))
     }
 }
 
-/// Only an ordinary file: opening a pipe would never end.
+/// Opens only regular files: opening a FIFO would block for ever.
 fn open(path: &Path) -> Option<File> {
     path.symlink_metadata().ok()?.is_file().then(|| File::open(path).ok())?
 }
 
-/// Whether `backup -` has written a file. A tar file begins with the name of its first member.
+/// Whether a file is the output of `backup -`. A tar file begins with the name of its first member.
 fn is_stream(path: &Path) -> bool {
     let first = BackupPart::Manifest.name(1);
     let mut start = vec![0; first.len()];

@@ -24,8 +24,8 @@ const CONNECTIONS: usize = 64;
 const PER_ADDRESS: usize = 16;
 /// A clock that is off by less than this many seconds is left alone.
 const CLOCK_TOLERANCE: u64 = 60;
-/// Time for the answer to reach the browser before a job takes the page away.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// Time for the response to reach the browser before a job makes the page unavailable.
+const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 
 pub struct Board {
     pub places: CardPaths,
@@ -66,7 +66,8 @@ impl Board {
         self.job.lock().clone()
     }
 
-    /// Runs `work` on a thread of its own, unless another job is running. It returns what to tell the owner, if anything.
+    /// Runs `work` on a thread of its own, unless another job is running. `work` may return a message for the
+    /// owner.
     pub fn begin(
         self: &Arc<Self>,
         text: &str,
@@ -91,27 +92,28 @@ impl Board {
         Ok(())
     }
 
-    /// Says how far the running job is.
-    pub fn tell(&self, text: &str) {
+    /// Updates the progress text of the running job.
+    pub fn set_progress(&self, text: &str) {
         *self.job.lock() = Some(Job { text: text.into(), state: JobState::Running });
     }
 
-    /// The same before a step that stops the peer, whose page may be waiting for an answer.
-    pub fn say_farewell(&self, text: &str) {
-        self.tell(text);
-        std::thread::sleep(FAREWELL);
+    /// Updates the progress text before a step that stops the peer, and pauses so that its page gets any
+    /// pending response.
+    pub fn announce_downtime(&self, text: &str) {
+        self.set_progress(text);
+        std::thread::sleep(RESPONSE_GRACE);
     }
 
     /// The job stays running, so that no other one begins while the system shuts down.
     pub fn reboot(&self) -> Result<Option<String>> {
-        self.say_farewell("Restarting");
+        self.announce_downtime("Restarting");
         systemctl(&["reboot"])?;
         loop {
             std::thread::park();
         }
     }
 
-    /// What the owner should put right. It may block.
+    /// Problems that the owner should fix. May block.
     pub fn problems(&self) -> Vec<String> {
         let at_boot = paths::note(&self.places.run("problems")).unwrap_or_default();
         let storage = self.places.storage_failure().into_iter().chain(at_boot.lines().map(String::from));
@@ -162,7 +164,7 @@ pub fn listen(address: String, service: impl Service) -> Result<Server> {
 
 pub fn serve(places: CardPaths) -> Result<()> {
     let board = Board::new(places);
-    // Before anyone can ask for another job.
+    // Resume before listening, so that no request can start another job first.
     setup::resume(&board)?;
     disk_watch::start(board.clone())?;
     let socket = board.places.socket();

@@ -37,13 +37,13 @@ struct MachineStatus {
     not_restored: Vec<String>,
     repository: Option<String>,
     restart_needed: bool,
-    /// When Debian's updates were last looked for with success.
+    /// When the last successful check for Debian updates ran.
     checked: Option<String>,
     now: Timestamp,
     time_server: bool,
 }
 
-/// What the owner can ask for, by the last word of its path. Unknown fields are refused: a misspelt one must not fall back
+/// A request from the owner, named by its path. Unknown fields are refused: a misspelt one must not fall back
 /// to a default.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -91,7 +91,7 @@ impl ControlApi {
         let (board, new_boards) = (self.board.clone(), self.nearby.new_boards().await);
         runtime::unblock(move || {
             let places = &board.places;
-            // Before the rest, which is then at least as new as a job that has ended.
+            // Read the job first: if it has ended, the rest of the status reflects its result.
             let job = board.job();
             let devices = devices::list()?;
             let (content, disks) = disks::look(&board, &devices);
@@ -168,7 +168,7 @@ fn act(board: &Arc<Board>, action: Action) -> Result<()> {
         ),
         Action::Clock { now } => board.set_clock(now),
         Action::Restart {} => board.begin("Restarting", |board| {
-            board.say_farewell("Restarting");
+            board.announce_downtime("Restarting");
             updates::restart(board)
         }),
         Action::Reset { erase } => board.begin("Resetting", move |board| setup::reset(board, erase)),

@@ -33,7 +33,7 @@ pub struct Device {
 }
 
 impl Device {
-    /// Itself, and its partitions.
+    /// The device itself and its partitions.
     pub fn parts(&self) -> Vec<&Device> {
         std::iter::once(self).chain(self.children.iter().flat_map(Device::parts)).collect()
     }
@@ -79,7 +79,7 @@ pub fn list() -> Result<Vec<Device>> {
         .map_err(|error| Error::corrupt(format!("cannot read the list of disks: {error}")))
 }
 
-/// The same once udev has examined them: until then, a disk that was just plugged in looks empty.
+/// Like [`list`], but waits for udev first: until it has examined a new disk, the disk looks empty.
 pub fn list_settled() -> Result<Vec<Device>> {
     programs::run(Command::new("udevadm").arg("settle"))
         .map_err(|_| Error::timeout("a disk does not answer: unplug it, and plug it in again"))?;

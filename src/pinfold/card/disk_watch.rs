@@ -13,17 +13,17 @@ use std::time::Duration;
 
 /// udev replaces a file in this folder whenever a device comes, changes or goes.
 const UDEV_DATABASE: &str = "/run/udev/data";
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct DiskWatch {
     searched: Mutex<Vec<(Device, Arc<DiskFindings>)>>,
-    /// A disk was asked about that has not been searched.
+    /// Set when findings were requested for a disk that has not been searched.
     is_behind: AtomicBool,
     exclusive: Mutex<()>,
 }
 
-/// Held by whoever mounts, formats or searches a disk.
+/// Held while a disk is mounted, formatted or searched.
 pub struct DiskLock<'a> {
     _guard: MutexGuard<'a, ()>,
 }
@@ -44,7 +44,7 @@ impl DiskWatch {
         self.searched.lock().iter().find(|(known, _)| known == disk).map(|(_, findings)| findings.clone())
     }
 
-    /// Has a disk searched again when it is next spare, because it may be written to until then.
+    /// Drops the findings for a disk that may be written to. It is searched again once it is spare.
     pub fn forget(&self, disk: &Device) {
         self.searched.lock().retain(|(known, _)| known.id != disk.id);
     }
@@ -61,7 +61,7 @@ pub fn start(board: Arc<Board>) -> Result<()> {
                     log::warn!(target: "service", "{error}");
                 }
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     };
     std::thread::Builder::new().spawn(watch).map(drop).context("starting a thread")

@@ -1,4 +1,4 @@
-//! Other disks than the card, and moving the content to one.
+//! Disks other than the card, and moving the content to one.
 
 use crate::card::backup_search::DiskFindings;
 use crate::card::board::Board;
@@ -72,7 +72,7 @@ impl Disk {
         })
     }
 
-    /// Backups are erased only for a caller who says that they know of them.
+    /// Refuses to erase a disk with backups unless the caller has confirmed that.
     pub fn check_erasing(&self, erase_backups: bool) -> Result<()> {
         if erase_backups || self.backups.count == 0 {
             return Ok(());
@@ -118,7 +118,8 @@ pub fn not_offered() -> Error {
     Error::not_found("that disk is no longer plugged in, or is in use: choose again")
 }
 
-/// Erases a disk, and makes it the place for content. Until the peer's key changes, the card has everything.
+/// Erases a disk and moves the content to it. The card keeps everything until the peer's `data_folder`
+/// setting has been changed.
 pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<String>> {
     let (places, lock) = (&board.places, board.disks.lock());
     disk_watch::catch_up(board, &lock)?;
@@ -126,7 +127,7 @@ pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<Strin
     let disk = disks.into_iter().find(|disk| disk.id == id).ok_or_else(not_offered)?;
     disk.check_erasing(erase_backups)?;
     programs::run(Command::new(places.script("format-disk")).arg(&disk.device.path))?;
-    board.say_farewell("Moving the files to the disk; this page is unavailable until that is done");
+    board.announce_downtime("Moving the files to the disk; this page is unavailable until that is done");
     peer::stop(places)?;
     let moved = match place {
         ContentLocation::Card => copy(places),

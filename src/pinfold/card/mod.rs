@@ -1,7 +1,7 @@
 //! `pinfold-card`: what makes a Debian system with pinfold an appliance. It is a role of the executable, reached through
 //! a link of that name that only the card image has, and it runs as root.
 //!
-//! | file | keeps |
+//! | file | contents |
 //! |---|---|
 //! | `settings`, `network`, `prepare` | pinfold.txt, and what is made of it early in each boot |
 //! | `stage` | how far the board is set up, on disk |

@@ -1,7 +1,7 @@
 //! Multicast DNS: this board's names, and the new boards on its network.
 //!
-//! A card answers `pinfold.local` only while no cluster on its network has that name. What others announce is only a hint
-//! where to ask, and only addresses on the board's own link are asked.
+//! A card answers `pinfold.local` only while no cluster on its network has that name. Announcements are only
+//! hints, and only addresses on the board's own link are queried.
 
 use crate::card::web;
 use crate::card::welcome::{SetupState, PORT};
@@ -22,10 +22,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const SERVICE: &str = "_pinfold-card._tcp.local.";
-/// Most boards that are remembered, and most addresses of each.
+/// Maximum number of boards to remember, and of addresses per board.
 const MAX_BOARDS: usize = 32;
 const MAX_ADDRESSES: usize = 4;
-const ANSWER: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Default)]
 pub struct NearbyBoards {
@@ -39,7 +39,7 @@ pub struct NewBoard {
 }
 
 impl NearbyBoards {
-    /// A network without multicast is only a line in the log.
+    /// If multicast is unavailable, that is only logged.
     pub fn start(name: &str) -> NearbyBoards {
         let nearby = NearbyBoards::default();
         if let Err(error) = nearby.announce_and_listen(name) {
@@ -61,14 +61,14 @@ impl NearbyBoards {
         runtime::spawn(async move {
             let _responder = responder;
             while let Ok(event) = events.recv_async().await {
-                nearby.hear(event);
+                nearby.handle_event(event);
             }
         })
         .detach();
         Ok(())
     }
 
-    fn hear(&self, event: ServiceEvent) {
+    fn handle_event(&self, event: ServiceEvent) {
         let mut heard = self.heard.lock();
         match event {
             ServiceEvent::ServiceResolved(service)
@@ -89,7 +89,7 @@ impl NearbyBoards {
         let addresses: Vec<Ipv4Addr> = self.heard.lock().values().flatten().copied().collect();
         let asked = addresses.into_iter().map(|address| async move {
             let state: SetupState =
-                web::ask(&set_up_page(address).ok()?, Method::GET, "/state", &Value::Null, ANSWER)
+                web::ask(&set_up_page(address).ok()?, Method::GET, "/state", &Value::Null, REPLY_TIMEOUT)
                     .await
                     .ok()?;
             state.is_waiting().then(|| NewBoard { name: lan::label(&state.name), address })
@@ -133,15 +133,21 @@ fn set_up_page(address: Ipv4Addr) -> Result<Endpoint> {
 
 /// Hands a new board an invitation, and waits until it has joined.
 pub async fn adopt(address: Ipv4Addr, token: &str) -> Result<String> {
-    /// A join takes two minutes to fail.
-    const LOOKS: usize = 300;
+    /// Five minutes of polling, since a join takes two to fail.
+    const MAX_POLLS: usize = 300;
     let page = set_up_page(address)?;
     let now = Timestamp::now().secs;
-    web::ask::<Value>(&page, Method::POST, "/join", &json!({ "token": token, "now": now }), ANSWER * 10)
-        .await?;
-    for _ in 0..LOOKS {
+    web::ask::<Value>(
+        &page,
+        Method::POST,
+        "/join",
+        &json!({ "token": token, "now": now }),
+        REPLY_TIMEOUT * 10,
+    )
+    .await?;
+    for _ in 0..MAX_POLLS {
         runtime::sleep(Duration::from_secs(1)).await;
-        match web::ask::<SetupState>(&page, Method::GET, "/state", &Value::Null, ANSWER).await {
+        match web::ask::<SetupState>(&page, Method::GET, "/state", &Value::Null, REPLY_TIMEOUT).await {
             Ok(state) if state.set_up => return Ok(lan::label(&state.name)),
             Ok(state) if state.is_waiting() => {
                 return Err(Error::conflict(state.job.map_or("it gave up".into(), |job| job.text)))

@@ -1,4 +1,4 @@
-//! The settings as systemd-networkd and `wpa_supplicant` read them, and why the network does not work.
+//! Generates the configuration of systemd-networkd and `wpa_supplicant`, and diagnoses Wi-Fi problems.
 
 use crate::card::paths::{self, CardPaths};
 use crate::card::programs;
@@ -39,7 +39,7 @@ pub fn networkd(settings: &CardSettings, id: u16) -> [(&'static str, String); 2]
     ]
 }
 
-/// The configuration of `wpa_supplicant`. Name and password are in hexadecimal, so no character in them has a meaning.
+/// The configuration of `wpa_supplicant`. Name and password are in hexadecimal, so they need no escaping.
 pub fn supplicant(settings: &CardSettings) -> Option<String> {
     let name = settings.wifi.as_ref()?.as_bytes();
     let security = match settings.wifi_password.as_ref() {
@@ -91,11 +91,11 @@ fn wifi_problem(settings: &CardSettings, places: &CardPaths) -> Option<String> {
     Some(wifi_failure(&log, settings.wifi_password.is_some()).into())
 }
 
-/// What the last lines of `wpa_supplicant` mean.
+/// Diagnoses a failure from the recent log of `wpa_supplicant`.
 fn wifi_failure(log: &str, has_password: bool) -> &'static str {
     let recent = log.rsplit("CTRL-EVENT-CONNECTED").next().unwrap_or_default();
     if !has_password {
-        // `wpa_supplicant` passes over a network that wants one, and logs nothing.
+        // `wpa_supplicant` silently skips a network that needs a password.
         "no open Wi-Fi network of that name has let this board in: if yours has a password, put it into pinfold.txt as \
          wifi-password, without # in front; otherwise check wifi and country"
     } else if recent.contains("reason=WRONG_KEY") {

@@ -68,7 +68,7 @@ pub fn note(path: &Path) -> Option<String> {
     Some(std::fs::read_to_string(path).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
-/// Removes a file, or a folder with all in it, if it is there.
+/// Removes a file or a whole folder, if it exists.
 pub fn remove(path: &Path) -> Result<()> {
     let removed = std::fs::symlink_metadata(path).and_then(|found| match found.is_dir() {
         true => std::fs::remove_dir_all(path),

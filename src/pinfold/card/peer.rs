@@ -15,23 +15,24 @@ const UNIT: &str = "pinfold.service";
 /// The unit starts only while this file exists.
 const ALLOWED: &str = "peer-may-run";
 /// How long the peer may take until it answers.
-const START: Duration = Duration::from_secs(180);
-const LOOK: Duration = Duration::from_millis(500);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn allow(places: &CardPaths) -> Result<()> {
     std::fs::write(places.run(ALLOWED), "").context("letting the peer start")
 }
 
-/// Waits for its API, not for the unit: that is ready only with a majority.
+/// Starts the peer and waits for its API. It does not wait for the unit, whose readiness depends on a
+/// majority.
 pub fn start(places: &CardPaths) -> Result<()> {
     allow(places)?;
     systemctl(&["start", "--no-block", UNIT])?;
-    let until = Instant::now() + START;
+    let until = Instant::now() + START_TIMEOUT;
     while !answers(places) {
         if Instant::now() >= until {
-            return Err(Error::timeout(format!("pinfold does not start on this board: {}", last_words())));
+            return Err(Error::timeout(format!("pinfold does not start on this board: {}", last_log_line())));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -45,8 +46,8 @@ pub fn answers(places: &CardPaths) -> bool {
     get::<Value>(places, "/health").is_ok()
 }
 
-/// The last line of its log.
-pub fn last_words() -> String {
+/// The last line of the peer's log.
+pub fn last_log_line() -> String {
     let words = ["--identifier=pinfold", "--lines=1", "--output=cat", "--quiet"];
     programs::run(Command::new("journalctl").args(words)).unwrap_or_default().trim().to_owned()
 }
@@ -61,7 +62,7 @@ pub fn set(places: &CardPaths, key: &str, value: &str) -> Result<()> {
     programs::run(command(places).args(["config", "set", &format!("{key}={value}")])).map(drop)
 }
 
-/// The text at a key of its service.json.
+/// The string at a key of the peer's service.json.
 pub fn setting(places: &CardPaths, key: &str) -> Option<String> {
     let text = std::fs::read_to_string(places.peer().service_json()).ok()?;
     let config: Value = serde_json::from_str(&text).ok()?;

@@ -9,7 +9,7 @@ use pinfold_base::error::{Context as _, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// No step's failure stops the others: without a network, the owner could not even be told.
+/// Runs every step even if one fails: without a network, the owner could not see the error.
 pub fn run(places: &CardPaths) -> Result<()> {
     let (settings, id) = (CardSettings::read(&places.boot()), id(places));
     let name = settings.name.clone().unwrap_or_else(|| format!("pinfold-{id:04x}"));
@@ -23,7 +23,7 @@ pub fn run(places: &CardPaths) -> Result<()> {
     steps.into_iter().collect()
 }
 
-/// A number that tells this board from others with the same image.
+/// A number that distinguishes this board from others with the same image.
 fn id(places: &CardPaths) -> u16 {
     let file = places.state("id");
     paths::note(&file).and_then(|text| text.parse().ok()).unwrap_or_else(|| {
@@ -51,7 +51,8 @@ fn write_settings(places: &CardPaths, settings: &CardSettings, id: u16) -> Resul
     Ok(())
 }
 
-/// The files of this name that the owner has put on the boot partition, with whatever ending their editor added.
+/// The files of this name that the owner has put on the boot partition, with whatever extension their editor
+/// added.
 fn requests(boot: &Path, name: &str) -> Vec<PathBuf> {
     let endings = ["", ".txt", ".txt.txt", ".rtf", ".txt.rtf"];
     endings.iter().map(|ending| boot.join(format!("{name}{ending}"))).filter(|path| path.exists()).collect()
@@ -67,7 +68,7 @@ fn reset(places: &CardPaths) -> Result<()> {
     let before = SetupStage::load(places);
     before.clone().after_reset(!erase.is_empty()).save(places)?;
     let removed = programs::run(Command::new(places.script("with-boot")).args(["rm", "-rf", "--"]).args(all));
-    // A file that stays would erase the board at every start.
+    // Undo the reset if the file cannot be removed, or it would be repeated at every boot.
     removed.map(drop).or_else(|error| before.save(places).and(Err(error)))
 }
 

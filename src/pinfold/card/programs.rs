@@ -7,12 +7,12 @@ use std::process::{Command, Stdio};
 /// The failures that callers tell apart, by pinfold's exit codes.
 const KINDS: [Kind; 5] = [Kind::Invalid, Kind::Forbidden, Kind::Conflict, Kind::Unavailable, Kind::Timeout];
 
-/// What it prints.
+/// Runs a command and returns its standard output.
 pub fn run(command: &mut Command) -> Result<String> {
     feed(command, b"")
 }
 
-/// The same with this on its standard input, which unlike a command line nobody else can read.
+/// Like [`run`], with `input` on standard input. Unlike arguments, that is not visible to other users.
 pub fn feed(command: &mut Command, input: &[u8]) -> Result<String> {
     let mut printed = String::new();
     follow(command, input, |line| printed.extend([line, "\n"]))?;
@@ -20,17 +20,17 @@ pub fn feed(command: &mut Command, input: &[u8]) -> Result<String> {
 }
 
 /// Passes on each line as it is printed. What goes to standard error is logged.
-pub fn follow(command: &mut Command, input: &[u8], mut tell: impl FnMut(&str)) -> Result<()> {
+pub fn follow(command: &mut Command, input: &[u8], mut on_line: impl FnMut(&str)) -> Result<()> {
     let name = command.get_program().to_string_lossy().into_owned();
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = child.context(format!("starting {name}"))?;
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let last = std::thread::scope(|scope| {
-        // It may end without reading.
+        // The child may exit without reading, so write errors are ignored.
         scope.spawn(|| stdin.map(|mut pipe| pipe.write_all(input)));
         let last =
             scope.spawn(|| lines(stderr).inspect(|line| log::info!(target: "service", "{line}")).last());
-        lines(stdout).for_each(|line| tell(&line));
+        lines(stdout).for_each(|line| on_line(&line));
         last.join().ok().flatten()
     });
     let status = child.wait().context(format!("waiting for {name}"))?;

@@ -20,7 +20,7 @@ fn not_found() -> Error {
     )
 }
 
-/// Reads it in another process, which a hostile picture may crash or keep busy.
+/// Decodes the picture in a child process, because a hostile one could crash or hang the decoder.
 pub fn read_apart(picture: &[u8]) -> Result<String> {
     let own = std::env::current_exe().context("finding this program")?;
     // `current_exe` has followed the link, whose name selects the role.

@@ -1,7 +1,7 @@
 //! Sets up a new board from a backup on a disk.
 //!
-//! Anyone on the network may ask for it, so it gives them no account if the backup has an admin. The peer stays closed to
-//! the network until there is one.
+//! Anyone on the network can start a restore, so it creates an account only if the backup has no admin. The
+//! peer stays closed to the network until an admin exists.
 
 use crate::card::board::Board;
 use crate::card::devices::{self, CONTENT_MOUNT};
@@ -35,7 +35,7 @@ pub struct RestoreForm {
     disk: Option<u64>,
     #[serde(default)]
     erase_backups: bool,
-    /// Of the first admin, if the backup has none.
+    /// The first admin's name, used if the backup has no admin.
     #[serde(default)]
     name: String,
     #[serde(default)]
@@ -53,10 +53,10 @@ pub fn begin(board: &Arc<Board>, form: RestoreForm) -> Result<()> {
         prepare(board, &backup)?;
         setup::open(board, |places| {
             if let Some(disk) = form.disk {
-                board.tell("Erasing the disk");
+                board.set_progress("Erasing the disk");
                 disks::adopt(board, disk, form.erase_backups)?;
             }
-            // First, because only a user who exists gets the saved private folder of that name.
+            // Create the user first: a saved private folder is only given to an existing user of that name.
             if let Some((name, password)) = &admin {
                 setup::set_user(places, name, password)?;
             }
@@ -137,14 +137,14 @@ fn run(board: &Board, backup: &RestorableBackup) -> Result<RestoreSummary> {
     let (mut restore, pinfold) = (Command::new(places.script("with-disk")), peer::command(places));
     restore.arg("read").arg(&backup.partition.path).args(&backup.partition.fstype);
     restore.arg(pinfold.get_program()).args(pinfold.get_args());
-    // Another disk may have got its name.
+    // The device name may belong to another disk by now.
     must_be_plugged_in(backup)?;
     let (progress, list) = (SharedProgress::default(), backup.list.clone());
     let job = JobCommand::with(restore, &temporary, &Viewer::Other, progress.clone());
     let running = job.supervise(move |job| job.run(&["restore", "--accounts", &list]));
     let output = runtime::block_on(smol::future::or(running, async {
         loop {
-            board.tell(&how_far(&progress.lock(), backup.facts.size));
+            board.set_progress(&progress_text(&progress.lock(), backup.facts.size));
             runtime::sleep(PROGRESS_INTERVAL).await;
         }
     }))?;
@@ -160,7 +160,7 @@ fn run(board: &Board, backup: &RestorableBackup) -> Result<RestoreSummary> {
     })
 }
 
-fn how_far(JobProgress { phase, done, total, .. }: &JobProgress, size: u64) -> String {
+fn progress_text(JobProgress { phase, done, total, .. }: &JobProgress, size: u64) -> String {
     let [done, total, size] = [*done, *total, size.max(*done)].map(humanize::bytes);
     match phase.as_str() {
         "" => "Reading the backup".into(),
@@ -178,7 +178,7 @@ fn must_be_plugged_in(backup: &RestorableBackup) -> Result<()> {
     devices::list()?.iter().any(|disk| disk.id == Some(backup.disk)).then_some(()).ok_or_else(unplugged)
 }
 
-/// The command's own message may name folders, and gives advice for a terminal.
+/// Replaces the command's own message, which may name folders and gives advice for a terminal.
 fn failure(output: &JobOutput) -> Error {
     let ended_with = |kind: &Kind| output.status.code() == Some(kind.exit_code().into());
     let kind = [Kind::Corrupt, Kind::Version, Kind::Full].into_iter().find(ended_with).unwrap_or(Kind::Io);

@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 pub struct RestoreChoices {
     /// Newest first.
     pub backups: Vec<RestorableBackup>,
-    /// The backup of which a part is back.
+    /// The id of the backup that is partly restored.
     pub begun: Option<String>,
     pub content: ContentLocation,
     /// About how many bytes fit where the content is now.
@@ -30,7 +30,7 @@ pub struct RestoreChoices {
 
 #[derive(Clone, Serialize)]
 pub struct RestorableBackup {
-    /// The same after a restart, and in another socket.
+    /// Stable across restarts and USB ports.
     pub id: String,
     pub disk: u64,
     model: String,
@@ -92,7 +92,8 @@ pub fn list(board: &Board) -> Result<RestoreChoices> {
     })
 }
 
-/// By the size, not by what is free: an unfinished restore has used a part. A tenth is for the peer's reserve and its state.
+/// Uses the total size, not the free space, of which an unfinished restore has taken part. A tenth is left
+/// for the peer's reserve and state.
 fn room(places: &CardPaths, content: ContentLocation) -> u64 {
     let folder = match content {
         ContentLocation::Card => places.peer().path().to_owned(),

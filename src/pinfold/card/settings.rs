@@ -1,7 +1,7 @@
 //! pinfold.txt on the boot partition, as Notepad or TextEdit saves it.
 //!
-//! A mistake costs only its own line, and becomes a sentence for the owner. These sentences are shown to anyone who opens the
-//! set-up page, so they never quote a value: it might be a password on the wrong line.
+//! An invalid line is skipped and reported. Anyone who opens the set-up page sees these messages, so they
+//! never quote a value: it might be a password on the wrong line.
 
 use data_encoding::BASE64;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -17,11 +17,10 @@ const FILE: &str = "pinfold.txt";
 /// What Windows makes of that name when it hides extensions.
 const MISNAMED: &str = "pinfold.txt.txt";
 const MAX_FILE: u64 = 64 << 10;
-/// Most mistakes that are listed.
 const MAX_PROBLEMS: usize = 10;
 const KEYS: [&str; 9] =
     ["name", "wifi", "wifi-password", "country", "address", "router", "dns", "ssh-key", "token"];
-/// The lines that the file comes with, after their `#`.
+/// The commented-out examples in the shipped file.
 const EXAMPLES: [(&str, &str); 9] = [
     ("name", "attic"),
     ("wifi", "My Network"),
@@ -50,7 +49,7 @@ pub struct CardSettings {
     pub ssh_keys: Vec<String>,
     pub token: Option<String>,
     pub problems: Vec<String>,
-    /// What may be meant as it is written, and so is told only while Wi-Fi is not connected.
+    /// Possible mistakes that may also be intentional. Shown only while Wi-Fi is not connected.
     pub wifi_hints: Vec<String>,
 }
 
@@ -194,7 +193,7 @@ fn key_and_value(line: &str) -> Option<(String, &str)> {
     Some((key.trim().to_lowercase().replace(['_', ' '], "-").replace("wi-fi", "wifi"), value.trim()))
 }
 
-/// The key of a comment that is a setting with the owner's own value.
+/// The key of a setting that the owner has edited but left commented out.
 fn edited_behind_mark(line: &str) -> Option<String> {
     let line = line.strip_prefix(COMMENT_MARKS)?;
     // Ordinary comments have colons too, as in "Wi-Fi: the network's name".

@@ -1,4 +1,4 @@
-//! From the first start to a running peer, and back.
+//! The jobs that set a board up, and that reset or erase it.
 
 use crate::card::board::Board;
 use crate::card::paths::{self, CardPaths};
@@ -14,15 +14,16 @@ use serde_json::{json, Value};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often a join that nobody watches is tried, at two minutes each: after a power cut, the other boards start too.
+/// Attempts for an unattended join, of two minutes each. After a power cut, the other boards may still be
+/// booting.
 const UNATTENDED_ATTEMPTS: usize = 5;
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the peer may take to continue without the other boards.
-const RECOVERY: Duration = Duration::from_secs(600);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 const JOINING: &str = "Joining the cluster";
 const ERASING: &str = "Erasing everything";
 
-/// Goes on with what a power cut interrupted, or what pinfold.txt asks for.
+/// Resumes what a power cut interrupted, or starts what pinfold.txt asks for.
 pub fn resume(board: &Arc<Board>) -> Result<()> {
     if board.places.storage_failure().is_some() {
         return Ok(());
@@ -35,7 +36,8 @@ pub fn resume(board: &Arc<Board>) -> Result<()> {
         }
         // After a reset, a token in pinfold.txt is a leftover that would undo it.
         (SetupStage::New { .. }, _) => Ok(()),
-        // The owner repeats it: the disk may be gone, and a new admin's password is not stored.
+        // The owner has to repeat the restore: the disk may be gone, and the new admin's password is not
+        // stored.
         (SetupStage::Restoring { .. }, _) => Ok(()),
     }
 }
@@ -59,7 +61,7 @@ pub fn begin_once(
 ) -> Result<()> {
     must_be_new(&board.places)?;
     board.begin(text, move |board| {
-        // Another job may have ended since the first look.
+        // Check again: another job may have finished the set-up meanwhile.
         must_be_new(&board.places)?;
         now.map_or(Ok(()), |now| board.set_clock(now))?;
         work(board)
@@ -88,8 +90,8 @@ fn must_not_be_restoring(places: &CardPaths) -> Result<()> {
     }
 }
 
-/// `now` is the time by the clock of whoever asks: certificates made in 1970 would be of no use. After a reset, `lost`
-/// may name boards to continue without.
+/// `now` is the client's time, used to set the clock so that certificates are not dated 1970. After a reset,
+/// `lost` may name boards to continue without.
 pub fn begin_cluster(
     board: &Arc<Board>,
     name: &str,
@@ -127,7 +129,7 @@ pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
 pub fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Result<Option<String>> {
     let places = &board.places;
     let opened = peer::start(places).and_then(|()| admit(places)).and_then(|user| {
-        board.tell("Opening the page");
+        board.set_progress("Opening the page");
         programs::run(peer::command(places).arg("open").arg(format!("--user={user}")))?;
         SetupStage::Ready.save(places)
     });
@@ -143,7 +145,7 @@ pub fn is_alone(places: &CardPaths) -> Result<bool> {
     Ok(peer::get::<ConsensusHealth>(places, "/health/consensus")?.members.len() < 2)
 }
 
-/// A new password is a change, which a board cannot make without the others unless it gives them up.
+/// Setting a password needs a majority. If there is none, continues without the boards named in `lost`.
 fn need_majority(board: &Board, lost: &str) -> Result<()> {
     let places = &board.places;
     let status = || peer::get::<RecoveryStatus>(places, "/recovery");
@@ -155,11 +157,11 @@ fn need_majority(board: &Board, lost: &str) -> Result<()> {
     if lost.trim().is_empty() {
         return Err(Error::unavailable(format!("no password can be changed while {missing} does not answer: switch it on, or type its name below if it is gone for good")));
     }
-    board.tell(&format!("Continuing without {missing}"));
+    board.set_progress(&format!("Continuing without {missing}"));
     peer::ask::<Value>(places, Method::POST, &format!("/peers/{id}/continue"), &json!({ "board": lost }))?;
-    let until = Instant::now() + RECOVERY;
+    let until = Instant::now() + RECOVERY_TIMEOUT;
     while Instant::now() < until {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
         if is_alone(places) == Ok(true) {
             return Ok(());
         }
@@ -167,10 +169,10 @@ fn need_majority(board: &Board, lost: &str) -> Result<()> {
             return Err(Error::conflict(failure));
         }
     }
-    Err(Error::timeout(format!("pinfold has not come back ({}): restart the board", peer::last_words())))
+    Err(Error::timeout(format!("pinfold has not come back ({}): restart the board", peer::last_log_line())))
 }
 
-/// After a reset the user may exist, with a forgotten password.
+/// Creates the user, or sets a new password for one that exists from before a reset.
 pub fn set_user(places: &CardPaths, name: &str, password: &str) -> Result<()> {
     // Anyone may open this page, and only a reset lets them into a cluster that exists.
     if !SetupStage::load(places).has_kept_files() && !is_alone(places)? {
@@ -192,17 +194,17 @@ fn join(board: &Board, token: String, attempts: usize) -> Result<Option<String>>
     let before = SetupStage::load(&board.places);
     let kept = before.has_kept_files();
     SetupStage::Joining { token: token.clone(), kept }.save(&board.places)?;
-    let is_passing = |error: &Error| matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
+    let is_transient = |error: &Error| matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
     open(board, |places| {
         let attempt = || programs::feed(peer::command(places).args(["join", "-"]), token.as_bytes());
         let mut joined = attempt();
         for _ in 1..attempts {
-            let Some(error) = joined.as_ref().err().filter(|error| is_passing(error)) else { break };
-            board.tell(&format!("{JOINING}; so far: {error}"));
+            let Some(error) = joined.as_ref().err().filter(|error| is_transient(error)) else { break };
+            board.set_progress(&format!("{JOINING}; so far: {error}"));
             joined = attempt();
         }
         let Err(error) = joined else { return any_user(board) };
-        if is_passing(&error) { before } else { SetupStage::New { kept } }.save(places)?;
+        if is_transient(&error) { before } else { SetupStage::New { kept } }.save(places)?;
         Err(match error.kind() == Kind::Conflict && kept {
             true => Error::conflict(
                 "this board still has the files of another cluster: erase them first, or go on using them",
@@ -218,16 +220,16 @@ fn any_user(board: &Board) -> Result<String> {
         if let Some(user) = peer::get::<Vec<UserInfo>>(&board.places, "/users")?.pop() {
             return Ok(user.name);
         }
-        board.tell(
+        board.set_progress(
             "Joined, and waiting for a user who can sign in: run sudo pinfold user add NAME on another board",
         );
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
     SetupStage::load(&board.places).after_reset(erase_files).save(&board.places)?;
-    board.say_farewell(if erase_files { ERASING } else { "Resetting" });
+    board.announce_downtime(if erase_files { ERASING } else { "Resetting" });
     match erase_files {
         true => erase(board),
         false => Ok(None),
@@ -253,7 +255,7 @@ fn erase(board: &Board) -> Result<Option<String>> {
     Ok(message)
 }
 
-/// A voter that just vanished could cost the others their majority.
+/// Leaves the cluster, since a voter that just vanished could cost the others their majority.
 fn leave(places: &CardPaths) -> Result<()> {
     if !places.peer().service_json().exists() {
         return Ok(());

@@ -32,7 +32,7 @@ pub enum SetupStage {
 }
 
 impl SetupStage {
-    /// A file that cannot be read counts as `Ready`: damage must not hand the board to whoever comes by.
+    /// A file that cannot be read counts as `Ready`: damage must not open the set-up page to anyone.
     pub fn load(places: &CardPaths) -> SetupStage {
         match std::fs::read(places.state(FILE)) {
             Err(error) if error.kind() == ErrorKind::NotFound => SetupStage::New { kept: false },

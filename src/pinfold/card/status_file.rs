@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 const FILE: &str = "pinfold-says.txt";
 /// The file keeps this size, so that writing it changes no allocation table that a power cut could tear.
 const SIZE: usize = 4_096;
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for the network to come up: after most boots, the file is right as it is.
 const GRACE: Duration = Duration::from_secs(45);
-/// A network that comes and goes must not wear out the card: after this many writes, it looks once an hour.
+/// A flapping network must not wear out the card: after this many writes, the status is checked only hourly.
 const EAGER_WRITES: usize = 20;
-const LOOK_RARELY: Duration = Duration::from_secs(3_600);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Writes the file whenever what it should say has changed. It does not return.
 pub fn keep_current(board: &Board) -> Result<()> {
     let (path, began, mut writes) = (board.places.boot().join(FILE), Instant::now(), 0);
     loop {
-        std::thread::sleep(if writes < EAGER_WRITES { LOOK } else { LOOK_RARELY });
+        std::thread::sleep(if writes < EAGER_WRITES { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
         let addresses = network::addresses();
         if addresses.is_empty() && began.elapsed() < GRACE {
             continue;
@@ -64,7 +64,7 @@ fn text(name: &str, addresses: &[Ipv4Addr], is_set_up: bool, problems: &[String]
         if problems.is_empty() { "No problems were found." } else { "Problems:" }.into(),
     ]);
     lines.extend(problems.iter().map(|problem| format!("- {}", problem.replace(char::is_control, " "))));
-    // Old versions of Notepad need both the mark and the line ends.
+    // Old versions of Notepad need the byte order mark and CRLF.
     let mut text = format!("\u{feff}{}\r\n", lines.join("\r\n"));
     while text.len() > SIZE {
         text.pop();

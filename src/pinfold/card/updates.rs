@@ -1,4 +1,5 @@
-//! Updates. The script `update` installs them into the system that is not running; the board then restarts in its turn.
+//! Updates. The script `update` installs them into the system that is not running; the board then restarts
+//! when it is its turn.
 
 use crate::card::board::Board;
 use crate::card::paths::{self, CardPaths};
@@ -16,9 +17,9 @@ use std::time::{Duration, Instant};
 const PACKAGES: [&str; 2] = ["pinfold", "pinfold-card"];
 const UPLOADS: &str = "/data/apt/uploads";
 const REPOSITORY: &str = "/data/apt/repository.sources";
-/// How long a board waits for the others to be able to do without it.
-const TURN: Duration = Duration::from_secs(15 * 60);
-const LOOK: Duration = Duration::from_millis(500);
+/// How long a board waits until the cluster can spare it.
+const TURN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,7 +29,7 @@ pub enum UpdateSource {
     Uploads,
 }
 
-/// What the owner has given the board for updates.
+/// The packages and the repository configuration that the owner has supplied.
 pub fn owners_files(places: &CardPaths) -> [PathBuf; 2] {
     [places.at(UPLOADS), places.at(REPOSITORY)]
 }
@@ -44,13 +45,14 @@ pub fn install(board: &Board, source: UpdateSource) -> Result<Option<String>> {
         return restart(board);
     }
     let word = format!("{source:?}").to_lowercase();
-    let installed =
-        programs::follow(Command::new(places.script("update")).arg(word), b"", |line| board.tell(line));
+    let installed = programs::follow(Command::new(places.script("update")).arg(word), b"", |line| {
+        board.set_progress(line)
+    });
     if source == UpdateSource::Uploads {
         paths::remove(&places.at(UPLOADS))?;
     }
     match installed {
-        // A board without the Internet has nothing to complain about.
+        // Having no Internet access is not an error.
         Err(error) if source == UpdateSource::Debian && error.kind() == pinfold_base::Kind::Unavailable => {
             Ok(None)
         }
@@ -60,10 +62,10 @@ pub fn install(board: &Board, source: UpdateSource) -> Result<Option<String>> {
     }
 }
 
-/// Restarts the board when the others can do without it, so that a cluster goes one board at a time.
+/// Restarts the board once the cluster can spare it, so that boards restart one at a time.
 pub fn restart(board: &Board) -> Result<Option<String>> {
-    let (places, until) = (&board.places, Instant::now() + TURN);
-    // Nobody misses a peer that does not answer.
+    let (places, until) = (&board.places, Instant::now() + TURN_TIMEOUT);
+    // A peer that does not answer need not wait for its turn.
     let Ok(own) = peer::get::<IdResponse>(places, "/id") else { return board.reboot() };
     let reason = || reason_to_stay(&peer::get::<ConsensusHealth>(places, "/health/consensus").ok()?, &own.id);
     while let Some(why) = reason() {
@@ -73,10 +75,11 @@ pub fn restart(board: &Board) -> Result<Option<String>> {
                  this one for a moment"
             )));
         }
-        board.tell(&format!("Waiting for this board's turn to restart; {why}"));
-        std::thread::sleep(LOOK);
+        board.set_progress(&format!("Waiting for this board's turn to restart; {why}"));
+        std::thread::sleep(POLL_INTERVAL);
     }
-    // At once: the next board's turn begins in a few seconds, and by then it must see that this one is gone.
+    // Stop the peer now: the next board's turn begins in a few seconds, and by then it must see that this one
+    // is gone.
     peer::stop(places)?;
     board.reboot()
 }
@@ -94,7 +97,7 @@ pub fn accept(places: &CardPaths, package: &[u8]) -> Result<()> {
     write_for_apt(&places.at(UPLOADS).join(format!("{name}.deb")), package)
 }
 
-/// apt reads as a user of its own.
+/// Writes a world-readable file, because apt reads it as an unprivileged user.
 fn write_for_apt(path: &std::path::Path, bytes: &[u8]) -> Result<()> {
     write_private(path, bytes)?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o644)).context(path.display())
@@ -108,7 +111,8 @@ pub fn repository(places: &CardPaths) -> Option<String> {
         .map(String::from)
 }
 
-/// Names a repository as `packaging/apt/make-repo` makes them, with its public key; an empty address removes it.
+/// Configures a repository built by `packaging/apt/make-repo`, with its public key; an empty address removes
+/// it.
 pub fn set_repository(places: &CardPaths, url: &str, key: &[u8]) -> Result<()> {
     match url.trim() {
         "" => paths::remove(&places.at(REPOSITORY)),

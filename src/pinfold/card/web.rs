@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Largest JSON body of a request, bytes. A repository's key is the largest thing in one.
 const MAX_FORM: usize = 64 << 10;
 /// How long a service on this board may take to answer: the peer hashes a password and asks the cluster.
-const ANSWER: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn unix(socket: PathBuf) -> Endpoint {
     Endpoint { place: Address::Unix(socket), https: false }
@@ -45,10 +45,10 @@ pub fn ask_blocking<T: DeserializeOwned>(
     path: &str,
     body: &Value,
 ) -> Result<T> {
-    runtime::block_on(ask(at, method, path, body, ANSWER))
+    runtime::block_on(ask(at, method, path, body, REPLY_TIMEOUT))
 }
 
-/// The body of a request. The parser's own message might quote a password.
+/// Parses the body of a request. The parser's error is replaced because it might quote a password.
 pub async fn form<T: DeserializeOwned>(request: Request) -> Result<T> {
     serde_json::from_slice(&request.into_body().collect(MAX_FORM).await?).map_err(|_| {
         Error::invalid(

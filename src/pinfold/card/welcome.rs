@@ -1,4 +1,5 @@
-//! Port 80. A new board shows its set-up page here, to anyone on its network; after that, it leads to the peer's page.
+//! Port 80. A new board shows its set-up page here, to anyone on its network; after that, it redirects to the
+//! peer's page.
 
 use crate::card::board::{Board, Job, JobState};
 use crate::card::stage::SetupStage;
@@ -23,11 +24,11 @@ pub const PORT: u16 = 80;
 
 pub struct SetupApi {
     board: Arc<Board>,
-    /// One picture at a time is held and read.
+    /// Ensures that only one picture is in memory at a time.
     reading: smol::lock::Mutex<()>,
 }
 
-/// What anyone may know. Boards of other releases read it too.
+/// The public part of the board's state. Boards of other releases read it too.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SetupState {
@@ -35,7 +36,7 @@ pub struct SetupState {
     pub set_up: bool,
     /// Files from before a reset are on the board.
     kept: bool,
-    /// With those files: the boards that it lacks for a majority, and where its users can still read.
+    /// If files were kept: the boards missing for a majority, and the page where users can still read.
     missing: Vec<String>,
     kept_page: Option<String>,
     /// A restore has begun, and not finished.
@@ -59,7 +60,7 @@ impl SetupState {
             && self.job.as_ref().is_none_or(|job| job.state != JobState::Running)
     }
 
-    /// `host` is the name or address under which it was asked for. It blocks.
+    /// `host` is the name or address in the request. Blocks.
     fn of(board: &Board, host: &str) -> SetupState {
         let (places, name) = (&board.places, board.name.clone());
         let stage = SetupStage::load(places);
@@ -112,7 +113,8 @@ struct JoinForm {
     now: Option<i64>,
 }
 
-/// The name under which the board is asked, if the request comes from its own network and from no foreign web page.
+/// Refuses requests from outside the local network or from foreign web pages. Returns the requested host
+/// name.
 fn admit(request: &Request) -> Result<String> {
     let remote = request.extensions().get::<RemoteAddress>().and_then(|remote| remote.0).map(|at| at.ip());
     if !remote.is_some_and(is_nearby) {
