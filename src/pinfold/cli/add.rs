@@ -1,7 +1,7 @@
 //! `add`: files, folders and URLs to the cluster.
 //!
-//! Results are printed while the rest is still on its way. The exit code is 0 only when the server said
-//! so at the very end: an error in the trailer counts even after a hundred "added" lines.
+//! Results are printed while the upload continues. The exit code is 0 only if the server confirms success at
+//! the end: an error in the trailer counts even after many "added" lines.
 
 use super::client::Query;
 use super::ctl::Ctl;
@@ -27,7 +27,7 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Answers of `--no-stream` longer than this are refused (16 million files).
+/// Maximum size of a `--no-stream` response.
 const MAX_COLLECTED: u64 = 256 << 20;
 /// What ipfs-cluster-ctl sends as the size of a shard; it shows in the pin.
 const SHARD_SIZE: u64 = 100 << 20;
@@ -51,7 +51,6 @@ impl AddRequest<'_> {
     }
 }
 
-/// Runs `add`.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     if args.quick && !args.merge {
         return Err(Failure::Usage("--quick needs --merge".into()));
@@ -77,9 +76,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     let (root, uploaded, hidden) = match if args.merge { merge::run(ctl.client, &request)? } else { None } {
         Some(merged) => (show_all(ctl, args, merged.lines)?, merged.uploaded, merged.hidden),
         None => {
-            let look = Preflight::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
-            let hidden = report_look(&look);
-            let root = send_all(ctl, &request, look)?;
+            let preflight = Preflight::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
+            let hidden = report_look(&preflight);
+            let root = send_all(ctl, &request, preflight)?;
             (root.clone(), root.cid, hidden)
         }
     };
@@ -95,7 +94,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         tell(&hidden);
     }
     if let Some(cid) = last.as_deref().filter(|_| args.merge) {
-        tell_of_merge(ctl, args, cid, merged.as_deref());
+        warn_about_merge(ctl, args, cid, merged.as_deref());
     }
     if let Some(path) = merged.as_ref().filter(|_| waiting.wait && uploaded.is_none()) {
         return wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit);
@@ -113,7 +112,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
             None => return Err(Failure::Api(refusal)),
         },
         Err(failure) if waiting.wait => return Err(failure),
-        // Everything is done; only the word about the expiry is missing.
+        // The upload has succeeded; the pin was only needed for the note about its expiry.
         Err(_) => return Ok(()),
     };
     if let Some(longer) = args.expire_in.as_deref().and_then(|asked| stays_longer(&pin, asked)) {
@@ -125,22 +124,22 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     Ok(())
 }
 
-/// Names what is skipped. Returns what to say about hidden files at the end.
-pub(super) fn report_look(look: &Preflight) -> Option<String> {
-    if !look.skipped.is_empty() {
-        tell(&format!("skipped:{}", look.named()));
+/// Reports skipped files. Returns a note about hidden files, to be printed at the end.
+pub(super) fn report_look(preflight: &Preflight) -> Option<String> {
+    if !preflight.skipped.is_empty() {
+        tell(&format!("skipped:{}", preflight.named()));
     }
-    look.hidden_left_out()
+    preflight.hidden_left_out()
 }
 
 /// Uploads everything and prints the results. Returns the last one.
-fn send_all(ctl: &mut Ctl<'_>, request: &AddRequest<'_>, look: Preflight) -> Outcome<AddedOutput> {
+fn send_all(ctl: &mut Ctl<'_>, request: &AddRequest<'_>, preflight: Preflight) -> Outcome<AddedOutput> {
     let args = request.args;
-    let progress = Progress::start("adding", Unit::Bytes, look.bytes);
+    let progress = Progress::start("adding", Unit::Bytes, preflight.bytes);
     let upload = upload::start(
         request.sources.clone(),
         request.rules,
-        look,
+        preflight,
         request.notes.clone(),
         progress.counter(),
     )?;
@@ -186,9 +185,9 @@ fn show_all(ctl: &mut Ctl<'_>, args: &commands::Add, mut items: Vec<AddedOutput>
     Ok(items.pop().unwrap_or_default())
 }
 
-/// Says so if the CID of an upload is not that of the folder it was merged into, and so is not kept, and if `--public`
-/// has left that folder private.
-fn tell_of_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option<&str>) {
+/// Warns if the uploaded CID differs from the merged folder's and so is not kept, and if `--public` has left
+/// that folder private.
+fn warn_about_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option<&str>) {
     let Some(Ok((folder, _))) = path.and_then(|path| TreePath::parse(path).ok()).map(|path| ctl.stat(&path))
     else {
         return;
@@ -206,14 +205,14 @@ fn tell_of_merge(ctl: &Ctl<'_>, args: &commands::Add, cid: &str, path: Option<&s
     }
 }
 
-/// Tells what is no result.
+/// Prints a note to standard error.
 pub(super) fn tell(text: &str) {
-    // That it cannot be told is no reason to call the upload failed.
+    // A failed write must not fail the upload.
     let _ =
         writeln!(std::io::stderr(), "{}", text.split('\n').map(text::plain).collect::<Vec<_>>().join("\n"));
 }
 
-/// What to say when a pin was there and ends later than this upload asked for.
+/// A note for content that was already pinned for longer than this upload requested.
 fn stays_longer(pin: &PinJson, asked: &str) -> Option<String> {
     let wait = duration(asked).ok().filter(|wait| !wait.is_zero())?;
     let until = match pin.expire_at {
@@ -232,7 +231,7 @@ pub(super) fn odd(error: serde_json::Error) -> Failure {
     Failure::Transport(format!("unexpected answer to POST /add: {error}"))
 }
 
-/// Prints one result; in JSON `value` as it came.
+/// Prints one result. In JSON, prints `value` unchanged.
 fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Option<&Value>) -> Outcome {
     if let Some(Shortfall { boards, wanted }) = item.shortfall {
         tell(&here(format!(
@@ -274,20 +273,21 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
     }
 }
 
-/// Several things go into a named folder one by one; elsewhere they need a folder around them to have one name.
+/// Whether to wrap the paths in a folder. Several paths need one to share a name, unless `--into` adds them
+/// individually.
 pub(super) fn wraps(args: &commands::Add) -> bool {
     let is_loose = args.into.is_some() && args.name.is_none() && args.replace.is_none();
     args.wrap_with_directory || args.paths.len() > 1 && !is_loose
 }
 
-/// What something is called that gets no name: the first of its files or folders. Several roots keep their own names.
+/// The default name of an upload, after its first file or folder. Multiple roots keep their own names.
 pub(super) fn default_name(args: &commands::Add) -> Option<String> {
     let paths = &args.paths;
     let first = raw::bytes(paths.first().filter(|_| wraps(args) || paths.len() == 1)?);
     let path = Path::new(OsStr::from_bytes(&first));
     let name = match path.file_name() {
         Some(name) => name.to_owned(),
-        // `.` is the folder that one is in.
+        // Paths such as `.` have no file name until they are resolved.
         None => std::fs::canonicalize(path).ok()?.file_name()?.to_owned(),
     };
     let name = raw::shown(&raw::text(name.as_bytes()));
@@ -306,8 +306,8 @@ fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<
             "a CAR file cannot be wrapped in a folder; omit -w and add one file",
         ));
     }
-    // What is not said is the IPFS node's to decide; ipfs-cluster-ctl always says it.
-    let (says_hash, says_version) = (!own || args.hash.is_some(), !own || args.cid_version.is_some());
+    // `pinfold` leaves unspecified options to the IPFS node; `ipfs-cluster-ctl` always sends them.
+    let (sends_hash, sends_version) = (!own || args.hash.is_some(), !own || args.cid_version.is_some());
     let hash = args.hash.as_deref().unwrap_or("sha2-256");
     let cid_version = args.cid_version.unwrap_or(u8::from(hash != "sha2-256"));
     let raw_leaves = args.raw_leaves || cid_version > 0 || args.nocopy;
@@ -321,13 +321,13 @@ fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<
     }
     query.option("layout", args.layout.as_deref());
     query.option("chunker", args.chunker.as_deref());
-    if says_hash {
+    if sends_hash {
         query.add("hash", hash);
     }
-    if says_hash || says_version {
+    if sends_hash || sends_version {
         query.add("cid-version", &cid_version.to_string());
     }
-    if says_hash || says_version || raw_leaves {
+    if sends_hash || sends_version || raw_leaves {
         query.add("raw-leaves", if raw_leaves { "true" } else { "false" });
     }
     query.switch("hidden", args.hidden);
@@ -337,7 +337,6 @@ fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<
     query.switch("no-pin", args.no_pin);
     query.switch("nocopy", args.nocopy);
     if let Some(name) = &args.replace {
-        // Who wants another name for the pin, or an end, does not want to replace.
         if name.is_empty() || args.name.is_some() || args.expire_in.is_some() || args.no_pin {
             return Err(Failure::argument(
                 "adding",

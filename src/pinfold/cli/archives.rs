@@ -63,7 +63,8 @@ pub(super) const FOLDER: &str = "content";
 pub(super) enum ArchiveName {
     Whole(Cid),
     Partial(Cid),
-    /// A tar tells the length of a file before its bytes, so in a stream a large archive comes in numbered pieces.
+    /// A tar header needs the file's length in advance, so a stream splits a large archive into numbered
+    /// pieces.
     Piece(Cid, u32),
 }
 
@@ -121,7 +122,7 @@ pub(super) struct CopySummary {
     new: u64,
     /// The size of what was copied, as an archive for each new pin.
     bytes: u64,
-    /// Pins of which it lacks some content, or all.
+    /// Pins whose content is partly or entirely missing from the backup.
     pub(super) unavailable: u64,
     affected_files: Vec<AffectedFile>,
     /// Bytes of older archives that were verified.
@@ -154,7 +155,7 @@ impl CopySummary {
         }
     }
 
-    /// What to say of the content that is in `place`.
+    /// Describes the content saved in `place`.
     pub(super) fn text(&self, place: &str) -> String {
         let size = humanize::bytes(self.bytes);
         let told = format!("{place} now holds the content of {} pins ({} new, {size})", self.pins, self.new);

@@ -1,4 +1,4 @@
-//! What was given on a command line, by the names of the table, and its reading into types.
+//! A parsed command line, and its conversion into typed values.
 
 use super::commands::Parsed;
 use super::failure::Failure;
@@ -17,7 +17,8 @@ pub struct ParsedArgs {
     pub arguments: Vec<String>,
 }
 
-/// Flags under their long names, in the order in which they came. Of one that does not repeat there is the last.
+/// Flags by long name, in command-line order. For a flag that cannot be repeated, only the last value is
+/// kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags(pub Vec<(&'static str, Option<String>)>);
 
@@ -31,7 +32,7 @@ impl ParsedArgs {
         self.path.last().copied().expect("a command line that runs names its command")
     }
 
-    /// Reads all of it.
+    /// Converts the global flags and the command into their typed forms.
     pub fn read(&self) -> Result<(Globals, Parsed), Failure> {
         let globals = Globals::read(&self.globals)?;
         match self.command().does {
@@ -40,7 +41,7 @@ impl ParsedArgs {
         }
     }
 
-    /// The plain arguments; how many there are has been checked.
+    /// The positional arguments. Their number has already been checked.
     pub(super) fn plain<T: Arguments>(&self) -> T {
         T::of(&self.arguments)
     }
@@ -51,7 +52,7 @@ impl Flags {
         self.0.iter().filter(move |(name, _)| *name == long).map(|(_, value)| value.as_deref())
     }
 
-    /// What a flag says.
+    /// The typed value of a flag.
     pub(super) fn read<T: FlagValue>(&self, flag: &Flag) -> Result<T, Failure> {
         T::of(&mut self.values(flag.long)).map_err(|(value, why)| {
             Failure::Usage(format!("Error parsing option '--{}' with value '{value}': {why}", flag.long))
@@ -59,9 +60,9 @@ impl Flags {
     }
 }
 
-/// What a flag can be: a switch, one value or many.
+/// The type of a flag: a switch, one value or many.
 pub(super) trait FlagValue: Sized {
-    /// Reads the values of one flag; or which one does not fit, and why.
+    /// Parses the values of one flag. The error has the invalid value and the reason.
     fn of(values: &mut dyn Iterator<Item = Option<&str>>) -> Result<Self, (String, String)>;
 }
 
@@ -84,7 +85,7 @@ impl FlagValue for Vec<String> {
     }
 }
 
-/// What plain arguments can be: one, one at most, or many.
+/// The type of a command's positional arguments: exactly one, at most one, or many.
 pub(super) trait Arguments {
     fn of(words: &[String]) -> Self;
 }

@@ -12,9 +12,9 @@
 //! | `reading` | reading a backup, for `restore` too |
 //! | `verify` | `--verify` |
 //!
-//! The content is copied by `archives`. It must never push good backups out. A snapshot like the newest makes no new one; one
-//! without pins makes none where there are others, because it is more likely a board that lost its data than a list that somebody
-//! emptied; and what would fill the disk is given up before it does.
+//! The content is copied by `archives`. A backup must never rotate good ones out needlessly, so an unchanged
+//! snapshot is not saved again. Nor is a snapshot without pins if others exist: it more likely comes from a
+//! board that lost its data than from a deliberately emptied list. A backup stops before it fills the disk.
 
 pub(super) mod checked;
 pub(super) mod damage;
@@ -55,11 +55,12 @@ const KEEP: usize = 14;
 /// Standard output or input, as a folder's name.
 const STANDARD_STREAM: &str = "-";
 /// The number of the backup in a stream.
-const ONLY: u64 = 1;
-/// Where they are, in the folder of the peer: beside those of clean stops, which have numbers of their own.
-const PLACE: &str = "backups/daily";
+const STREAM_NUMBER: u64 = 1;
+/// The default location within the peer's folder. The exports made at shutdown are numbered separately.
+const DEFAULT_FOLDER: &str = "backups/daily";
 
-/// Writes into the folder of a service as its owner, when root asks for it; `None` when that is not so.
+/// If root backs up into a service's folder, runs the command as that folder's owner. Otherwise returns
+/// `None`.
 pub fn on_behalf(config: Option<&str>, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     match command {
         Parsed::Backup(commands::Backup { folder: None, .. }) => {
@@ -78,7 +79,7 @@ fn is_witness(client: &Client) -> bool {
 ///
 /// # Errors
 /// The API does not answer, or the folder cannot be written; older backups then stay as they are. [`Failure::Found`] when no
-/// board gives some of the content.
+/// board can supply some of the content.
 pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encoding: Encoding) -> Outcome {
     let wrong = |why: &str| Err(Failure::argument("parsing flags", why));
     let is_stream = args.folder.as_deref() == Some(STANDARD_STREAM);
@@ -104,7 +105,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         None if args.content => return wrong(
             "--content saves the files themselves: name a FOLDER on another disk, or - for standard output",
         ),
-        None => PeerFolder::find(config.map(Path::new), ProgramName::Pinfold)?.path().join(PLACE),
+        None => PeerFolder::find(config.map(Path::new), ProgramName::Pinfold)?.path().join(DEFAULT_FOLDER),
     };
     if args.verify {
         return verify::run(&dir.to_string_lossy(), &mut Output::stdout(encoding));
@@ -112,7 +113,8 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
     if is_stream {
         return into_stream(client, args.content, secrets, encoding);
     }
-    // The peer is asked before anything is made on disk, and for its snapshot only after any wait for the lock.
+    // Check that the peer answers before creating anything on disk, but take the snapshot only after any wait
+    // for the lock.
     let _lock = match args.content {
         true => client.call(&Method::GET, "/version").and_then(|_| Ok(Some(FolderLock::exclusive(&dir)?)))?,
         false => FolderLock::shared(&dir),
@@ -126,7 +128,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
     };
     make_folder(&dir)?;
     let fetched = match arriving.fetch(&dir) {
-        // Only the snapshot tells which content can be freed.
+        // Spool to the temporary folder instead: the snapshot is needed to decide which content can be freed.
         Err(Failure::Local(error)) if args.content && error.kind() == Kind::Full => {
             snapshot::ask(client, secrets)?.fetch(&std::env::temp_dir()).map_err(|_| error)?
         }
@@ -197,24 +199,24 @@ fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, encodi
     manifest.streamed = true;
     manifest.content = if with_content { ContentCoverage::Unfinished } else { ContentCoverage::None };
     let mut tar = TarTarget::on_stdout();
-    tar.append_bytes(&BackupPart::Manifest.name(ONLY), &to_json(&manifest)?)?;
+    tar.append_bytes(&BackupPart::Manifest.name(STREAM_NUMBER), &to_json(&manifest)?)?;
     for (part, mut file) in &files {
         let length = file.metadata()?.len();
-        tar.append(&part.name(ONLY), &mut file, length)?;
+        tar.append(&part.name(STREAM_NUMBER), &mut file, length)?;
     }
     let list = files.get(&BackupPart::List).filter(|_| with_content);
     let copied = list.map(|list| archives::into_stream(client, list, &mut tar)).transpose()?;
     if let Some(copied) = &copied {
         manifest.content = ContentCoverage::Saved;
         manifest.unavailable = copied.unavailable;
-        tar.append_bytes(&BackupPart::Manifest.name(ONLY), &to_json(&manifest)?)?;
+        tar.append_bytes(&BackupPart::Manifest.name(STREAM_NUMBER), &to_json(&manifest)?)?;
     }
     tar.finish()?;
-    let secrets = files.contains_key(&BackupPart::Secrets).then(|| BackupPart::Secrets.name(ONLY));
+    let secrets = files.contains_key(&BackupPart::Secrets).then(|| BackupPart::Secrets.name(STREAM_NUMBER));
     let left_out = manifest.left_out();
     if encoding == Encoding::Json {
         let report = json!({
-            "list": BackupPart::List.name(ONLY),
+            "list": BackupPart::List.name(STREAM_NUMBER),
             "saved": true,
             "reason": null,
             "pins": manifest.pins,

@@ -12,7 +12,7 @@ use std::path::Path;
 const LISTING: &str = "listing the backups";
 /// More than a schedule keeps.
 const MAX_LISTED: usize = 400;
-/// Most recoveries of a backup's cluster that are listed.
+/// Maximum number of ancestor clusters to list for a backup. Each recovery adds one.
 const MAX_ANCESTORS: usize = 16;
 
 /// Newest first.
@@ -37,7 +37,7 @@ pub fn unfinished_in(folder: &Path) -> Result<Vec<ListedBackup>> {
     Ok(unfinished.take(MAX_LISTED).collect())
 }
 
-/// Only a regular file: a link may lead out of the allowed places, and a pipe never ends.
+/// Opens only regular files: a link may lead out of the allowed places, and a pipe never ends.
 fn open(folder: &Path, part: BackupPart, number: u64) -> Result<File> {
     let path = folder.join(part.name(number));
     if !path.symlink_metadata().is_ok_and(|found| found.is_file()) {

@@ -1,4 +1,4 @@
-//! `pinfold state check`: looks, and prints what was found.
+//! `pinfold state check`: runs the check and prints its report.
 
 use super::commands::StateCheck;
 use super::failure::{Failure, Outcome};
@@ -9,7 +9,7 @@ use pinfold_config::PeerFolder;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 
-/// Looks at the folder, or at those that are named.
+/// Checks the folders named in `args`, or else `folder`.
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] when something is damaged; the report has been printed then.
@@ -42,11 +42,11 @@ pub(super) fn run(folder: &PeerFolder, args: &StateCheck, encoding: Encoding) ->
     Ok(())
 }
 
-/// Tells a person at a terminal how far the reading of blocks is.
+/// Shows how many blocks have been read, if standard error is a terminal.
 fn progress() -> impl FnMut(u64, u64) {
-    let told = std::io::stderr().is_terminal();
+    let shows_progress = std::io::stderr().is_terminal();
     move |done, all| {
-        if told {
+        if shows_progress {
             let _ = write!(
                 std::io::stderr(),
                 "\rread {done} of {all} blocks{}",

@@ -1,5 +1,5 @@
-//! Every command, declared once: its name, who shows it, its arguments, flags and help, and the struct that gives them to
-//! the code.
+//! Every command, declared once: its name, the programs that offer it, its arguments, flags and help, and the
+//! struct that gives them to the code.
 //!
 //! ```text
 //! Name = command("name", programs, side, "about").args("<what>", fewest, most).details("…") => {
@@ -8,8 +8,8 @@
 //! }
 //! ```
 //!
-//! Parsing, help, completions and manual pages go by these declarations (docs/design/decisions/0026-commands.md).
-//! Where a command stands among the others is said in [`super::table`].
+//! Parsing, help, completions and manual pages are derived from these declarations
+//! (docs/design/decisions/0026-commands.md). [`super::table`] arranges the commands into a tree.
 
 use super::args::ParsedArgs;
 use super::failure::Failure;
@@ -32,7 +32,7 @@ macro_rules! commands {
             }
 
             impl $name {
-                /// As it is shown and read.
+                /// The declaration used for help and parsing.
                 pub const COMMAND: Command = $command.flags(&[$( $flag, )*]).read_by($name::read);
 
                 fn read(given: &ParsedArgs) -> Result<Parsed, Failure> {

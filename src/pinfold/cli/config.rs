@@ -1,7 +1,7 @@
-//! `config check`, `config set`, `config upgrade`, `config keys`: what stands in service.json, and what could.
+//! `config check`, `config set`, `config upgrade`, `config keys`: inspecting and editing service.json.
 //!
 //! Results go to standard output, one line per key, so that they can be searched and compared; warnings and
-//! mistakes go to standard error, as the daemon logs them. A secret is in none of them.
+//! mistakes go to standard error, as the daemon logs them. Secrets are never printed.
 
 use super::commands::ConfigSet;
 use super::failure::{Failure, Outcome};
@@ -92,7 +92,7 @@ pub fn set(folder: &PeerFolder, args: &ConfigSet, encoding: Encoding) -> Outcome
     encoding.print_json(&result)
 }
 
-/// All of standard input, up to what a configuration may have.
+/// All of standard input, up to the maximum size of a configuration.
 fn standard_input() -> Outcome<String> {
     let mut bytes = Vec::new();
     let doing = "reading settings from standard input";
@@ -107,7 +107,8 @@ fn standard_input() -> Outcome<String> {
 
 /// `config upgrade`.
 pub fn upgrade(folder: &PeerFolder, dry_run: bool, encoding: Encoding) -> Outcome {
-    // Reading needs no lock; what is written must be what was read under it.
+    // A dry run needs no lock. Otherwise, lock before reading so that the file cannot change before it is
+    // written.
     let lock = if dry_run || !folder.path().is_dir() { None } else { Some(folder.lock("config upgrade")?) };
     let plan = PlannedUpgrade::plan(folder)?;
     let path = folder.service_json();

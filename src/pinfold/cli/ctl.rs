@@ -1,7 +1,7 @@
 //! The commands that ask a peer over HTTP: one function each, from flags to request to output.
 //!
-//! What is wrong with the arguments is found before any request (exit 1); what the API answers is
-//! printed as it comes. Listings are never collected: each item is printed and forgotten.
+//! Arguments are validated before any request (exit code 1). Responses are printed as they arrive, and
+//! streamed listings are never held in memory.
 
 use super::client::{Client, Query};
 use super::commands::{self, Parsed};
@@ -35,7 +35,8 @@ const PIN_FILTERS: [&str; 5] = ["pin", "meta-pin", "clusterdag-pin", "shard-pin"
 pub struct Ctl<'a> {
     pub client: &'a Client,
     pub out: &'a mut Output,
-    /// Whether it is `pinfold` that was called: `ipfs-cluster-ctl` means with its flags what ipfs-cluster does.
+    /// Whether the program was invoked as `pinfold`. As `ipfs-cluster-ctl`, flags keep their ipfs-cluster
+    /// meaning.
     pub own: bool,
 }
 
@@ -126,7 +127,7 @@ impl Ctl<'_> {
         }
     }
 
-    /// One answer of one object.
+    /// Requests one object and prints it.
     fn one<T: DeserializeOwned>(&mut self, method: &Method, path: &str, words: fn(&T) -> String) -> Outcome {
         let (typed, value) = self.client.ask::<T>(method, path)?;
         self.item(&typed, &value, words)
@@ -139,7 +140,7 @@ impl Ctl<'_> {
         }
     }
 
-    /// One answer of one array; every element is an item.
+    /// Requests an array and prints each element.
     pub(super) fn list<T: DeserializeOwned>(&mut self, path: &str, words: impl Fn(&T) -> String) -> Outcome {
         let value = self.client.call(&Method::GET, path)?.unwrap_or(Value::Null);
         if self.out.encoding == Encoding::Json {
@@ -153,7 +154,7 @@ impl Ctl<'_> {
         Ok(())
     }
 
-    /// A streamed answer; every line is an item.
+    /// Requests a stream and prints each line as an item.
     pub(super) fn each<T: DeserializeOwned>(
         &mut self,
         method: &Method,
@@ -163,7 +164,7 @@ impl Ctl<'_> {
         self.each_line(method, path, |line| serde_json::from_slice(line).map(|item| words(&item)))
     }
 
-    /// The same, with the words of a line as it came.
+    /// Like `each`, but `words` formats the raw line.
     fn each_line(
         &mut self,
         method: &Method,
@@ -178,7 +179,7 @@ impl Ctl<'_> {
                 Encoding::Text => self.out.text(&words(&line).map_err(odd)?)?,
             }
             if !answer.has_line() {
-                // The next item may take a while: what is there is shown.
+                // Flush, since the next item may take a while.
                 self.out.flush()?;
             }
         }
@@ -198,7 +199,7 @@ impl Ctl<'_> {
         }
     }
 
-    /// Makes a call that replaces the cluster's keys, and says what that means for people.
+    /// Makes a call that replaces the cluster's keys, and explains the consequences for users.
     fn change_keys(&self, call: impl FnOnce() -> Outcome) -> Outcome {
         let has_users =
             self.client.ask::<Vec<Value>>(&Method::GET, "/users").is_ok_and(|(all, _)| !all.is_empty());
@@ -234,7 +235,7 @@ impl Ctl<'_> {
     fn pin_add(&mut self, args: &commands::PinAdd) -> Outcome {
         let word = self.content(args.what.as_deref().unwrap_or_default())?;
         let path = pin_path(&word)?;
-        // A line that was copied out of a list has the name behind the CID.
+        // A line copied from a list may have a name after the CID.
         let beside = Some(content::split_name(word.trim()).1).filter(|name| !name.is_empty());
         let allocations = self.boards(args.allocations.as_deref())?;
         let words = PinWords::from(args);
@@ -289,7 +290,7 @@ impl Ctl<'_> {
         self.change(&Method::POST, &query.on(&format!("/pins{path}")), &waiting, TrackerStatus::Pinned)
     }
 
-    /// Pins or unpins, then shows what became of it.
+    /// Pins or unpins, then shows the resulting status.
     fn change(
         &mut self,
         method: &Method,
@@ -301,7 +302,7 @@ impl Ctl<'_> {
         let (pin, value) = self.client.ask::<PinJson>(method, path)?;
         let unpinned = UnpinOutcome::deserialize(&value["unpinned"]).unwrap_or_default();
         std::io::stderr().write_all(super::removed::unpinned(&unpinned).as_bytes())?;
-        // The claim has ended, and the boards have nothing to release.
+        // If another claim still keeps the content, the boards have nothing to release.
         let target = if unpinned.still_kept { TrackerStatus::Pinned } else { target };
         let mut shown = None;
         if waiting.wait && !unpinned.still_kept {
@@ -412,8 +413,8 @@ impl Ctl<'_> {
     }
 }
 
-/// `peers add ADDRESS`, of ipfs-cluster up to 0.3: a peer is never pulled into a cluster, because it may have data of
-/// another one, and only the person at its keyboard knows.
+/// Explains what replaces `peers add ADDRESS` of ipfs-cluster 0.3 and earlier. A peer is never pulled into a
+/// cluster remotely, because it may hold another cluster's data.
 fn peers_add(address: &str) -> Outcome {
     Err(Failure::argument(
         "adding a peer",

@@ -9,8 +9,7 @@ use crate::doctor;
 use pinfold_config::{Env, PeerFolder};
 use std::io::{IsTerminal as _, Write};
 
-/// Looks at the folder and everything around it. What does not work is said in the report, so that the failure itself is
-/// silent.
+/// Runs the checks and prints the report. That already describes any problem, so the failure has no message.
 ///
 /// # Errors
 /// [`Failure::Found`] when something fails.

@@ -1,14 +1,15 @@
 //! The exit codes, what they mean, and after which of them a service manager may start the peer again.
 //!
-//! The codes themselves come from [`pinfold_base::Kind::exit_code`] and [`super::failure::Failure::exit_code`]; tests hold this
-//! table against both, and the units of `systemd/` against this table.
+//! The codes themselves come from [`pinfold_base::Kind::exit_code`] and
+//! [`super::failure::Failure::exit_code`]; tests check this table against both, and the units of `systemd/`
+//! against this table.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
     pub code: u8,
     pub meaning: &'static str,
-    /// Whether a daemon that ended with it may start again by itself. Otherwise only a person can help, and starting
-    /// again would be a loop.
+    /// Whether a daemon that exits with this code may be restarted. Otherwise the user has to intervene, and
+    /// restarting would only loop.
     pub again: bool,
 }
 
@@ -108,7 +109,7 @@ mod tests {
 
     #[test]
     fn the_units_start_again_after_exactly_the_codes_that_the_table_says() {
-        let helpless: Vec<String> =
+        let no_restart: Vec<String> =
             EXITS.iter().filter(|exit| !exit.again).map(|exit| exit.code.to_string()).collect();
         for unit in [
             include_str!("../../../systemd/pinfold.service"),
@@ -119,7 +120,7 @@ mod tests {
                 .filter_map(|line| line.strip_prefix("RestartPreventExitStatus="))
                 .flat_map(str::split_whitespace)
                 .collect();
-            assert_eq!(named, helpless);
+            assert_eq!(named, no_restart);
             assert!(unit.lines().any(|line| line == "Restart=always"));
             // HUP means stop: a reload would end the peer.
             assert!(!unit.lines().any(|line| line.starts_with("ExecReload=")));

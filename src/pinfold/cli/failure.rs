@@ -1,9 +1,9 @@
-//! How a command ends when it does not end well: what is printed where, and the exit code.
+//! Command failures: what is printed where, and the exit code.
 //!
-//! ipfs-cluster-ctl's conduct, which scripts rely on: errors of the API and of the way to it go to
-//! *standard output* in the chosen encoding (exit 2, and 1, 62, 125); errors found before a request was
-//! made go to standard error as `error <doing>: <error>` (exit 1). Local commands speak on standard
-//! error, with the exit code of the error's kind; under the name ipfs-cluster-service it is always 1.
+//! Scripts rely on ipfs-cluster-ctl's behaviour: API errors (exit 2) and transport errors (1, 62, 125) go to
+//! *standard output* in the chosen encoding; errors found before a request go to standard error as
+//! `error <doing>: <error>` (exit 1). Local commands print to standard error and exit with the code of the
+//! error's kind, or always with 1 under the name ipfs-cluster-service.
 //!
 //! Under the name pinfold the exit codes and JSON are the same, but every error in text is `pinfold: …` on standard error.
 
@@ -32,11 +32,11 @@ pub enum Failure {
     Transport(String),
     Deadline(String),
     Local(Error),
-    /// What was looked at is not as it should be, and the output says so already.
+    /// A check found problems, which the output already describes.
     Found,
-    /// A process that was started for it has told the person, and ended with this code.
+    /// A child process has reported the error itself, and exited with this code.
     Told(u8),
-    /// Whoever read our output went away: nothing to say, and nobody to say it to.
+    /// The reader closed our output. Nothing is printed.
     Pipe,
 }
 
@@ -62,7 +62,7 @@ impl Failure {
         }
     }
 
-    /// `None` if there is nothing to say, or it is said in JSON.
+    /// The error message; `None` if there is none, or it is to be printed as JSON.
     pub(crate) fn sentence(&self, encoding: Encoding) -> Option<String> {
         Some(match self {
             Failure::Pipe | Failure::Found | Failure::Told(_) => return None,
@@ -76,7 +76,7 @@ impl Failure {
         })
     }
 
-    /// Tells the person. Whether that can be written no longer matters: the exit code speaks too.
+    /// Prints the failure. Write errors are ignored, since the exit code still signals it.
     pub fn report(&self, program_name: ProgramName, encoding: Encoding) {
         if let Some(text) = self.sentence(encoding).filter(|_| program_name == ProgramName::Pinfold) {
             let _ = writeln!(std::io::stderr(), "pinfold: {text}");

@@ -33,7 +33,8 @@ impl Ctl<'_> {
         self.client.ask(&Method::GET, &format!("{}?format=stat", address(path)))
     }
 
-    /// The file or folder that a word names. `None` leaves the word to CIDs and pins, as on boards without a tree.
+    /// The file or folder that `word` names. With `None`, callers treat it as a CID or a pin's name, as on
+    /// boards without a tree.
     pub(super) fn file(&self, word: &str) -> Option<TreePath> {
         let path =
             TreePath::parse(word).ok().filter(|_| !word.is_empty() && ContentPath::parse(word).is_err())?;
@@ -92,7 +93,7 @@ impl Ctl<'_> {
     /// Changes a setting if there is a new value, and prints it.
     fn setting(&mut self, word: &str, change: Option<Value>, words: fn(&FileStat) -> String) -> Outcome {
         let path = tree_path(word)?;
-        // There is no answer about a folder that the caller does not see.
+        // The response is empty if the caller cannot see the folder after the change.
         if let Some(change) = change {
             let Some(answer) = self.client.call_with(&Method::PATCH, &address(&path), &change)? else {
                 return Ok(());
@@ -219,7 +220,7 @@ impl Ctl<'_> {
         self.print(&value, &format!("{}\n", plain(&stat.info.cid)))
     }
 
-    /// The paths that continue what was typed, for shells. Errors would end up as suggestions, so there are none.
+    /// Prints path completions for shells. Errors are suppressed, since they would show up as suggestions.
     pub(super) fn complete(&mut self, typed: &str) -> Outcome {
         #[derive(Deserialize)]
         struct Listing {
@@ -242,7 +243,7 @@ impl Ctl<'_> {
     }
 }
 
-/// Says so if something got another name than it was meant to have.
+/// Prints a note if an entry got a different name than requested.
 pub(super) fn tell_renamed(wanted: &TreePath, got: &str, advice: &str) {
     let is_same = |got: TreePath| got.0.last().map(|name| &name.key) == wanted.0.last().map(|name| &name.key);
     if !TreePath::parse(got).is_ok_and(is_same) {
@@ -255,7 +256,7 @@ pub(super) fn tell_renamed(wanted: &TreePath, got: &str, advice: &str) {
     }
 }
 
-/// Says so if a move or a restore has left a copy in Removed.
+/// Prints a note if a move or a restore has left a copy in Removed.
 pub(super) fn tell_left_behind(answer: &Value) {
     if answer["left_in_removed"].is_string() {
         let _ = writeln!(

@@ -21,7 +21,7 @@ pub struct MultipartWriter {
 }
 
 impl MultipartWriter {
-    /// A form, and the upload that takes its pieces.
+    /// Creates a writer and the upload body that it feeds.
     pub fn start(counter: Counter) -> Outcome<(MultipartWriter, UploadBody)> {
         let mut random = [0u8; 16];
         getrandom::fill(&mut random)
@@ -43,7 +43,7 @@ impl MultipartWriter {
     /// Begins a part.
     ///
     /// # Errors
-    /// Nobody takes the pieces any more, as for everything that writes.
+    /// Like all writing methods, fails once the upload body has been dropped.
     pub fn part(&mut self, name: &[u8], kind: &str, abspath: Option<&str>) -> io::Result<()> {
         let gap = if std::mem::take(&mut self.first) { "" } else { "\r\n" };
         let mut head = format!(
@@ -59,7 +59,7 @@ std::mem::take(&mut self.attributes),
         self.write(head.as_bytes())
     }
 
-    /// All that a reader has.
+    /// Copies all of `reader` into the current part.
     pub fn content(&mut self, mut reader: impl Read) -> io::Result<()> {
         loop {
             let start = self.piece.len();
@@ -85,7 +85,7 @@ std::mem::take(&mut self.attributes),
         }
     }
 
-    /// Bytes of the part that has begun.
+    /// Appends bytes to the current part.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.piece.extend_from_slice(bytes);
         if self.piece.len() >= PIECE {
@@ -94,12 +94,12 @@ std::mem::take(&mut self.attributes),
         Ok(())
     }
 
-    /// The end of the form when `written` went well; else the end of the upload, with the reason.
+    /// Finishes the form, or aborts the upload if `written` is an error.
     pub fn end(mut self, written: io::Result<()>) {
         let end = format!("{}--{}--\r\n", if self.first { "" } else { "\r\n" }, self.boundary);
         let written = written.and_then(|()| self.write(end.as_bytes())).and_then(|()| self.flush());
         if let Err(error) = written {
-            // Nobody listening any more means that the answer came first: not our error to tell.
+            // If the receiver is gone, the request has already ended and reports its own result.
             let _ = self.sender.send_blocking(Err(error));
         }
     }

@@ -116,7 +116,7 @@ impl<'de> Visitor<'de> for LevelVisitor<'_, '_> {
         f.write_str("a report of removed blocks")
     }
 
-    /// A peer that removed nothing may say null.
+    /// A peer that removed nothing may send `null`.
     fn visit_unit<E>(self) -> Result<(), E> {
         Ok(())
     }

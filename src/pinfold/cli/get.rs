@@ -32,10 +32,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use unpack::{under, unpack, UnpackSummary, UnsavedEntry};
 
-/// Of a download that breaks off sooner, nothing is kept; bytes.
+/// An interrupted download of fewer bytes than this is discarded.
 const WORTH_RESUMING: u64 = 1 << 20;
 
-/// The address of whatever a word names, and the last part of what was written.
+/// The API path of the content that `word` names, and its default local name.
 pub(super) fn named_path(ctl: &Ctl<'_>, word: &str) -> Outcome<(String, BString)> {
     if let Some(path) = ctl.file(word) {
         return Ok((files::address(&path), raw::bytes(path.0.last().map_or("files", |name| &name.text))));
@@ -47,7 +47,7 @@ pub(super) fn named_path(ctl: &Ctl<'_>, word: &str) -> Outcome<(String, BString)
     Ok((path, if is_name { raw::bytes(written) } else { last }))
 }
 
-/// `/ipfs/…` or `/ipns/…`, escaped, from whatever names content; and its last part.
+/// The escaped `/ipfs/…` or `/ipns/…` path for a content reference, and its last component.
 fn content_path(word: &str) -> Outcome<(String, BString)> {
     let odd = |why: &dyn std::fmt::Display| {
         Failure::argument("parsing path", format!("\"{}\": {why}", raw::shown(word)))
@@ -57,7 +57,6 @@ fn content_path(word: &str) -> Outcome<(String, BString)> {
     Ok((path.escaped(), path.last()))
 }
 
-/// `cat`
 pub fn cat(ctl: &mut Ctl<'_>, words: &[String]) -> Outcome {
     let paths = words.iter().map(|w| named_path(ctl, w)).collect::<Outcome<Vec<_>>>()?;
     for ((path, _), word) in paths.iter().zip(words) {
@@ -75,7 +74,6 @@ pub fn cat(ctl: &mut Ctl<'_>, words: &[String]) -> Outcome {
     Ok(())
 }
 
-/// `get`
 pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
     let (address, name) = named_path(ctl, &args.what)?;
     let name = OsStr::from_bytes(&name);
@@ -152,7 +150,7 @@ struct Download<'a> {
     force: bool,
     progress: Progress,
     received: u64,
-    /// Why the peer's answer has failed, if it was not the disk.
+    /// Set if the request failed, as opposed to the local disk.
     failure: Option<Failure>,
 }
 
@@ -196,7 +194,7 @@ impl Download<'_> {
             counter.add(bytes);
         };
         let mut body = BodyReader::new(&mut answer, Box::new(count));
-        // The end of the body is where the server says whether it was all.
+        // Read to the end of the body, where the server reports any error.
         let taken = take(&mut body).and_then(|taken| io::copy(&mut body, &mut io::sink()).map(|_| taken));
         self.failure = body.failure.take();
         taken

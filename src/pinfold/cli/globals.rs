@@ -1,27 +1,26 @@
-//! The flags that stand before or after every command: each is declared once, for all programs that know it.
+//! Global flags, accepted before or after the command. Each is declared once for all programs that have it.
 
 use super::args::Flags;
 use super::failure::Failure;
 use super::table::{CommandSide, Flag, GlobalFlag, Programs};
 
-/// Who shows a flag, which commands take it, and what it is; what it gives as a field of [`Globals`].
+/// Declares each field of [`Globals`], with the programs and commands that accept its flag.
 macro_rules! globals {
     ($( $field:ident: $type:ty = [ $( $programs:expr, $side:expr, $flag:expr; )+ ] )+) => {
-        /// Flags that stand before or after every command.
+        /// The values of the global flags.
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct Globals {
             $( pub $field: $type, )+
         }
 
         impl Globals {
-            /// Reads what was given.
             pub fn read(given: &Flags) -> Result<Globals, Failure> {
-                // Whichever program it was: they share the name and the kind.
+                // Any declaration will do: all have the same name and type.
                 Ok(Globals { $( $field: given.read(&[$( $flag ),+][0])?, )+ })
             }
         }
 
-        /// All of them, as they are shown; those of one name go together.
+        /// All global flags in help order, grouped by name.
         pub const GLOBALS: &[&[GlobalFlag]] = &[
             $( &[ $( GlobalFlag { programs: $programs, side: $side, flag: $flag }, )+ ], )+
         ];

@@ -1,7 +1,7 @@
 //! Help texts, made from the table.
 //!
-//! The layout (NAME, USAGE, DESCRIPTION, COMMANDS, OPTIONS, GLOBAL OPTIONS) is the one that people of
-//! ipfs-cluster know. No line is longer than [`WIDTH`] columns, whatever the table says.
+//! The layout (NAME, USAGE, DESCRIPTION, COMMANDS, OPTIONS, GLOBAL OPTIONS) is the one that ipfs-cluster
+//! users know. No line is longer than [`WIDTH`] columns, whatever the table says.
 
 mod topics;
 
@@ -11,7 +11,6 @@ use std::fmt::Write;
 
 /// The longest line of any help text.
 pub const WIDTH: usize = 100;
-/// Columns in front of everything below a heading.
 const INDENT: usize = 3;
 /// Names longer than this get a line of their own before their description.
 const NAME_COLUMN: usize = 40;
@@ -38,7 +37,7 @@ const ABOUT: [(ProgramName, &str, &str); 3] = [
     ),
 ];
 
-/// What a program is, in a few words and in some sentences.
+/// A program's one-line summary and its description.
 pub(super) fn about(program_name: ProgramName) -> (&'static str, &'static str) {
     ABOUT.iter().find(|(f, ..)| *f == program_name).map_or(("", ""), |(_, about, details)| (about, details))
 }

@@ -43,7 +43,7 @@ pub fn relative(then: i64, now: i64) -> String {
     format!("{text} {label}")
 }
 
-/// `30 days`, `1 hour`: in the largest unit that leaves no rest.
+/// `30 days`, `1 hour`: in the largest unit that divides evenly.
 pub fn span(seconds: u64) -> String {
     let units =
         [(DAY, "day"), (HOUR, "hour"), (MINUTE, "minute")].map(|(size, name)| (size.unsigned_abs(), name));

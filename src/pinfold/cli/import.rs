@@ -1,8 +1,8 @@
 //! `pin import`: a list of pins from a file or from standard input, in one request.
 //!
-//! A thread of its own reads and hands pieces to the connection, which takes them as fast as the cluster commits: memory
-//! does not grow with the list. What the lines say is the peer's to judge; refused lines are printed with their numbers,
-//! and make the exit code 1 although the others are done.
+//! A separate thread reads the list and feeds the connection as fast as the cluster commits, so memory use is
+//! constant. The peer validates the lines. Rejected lines are printed with their numbers and cause exit code
+//! 1; the others are still pinned.
 
 use super::client::stream::{UploadBody, UPLOAD_PIECES};
 use super::client::Query;
@@ -28,7 +28,7 @@ const STDIN: &str = "-";
 /// Runs `pin import`.
 ///
 /// # Errors
-/// As every command; [`Failure::Found`] when lines were refused, after they were printed.
+/// [`Failure::Found`] when lines were refused, after they were printed.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
     let (mut query, words) = (Query::default(), PinWords::from(args));
     words.put(&mut query)?;
@@ -46,14 +46,14 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
         STDIN => (Box::new(io::stdin()), 0),
         path => {
             let file = File::open(path).map_err(failed)?;
-            let about = file.metadata().map_err(failed)?;
-            if about.is_dir() {
+            let meta = file.metadata().map_err(failed)?;
+            if meta.is_dir() {
                 return Err(failed(io::Error::from(io::ErrorKind::IsADirectory)));
             }
-            if about.is_file() && !args.dry_run {
+            if meta.is_file() && !args.dry_run {
                 return send_file(ctl, &query, file, path, has_options);
             }
-            (Box::new(file), about.len())
+            (Box::new(file), meta.len())
         }
     };
     send(ctl, &query, ListUpload { source, name, total }, args.dry_run)
@@ -78,7 +78,7 @@ fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_o
     } else if !has_options && has_versions(&mut file).map_err(failed)? {
         match send_tree(ctl, "/tree?convert=true&versions=true", file, name) {
             Ok(done) => writeln!(io::stderr(), "files and folders: {} made from versions", done["restored"])?,
-            // The pins are there, which is what was asked for.
+            // Not fatal: the pins themselves were imported.
             Err(Failure::Api(refusal)) => {
                 writeln!(io::stderr(), "versions did not become files: {}", plain(&refusal.message))?
             }
@@ -110,16 +110,16 @@ fn has_versions(file: &mut File) -> io::Result<bool> {
     Ok(false)
 }
 
-/// A list of pins on its way.
+/// A list of pins to upload.
 pub(super) struct ListUpload<'a> {
     pub source: Box<dyn Read + Send>,
     /// What messages call it.
     pub name: &'a str,
-    /// Its bytes; 0 where that is not known.
+    /// The size in bytes; 0 if unknown.
     pub total: u64,
 }
 
-/// Sends a list and prints what came of it, or would come of it.
+/// Sends a list and prints the result, or the plan of a dry run.
 pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_run: bool) -> Outcome {
     let (path, doing) = if dry_run { ("/pins/dry-run", "reading") } else { ("/pins", "importing") };
     let progress = Progress::start(doing, Unit::Bytes, list.total);
@@ -148,7 +148,7 @@ pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: ListUpload<'_>, dry_r
     }
 }
 
-/// Starts reading; the body comes out of what is returned.
+/// Starts a thread that reads `source` into the returned upload body.
 pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<UploadBody> {
     let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
     let name = name.to_owned();
@@ -165,7 +165,7 @@ pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counte
             Err(error) => Err(io::Error::other(format!("{name}: {error}"))),
         };
         let over = next.is_err();
-        // Nobody listening any more means that the answer came first.
+        // A closed channel means that the request has already ended.
         if sender.send_blocking(next).is_err() || over {
             return;
         }

@@ -1,4 +1,4 @@
-//! `pinfold invite`: the token for another board, and the list of those that are out.
+//! `pinfold invite`: creates, lists and revokes invitations.
 
 use super::commands;
 use super::failure::{Failure, Outcome};
@@ -11,7 +11,6 @@ use pinfold_config::PeerFolder;
 use serde_json::json;
 use std::io::Write;
 
-/// Runs it.
 pub(super) fn run(folder: &PeerFolder, args: &commands::Invite, encoding: Encoding) -> Outcome {
     let mut out = encoding.text_out();
     match args.what.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
@@ -26,7 +25,7 @@ pub(super) fn run(folder: &PeerFolder, args: &commands::Invite, encoding: Encodi
             };
             let invited = daemon::invite(folder, &wanted)?;
             writeln!(out, "{}", invited.token)?;
-            // Not among what a script takes for the token.
+            // On standard error, so that scripts capture only the token.
             writeln!(std::io::stderr(), "{}", invited.notice)?;
             encoding.print_json(&json!({ "token": invited.token }))?;
         }

@@ -8,9 +8,9 @@ use pinfold_cluster::backup_jobs::JobProgress;
 use pinfold_state::tree::Viewer;
 use std::io::{self, Write as _};
 
-/// Marks a job, and has the [`Viewer`] who reads its result, as JSON.
+/// The environment variable that marks a job. Its value is the [`Viewer`] who will read the result, as JSON.
 pub const READER: &str = "PINFOLD_JOB_READER";
-/// Marks a process that is no job, but ends in the same way: a peer of the self-test.
+/// Marks a process that is not a job, but ends in the same way: a peer of the self-test.
 pub const ENDS_WITH_INPUT: &str = "PINFOLD_ENDS_WITH_INPUT";
 /// Begins a line with a [`JobProgress`]. No message has control characters.
 pub const PROGRESS: &str = "\u{1e}";

@@ -1,8 +1,7 @@
 //! The commands that work on a folder of this machine: `init`, `daemon`, `up`, `join`, `invite`, `state`,
 //! `config`.
 //!
-//! This module asks the person and hands over; making configurations, running peers and moving state
-//! are the work of `config` and `daemon`.
+//! This module only prompts and dispatches. The work is done by `pinfold_config` and `daemon`.
 
 use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
@@ -29,7 +28,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-/// For an alert that takes every way there is.
+/// Long enough for an alert to be delivered on every channel.
 const ALERT_LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs a local command.
@@ -130,7 +129,8 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
     }
 }
 
-/// By the running peer, whose alerts may take another way than those of a person's command: a service may start no program.
+/// Sends a test alert through the running peer if possible. Its delivery can differ from this command's,
+/// because a service may not be allowed to start programs.
 fn notify(folder: &PeerFolder, message: Option<String>, encoding: Encoding) -> Outcome {
     let message = message.unwrap_or_default();
     let (config, _) = Config::load(folder, &Env::process())?;
@@ -146,7 +146,7 @@ fn notify(folder: &PeerFolder, message: Option<String>, encoding: Encoding) -> O
             return Err(Error::unavailable(error.message()).into());
         }
         Ok(Some(_)) => {}
-        // It is an older one, or it does not run.
+        // The peer is an older release, or is not running.
         Ok(None) | Err(_) => notices::try_out(folder, None, message)?,
     }
     writeln!(encoding.text_out(), "sent")?;
@@ -164,7 +164,7 @@ fn levels(globals: &Globals) -> String {
 
 fn daemon(stats: bool, options: DaemonOptions) -> Outcome {
     if stats {
-        // The variable is how everything else overrides the file; no thread runs yet that could read it.
+        // Override the file through the environment, like any other setting. No other thread is running yet.
         std::env::set_var("CLUSTER_METRICS_ENABLESTATS", "true");
     }
     job::end_with_parent()?;
@@ -215,10 +215,10 @@ fn init(
     let kubo = asks_for_kubo(args.ipfs.as_deref())?;
     let embedded = kubo.map_or(program_name == ProgramName::Pinfold, |kubo| !kubo);
     let peers = addresses("--peers", args.peers.as_deref())?;
-    // A running daemon keeps its folder.
+    // The lock keeps `init` from overwriting the folder of a running daemon.
     let _lock = if init::is_fresh(folder) { None } else { Some(folder.lock("init")?) };
     let question = "The configuration file will be overwritten. Continue? [y/n]:";
-    // Scripts for ipfs-cluster-service know that it ends with 0.
+    // Scripts expect ipfs-cluster-service to exit with 0 when the prompt gets no answer.
     let agrees = if program_name == ProgramName::Pinfold { must_agree } else { yes };
     if init::would_overwrite(folder).is_some() && !args.force && !force && !agrees(question)? {
         return encoding.print_json(&json!({ "changed": false }));
@@ -282,7 +282,7 @@ fn swarm_key(folder: &PeerFolder, args: &commands::SwarmKey, encoding: Encoding)
     encoding.print_json(&json!({ "key": key.to_text() }))
 }
 
-/// A comma list of addresses.
+/// Parses a comma-separated list of addresses.
 fn addresses(flag: &str, list: Option<&str>) -> Result<Vec<Multiaddr>> {
     let words = list.unwrap_or_default().split(',').map(str::trim).filter(|w| !w.is_empty());
     words

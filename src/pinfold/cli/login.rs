@@ -48,7 +48,7 @@ pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outc
         .as_str()
         .ok_or_else(|| Failure::Transport("the answer to POST /tokens has no token".into()))?;
     let login = SavedLogin::new(&endpoint, &trust, name, token.to_owned());
-    // It may be gone already, or be another user's.
+    // Errors are ignored: the token may be gone already, or belong to another user.
     let revoke = |login: &SavedLogin| {
         _ = client.call(&Method::DELETE, &format!("/tokens/{}", percent::encode(login.token_name.as_bytes())))
     };

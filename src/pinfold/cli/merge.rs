@@ -43,7 +43,7 @@ struct Destination {
 /// By the root's name in the upload, which is empty for a wrapping folder.
 type Destinations = BTreeMap<String, Destination>;
 
-/// The board's lines: those of files by their places in the upload, and those of roots in its order.
+/// The board's result lines: for files by their index in the upload, and for roots in the order received.
 #[derive(Default)]
 struct UploadedLines {
     files: HashMap<usize, AddedOutput>,
@@ -55,7 +55,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     let mut stored = HashMap::new();
     let destinations = read_manifests(client, request, &mut stored)?;
     let Some(first) = destinations.values().next() else { return Ok(None) };
-    // The board words what is wrong with the options.
+    // With invalid options, fall back to a full upload so that the board reports the error.
     let options = Query::parse(&request.query.on("")[1..]).and_then(|query| add_options(&query));
     let Some(options) = options.ok().filter(|options| !options.pin.is_public()) else { return Ok(None) };
     let Ok(import) = options.import.or(first.head.import.clone()).settle() else {
@@ -75,17 +75,18 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
         renamed,
     };
     let mut roots = Vec::new();
-    let look = Preflight::with(&request.sources, request.rules, add::SKIP_HINT, |look, path, name| {
-        let content = scan.entry(look, path, &raw::text(name), 1)?;
-        roots.extend(content.map(|content| LocalEntry { name: name.into(), content }));
-        Ok(())
-    })?;
+    let preflight =
+        Preflight::with(&request.sources, request.rules, add::SKIP_HINT, |preflight, path, name| {
+            let content = scan.entry(preflight, path, &raw::text(name), 1)?;
+            roots.extend(content.map(|content| LocalEntry { name: name.into(), content }));
+            Ok(())
+        })?;
     drop(progress);
     if add::wraps(request.args) {
         roots = vec![LocalEntry { name: "".into(), content: LocalContent::Folder(roots) }];
     }
-    let hidden = add::report_look(&look);
-    let mut uploaded = send(client, request, scan.to_send, look)?;
+    let hidden = add::report_look(&preflight);
+    let mut uploaded = send(client, request, scan.to_send, preflight)?;
 
     let mut results = Results::new(scan.import, uploaded.files);
     let mut root_lines = Vec::new();
@@ -106,7 +107,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
             if head.added && head.cid != whole.cid && position.is_none() {
                 post(client, &request.address(true), &root.name, "application/x-directory", Vec::new())?;
             }
-            // The options are about the whole folder, however little of it was sent.
+            // The options apply to the whole folder, however little of it was sent.
             let mut query = request.query.clone();
             query.option("cid", whole.cid.as_deref());
             query.add("files", &(results.files.len() - earlier_files).to_string());
@@ -142,7 +143,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     Ok(Some(MergeOutcome { lines, uploaded: last, hidden }))
 }
 
-/// A path of the upload, from one of its roots.
+/// A path of the upload, relative to `root`.
 fn inside<'p>(root: &str, path: &'p str) -> Option<&'p str> {
     if root.is_empty() {
         return Some(path);
@@ -212,7 +213,7 @@ fn send(
     client: &Client,
     request: &AddRequest<'_>,
     sources: Vec<UploadSource>,
-    look: Preflight,
+    preflight: Preflight,
 ) -> Outcome<UploadedLines> {
     let mut uploaded = UploadedLines::default();
     if sources.is_empty() {
@@ -223,9 +224,9 @@ fn send(
     for (position, source) in sources.iter().enumerate().rev() {
         positions.entry(source.name().as_bstr().to_string()).or_default().push(position);
     }
-    let progress = Progress::start("adding", Unit::Bytes, look.bytes);
+    let progress = Progress::start("adding", Unit::Bytes, preflight.bytes);
     let rules = UploadRules { descend: false, ..request.rules };
-    let body = upload::start(sources, rules, look, request.notes.clone(), progress.counter())?;
+    let body = upload::start(sources, rules, preflight, request.notes.clone(), progress.counter())?;
     let mut answer = client.upload(&request.address(true), body)?;
     while let Some(line) = answer.next_line()? {
         let line: AddedOutput = serde_json::from_slice(&line).map_err(add::odd)?;

@@ -1,14 +1,14 @@
-//! The command line: what people and scripts type, and what they get to see.
+//! The command line: parsing, commands and their output.
 //!
 //! ```text
-//! argv ─> normalise ─> given ─┬─> ctl    ─> client ─> a peer's HTTP API ─> text | output
+//! argv ─> normalise ─> args ──┬─> ctl    ─> client ─> a peer's HTTP API ─> text | output
 //!            │                └─> local  ─> config, daemon
 //!            └─ table ─> help, manual
 //! ```
 //!
-//! Each command is declared once ([`commands`]), and stands among the others in [`table`]; [`normalise`] understands what was
-//! typed; [`args`] reads it into the command's own struct; [`ctl`] and [`local`] do it; [`failure`] says how it ended. The
-//! executable behaves as the program it is called by ([`program_name`]).
+//! Each command is declared once in [`commands`] and listed in [`table`]. [`normalise`] parses the arguments,
+//! [`args`] converts them into the command's struct, [`ctl`] or [`local`] runs it, and [`failure`] reports
+//! errors. The executable's behaviour depends on the name that it is invoked by ([`program_name`]).
 //!
 //! What this module must never do: talk to a peer other than through its HTTP API; keep a listing in
 //! memory; print anything but results on standard output (API errors are results in JSON, and for
@@ -113,11 +113,11 @@ pub struct Invocation {
     pub side: CommandSide,
 }
 
-/// Reads a command line. What needs no running (help, version, mistakes) is answered right here, and
-/// the exit code returned as the error.
+/// Parses a command line. Help, the version and usage errors are printed right here, and the exit code is
+/// returned as the error.
 ///
 /// # Errors
-/// The exit code.
+/// The exit code, if there is no command to run.
 pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation, u8> {
     let mut argv = argv.into_iter();
     let program_name = ProgramName::of(&argv.next().unwrap_or_default().to_string_lossy());
@@ -129,9 +129,15 @@ pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation
     let words = with_long_listing(program_name, &words, &env).unwrap_or(words);
     let all = words.clone();
     let asked = match normalise::normalise(program_name, &words, &env) {
-        Ok(CliRequest::Nothing) if program_name == ProgramName::Service => started_plainly(&words, &env),
-        Ok(CliRequest::Nothing) if program_name == ProgramName::Pinfold => beside_a_peer(&words, &env),
-        Err(what) => return Err(misunderstood(program_name, what, pinfolds(program_name, &words, &env))),
+        Ok(CliRequest::Nothing) if program_name == ProgramName::Service => daemon_if_configured(&words, &env),
+        Ok(CliRequest::Nothing) if program_name == ProgramName::Pinfold => overview_if_running(&words, &env),
+        Err(what) => {
+            return Err(report_usage_error(
+                program_name,
+                what,
+                pinfold_equivalent(program_name, &words, &env),
+            ))
+        }
         Ok(asked) => asked,
     };
     match asked {
@@ -179,7 +185,7 @@ pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation
 }
 
 impl Invocation {
-    /// Runs it; gives the exit code.
+    /// Runs the command and returns its exit code.
     pub fn run(self) -> u8 {
         let program_name = self.program_name;
         if let Err(error) = Timestamp::can_be_told() {
@@ -253,9 +259,9 @@ fn with_long_listing(
     (is_long && !words.get(at + 1).is_some_and(is_address)).then_some(long)
 }
 
-/// `ipfs-cluster-service` without a command: up to 0.3 that ran the peer, later it showed the help. It runs a peer that is
-/// there, and shows the help where there is none.
-fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
+/// Handles `ipfs-cluster-service` without a command. ipfs-cluster up to 0.3 runs the peer, and later versions
+/// show the help. This runs the peer if it is configured, and otherwise shows the help.
+fn daemon_if_configured(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
     let words: Vec<String> = std::iter::once("daemon".to_owned()).chain(words.iter().cloned()).collect();
     match normalise::normalise(ProgramName::Service, &words, env) {
         Ok(CliRequest::Run(run)) if folder_of(&run).is_some_and(|f| f.service_json().exists()) => {
@@ -266,7 +272,7 @@ fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Cl
 }
 
 /// `pinfold` without a command: on a terminal, the overview of the peer that runs here; else the help.
-fn beside_a_peer(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
+fn overview_if_running(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliRequest {
     let words: Vec<String> = words.iter().cloned().chain(["overview".to_owned()]).collect();
     let runs = |given: &ParsedArgs| {
         let folder =
@@ -282,8 +288,8 @@ fn beside_a_peer(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> CliR
     }
 }
 
-/// The command line for what pinfold can do and the called program cannot.
-fn pinfolds(
+/// The `pinfold` command line to suggest when the invoked program lacks the command.
+fn pinfold_equivalent(
     program_name: ProgramName,
     words: &[String],
     env: &dyn Fn(&str) -> Option<String>,
@@ -307,16 +313,16 @@ fn folder_of(words: &ParsedArgs) -> Option<PeerFolder> {
     PeerFolder::find(words.folder().map(Path::new), configuration::ProgramName::IpfsCluster).ok()
 }
 
-fn misunderstood(program_name: ProgramName, what: UsageError, pinfolds: Option<String>) -> u8 {
+fn report_usage_error(program_name: ProgramName, what: UsageError, pinfold_equivalent: Option<String>) -> u8 {
     let (word, nearest) = match what {
         UsageError::Usage(text) => return end(program_name, &Failure::Usage(text)),
         UsageError::Command { word, nearest } => (word, nearest),
     };
-    let text = match (program_name, pinfolds, nearest) {
+    let text = match (program_name, pinfold_equivalent, nearest) {
         (ProgramName::Service, Some(command), _) => {
             return end(program_name, &Failure::Usage(format!("this is a command of pinfold: {command}")));
         }
-        // It shows its help instead: that is what ipfs-cluster-service does.
+        // ipfs-cluster-service shows its help for an unknown command.
         (ProgramName::Service, None, _) => return print(program_name, &help::help(program_name, &[]), 1),
         (ProgramName::Ctl, Some(command), _) => format!("This is a command of pinfold: {command}\n"),
         (ProgramName::Pinfold, _, nearest) => {

@@ -1,4 +1,5 @@
-//! `drain`, `rebalance` and `peers rm`: a peer does the work and tells how far it is; this prints it.
+//! `drain`, `rebalance` and `peers rm`: the peer does the work and streams its progress, which is printed
+//! here.
 //!
 //! In text, a line appears when the numbers have changed, so that a log of the output reads well; in JSON every line
 //! that the peer sends.
@@ -15,7 +16,6 @@ use pinfold_base::input::percent;
 use pinfold_cluster::MoveProgress;
 use std::io::Write as _;
 
-/// `drain`.
 pub fn drain(ctl: &mut Ctl<'_>, args: &commands::Drain) -> Outcome {
     let id = ctl.board(&args.peer)?;
     let mut query = Query::default();
@@ -23,7 +23,6 @@ pub fn drain(ctl: &mut Ctl<'_>, args: &commands::Drain) -> Outcome {
     follow(ctl, &query.on(&format!("/peers/{}/drain", percent::encode(id.to_string().as_bytes()))))
 }
 
-/// `rebalance`.
 pub fn rebalance(ctl: &mut Ctl<'_>, args: &commands::Rebalance) -> Outcome {
     let mut query = Query::default();
     query.switch("dry-run", args.dry_run);
@@ -35,7 +34,7 @@ pub fn remove(client: &Client, path: &str) -> Outcome {
     let mut answer = client.open(&Method::DELETE, path)?;
     let mut last = String::new();
     while let Some(line) = answer.next_line()? {
-        // Other servers know no progress, and may answer anything.
+        // Other servers do not report progress, and may send anything.
         let Ok(progress) = serde_json::from_slice::<MoveProgress>(&line) else { continue };
         if !progress.message.is_empty() && progress.message != last {
             write!(std::io::stderr(), "{}", text(&progress))?;

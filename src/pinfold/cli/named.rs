@@ -1,7 +1,7 @@
-//! Words of people for content and for boards: names, and the beginnings of CIDs.
+//! Resolves content names, CID prefixes and board names.
 //!
-//! What names content by itself needs no look. For anything else the peer is asked what it may mean: one answer is taken,
-//! of several all are shown and none is guessed. Under the names of ipfs-cluster's programs a word is what it was there.
+//! A CID or an IPFS path needs no lookup. Anything else is resolved by the peer: a single match is used, and
+//! several are listed in an error. Under ipfs-cluster's program names, nothing is resolved.
 
 use super::client::Query;
 use super::ctl::Ctl;
@@ -20,8 +20,8 @@ use std::borrow::Cow;
 use std::io::Write;
 
 impl Ctl<'_> {
-    /// A word that names content by a CID or a path, made of whatever the person wrote. What is wrong with one that means
-    /// nothing, its reader says.
+    /// Resolves a name or CID prefix to a CID or path. If there is no lookup, `word` is returned unchanged
+    /// for the caller to validate.
     pub fn content<'w>(&self, word: &'w str) -> Outcome<Cow<'w, str>> {
         if !self.own || word.is_empty() || word.starts_with('/') || ContentPath::parse(word).is_ok() {
             return Ok(word.into());
@@ -34,7 +34,7 @@ impl Ctl<'_> {
                 Err(Failure::Api(refusal)) if matches!(refusal.code, 401 | 403) => {
                     return Err(Failure::Api(refusal))
                 }
-                // A peer of an older release does not know the question.
+                // An older peer has no such route.
                 Err(_) => return Ok(word.into()),
             };
         let shown = raw::shown(word);
@@ -97,7 +97,7 @@ impl Ctl<'_> {
         }
     }
 
-    /// Ids for a comma list of boards.
+    /// Ids for a comma-separated list of boards.
     pub fn boards(&self, list: Option<&str>) -> Outcome<Option<String>> {
         let Some(list) = list.filter(|list| !list.is_empty()) else { return Ok(None) };
         if !self.own {
@@ -108,17 +108,16 @@ impl Ctl<'_> {
     }
 }
 
-/// Longest name that has a column of its own width; longer ones stand out.
-const WIDEST: usize = 40;
-/// Lines that are asked for at one time.
+/// The maximum width of the name column. Longer names overflow it.
+const MAX_NAME_WIDTH: usize = 40;
+/// Entries per request.
 const PAGE: usize = 1_000;
-/// What is listed unless it is said.
-const USUAL: usize = 50;
+const DEFAULT_LIMIT: usize = 50;
 
 impl Ctl<'_> {
-    /// `ls` without a word: what is kept, newest first.
+    /// `ls` without an argument: what is kept, newest first.
     pub fn names(&mut self, args: &commands::Ls) -> Outcome {
-        let mut left = args.limit.unwrap_or(USUAL);
+        let mut left = args.limit.unwrap_or(DEFAULT_LIMIT);
         if left == 0 {
             left = usize::MAX;
         }
@@ -154,14 +153,14 @@ impl Ctl<'_> {
     }
 }
 
-/// Name, size, date, and boards that have it of those that are to.
+/// One line per entry: name, size, date, and actual and wanted copies.
 fn lines(named: &[NamedContent]) -> String {
     let name = |one: &NamedContent| match one.name.is_empty() {
         true => plain(&one.cid).into_owned(),
         false => plain(&one.name).into_owned(),
     };
     let rows: Vec<(String, &NamedContent)> = named.iter().map(|one| (name(one), one)).collect();
-    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0).min(WIDEST);
+    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0).min(MAX_NAME_WIDTH);
     let mut lines = String::new();
     for (name, one) in rows {
         let size = one.size.map_or_else(|| "?".to_owned(), humanize::bytes);

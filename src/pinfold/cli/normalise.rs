@@ -1,12 +1,12 @@
-//! From what people type to a command with its flags.
+//! Parses command-line words into a command with its flags.
 //!
-//! People (and ten years of scripts for ipfs-cluster) write `--flag=value` and `-flag value`, use aliases, put global flags
-//! before and behind the command, and give a flag twice. This pass reads the words against the table and gives back,
-//! separately, the global flags, the command's own flags and the plain arguments, every flag under its long name, the
-//! last of several values only (unless the flag repeats).
+//! Users and existing ipfs-cluster scripts write `--flag=value` and `-flag value`, use aliases, put global
+//! flags before or after the command, and repeat flags. This pass matches the words against the table and
+//! separates global flags, the command's own flags and positional arguments. Each flag is returned under its
+//! long name, with only its last value unless it is repeatable.
 //!
-//! It decides names, never meanings: whether `5x` is a number is for who reads it ([`super::args`]).
-//! It must never guess: an unknown flag ends in an error that names the nearest known one.
+//! It resolves names only; values are parsed in [`super::args`]. It never guesses: an unknown flag is an
+//! error that suggests the nearest known one.
 
 use super::args::{Flags, ParsedArgs};
 use super::program_name::ProgramName;
@@ -70,8 +70,8 @@ pub fn normalise(
     .run(words, env)
 }
 
-/// What people of ipfs-cluster 0.3 type, with the command that it leaves out: the flags of `daemon` alone start the
-/// daemon, and `pin CID` pins. `None` for everything else.
+/// Inserts the command that ipfs-cluster 0.3's syntax omits: the flags of `daemon` alone start the daemon,
+/// and `pin CID` means `pin add CID`. Returns `None` for anything else.
 fn old_form(program_name: ProgramName, words: &[String]) -> Option<Vec<String>> {
     let (group, command) =
         if program_name == ProgramName::Service { (None, "daemon") } else { (Some("pin"), "add") };
@@ -104,12 +104,12 @@ fn old_form(program_name: ProgramName, words: &[String]) -> Option<Vec<String>> 
     is_old.then_some(completed)
 }
 
-/// Whether a word is a CID or an IPFS path, as no command is.
+/// Whether a word is a CID or an IPFS path, and so cannot be a command.
 fn is_content(word: &str) -> bool {
     word.starts_with("/ipns/") || ContentPath::parse(word).is_ok_and(|path| path.root_cid().is_some())
 }
 
-/// A flag as found: its name without dashes, its value if it brought one.
+/// A flag found on the command line, with its value if it has one.
 struct GivenFlag {
     flag: &'static Flag,
     global: bool,
@@ -131,8 +131,8 @@ impl ArgParser {
         words: &[String],
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<CliRequest, UsageError> {
-        // Which side's global flags apply is known only once the command is: find it first, with flags
-        // skipped by their arity (which is the same on both sides; a test holds the table to that).
+        // Which global flags apply depends on the command's side, so find the command first. Flags are
+        // skipped by their arity, which a test ensures is the same on both sides.
         let command_side = self.find_side(words);
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -191,7 +191,7 @@ impl ArgParser {
         self.path.last().is_none_or(|c| matches!(c.does, CommandAction::Group))
     }
 
-    /// `-1` is a flag nowhere; where an argument may stand it is one.
+    /// A negative number is never a flag, so it counts as an argument wherever one is allowed.
     fn is_negative_argument(&self, word: &str) -> bool {
         !self.takes_command() && word[1..].parse::<f64>().is_ok()
     }
@@ -364,7 +364,7 @@ impl ArgParser {
     }
 }
 
-/// `--flag=value` in two; dashes gone.
+/// Splits `--flag=value` into the name, without dashes, and the value.
 fn split(word: &str) -> (&str, Option<&str>) {
     let bare = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(word);
     match bare.split_once('=') {
@@ -373,7 +373,7 @@ fn split(word: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// The truth values that Go's flags know.
+/// The boolean spellings that Go's `flag` package accepts.
 fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -396,7 +396,7 @@ mod tests {
         normalise(program_name, &words(line), &|_| None)
     }
 
-    /// Flags under their long names, each with its value behind it.
+    /// Flags under their long names, each followed by its value.
     fn spelt(flags: &Flags) -> Vec<String> {
         let words = |(long, value): &(&str, Option<String>)| [Some(format!("--{long}")), value.clone()];
         flags.0.iter().flat_map(words).flatten().collect()
@@ -495,7 +495,7 @@ mod tests {
         };
         assert_eq!(of(ProgramName::Service, "daemon"), "--config /x");
         assert_eq!(of(ProgramName::Service, "-c /y daemon"), "--config /y");
-        // ipfs-cluster-ctl never looked at folders by itself.
+        // ipfs-cluster-ctl ignores this variable.
         assert_eq!(of(ProgramName::Ctl, "id"), "");
     }
 

@@ -1,7 +1,8 @@
-//! Boards that run an older pinfold than this command line: what they cannot do, said in one sentence for all commands.
+//! Detects boards whose pinfold is too old for a command, and reports that uniformly.
 //!
-//! Such a board answers an unknown route with "not found", and does the ordinary thing where it does not know an option. So
-//! options whose loss would do harm are asked about before ([`ignored`]), and everything else only after it has failed.
+//! Such a board answers "not found" for an unknown route, and silently ignores unknown options. So its
+//! version is checked in advance where ignoring an option would do harm ([`required_release`]), and otherwise
+//! only after a failure.
 
 use super::client::Client;
 use super::commands::Parsed;
@@ -22,8 +23,8 @@ pub(super) const MERGE: Release = (0, 14);
 /// The first release that plans a rewind, looks into removed folders and makes a token's folder private.
 const UNDO: Release = (0, 14);
 
-/// The release from which on boards know an option of this command that older ones would ignore.
-fn ignored(command: &Parsed) -> Option<Release> {
+/// The first release that supports this command's options, if older boards would silently ignore one.
+fn required_release(command: &Parsed) -> Option<Release> {
     match command {
         Parsed::Restore(args) if args.dry_run || args.only.is_some() => Some(MERGE),
         Parsed::Rewind(args) if args.dry_run => Some(UNDO),
@@ -44,7 +45,8 @@ fn ignored(command: &Parsed) -> Option<Release> {
     }
 }
 
-/// What the board runs, if that is a pinfold before `release`. ipfs-cluster's versions begin with 1.
+/// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
+/// never are.
 pub(super) fn older(client: &Client, than: Release) -> Option<String> {
     let (there, _) = client.ask::<VersionInfo>(&Method::GET, "/version").ok()?;
     major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)
@@ -66,10 +68,10 @@ pub(super) fn require(client: &Client, release: Release) -> Outcome {
 
 /// Runs a command, unless the board is too old for it.
 pub(super) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> Outcome) -> Outcome {
-    ignored(&command).map_or(Ok(()), |release| require(client, release))?;
+    required_release(&command).map_or(Ok(()), |release| require(client, release))?;
     let outcome = run(command);
     let Err(Failure::Api(error)) = &outcome else { return outcome };
-    // What is missing is named; only an unknown route says no more than this.
+    // Only an unknown route gives a bare "not found"; other 404 errors name what is missing.
     if error.code != StatusCode::NOT_FOUND.as_u16() || !error.message.to_lowercase().ends_with("not found") {
         return outcome;
     }

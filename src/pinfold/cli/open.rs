@@ -21,7 +21,7 @@ use std::io::{stderr, stdout, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 /// How long the daemon may take to answer: it hashes a password and asks the cluster.
-const ANSWER: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Light modules around a QR code.
 const MARGIN: i32 = 2;
 
@@ -32,7 +32,7 @@ fn effective(folder: &PeerFolder) -> Result<Config> {
 
 /// The running peer of this folder.
 pub(super) fn peer(folder: &PeerFolder) -> Result<OwnApi> {
-    OwnApi::by_socket(folder, &effective(folder)?, ANSWER)
+    OwnApi::by_socket(folder, &effective(folder)?, REPLY_TIMEOUT)
 }
 
 /// Changes service.json, without letting environment variables become part of it.
@@ -47,7 +47,7 @@ pub(super) fn rewrite<T>(folder: &PeerFolder, change: impl FnOnce(&mut Config) -
     Ok(result)
 }
 
-/// Makes the peer's HTTP APIs follow service.json. Those that other machines can reach.
+/// Makes the peer reload its HTTP listeners from service.json. Returns those that other machines can reach.
 pub(super) fn reload(peer: &OwnApi) -> Result<Vec<OpenListener>> {
     peer.typed(&Method::POST, "/doors")
 }
@@ -85,16 +85,17 @@ pub(super) fn open(folder: &PeerFolder, args: &Open, encoding: Encoding) -> Outc
     }
     let (before, has_redirect) = rewrite(folder, |config| {
         let before = config.clone();
-        // Someone who only wants to see the address must not lift the limits of an invitation.
+        // Running `open` just to see the address must not lift the local-network limit that an invitation
+        // set.
         if args.user.is_some() || !config.restapi.as_ref().is_some_and(|api| api.local_network_only) {
             reach::open_to_users(config);
         }
-        // Nor must they undo the owner's choice to keep the port free.
+        // Nor may it undo the owner's choice to keep port 80 free.
         let is_opened = args.user.is_some() || !reach::is_page_open(&before);
         let has_redirect = is_opened && reach::add_redirect(config, port80::is_free);
         (before, has_redirect)
     })?;
-    // With a port that is taken in the file, the peer would not start again.
+    // Roll back on failure: with an unusable port in service.json, the peer would not start again.
     let listeners =
         reload(&peer).or_else(|error| rewrite(folder, |config| *config = before).and(Err(error)))?;
     if has_redirect {
@@ -105,7 +106,8 @@ pub(super) fn open(folder: &PeerFolder, args: &Open, encoding: Encoding) -> Outc
     show(&listeners, certificates.context("the page is open, but has no certificate yet")?, encoding)
 }
 
-/// A port lets in every user of this machine, whom a socket's permissions may be meant to keep out, so only the owner adds one.
+/// Fails if the API listens only on Unix sockets. A TCP port admits every local user, whom the socket's
+/// permissions may be meant to exclude, so the owner has to add one explicitly.
 fn need_port(config: &Config) -> Result<()> {
     const KEY: &str = "api.restapi.http_listen_multiaddress";
     let addresses = config.restapi.as_ref().map(|api| &api.http_listen_multiaddress);
@@ -167,7 +169,7 @@ fn print_changes(changes: &[String], encoding: Encoding) -> Outcome {
     encoding.print_json(&json!({ "changes": changes }))
 }
 
-/// Asks a person, unless the page is open already: then they want to see its address.
+/// Asks whether to open the page. If it is open already, assumes that the user wants to see its address.
 fn wants_page(folder: &PeerFolder) -> Result<bool> {
     let config = effective(folder)?;
     match config.restapi.filter(|_| is_attended() && !config.consensus.witness) {
@@ -272,7 +274,8 @@ fn overridden(section: &str) -> Error {
 
 pub(super) fn close(folder: &PeerFolder, encoding: Encoding) -> Outcome {
     let config = effective(folder)?;
-    // Without its login such a listener would keep the peer from starting.
+    // An address set by an environment variable cannot be closed here, and without its login that listener
+    // would keep the peer from starting.
     let fixed = config.http_listeners().find(|http| {
         http.listener.admits == AdmissionRule::Users
             && http.listen.iter().any(reach::is_beyond)

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
 
-/// Bytes gathered before they are written, when nobody watches line by line.
+/// The buffer size. Output to a terminal is flushed after every write.
 const BUFFER: usize = 32 << 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Standard output; written line by line when a person watches.
+    /// Standard output, flushed after every write if it is a terminal.
     pub fn stdout(encoding: Encoding) -> Self {
         let stdout = std::io::stdout();
         let each_line = stdout.is_terminal();
@@ -85,7 +85,6 @@ impl Output {
         self.text(&pretty(value))
     }
 
-    /// Makes sure everything was written.
     pub fn flush(&mut self) -> Result<(), Failure> {
         self.out.flush()?;
         Ok(())

@@ -1,6 +1,7 @@
 //! `overview`: the boards, what they keep, and what needs attention, on one screen.
 //!
-//! It says less than `doctor`, in the order in which it matters, and for everything that needs attention the command that helps.
+//! It is shorter than `doctor`, puts the most important things first, and suggests a command for each
+//! problem.
 
 use super::ctl::Ctl;
 use super::failure::Outcome;
@@ -14,7 +15,6 @@ use pinfold_cluster::{
     counted, roughly, BoardJob, BoardVitals, ContentHealth, Overview, Problem, ScrubStatus, StoreOf,
 };
 
-/// `overview`
 pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
     let (all, value) = ctl.client.ask::<Overview>(&Method::GET, "/overview")?;
     match ctl.out.encoding {
@@ -25,7 +25,7 @@ pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
 
 pub(crate) fn text(all: &Overview) -> String {
     let Overview { leader, boards, content, attention, .. } = all;
-    let room = |member: &MemberHealth| match content.stores.iter().find(|store| store.peer == member.peer) {
+    let space = |member: &MemberHealth| match content.stores.iter().find(|store| store.peer == member.peer) {
         _ if member.role == "witness" => "votes only".to_owned(),
         Some(StoreOf { used, limit, error, .. }) if error.is_empty() && *limit > 0 => {
             format!("{} of {} free", bytes(limit.saturating_sub(*used)), bytes(*limit))
@@ -57,7 +57,7 @@ pub(crate) fn text(all: &Overview) -> String {
             [
                 plain(member.label()).into_owned(),
                 state(member) + &place(member),
-                room(member),
+                space(member),
                 plain(&member.version).into_owned(),
             ]
         })
@@ -65,8 +65,9 @@ pub(crate) fn text(all: &Overview) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths = [width(0), width(1), width(2)];
     let mut out = String::new();
-    for [name, state, room, version] in &rows {
-        let line = format!("{name:<0$}  {state:<1$}  {room:<2$}  {version}", widths[0], widths[1], widths[2]);
+    for [name, state, space, version] in &rows {
+        let line =
+            format!("{name:<0$}  {state:<1$}  {space:<2$}  {version}", widths[0], widths[1], widths[2]);
         out.push_str(line.trim_end());
         out.push('\n');
     }

@@ -1,4 +1,4 @@
-//! What people say of content and pins on the command line, read and put into a request.
+//! Parses content references and pin options from the command line into requests.
 
 use super::client::Query;
 use super::commands;
@@ -33,7 +33,7 @@ pub struct PinWords<'a> {
     pub name: Option<&'a str>,
     pub replication_min: Option<i32>,
     pub replication_max: Option<i32>,
-    /// Peer ids, with commas.
+    /// Comma-separated peer ids.
     pub allocations: Option<&'a str>,
     pub expire_in: Option<&'a str>,
     pub metadata: &'a [String],
@@ -41,7 +41,7 @@ pub struct PinWords<'a> {
 }
 
 impl PinWords<'_> {
-    /// Adds them to a query, checked as far as that needs no cluster.
+    /// Adds the options to a query, validating what can be checked locally.
     pub fn put(self, query: &mut Query) -> Outcome {
         let PinWords {
             mode,
@@ -57,7 +57,7 @@ impl PinWords<'_> {
             return Err(Failure::argument("parsing mode", format!("\"{odd}\" is not recursive or direct")));
         }
         query.option("mode", mode);
-        // What was typed in an old code page becomes as much of a text as it can.
+        // A name in a legacy encoding is converted to text as far as possible.
         query.option("name", name.map(raw::shown));
         query.option("replication-min", replication_min.filter(|n| *n != 0));
         query.option("replication-max", replication_max.filter(|n| *n != 0));
@@ -75,7 +75,7 @@ impl PinWords<'_> {
         if let Some(text) = expire_in.filter(|e| !e.is_empty()) {
             let wait = duration(text).map_err(|e| Failure::argument("parsing expire-in", e))?;
             if !wait.is_zero() {
-                // As every version of a peer reads it.
+                // Use the format that every release can parse.
                 query.add("expire-in", &format_duration(wait));
             }
         }
@@ -94,7 +94,7 @@ impl PinWords<'_> {
         Ok(())
     }
 
-    /// `--replication` stands for both, the fewest and the most.
+    /// `--replication` sets both the minimum and the maximum.
     fn with_copies(self, both: Option<i32>) -> Self {
         let given = both.filter(|n| *n != 0);
         PinWords {
@@ -104,9 +104,9 @@ impl PinWords<'_> {
         }
     }
 
-    /// Asks that a pin that exists keeps whatever the query does not name. An option that was given as its default is named
-    /// with an empty value, which every version takes for the default; so is an expiry that was not given, because to
-    /// pin without one means to keep for good.
+    /// Makes an existing pin keep the options that the query omits. An option explicitly set to its default
+    /// is sent with an empty value, which every release reads as the default. So is an omitted expiry,
+    /// because pinning without one means keeping the content for good.
     pub fn keep_the_rest(self, query: &mut Query) {
         let factors = [("replication-min", self.replication_min), ("replication-max", self.replication_max)];
         for (name, factor) in factors {

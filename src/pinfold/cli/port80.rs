@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub(super) const UNIT: &str = "pinfold-redirect.socket";
 
-/// Whether nothing listens there, and this process may.
+/// Whether port 80 is unused and this process may bind it.
 pub(crate) fn is_free() -> bool {
     TcpListener::bind((Ipv4Addr::UNSPECIFIED, REDIRECT_PORT)).is_ok()
 }

@@ -1,9 +1,9 @@
 //! Checks what is to be added, before anything is sent.
 //!
-//! An upload that breaks off in its middle has cost its time and added nothing. So every path is walked and opened
-//! first, and what could not be added is told by name: what may not be read, what is no file (reading a pipe might never
-//! end), a link that leads to itself, what a peer would refuse. Whether the rest is added all the same is the person's
-//! to say (`--skip-unreadable`). Only the names of what is left out are kept: memory does not grow with what is added.
+//! An upload that fails halfway wastes time and adds nothing. So every path is walked and opened first, and
+//! problems are reported by name: unreadable entries, special files (reading a pipe might never end), link
+//! loops, and anything that a peer would refuse. `--skip-unreadable` adds the rest anyway. Only the skipped
+//! paths are kept, so memory does not grow with the upload.
 
 use super::failure::{Failure, Outcome};
 use super::text::plain;
@@ -18,9 +18,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// So many things are named; the others are counted.
+/// Maximum number of paths to list. The rest are only counted.
 pub const MAX_NAMED: usize = 20;
-/// More that cannot be read than this is the wrong folder, or the wrong user.
+/// More unreadable entries than this suggest the wrong folder or the wrong user.
 const MAX_SKIPPED: usize = 10_000;
 
 /// What is at a path, opened as far as it takes to know that it can be read.
@@ -37,9 +37,9 @@ impl OpenedPath {
     pub fn open(path: &Path, follows: bool) -> io::Result<OpenedPath> {
         let kind = if follows { fs::metadata(path) } else { fs::symlink_metadata(path) }?.file_type();
         if kind.is_symlink() {
-            // One that leads nowhere may mean something elsewhere; one that leads to itself never does.
-            let astray = fs::metadata(path).err().and_then(|e| e.raw_os_error());
-            if astray == Some(rustix::io::Errno::LOOP.raw_os_error()) {
+            // A dangling link may be valid on another machine, but a loop never is.
+            let target_errno = fs::metadata(path).err().and_then(|e| e.raw_os_error());
+            if target_errno == Some(rustix::io::Errno::LOOP.raw_os_error()) {
                 return Err(io::Error::other("a symbolic link that points to itself"));
             }
             return Ok(OpenedPath::Link(fs::read_link(path)?.into_os_string().into_vec()));
@@ -53,7 +53,7 @@ impl OpenedPath {
         if !kind.is_file() {
             return Err(no_file(kind));
         }
-        // It may have become a pipe since, and opening one waits for somebody who writes.
+        // The path may have become a FIFO meanwhile, and opening one blocks until it has a writer.
         let mut flags = rustix::fs::OFlags::NONBLOCK;
         flags.set(rustix::fs::OFlags::NOFOLLOW, !follows);
         let file = OpenOptions::new().read(true).custom_flags(flags.bits() as i32).open(path)?;
@@ -89,13 +89,13 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Looks at everything below `sources`.
+    /// Checks everything below `sources`.
     ///
     /// # Errors
-    /// A name that stands twice, an argument that cannot be added, too much of anything; and, unless the rules say to
-    /// leave it out, whatever else cannot be added. `hint` says how to have the rest.
+    /// A name occurs twice, a limit is exceeded, or nothing can be added. Unless `rules.skip` is set, any
+    /// entry that cannot be added is an error too; `hint` then tells the user how to add the rest.
     pub fn at(sources: &[UploadSource], rules: UploadRules, hint: &str) -> Outcome<Preflight> {
-        Preflight::with(sources, rules, hint, |look, path, name| look.below(path, name, 1, rules))
+        Preflight::with(sources, rules, hint, |preflight, path, name| preflight.below(path, name, 1, rules))
     }
 
     /// The same, where `walk` calls [`Preflight::open`] for what is below each path.
@@ -106,23 +106,26 @@ impl Preflight {
         mut walk: impl FnMut(&mut Preflight, &Path, &[u8]) -> Outcome,
     ) -> Outcome<Preflight> {
         names(sources)?;
-        let mut look = Preflight::default();
+        let mut preflight = Preflight::default();
         for source in sources {
             if let UploadSource::Path(path, name) = source {
-                walk(&mut look, path, name)?;
-                if let Some(why) = look.skipped.get(path).filter(|_| !rules.skip) {
+                walk(&mut preflight, path, name)?;
+                if let Some(why) = preflight.skipped.get(path).filter(|_| !rules.skip) {
                     return Err(refused(format!("{}: {why}", shown(path))));
                 }
             }
         }
-        let is_skipped = |source: &UploadSource| matches!(source, UploadSource::Path(path, _) if look.skipped.contains_key(path));
+        let is_skipped = |source: &UploadSource| matches!(source, UploadSource::Path(path, _) if preflight.skipped.contains_key(path));
         if sources.iter().all(is_skipped) {
-            return Err(refused(format!("nothing of it can be added:{}", look.named())));
+            return Err(refused(format!("nothing of it can be added:{}", preflight.named())));
         }
-        if look.skipped.is_empty() || rules.skip {
-            return Ok(look);
+        if preflight.skipped.is_empty() || rules.skip {
+            return Ok(preflight);
         }
-        Err(refused(format!("nothing was sent, because some of it cannot be added{hint}:{}", look.named())))
+        Err(refused(format!(
+            "nothing was sent, because some of it cannot be added{hint}:{}",
+            preflight.named()
+        )))
     }
 
     fn below(&mut self, path: &Path, name: &[u8], depth: usize, rules: UploadRules) -> Outcome {
@@ -157,7 +160,8 @@ impl Preflight {
                 "more than {MAX_ENTRIES} files and folders, the most that one upload may have; add them in parts"
             )));
         }
-        let found = OpenedPath::open(path, rules.follows(name)).and_then(|item| fits(item, name, depth));
+        let found =
+            OpenedPath::open(path, rules.follows(name)).and_then(|item| check_limits(item, name, depth));
         match found {
             Ok(OpenedPath::Folder(mut names)) => {
                 for hidden in names.extract_if(.., |name| !rules.hidden && name.as_bytes().starts_with(b"."))
@@ -184,7 +188,7 @@ impl Preflight {
         }
     }
 
-    /// What cannot be added, a line each, as far as a person would read.
+    /// One line for each skipped path, up to [`MAX_NAMED`].
     pub fn named(&self) -> String {
         let line = |(path, why): (&PathBuf, &String)| format!("\n    {}: {why}", shown(path));
         let lines: String = self.skipped.iter().take(MAX_NAMED).map(line).collect();
@@ -205,19 +209,19 @@ impl Preflight {
     }
 }
 
-/// A path for a person; its name may hold anything.
+/// Formats a path for a terminal, escaping control characters.
 pub fn shown(path: &Path) -> String {
     plain(&path.to_string_lossy()).into_owned()
 }
 
-/// Why something cannot be read, without the number that the system has for it.
+/// An I/O error's message without its "(os error N)" suffix.
 pub fn why(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error ").next().unwrap_or(&text).to_owned()
 }
 
-/// What a peer takes: it would say so in the middle of the upload.
-fn fits(item: OpenedPath, name: &[u8], depth: usize) -> io::Result<OpenedPath> {
+/// Checks the peer's limits on path length and depth, which would otherwise fail the upload halfway.
+fn check_limits(item: OpenedPath, name: &[u8], depth: usize) -> io::Result<OpenedPath> {
     let odd = |why: String| Err(io::Error::other(why));
     if name.len() > MAX_PATH {
         return odd(format!("its path within the upload is longer than {MAX_PATH} bytes"));
@@ -230,7 +234,7 @@ fn fits(item: OpenedPath, name: &[u8], depth: usize) -> io::Result<OpenedPath> {
     }
 }
 
-/// Everything goes into one folder, where a name stands once.
+/// Refuses duplicate names, since all sources go into one folder.
 fn names(sources: &[UploadSource]) -> Outcome {
     let mut seen = BTreeSet::new();
     for source in sources {
@@ -251,7 +255,7 @@ fn names(sources: &[UploadSource]) -> Outcome {
     Ok(())
 }
 
-/// Told where errors of an upload are told: whoever reads them there need not know that nothing was sent.
+/// Uses the same kind of failure as an error during the upload, so that scripts can treat both alike.
 fn refused(text: String) -> Failure {
     Failure::Transport(text)
 }

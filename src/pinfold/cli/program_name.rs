@@ -45,8 +45,8 @@ impl ProgramName {
         home.join(if self == ProgramName::Pinfold { ".pinfold" } else { ".ipfs-cluster" })
     }
 
-    /// Where a command works that names no folder, neither itself nor by a variable (as [`pinfold_config::PeerFolder::find`]
-    /// has it).
+    /// The folder used if neither a flag nor a variable names one, as in
+    /// [`pinfold_config::PeerFolder::find`].
     fn usual_folder(self) -> PathBuf {
         let (own, service) = (self.default_folder(), Path::new(SERVICE_FOLDER));
         match self == ProgramName::Pinfold && service.is_dir() && !own.join("service.json").exists() {
@@ -55,7 +55,7 @@ impl ProgramName {
         }
     }
 
-    /// Whoever called this program for the peer in `folder`, as messages address him.
+    /// The audience for commands suggested in messages: a user who ran this program on `folder`.
     pub fn reader(self, folder: &Path) -> AdviceAudience {
         let usual = |program_name: ProgramName| {
             Some(CommandContext::folder(&std::path::absolute(program_name.usual_folder()).ok()?))
@@ -71,7 +71,7 @@ impl ProgramName {
             true => CommandContext::folder(&folder),
             false => default.clone(),
         };
-        // ipfs-cluster-ctl looks into no folder that is not named.
+        // ipfs-cluster-ctl has no default folder.
         let usual = if self == ProgramName::Pinfold { pinfolds.clone() } else { default };
         let place = match (&globals.host, &globals.config) {
             (Some(host), _) => {

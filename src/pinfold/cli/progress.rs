@@ -1,8 +1,8 @@
 //! Progress on a terminal: bytes, rate, remaining time; or how many peers are there.
 //!
-//! Drawn on standard error, and only when that is a terminal: a script never sees a bar. A thread of its
-//! own redraws, so that a slow network does not freeze it. Whoever prints a result in between does it
-//! inside [`Progress::print`], which takes the bar away first.
+//! The bar is drawn on standard error, and only if that is a terminal. A separate thread redraws it, so that
+//! a slow network does not freeze it. Other output must go through [`Progress::print`], which clears the bar
+//! first.
 //!
 //! In a peer's [job], the same thread reports to the peer instead.
 
@@ -14,13 +14,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Time between two drawings.
-const TICK: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two reports of a job.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Nothing is drawn before this: what is done at once needs no bar.
-const PATIENCE: Duration = Duration::from_millis(300);
-/// Columns when the terminal does not say.
+/// Operations that finish sooner than this show no bar.
+const DRAW_DELAY: Duration = Duration::from_millis(300);
+/// The assumed width if the terminal does not report one.
 const COLUMNS: usize = 80;
 /// Widest bar between the brackets.
 const WIDEST_BAR: usize = 40;
@@ -30,7 +29,7 @@ pub enum Unit {
     Bytes,
     /// Peers that have reached a state.
     Peers,
-    /// Steps of which only the share that is done matters.
+    /// Steps that are shown only as a percentage.
     Share,
 }
 
@@ -44,7 +43,7 @@ struct Shared {
     drawn: Mutex<bool>,
 }
 
-/// A running progress display. Dropping it takes it away.
+/// A running progress display. Dropping it clears it.
 pub struct Progress {
     shared: Option<Arc<Shared>>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -56,7 +55,7 @@ impl Progress {
         std::io::stderr().is_terminal() || job::reader().is_some()
     }
 
-    /// Starts showing progress, if standard error is a terminal. A `total` of 0 is not known (yet).
+    /// Starts showing progress, if standard error is a terminal. A `total` of 0 means unknown.
     pub fn start(label: &str, unit: Unit, total: u64) -> Progress {
         if !Self::wanted() {
             return Progress::none();
@@ -77,8 +76,8 @@ impl Progress {
                     return shared.report_until_stopped();
                 }
                 while !shared.stop.load(Relaxed) {
-                    std::thread::park_timeout(TICK);
-                    if shared.started.elapsed() >= PATIENCE && !shared.stop.load(Relaxed) {
+                    std::thread::park_timeout(REDRAW_INTERVAL);
+                    if shared.started.elapsed() >= DRAW_DELAY && !shared.stop.load(Relaxed) {
                         let mut drawn = shared.drawn.lock();
                         shared.draw();
                         *drawn = true;
@@ -88,7 +87,7 @@ impl Progress {
         });
         match thread {
             Ok(thread) => Progress { shared: Some(shared), thread: Some(thread) },
-            // No thread, no bar: the work itself matters more.
+            // Continue without a bar if no thread can be started.
             Err(_) => Progress::none(),
         }
     }
@@ -97,7 +96,7 @@ impl Progress {
         Progress { shared: None, thread: None }
     }
 
-    /// A counter that may travel to another thread.
+    /// A counter that can be sent to another thread.
     pub fn counter(&self) -> Counter {
         Counter(self.shared.clone())
     }
@@ -143,7 +142,6 @@ impl Drop for Progress {
 pub struct Counter(Option<Arc<Shared>>);
 
 impl Counter {
-    /// This much more is done.
     pub fn add(&self, n: u64) {
         if let Some(shared) = &self.0 {
             shared.done.fetch_add(n, Relaxed);
@@ -219,9 +217,9 @@ fn line(label: &str, unit: Unit, done: u64, total: u64, elapsed: Duration, colum
             }
         }
     };
-    let room = columns.saturating_sub(1 + before.chars().count() + after.chars().count() + 4);
-    let text = if total > 0 && room >= 5 {
-        let width = room.min(WIDEST_BAR);
+    let available = columns.saturating_sub(1 + before.chars().count() + after.chars().count() + 4);
+    let text = if total > 0 && available >= 5 {
+        let width = available.min(WIDEST_BAR);
         let full = (share * width as f64) as usize;
         let head = if full < width { ">" } else { "" };
         format!("{before} [{}{head}{:rest$}] {after}", "=".repeat(full), "", rest = width - full - head.len())

@@ -20,7 +20,7 @@ use std::io::{stderr, Write as _};
 use std::time::{Duration, Instant};
 
 /// How long to wait for the first reachability test.
-const TESTING: Duration = Duration::from_secs(40);
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(40);
 const CHOICE: &str = "This board is private. On the public IPFS network it can share:
 
   marked  only the pins and folders that you mark public. Nobody outside learns
@@ -118,8 +118,8 @@ fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
     let (began, ask) = (Instant::now(), || peer.typed::<PublicStatus>(&Method::GET, "/public"));
     if is_attended() && ask()?.testing {
         writeln!(stderr(), "Testing whether others can reach this board …")?;
-        while ask()?.testing && began.elapsed() < TESTING {
-            std::thread::sleep(TESTING / 100);
+        while ask()?.testing && began.elapsed() < REACHABILITY_TIMEOUT {
+            std::thread::sleep(REACHABILITY_TIMEOUT / 100);
         }
     }
     let status = ask()?;

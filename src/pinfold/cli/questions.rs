@@ -1,4 +1,4 @@
-//! What a person is asked: a line, a yes or no, a token.
+//! Interactive prompts: a line, a yes or no, a token.
 
 use super::failure::Outcome;
 use super::secrets;
@@ -7,13 +7,13 @@ use pinfold_base::input::text;
 use pinfold_config::InviteToken;
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-/// How often a question is asked before no answer counts as "no".
+/// After this many invalid answers, the answer is "no".
 const ATTEMPTS: usize = 3;
-/// Most bytes that are read where a token should be: more than any has.
+/// Maximum number of bytes to read for a token; more than any token needs.
 const MAX_TOKEN_INPUT: u64 = 64 << 10;
 
-/// The token that was typed, or the one on standard input, where a person is asked for it. One that lost its end is told
-/// before a folder is made for it.
+/// The token from the command line or from standard input, with a prompt on a terminal. It is validated here,
+/// so that a truncated one fails before a folder is created.
 pub(super) fn token(word: Option<&str>) -> Outcome<String> {
     let token = match word.filter(|word| *word != "-") {
         Some(word) => word.to_owned(),
@@ -45,22 +45,22 @@ pub(super) fn ask(question: &str) -> Result<Option<String>> {
     Ok((read > 0).then(|| line.trim().to_string()))
 }
 
-/// A yes-or-no question; anything but a yes is a no in the end.
+/// Asks a yes-or-no question. End of input counts as "no".
 pub(super) fn yes(question: &str) -> Result<bool> {
     Ok(answer(question)?.unwrap_or(false))
 }
 
-/// The same before a command that a script takes for done when it ends well.
+/// Like [`yes`], but fails without an answer, so that a script cannot mistake a skipped command for success.
 ///
 /// # Errors
-/// Nobody can answer.
+/// The input ends before an answer.
 pub(super) fn must_agree(question: &str) -> Result<bool> {
     answer(question)?.ok_or_else(|| {
         Error::invalid("no terminal to ask on, so nothing was done: in a script, confirm with --force (-f)")
     })
 }
 
-/// `None` when there is nobody to answer.
+/// `None` at the end of the input.
 fn answer(question: &str) -> Result<Option<bool>> {
     for _ in 0..ATTEMPTS {
         match ask(&format!("{question} "))?.map(|a| a.to_lowercase()).as_deref() {

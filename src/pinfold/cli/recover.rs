@@ -1,4 +1,4 @@
-//! `pinfold state recover`: shows what a survivor has, explains, asks, and tells what to do next.
+//! `pinfold state recover`: shows what a survivor has, explains, asks, and says what to do next.
 
 use super::commands::StateRecover;
 use super::failure::{Failure, Outcome};
@@ -43,7 +43,7 @@ pub(super) fn run(folder: &PeerFolder, args: &StateRecover, encoding: Encoding) 
         writeln!(encoding.text_out(), "nothing was changed")?;
         return encoding.print_json(&json!({ "changed": false }));
     };
-    encoding.text_out().write_all(told(&done).as_bytes())?;
+    encoding.text_out().write_all(outcome_text(&done).as_bytes())?;
     let recovered = &done.recovered;
     encoding.print_json(&json!({
         "changed": true,
@@ -58,32 +58,32 @@ pub(super) fn run(folder: &PeerFolder, args: &StateRecover, encoding: Encoding) 
 
 /// `--look`.
 fn show(folder: &PeerFolder, others: &[String], json: bool) -> Outcome {
-    let mut looks = vec![daemon::look(folder)?];
+    let mut reports = vec![daemon::look(folder)?];
     for path in others {
-        looks.push(daemon::look(&PeerFolder::new(Path::new(path)))?);
+        reports.push(daemon::look(&PeerFolder::new(Path::new(path)))?);
     }
     let mut out = std::io::stdout();
     if json {
-        let all: Vec<Value> = looks.iter().map(as_json).collect();
+        let all: Vec<Value> = reports.iter().map(as_json).collect();
         out.write_all(output::pretty(&Value::Array(all)).as_bytes())?;
         return Ok(());
     }
-    for look in &looks {
+    for look in &reports {
         writeln!(out, "{}", described(look))?;
     }
-    if let Some(verdict) = verdict(&looks) {
+    if let Some(verdict) = verdict(&reports) {
         writeln!(out, "{verdict}")?;
     }
     Ok(())
 }
 
-/// Which of several is the best.
-fn verdict(looks: &[SurvivorReport]) -> Option<String> {
-    let first = looks.first().filter(|_| looks.len() > 1)?;
-    if looks.iter().any(|look| look.survivor.cluster_id != first.survivor.cluster_id) {
+/// Names the best of several survivors.
+fn verdict(reports: &[SurvivorReport]) -> Option<String> {
+    let first = reports.first().filter(|_| reports.len() > 1)?;
+    if reports.iter().any(|look| look.survivor.cluster_id != first.survivor.cluster_id) {
         return Some("these peers belong to different clusters and cannot be compared".into());
     }
-    let best = looks.iter().max_by_key(|look| look.freshness())?;
+    let best = reports.iter().max_by_key(|look| look.freshness())?;
     Some(format!("the best survivor is {}", best.folder.display()))
 }
 
@@ -152,7 +152,7 @@ fn explained(offer: &RecoveryPlan) -> String {
 }
 
 /// What was done, and what comes next.
-fn told(done: &RecoveryOutcome) -> String {
+fn outcome_text(done: &RecoveryOutcome) -> String {
     let r = &done.recovered;
     let mut text = format!(
         "recovered: the cluster {:016x} of this peer alone, with {} pins\n  {} entries of the log were applied that the state did not have yet",
@@ -171,7 +171,6 @@ fn told(done: &RecoveryOutcome) -> String {
     text
 }
 
-/// A time as people and programs read it, in UTC.
 fn rfc3339(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
     pinfold_base::clock::Timestamp::from_secs(i64::try_from(seconds).unwrap_or(0)).to_string()

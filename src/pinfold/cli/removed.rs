@@ -1,4 +1,4 @@
-//! `removed` and `rewind`: the ways back.
+//! `removed` and `rewind`: undoing removals and changes.
 
 use super::client::Query;
 use super::ctl::Ctl;
@@ -14,25 +14,24 @@ use pinfold_base::types::{RemovedFile, RemovedPage, RewindReport, RewindStep, Un
 use serde_json::Value;
 use std::io::Write as _;
 
-/// What is listed unless --limit says otherwise.
-const USUAL: usize = 50;
+const DEFAULT_LIMIT: usize = 50;
 
 /// What an unpin has done to files, in lines for people.
-pub(super) fn unpinned(went: &UnpinOutcome) -> String {
+pub(super) fn unpinned(outcome: &UnpinOutcome) -> String {
     let mut lines = String::new();
-    for path in &went.files {
+    for path in &outcome.files {
         let undo = here("`pinfold removed --restore` brings it back until the next garbage collection");
         lines += &format!("unpinned \"{}\"; {undo}\n", shown(path));
     }
-    for path in &went.removed {
+    for path in &outcome.removed {
         let free = here("`pinfold removed --forget` and then `pinfold ipfs gc` free its space");
         lines += &format!("\"{}\" is in Removed, because an earlier release made it; {free}\n", shown(path));
     }
-    for link in &went.links {
+    for link in &outcome.links {
         let end = here(format!("`pinfold share rm {}` ends that", shown(link)));
         lines += &format!("the content stays, because the share link {} keeps it; {end}\n", shown(link));
     }
-    if went.still_kept && went.removed.is_empty() && !went.only_links {
+    if outcome.still_kept && outcome.removed.is_empty() && !outcome.only_links {
         lines += &here("the content stays, because files need it; `pinfold rm` removes files\n");
     }
     lines
@@ -70,7 +69,7 @@ impl Ctl<'_> {
         self.client.ask(&Method::GET, &query.on("/removed"))
     }
 
-    /// By an id, or by the path that it had; of several, the one removed last.
+    /// Finds a removed entry by its id or its former path. Of several matches, takes the one removed last.
     fn removed_id(&self, word: &str) -> Outcome<String> {
         let wanted = tree_path(word)?;
         let is_it = |one: &RemovedFile| {
@@ -93,7 +92,8 @@ impl Ctl<'_> {
     }
 
     fn list_removed(&mut self, args: &commands::Removed) -> Outcome {
-        let limit = Some(args.limit.unwrap_or(USUAL)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let limit =
+            Some(args.limit.unwrap_or(DEFAULT_LIMIT)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let mut query = Query::default();
         query.option("search", args.search.as_deref());
         query.option("in", args.inside.as_deref().map(|word| self.removed_id(word)).transpose()?);

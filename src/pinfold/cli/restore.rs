@@ -1,4 +1,4 @@
-//! `restore`: a backup back into a running cluster.
+//! `restore`: merges a backup into a running cluster.
 //!
 //! | file | contents |
 //! |---|---|
@@ -10,9 +10,10 @@
 //! | `copies` | waiting for the further copies |
 //! | `preview` | `--dry-run` |
 //!
-//! Each archive is pinned as it arrives, with the copies that its line of the list asks for. The file tree follows, then the
-//! accounts. What the cluster has stays as it is, so a restore that broke off is simply repeated. Pins whose content the backup
-//! lacks are made too, because a board may have it. It must never exit 0 while something that the backup holds is not back.
+//! Each archive is pinned as it arrives, with the replication that its line of the list specifies. The file
+//! tree follows, then the accounts. Existing data is left unchanged, so an interrupted restore can simply be
+//! repeated. Pins whose content the backup lacks are created too, because a board may have it. The command
+//! must never exit with 0 if anything in the backup was not restored.
 
 mod accounts;
 mod copies;
@@ -59,9 +60,9 @@ use std::io::{self, BufWriter, Seek as _, Write as _};
 struct RestoreReport {
     #[serde(flatten)]
     pins: ImportSummary,
-    /// Pins whose content is back.
+    /// Pins whose content was restored.
     content: u64,
-    /// Pins whose content is not, although the backup should have it. Standard error names each.
+    /// Pins whose content was not restored, although the backup should have it. Standard error names each.
     without_content: u64,
     /// Pins of which a board could not make its copy. Standard error names each.
     short_of_copies: u64,
@@ -69,11 +70,11 @@ struct RestoreReport {
     entries: u64,
     /// Files whose content the backup lacks.
     affected_files: Vec<AffectedFile>,
-    /// What did not simply come back, or differs from the backup.
+    /// Entries that needed special handling, or differ from the backup.
     changes: Vec<MergeChange>,
     /// Whether accounts were restored.
     accounts: bool,
-    /// Whatever else is not back.
+    /// Anything else that was not restored.
     missing: Vec<String>,
     notes: Vec<String>,
     /// What the backup never had.
@@ -103,7 +104,8 @@ struct Restorer<'a> {
 /// Runs `restore`.
 ///
 /// # Errors
-/// There is no backup, or one that was cut off; the API is gone; [`Failure::Found`] when something of it is not back.
+/// The backup is missing or truncated, or the API is unreachable. [`Failure::Found`] if anything was not
+/// restored.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     let client = ctl.client;
     let only = args.only.as_deref().map(TreePath::parse).transpose();
@@ -144,7 +146,8 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
         true => tree::merge_on_older_board(client, &saved, &rules)?,
         false => tree::merge(client, &saved, &scope, &findings, &rules)?,
     };
-    // A pin that the cluster had for its own files ends with them, which may be just before the saved entries claim it.
+    // A pin that existed only for the cluster's own files ends with them, possibly just before the restored
+    // entries claim it. So if entries were skipped, pin again and repeat the merge.
     let mut has_repinned = false;
     if let Some(first) = merged.as_mut().filter(|first| first.skipped > 0 && !is_older_board) {
         has_repinned = pin_again(client, &saved, &scope, pin_rules, &sent)?;
@@ -166,7 +169,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     if !is_older_board && has_requests(&saved) {
         let finished = tree::finish(client, &saved, &scope)?;
         report.entries += finished.converted;
-        // The cluster had their files under other pins.
+        // Released pins count as unchanged: the cluster already had their files under other pins.
         let needless = finished.released.iter().filter(|pin| findings.is_whole(&pin.0)).count() as u64;
         let needless = needless.min(report.pins.added);
         report.pins.added -= needless;
@@ -251,7 +254,7 @@ impl BackupVisitor for Restorer<'_> {
 }
 
 impl Restorer<'_> {
-    /// Sends the lines that have not gone with an archive.
+    /// Sends the pins that were not already sent with an archive.
     fn send_the_rest(&mut self, saved: &SavedBackup) -> Outcome {
         self.sender.flush()?;
         for pin in self.scope.pins(&saved.list) {
@@ -303,7 +306,8 @@ impl RestoreReport {
     }
 }
 
-/// Sends the lines of the entries' pins again; whether any was gone. Their blocks stay until the next garbage collection.
+/// Sends the entries' pins again, and returns whether any had disappeared. No content is sent, since blocks
+/// stay until the next garbage collection.
 fn pin_again(
     client: &Client,
     saved: &SavedBackup,
@@ -341,7 +345,7 @@ fn convert_names(
     let whole = scope.pins(list).filter(|pin| pin.as_ref().map_or(true, |pin| findings.covers(pin)));
     match post::<TreeReport>(client, "/tree?convert=true", whole.map(|pin| scope.line(list, &pin?.cid))) {
         Ok(done) => report.entries += done.restored,
-        // The pins are back, which is all that such a backup holds.
+        // Not fatal: the pins are restored, and such a backup holds nothing else.
         Err(Failure::Api(refusal)) => {
             report.notes.push(format!("named pins did not become files: {}", refusal.message))
         }

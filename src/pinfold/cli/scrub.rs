@@ -11,7 +11,7 @@ use pinfold_cluster::{BoardScrub, ScrubStatus};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// The pause between two questions grows with the time taken, between these limits.
+/// The pause between status requests grows with the time taken, between these limits.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 

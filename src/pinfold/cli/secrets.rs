@@ -1,7 +1,7 @@
-//! Secrets that people bring: passwords, and the token of `pinfold join`.
+//! Reads secrets from the user: passwords, and the token of `pinfold join`.
 //!
-//! They come from standard input, not from the command line, where every user of the machine could read them and the shell
-//! keeps them. A person is asked, and does not see what is typed.
+//! They come from standard input, because a command line is visible to other users and saved in the shell's
+//! history. On a terminal, echo is turned off.
 
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
@@ -19,7 +19,7 @@ pub(super) fn hash_password(encoding: Encoding) -> Outcome {
     encoding.print_json(&serde_json::json!({ "hash": hash }))
 }
 
-/// A user's new password. A person types it twice, and gets further tries.
+/// Reads a new password. On a terminal it is typed twice, with retries.
 pub(super) fn new_password(from_stdin: bool) -> Outcome<String> {
     const TRIES: usize = 3;
     if from_stdin {
@@ -41,7 +41,7 @@ pub(super) fn new_password(from_stdin: bool) -> Outcome<String> {
     Err(Error::invalid("no password was set: run the command again").into())
 }
 
-/// One line of standard input, which is asked for on a terminal. `what` is a word of the question, with a capital letter.
+/// Reads one line from standard input. On a terminal, `what` is the prompt, so it should be capitalised.
 pub(super) fn line(what: &str, most: usize) -> Outcome<String> {
     let stdin = std::io::stdin();
     let quiet = if stdin.is_terminal() {
@@ -52,7 +52,7 @@ pub(super) fn line(what: &str, most: usize) -> Outcome<String> {
         None
     };
     let mut line = Vec::new();
-    // One byte more than may be, so that a longer one is noticed and not cut.
+    // Read past the limit, so that an overlong line can be detected instead of silently truncated.
     let limit = most as u64 + 2;
     let read = stdin.lock().take(limit).read_until(b'\n', &mut line);
     if quiet.is_some() {
@@ -72,7 +72,7 @@ pub(super) fn line(what: &str, most: usize) -> Outcome<String> {
     Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
 }
 
-/// A terminal that shows nothing of what is typed, until it is dropped.
+/// Turns off terminal echo until dropped.
 struct EchoOff(Termios);
 
 impl EchoOff {

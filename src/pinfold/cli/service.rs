@@ -1,12 +1,13 @@
-//! `sudo pinfold …`: root and the peer that the machine runs as a service.
+//! `sudo pinfold …`: commands that root runs on a peer installed as a service.
 //!
-//! The packages run peers as a user of their own, in [`SERVICE_FOLDER`] (`pinfold.service`) and in folders beside it
-//! with `-NAME` at the end (`pinfold@NAME.service`). Whatever root does with such a folder is done *as its owner*: the
-//! work goes to a process that has become that user before it touches anything. So all that is made in there belongs to
-//! the service, and a link that somebody planted there leads root nowhere. Files that are named on the command line are
-//! root's business: they are opened before, and handed over open.
+//! The packages run peers under a dedicated user, in [`SERVICE_FOLDER`] (`pinfold.service`) or in sibling
+//! folders ending in `-NAME` (`pinfold@NAME.service`). Root's commands on such a folder run *as its owner*,
+//! in a process that has switched user before it touches anything. New files thus belong to the service, and
+//! a planted symbolic link cannot exploit root's privileges. The files of `state export` and `state import`
+//! are opened by root and passed on as descriptors.
 //!
-//! `join`, `invite` and `open` want the service stopped or started again, or port 80. That part stays with root, and only that.
+//! Only stopping and starting the service, and managing port 80, are done as root: for `join`, `invite`,
+//! `open` and `close`.
 //!
 //! What this module must never do: change anything in such a folder as root; leave the service stopped.
 
@@ -25,15 +26,15 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
-/// There as long as systemd runs the machine (`sd_booted(3)`).
+/// Exists if the system was booted with systemd (`sd_booted(3)`).
 const SYSTEMD: &str = "/run/systemd/system";
 const MAIN_UNIT: &str = "pinfold.service";
 /// Owns port 80 on a card, even while it is stopped.
 const CARD_UNIT: &str = "pinfold-card.service";
-/// The exit code of a process that a signal ended, as a shell would say it.
+/// Our exit code if a signal killed the child.
 const EXIT_SIGNAL: u8 = 128;
 
-/// A folder that a service works in, and whose owner we are not.
+/// A service's folder, owned by another user.
 struct ServiceFolder<'a> {
     folder: &'a Path,
     uid: u32,
@@ -42,7 +43,7 @@ struct ServiceFolder<'a> {
     unit: String,
 }
 
-/// Does a command in the place of the owner of a service's folder; `None` when it is to be done right here.
+/// Runs a command as the owner of a service's folder. Returns `None` if the caller should run it itself.
 pub(super) fn on_behalf(folder: &PeerFolder, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     let unit = unit_of(folder.path())?;
     if !works_on_folder(command) {
@@ -64,7 +65,7 @@ pub(super) fn on_behalf(folder: &PeerFolder, command: &Parsed, encoding: Encodin
 }
 
 fn unit_of(folder: &Path) -> Option<String> {
-    // However it is written: with a slash at the end, as completion leaves it.
+    // Normalise the path: shell completion adds a trailing slash.
     let folder: PathBuf = folder.components().collect();
     let rest = folder.to_str()?.strip_prefix(SERVICE_FOLDER)?;
     match rest.strip_prefix('-') {
@@ -103,7 +104,7 @@ impl ServiceFolder<'_> {
             }
             Parsed::Close(_) if self.is_managed() && self.unit == MAIN_UNIT => {
                 self.run_as_owner()?;
-                quiet(&["disable", "--now", port80::UNIT]);
+                try_systemctl(&["disable", "--now", port80::UNIT]);
                 Ok(())
             }
             Parsed::StateExport(commands::StateExport { file: Some(name) }) => {
@@ -116,17 +117,17 @@ impl ServiceFolder<'_> {
         }
     }
 
-    /// This program with other words, as the owner of the folder.
+    /// A command that runs this program with `words`, as the folder's owner.
     fn as_owner(&self, words: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
         let own = std::env::current_exe().unwrap_or_else(|_| "pinfold".into());
         let mut command = Command::new(own);
-        // With the user all other groups of root's are given up, too.
+        // Setting the uid also drops root's supplementary groups.
         command.uid(self.uid).gid(self.gid).args(words);
         command.env("IPFS_CLUSTER_PATH", self.folder).env("HOME", self.folder);
         command
     }
 
-    /// The same command line in this process, as the owner from here on.
+    /// Re-executes the current command line as the folder's owner.
     fn become_owner(&self) -> Outcome {
         let mut words = std::env::args_os();
         let name = words.next().unwrap_or_else(|| "pinfold".into());
@@ -153,10 +154,10 @@ impl ServiceFolder<'_> {
     fn take_port_80(&self) {
         if self.unit == MAIN_UNIT
             && port80::is_free()
-            && !quiet(&["cat", CARD_UNIT])
+            && !try_systemctl(&["cat", CARD_UNIT])
             && self.config().is_some_and(|config| reach::is_page_open(&config))
             && port80::page_listens()
-            && quiet(&["enable", "--now", port80::UNIT])
+            && try_systemctl(&["enable", "--now", port80::UNIT])
         {
             port80::tell_taken(&format!("`sudo systemctl mask --now {}`", port80::UNIT));
         }
@@ -172,13 +173,13 @@ impl ServiceFolder<'_> {
 
     /// Whether systemd runs this peer.
     fn is_managed(&self) -> bool {
-        Path::new(SYSTEMD).is_dir() && quiet(&["cat", &self.unit])
+        Path::new(SYSTEMD).is_dir() && try_systemctl(&["cat", &self.unit])
     }
 
-    /// Opens the peer to other machines, when it is not, and starts it again with that. Whether it was necessary.
+    /// If the peer is closed to other machines, opens it and restarts the service. Returns whether it did.
     fn open(&self) -> Outcome<bool> {
         let mut open = self.as_owner(["open"]);
-        // What it says when there is nothing to do is no answer to what was asked.
+        // Show standard error only on failure: the note that nothing needed changing is irrelevant here.
         let done = open.stderr(Stdio::piped()).output().context("starting `pinfold open`")?;
         if !done.status.success() {
             std::io::stderr().write_all(&done.stderr)?;
@@ -196,11 +197,11 @@ impl ServiceFolder<'_> {
 
     fn join(&self, args: &commands::Join) -> Outcome {
         let token = questions::token(args.token.as_deref())?;
-        // The others' keys and options are told by the process that joins; what it would only guess is told here.
+        // The joining process reports the details, but does not know about the service.
         writeln!(std::io::stderr(), "stopping {}, joining, and starting it again", self.unit)?;
         self.systemctl("stop")?;
         let joined = self.join_once(args, &token);
-        // Whatever came of it: a machine never loses its peer by this.
+        // Restart the service even if the join has failed.
         let started = self.systemctl("start");
         joined?;
         started?;
@@ -227,13 +228,13 @@ impl ServiceFolder<'_> {
         // The token goes through a pipe: on the command line every user would see it.
         let mut child =
             child.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().context("starting `pinfold join`")?;
-        let told = child.stdin.take().map_or(Ok(()), |mut pipe| pipe.write_all(token.as_bytes()));
+        let written = child.stdin.take().map_or(Ok(()), |mut pipe| pipe.write_all(token.as_bytes()));
         let status = child.wait().context("waiting for `pinfold join`")?;
         ended(status)?;
-        Ok(told?)
+        Ok(written?)
     }
 
-    /// `state import FILE`, of a file that its owner need not be able to read.
+    /// `state import FILE`. Root opens the file, so the folder's owner need not be able to read it.
     fn import(&self, args: &commands::StateImport, encoding: Encoding) -> Outcome {
         let name = args.file.as_deref().unwrap_or_default();
         let file = File::open(name).context(format!("reading {name}"))?;
@@ -265,13 +266,13 @@ impl ServiceFolder<'_> {
     }
 }
 
-/// Whether systemctl agrees, without a word.
-fn quiet(words: &[&str]) -> bool {
+/// Runs `systemctl` silently, and returns whether it succeeded.
+fn try_systemctl(words: &[&str]) -> bool {
     let mut ask = Command::new("systemctl");
     ask.args(words).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
 }
 
-/// How a process ended becomes how we end.
+/// Adopts a child's exit status as this command's outcome.
 fn ended(status: ExitStatus) -> Outcome {
     match status.code() {
         Some(0) => Ok(()),

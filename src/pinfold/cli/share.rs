@@ -1,4 +1,4 @@
-//! `share`: links that show something to whoever has them, until they end or are taken back.
+//! `share`: links that give anyone access to a file or folder, until they expire or are revoked.
 
 use super::client::{Client, Query};
 use super::ctl::Ctl;
@@ -16,7 +16,6 @@ use pinfold_base::types::LinkInfo;
 use serde_json::{json, Value};
 use std::io::Write;
 
-/// Runs `share`.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
     let words: Vec<&str> = args.what.iter().map(String::as_str).collect();
     match words.as_slice() {
@@ -52,7 +51,8 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
     }
 }
 
-/// From another machine, the address that reached the board is one that works there.
+/// A link's URL. On another machine it uses the address that reached the board, which is known to work from
+/// there.
 fn url(client: &Client, link: &LinkInfo) -> String {
     link.url.clone().filter(|_| client.is_this_machine()).unwrap_or_else(|| client.address(&link.path))
 }
@@ -78,7 +78,7 @@ fn create(ctl: &Ctl<'_>, args: &commands::Share, word: &str) -> Outcome<Value> {
         fields.push(("file", word.to_owned()));
     } else {
         let path = ctl.content(word)?;
-        // What was found by its name is shown under it.
+        // Content that was found by name is shared under that name.
         fields.extend(word.split('/').next().filter(|_| path != word).map(|name| ("name", name.to_owned())));
         fields.push(("path", path.into_owned()));
     }

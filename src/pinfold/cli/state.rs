@@ -64,7 +64,7 @@ pub(super) fn import(
     if asks && !must_agree(REPLACE)? {
         return encoding.print_json(&json!({ "changed": false }));
     }
-    // Without a file, standard input has the pins and no answers.
+    // Without a file, standard input carries the pins, so it cannot be used for prompts.
     let asks = asks && args.file.is_some();
     let mut judge =
         |pins: &mut dyn Iterator<Item = Result<Pin>>| judge(pins, args.drop_copied_expiries, asks);
@@ -87,7 +87,7 @@ pub(super) fn import(
     }))
 }
 
-/// Names the pins whose expiry may be a copy; whether they are to stay for good.
+/// Lists the pins whose expiry may have been copied from another pin, and returns whether to clear it.
 fn judge(pins: &mut dyn Iterator<Item = Result<Pin>>, drop: bool, asks: bool) -> Result<bool> {
     let doing = "naming the pins that expire";
     let mut err = std::io::stderr().lock();

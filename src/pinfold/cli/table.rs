@@ -1,12 +1,12 @@
-//! What the command line looks like: commands in their groups, and who shows what.
+//! The command tree, and which programs offer each command.
 //!
 //! Everything that knows commands and flags reads them from here: [`super::normalise`], help texts, `commands`, manual pages and
 //! completions. The commands themselves are declared in [`super::commands`], the flags around them in [`super::globals`].
 //!
 //! One executable has three *program names*, chosen by the name it is started under: `pinfold` shows
-//! everything, `ipfs-cluster-service` and `ipfs-cluster-ctl` show what the programs of that name
-//! show. A command or flag belongs to the programs it lists, and never appears on another one: scripts
-//! that compare the output of `ipfs-cluster-ctl commands` must see no surprise.
+//! everything, `ipfs-cluster-service` and `ipfs-cluster-ctl` show what the programs of that name show. A
+//! command or flag belongs to the programs it lists, and never appears on another one: scripts that compare
+//! the output of `ipfs-cluster-ctl commands` must see no extra entries.
 
 use super::args::ParsedArgs;
 use super::commands::*;
@@ -55,7 +55,6 @@ pub enum CommandSide {
     Both,
 }
 
-/// A flag.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
     /// The long name, without dashes. This is the name the typed structs know.
@@ -70,7 +69,7 @@ pub struct Flag {
     pub default: &'static str,
     /// The environment variable that stands in for it; empty for none.
     pub env: &'static str,
-    /// One line for a person.
+    /// One line of help.
     pub help: &'static str,
     /// Accepted, not shown.
     pub hidden: bool,
@@ -118,45 +117,38 @@ impl Flag {
     }
 }
 
-/// A flag that stands before or after the sub-command.
+/// A flag that is accepted before or after the sub-command.
 #[derive(Clone, Copy, Debug)]
 pub struct GlobalFlag {
-    /// Who shows it.
+    /// The programs that offer it.
     pub programs: Programs,
     /// Which commands take it.
     pub side: CommandSide,
-    /// The flag.
     pub flag: Flag,
 }
 
 /// A command, or a group of commands.
 #[derive(Clone, Copy)]
 pub struct Command {
-    /// What it does.
     pub does: CommandAction,
-    /// Its name.
     pub name: &'static str,
-    /// Other names.
     pub aliases: &'static [&'static str],
     /// Its arguments as shown in the help.
     pub args: &'static str,
-    /// Fewest arguments.
     pub min_args: usize,
-    /// Most arguments.
     pub max_args: usize,
-    /// What its arguments can be, for shells.
+    /// How shells complete its arguments.
     pub(super) arguments: Values,
-    /// One line for a person.
+    /// The one-line summary.
     pub about: &'static str,
-    /// More for a person; may be empty.
+    /// A longer description; may be empty.
     pub details: &'static str,
     /// Its own flags.
     pub flags: &'static [Flag],
     /// Its sub-commands.
     pub children: &'static [Command],
-    /// Who shows it.
+    /// The programs that offer it.
     pub programs: Programs,
-    /// Where it works.
     pub side: CommandSide,
     /// Accepted, not listed.
     pub hidden: bool,
@@ -169,9 +161,9 @@ pub struct Command {
 pub enum CommandAction {
     /// It has sub-commands, and shows its help.
     Group,
-    /// It shows the help of others.
+    /// It shows the help of another command.
     Help,
-    /// It runs with what it was given.
+    /// It can be run; the function converts its arguments.
     Run(fn(&ParsedArgs) -> Result<Parsed, Failure>),
 }
 
@@ -220,7 +212,7 @@ impl Command {
         self
     }
 
-    /// As ipfs-cluster-ctl shows it: without the last flags, which are ours.
+    /// The variant for ipfs-cluster-ctl, without the last `ours` flags, which only pinfold has.
     const fn for_ctl(self, ours: usize) -> Command {
         self.on(Programs::C).details("").flags(self.flags.split_at(self.flags.len() - ours).0)
     }
@@ -273,7 +265,7 @@ impl Command {
     }
 }
 
-/// More arguments than any command line can hold: "as many as you like".
+/// No limit on the number of arguments.
 pub const ANY: usize = usize::MAX;
 
 const HELP: Command = {

@@ -1,8 +1,7 @@
 //! The text forms of answers, exactly as ipfs-cluster-ctl prints them.
 //!
-//! Pure functions from an answer's shape to its lines: whoever changes a character here breaks
-//! someone's `awk`. Text from other peers (names, errors) is printed with its control characters made
-//! visible, so that nobody's pin name can move the cursor of a terminal.
+//! Scripts parse this output, so it must not change by a single character. Control characters in text from
+//! other peers (names, errors) are escaped, so that a pin's name cannot manipulate the terminal.
 
 use super::humanize;
 use pinfold_base::clock::Timestamp;
@@ -87,7 +86,8 @@ pub fn pin(pin: &PinJson) -> String {
     out
 }
 
-/// What is shown of a pin's status, as it stands in its line: a listing may have a hundred thousand of them.
+/// The displayed fields of a pin's status. They borrow from the JSON line, because a listing may have a
+/// hundred thousand.
 #[derive(Deserialize)]
 pub struct StatusLine<'a> {
     #[serde(borrow)]
@@ -98,7 +98,7 @@ pub struct StatusLine<'a> {
     peer_map: BTreeMap<Cow<'a, str>, PeerStatusLine<'a>>,
 }
 
-/// The same on one peer.
+/// A pin's status on one peer.
 #[derive(Deserialize)]
 struct PeerStatusLine<'a> {
     #[serde(borrow)]
@@ -131,7 +131,7 @@ pub fn status(info: &GlobalPinInfo) -> String {
     shown(&StatusLine { cid: info.cid.as_str().into(), name: info.name.as_str().into(), peer_map })
 }
 
-/// The same of a line.
+/// Like [`status`], for a borrowed line.
 pub fn shown(info: &StatusLine<'_>) -> String {
     let mut out = info.cid.clone().into_owned();
     if !info.name.is_empty() {

@@ -1,9 +1,8 @@
 //! Files and folders as a multipart body, piece by piece.
 //!
-//! A thread of its own walks the paths in the order of their names, reads, and hands pieces of bounded
-//! size to the connection: memory does not grow with what is added. What can be added was looked at before
-//! (`preflight.rs`); what has gone or changed since then ends the upload with an error that names it, or is left out and
-//! told, as the rules say.
+//! A separate thread walks the paths in name order and feeds bounded pieces to the connection, so memory use
+//! is constant. `preflight.rs` has already checked the paths. One that has become unreadable since then fails
+//! the upload, or is skipped with a warning, depending on the rules.
 
 use super::client;
 use super::failure::{Failure, Outcome};
@@ -29,7 +28,7 @@ pub enum UploadSource {
     Url(String, Vec<u8>),
 }
 
-/// What to take and how to call it.
+/// What an upload includes.
 #[derive(Clone, Copy, Debug)]
 pub struct UploadRules {
     pub folders: bool,
@@ -38,9 +37,9 @@ pub struct UploadRules {
     pub nocopy: bool,
     /// Leave out what cannot be read, and add the rest.
     pub skip: bool,
-    /// Add what links lead to that are named themselves …
+    /// Follow symbolic links that are named on the command line.
     pub follow: bool,
-    /// … and all others, too.
+    /// Follow all symbolic links.
     pub dereference: bool,
     /// Send modification times and modes.
     pub attributes: bool,
@@ -55,14 +54,14 @@ impl UploadRules {
     }
 }
 
-/// What was told while reading, for after the upload.
+/// Warnings collected while reading, to be printed after the upload.
 #[derive(Clone, Default)]
 pub struct UploadWarnings(Arc<Mutex<Vec<String>>>);
 
 impl UploadWarnings {
     fn add(&self, path: &Path, note: &str) {
         let mut notes = self.0.lock();
-        // Beyond these a person stops reading, and a folder where everything changes is told often enough.
+        // Cap the list, for folders in which everything is changing.
         if notes.len() < preflight::MAX_NAMED {
             notes.push(format!("{}: {note}", preflight::shown(path)));
         }
@@ -120,7 +119,7 @@ impl UploadSource {
     }
 }
 
-/// Starts reading. The body of the upload comes out of what is returned.
+/// Starts a thread that reads `sources` into the returned upload body.
 pub fn start(
     sources: Vec<UploadSource>,
     rules: UploadRules,
@@ -188,7 +187,7 @@ impl UploadWriter {
                 }
                 Ok(())
             }
-            // What was named itself is never left out.
+            // A path named on the command line is never skipped here.
             Err(error) if self.rules.skip && name.contains(&b'/') => {
                 self.notes.add(
                     path,
@@ -211,7 +210,7 @@ impl UploadWriter {
         }
     }
 
-    /// The content of a file, as it is at this moment; one that is written to meanwhile is told.
+    /// Sends a file's content, and warns if it changes while being read.
     fn file(&mut self, path: &Path, file: &File) -> io::Result<()> {
         let as_it_is = || file.metadata().map(|m| (m.len(), m.modified().ok()));
         let before = as_it_is()?;
@@ -232,7 +231,7 @@ impl UploadWriter {
             return Err(failed(format!("the server answers {}", answer.status())));
         }
         self.form.part(name, "application/octet-stream", self.rules.nocopy.then_some(url))?;
-        // The size of what others serve is theirs to choose; only the cluster's own limits apply.
+        // Lift the HTTP client's size limit; only the cluster's own limits apply.
         let reader = answer.body_mut().with_config().limit(u64::MAX).reader();
         self.form.content(reader).map_err(|e| failed(e.to_string()))
     }

@@ -21,7 +21,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 /// Records that `audit` shows by default.
-const USUAL: usize = 50;
+const DEFAULT_AUDIT_LIMIT: usize = 50;
 
 fn mode(read_only: bool) -> &'static str {
     if read_only {
@@ -134,7 +134,7 @@ impl Ctl<'_> {
         Ok(())
     }
 
-    /// A role in the words that the board knows.
+    /// A role as the JSON fields that the board's release understands.
     fn role_fields(&self, role: Role) -> Outcome<Value> {
         if role.is_limited() {
             older_boards::require(self.client, older_boards::ROLES)?;
@@ -268,7 +268,8 @@ impl Ctl<'_> {
     }
 
     pub(super) fn audit(&mut self, args: &Audit) -> Outcome {
-        let limit = Some(args.limit.unwrap_or(USUAL)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let limit =
+            Some(args.limit.unwrap_or(DEFAULT_AUDIT_LIMIT)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         self.list::<AuditRecord>(&format!("/audit?limit={}", limit.min(u32::MAX as usize)), |record| {
             let or = |text: &str, otherwise: &str| {
                 plain(if text.is_empty() { otherwise } else { text }).into_owned()

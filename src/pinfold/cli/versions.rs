@@ -1,4 +1,4 @@
-//! `versions`: what has a name and what had it before, and the way back.
+//! `versions`: lists, restores and deletes the versions of a name.
 
 use super::client::Query;
 use super::commands;
@@ -10,7 +10,6 @@ use hyper::Method;
 use pinfold_base::input::{percent, raw};
 use pinfold_base::types::ContentVersion;
 
-/// Runs `versions`.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Versions) -> Outcome {
     let parts: Vec<String> = args.name.split('/').map(|part| percent::encode(&raw::bytes(part))).collect();
     let path = format!("/versions/{}", parts.join("/"));
@@ -25,7 +24,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Versions) -> Outcome {
     ctl.client.call(&method, &query.on(&path)).map(drop)
 }
 
-/// Since when it was kept, size, boards that have it of those that are to, what it is, and whether it has the name.
+/// Creation time, size, actual and wanted copies, CID, and whether this is the current version.
 fn line(one: &ContentVersion) -> String {
     let size = one.size.map_or_else(|| "?".to_owned(), humanize::bytes);
     let state = one

@@ -1,8 +1,8 @@
 //! What happens after a pin or unpin: show its status soon, or wait until it is reached.
 //!
-//! `--wait` asks for the status every second until enough peers are there. A peer in an error state ends
-//! the waiting at once, with that peer's own words; peers that hold nothing by design do not count. A board that is
-//! off is no error of the pin: it is told once, and the others are waited for. (`ipfs-cluster-ctl` ends there, too.)
+//! `--wait` polls the status every second until enough peers have reached it. A peer in an error state ends
+//! the wait with its error; peers without an allocation do not count. An unreachable board is reported once
+//! and then ignored, except by `ipfs-cluster-ctl`, which fails.
 
 use super::client::Client;
 use super::failure::{Failure, Outcome};
@@ -25,19 +25,18 @@ pub struct WaitOptions {
     /// Print the pin only.
     pub no_status: bool,
     pub wait: bool,
-    /// Peers that are enough; 0 for the pin's own need.
+    /// How many peers are enough; 0 uses the pin's own requirement.
     pub limit: usize,
     /// How long; `None` for ever.
     pub timeout: Option<String>,
-    /// Whether a peer that cannot be asked is left out, and not an error.
+    /// Whether an unreachable peer is ignored instead of failing the wait.
     pub patient: bool,
 }
 
-/// Time between two questions while waiting.
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Without `--wait`, the status is shown as it is after this long, or as soon as it is reached.
 const SOON: Duration = Duration::from_secs(1);
-/// Time between two questions within [`SOON`].
+/// The poll interval within [`SOON`].
 const SOON_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time limit of `--wait-timeout`; `None` waits for ever.
@@ -56,7 +55,7 @@ pub fn search(status: &Value) -> Option<String> {
     Some(text::plain(status["progress"].as_str()?).into_owned())
 }
 
-/// The status a moment later.
+/// Polls until `target` is reached or [`SOON`] has passed, and returns the status.
 pub fn soon(client: &Client, pin: &PinJson, target: TrackerStatus) -> Outcome<(GlobalPinInfo, Value)> {
     let started = Instant::now();
     loop {
@@ -68,8 +67,8 @@ pub fn soon(client: &Client, pin: &PinJson, target: TrackerStatus) -> Outcome<(G
     }
 }
 
-/// Waits until `target` is reached on as many peers as needed: the limit if it is not 0, else (for pinning) the
-/// fewest copies of the pin, else all that answer.
+/// Waits until `target` is reached on as many peers as needed: the limit if it is not 0, else (for pinning)
+/// the pin's minimum replication factor, else all that answer.
 ///
 /// # Errors
 /// When a peer is in an error state, the time is over, or the status cannot be asked for.
@@ -87,13 +86,13 @@ pub fn until(
     let started = Instant::now();
     let doing = if target == TrackerStatus::Pinned { "pinning" } else { "unpinning" };
     let progress = Progress::start(doing, Unit::Peers, 0);
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let answer = ask(client, pin)?;
         let (there, of, enough) = reached(&answer.0, target, limit, waiting.patient)?;
         for (peer, on) in answer.0.peer_map.iter().filter(|(_, on)| on.status == TrackerStatus::ClusterError)
         {
-            if told.insert(peer.clone()) {
+            if reported.insert(peer.clone()) {
                 let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
                 progress.print(|| {
                     eprintln!("not waiting for {name}, which does not answer: {}", text::plain(&on.error))
@@ -110,7 +109,7 @@ pub fn until(
     }
 }
 
-/// Waits until a file or folder is on as many boards as are to have it, or on as many as the limit says.
+/// Waits until a file or folder has all its copies, or as many as the limit asks for.
 pub fn until_stored(
     client: &Client,
     path: &TreePath,
@@ -122,7 +121,7 @@ pub fn until_stored(
     loop {
         let (stat, _): (FileStat, _) =
             client.ask(&Method::GET, &format!("{}?format=stat&copies=true", address(path)))?;
-        // An older board does not say, and has acknowledged the upload.
+        // An older board does not report copies, so its acknowledgement of the upload has to do.
         let Some((there, of)) = stat.stored else { return Ok(()) };
         progress.set_total(of.into());
         progress.counter().set(there.into());
@@ -133,7 +132,7 @@ pub fn until_stored(
     }
 }
 
-/// Sleeps until the next question, or fails with what `reached` says when the time is up.
+/// Sleeps until the next poll. On timeout, fails with the progress that `reached` describes.
 pub(super) fn pause(started: Instant, timeout: Option<Duration>, reached: impl Fn() -> String) -> Outcome {
     let rest = timeout.map(|t| t.saturating_sub(started.elapsed()));
     if rest.is_some_and(|r| r.is_zero()) {
@@ -143,11 +142,11 @@ pub(super) fn pause(started: Instant, timeout: Option<Duration>, reached: impl F
             format_duration(timeout.unwrap_or_default())
         )));
     }
-    std::thread::sleep(rest.map_or(INTERVAL, |r| r.min(INTERVAL)));
+    std::thread::sleep(rest.map_or(POLL_INTERVAL, |r| r.min(POLL_INTERVAL)));
     Ok(())
 }
 
-/// How many peers are there, of how many, and whether that is enough.
+/// How many peers have reached `target`, out of how many, and whether that is enough.
 fn reached(
     info: &GlobalPinInfo,
     target: TrackerStatus,
@@ -183,7 +182,7 @@ fn reached(
         counted += 1;
     }
     let enough = match limit.min(info.peer_map.len()) {
-        // Where nobody answers nothing is reached.
+        // If all relevant peers are unreachable, the target does not count as reached.
         0 => there == counted && (counted > 0 || away == 0),
         limit => there >= limit,
     };

@@ -1,4 +1,4 @@
-//! Content as a peer sends it.
+//! Downloads content from a peer.
 
 use super::fetch::{BlockSource, Blocks};
 use crate::cli::backup::source::BackupBlocks;
@@ -14,7 +14,7 @@ use pinfold_ipfs::car::SalvageReader;
 use pinfold_state::PinMode;
 use std::io::{self, Read};
 
-/// An archive from the peer. A failure looks like its end.
+/// An archive streamed from the peer. A failure reads as end of file; see [`Download::refusal`].
 pub struct Download<'a> {
     client: &'a Client,
     answer: Outcome<StreamedResponse>,
@@ -46,7 +46,7 @@ impl<'a> Download<'a> {
         }
     }
 
-    /// Its intact blocks, and then the failure that `end` finds, if any.
+    /// Yields the intact blocks, and then the failure that `end` returns, if any.
     fn into_blocks(self, roots: &[Cid], end: impl Fn(Self) -> Option<Failure> + 'a) -> Blocks<'a> {
         let (mut download, mut blocks) = (Some(self), SalvageReader::with_roots(roots));
         Box::new(std::iter::from_fn(move || match blocks.next(download.as_mut()?) {

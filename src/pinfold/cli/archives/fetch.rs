@@ -18,15 +18,15 @@ use pinfold_ipfs::Block;
 use pinfold_state::PinMode;
 use std::collections::{HashMap, HashSet};
 
-/// Most bytes of blocks that wait for their children. Further ones are stored at once.
+/// Maximum bytes of blocks held in memory until their children are stored. Further blocks are stored at once.
 const MAX_HELD: usize = 4 << 20;
-/// What each of them takes besides its data.
+/// The memory overhead of each held block.
 const HELD_OVERHEAD: usize = 320;
-/// With so many links waiting, an answer is given up before it adds more.
+/// With this many links queued, the rest of a response is dropped and requested again later.
 const CROWDED: usize = 100_000;
-/// Further links are left to the next backup. A board follows only half as many.
+/// Maximum number of queued links; the rest are left to the next backup. A board follows only half as many.
 const MAX_WAITING: usize = 1_000_000;
-/// Most reasons for refused pins that are kept.
+/// Maximum number of refusal messages to keep.
 const MAX_REFUSALS: usize = 10_000;
 
 /// Blocks whose hashes have been checked.
@@ -34,10 +34,10 @@ pub type Blocks<'a> = Box<dyn Iterator<Item = Outcome<Block>> + 'a>;
 
 /// Where a backup gets its content.
 pub trait BlockSource {
-    /// Those of the blocks that it has, in the same order; `None` if it gives only whole pins.
+    /// The requested blocks that the source has, in order. `None` if it only serves whole pins.
     fn blocks(&self, cids: &[Cid]) -> Outcome<Option<Blocks<'_>>>;
 
-    /// All that it has of a pin. [`Failure::Api`] says why that is not all, and concerns no other pin.
+    /// All available blocks of a pin. A [`Failure::Api`] says why some are missing, and affects no other pin.
     fn pin(&self, cid: Cid, mode: PinMode) -> Blocks<'_>;
 }
 
@@ -49,18 +49,18 @@ enum Task {
 
 pub struct Fetcher<'a> {
     source: &'a dyn BlockSource,
-    room: DiskReserve<'a>,
+    reserve: DiskReserve<'a>,
     counter: Counter,
-    /// The last one comes first.
+    /// A stack: the last task runs first.
     tasks: Vec<Task>,
     /// The blocks that wait for their children, and their size.
     held: HashMap<Box<[u8]>, Box<Block>>,
     held_bytes: usize,
     /// The source has refused single blocks.
     needs_whole_pins: bool,
-    /// Why it has refused pins, by their [`key`]s.
+    /// The source's reasons for refusing pins, by [`key`].
     pub refusals: HashMap<u64, String>,
-    /// Bytes that it has added to the archives.
+    /// Bytes added to the archives.
     pub bytes: u64,
 }
 
@@ -72,11 +72,11 @@ struct Followed<'a> {
 }
 
 impl<'a> Fetcher<'a> {
-    pub fn new(source: &'a dyn BlockSource, room: DiskReserve<'a>, counter: Counter) -> Fetcher<'a> {
+    pub fn new(source: &'a dyn BlockSource, reserve: DiskReserve<'a>, counter: Counter) -> Fetcher<'a> {
         let (tasks, held, refusals) = Default::default();
         Fetcher {
             source,
-            room,
+            reserve,
             counter,
             tasks,
             held,
@@ -112,7 +112,7 @@ impl<'a> Fetcher<'a> {
         Ok(())
     }
 
-    /// Completes any DAGs, unless the source refuses single blocks.
+    /// Fetches the missing blocks of arbitrary DAGs, unless the source refuses single blocks.
     pub fn fetch(
         &mut self,
         store: &mut ArchiveStore,
@@ -132,7 +132,7 @@ impl<'a> Fetcher<'a> {
                 break;
             }
             if let Err(failure) = self.run(store, round) {
-                // Without their parents, the blocks so far would look unneeded.
+                // Store the held parents, or the blocks fetched so far would look unneeded.
                 let _ = self.held.values().try_for_each(|block| store.add(block).map(drop));
                 return Err(failure);
             }
@@ -209,7 +209,7 @@ impl<'a> Fetcher<'a> {
             later.extend(below.into_iter().map(fetch_below));
             if is_held {
                 self.held_bytes += block.data.len() + HELD_OVERHEAD;
-                // A copy, so that it does not keep the buffer that it arrived in.
+                // Copy the data, so that the block does not keep the whole receive buffer alive.
                 let copy = Block::hashed(cid, Bytes::copy_from_slice(&block.data));
                 self.held.insert(wanted.bytes.clone(), Box::new(copy));
                 later.push(Task::Store(wanted.bytes));
@@ -225,7 +225,7 @@ impl<'a> Fetcher<'a> {
     }
 
     fn store(&mut self, store: &mut ArchiveStore, block: &Block) -> Result<()> {
-        self.room.take(block.data.len())?;
+        self.reserve.take(block.data.len())?;
         let bytes = store.add(block)?;
         self.bytes += bytes;
         self.counter.add(bytes);

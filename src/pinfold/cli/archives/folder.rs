@@ -1,7 +1,8 @@
 //! A folder as the target of a backup's content.
 //!
-//! Damage needs no repair of its own: a damaged archive is indexed with the blocks that it still has, the others are fetched like
-//! new ones, and pruning replaces it. So what the folder has and what the cluster has add up.
+//! There is no separate repair step. A damaged archive is indexed with its intact blocks, the others are
+//! fetched like new ones, and pruning replaces the archive. A block is thus lost only if both the folder and
+//! the cluster lack it.
 
 use super::fetch::{BlockSource, Fetcher};
 use super::pin_files::PinFiles;
@@ -143,15 +144,15 @@ impl FolderContent<'_> {
             || BackupRotation::of(self.folder)?.newest().is_some_and(has_lost_more))
     }
 
-    /// Frees what no list of the folder needs. The list with the number `copied` is not read again. Returns false if it has met
-    /// damage, which the next copy mends.
+    /// Frees what no list of the folder needs. The list with the number `copied` is not read again. Returns
+    /// false if it finds damage, which the next copy repairs.
     pub fn free(mut self, copied: Option<u64>) -> Outcome<bool> {
         let is_intact = self.prune(copied)?;
         self.store.close()?;
         Ok(is_intact)
     }
 
-    /// Frees what neither those lists nor one that is still to be saved need. Returns whether there was any.
+    /// Frees the blocks that neither the saved lists nor `list` need. Returns whether any space was freed.
     pub fn free_for(mut self, list: &File) -> Outcome<bool> {
         let before = self.store.size();
         self.survey.examine_list(&self.store.index, list)?;

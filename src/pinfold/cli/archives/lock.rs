@@ -9,10 +9,10 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// A file, because NFS locks only what is open for writing.
+/// A file is locked instead of the folder, because NFS only locks what is open for writing.
 const NAME: &str = "lock";
 
-/// Ends when it is dropped, or with the process.
+/// Released on drop, or when the process exits.
 pub struct FolderLock {
     _file: File,
 }
@@ -33,7 +33,7 @@ impl FolderLock {
     }
 }
 
-/// A file system without locks is used all the same.
+/// Takes the lock, waiting if necessary. Continues without it if the file system has no locks.
 fn wait(file: File, folder: &Path, at_once: FlockOperation, blocking: FlockOperation) -> FolderLock {
     if flock(&file, at_once) == Err(Errno::WOULDBLOCK) {
         let _ = writeln!(

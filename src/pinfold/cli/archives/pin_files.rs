@@ -1,6 +1,7 @@
 //! CAR files with nothing but roots, which make `ipfs dag import content/*.car` pin what the newest backup has whole.
 //!
-//! The archives cannot name them, because a pin's blocks may be spread over many, and outlive it. Each file is named by its hash.
+//! The archives cannot list these roots, because a pin's blocks may be spread over many archives and outlive
+//! the pin. Each file is named after its hash.
 
 use super::each_name;
 use super::store::remove;
@@ -15,7 +16,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
 
-/// Roots in one file, and more bytes than they take. Readers limit the size of a header.
+/// Maximum number of roots per file, since readers limit the header's size. `MAX_BYTES` is ample for that
+/// many.
 const MAX_ROOTS: usize = 5_000;
 const MAX_BYTES: u64 = 1 << 20;
 const HASH_BYTES: usize = 8;
@@ -58,7 +60,7 @@ impl PinFiles {
         Ok(())
     }
 
-    /// Removes the files of earlier runs, and the drafts that interrupted ones have left.
+    /// Removes the files of earlier runs, and the temporary files that interrupted ones have left.
     pub fn remove_others(&self) -> Result<()> {
         each_name(&self.content, |name| match name.split(".tmp.").next() {
             Some(stem) if is_pin_file(stem) && !self.current.contains(&name) => {

@@ -11,14 +11,14 @@ use std::io::{self, Write as _};
 
 /// An archive is always rewritten once this percentage of it is no longer needed.
 const WASTEFUL: u64 = 10;
-/// Bytes that one run copies for the sake of other archives, the most wasteful first.
+/// Bytes that one run may copy to rewrite archives below that threshold, the most wasteful first.
 const BUDGET: u64 = 8 * MAX_ARCHIVE;
 /// Archives below this size are merged when there are many.
 const SMALL: u64 = MAX_ARCHIVE / 16;
 const MANY_SMALL: usize = 64;
 /// Free space that copying leaves, for the index.
 const MARGIN: u64 = 2 << 20;
-/// About what a block takes in an archive besides its data.
+/// The approximate overhead of a block in an archive.
 const SECTION_HEAD: u64 = 36;
 
 struct Rewrite {
@@ -28,7 +28,8 @@ struct Rewrite {
     urgency: u64,
 }
 
-/// Returns false if it met a needed block that is damaged. The store deals with that when it is next opened.
+/// Returns false if it finds a needed block that is damaged. The store deals with that when it is next
+/// opened.
 pub fn prune(store: &mut ArchiveStore, is_needed: &dyn Fn(BlockId) -> bool) -> Result<bool> {
     store.commit()?;
     let plan = plan(store, is_needed)?;

@@ -18,11 +18,11 @@ use std::fs::File;
 use std::io::{self, BufWriter, Read, StdoutLock, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Bytes of a piece of an archive: it is held in memory.
+/// The size of an archive piece, which is buffered in memory.
 const PIECE: usize = 8 << 20;
 /// Fewer small pins than this get an archive each, which is easier to find.
 const MIN_PACKED: usize = 16;
-/// Most bytes of the archive of a direct pin, which has one block.
+/// Maximum size of the archive of a direct pin, which has one block.
 const MAX_DIRECT: usize = 4 << 20;
 
 pub struct TarTarget(tar::Builder<BufWriter<StdoutLock<'static>>>);
@@ -56,8 +56,8 @@ impl TarTarget {
     /// Writes an archive that begins with `piece`, and may turn out to lack blocks.
     fn write_archive(&mut self, cid: Cid, mut piece: Vec<u8>, rest: &mut VerifiedSource<'_>) -> Outcome {
         for number in 1.. {
-            let room = PIECE.saturating_sub(piece.len());
-            rest.take(room as u64).read_to_end(&mut piece).context("reading an archive")?;
+            let remaining = PIECE.saturating_sub(piece.len());
+            rest.take(remaining as u64).read_to_end(&mut piece).context("reading an archive")?;
             let is_last = piece.len() < PIECE;
             let name = if is_last && number == 1 {
                 ArchiveName::Whole(cid)
@@ -106,7 +106,8 @@ pub fn into_stream(client: &Client, list: &File, tar: &mut TarTarget) -> Outcome
     Ok(copied)
 }
 
-/// Writes an archive, or adds it to `pack` if it is small and whole; what the target has of the pin then.
+/// Writes an archive, or adds it to `pack` if it is small and whole. Returns which of the pin's blocks were
+/// copied.
 fn copy_one(
     pin: &ListedContent,
     download: &mut Download<'_>,
@@ -128,7 +129,8 @@ fn copy_one(
 
 fn write_small(mut pack: Pack, target: &mut TarTarget) -> Outcome {
     if pack.pins.len() < MIN_PACKED {
-        // Only an index can say that an archive has just the first block: the pin may become recursive later.
+        // Direct pins always go into a pack. Only its index can record that just the root was saved, which
+        // matters if the pin later becomes recursive.
         let (single, direct): (Vec<_>, _) =
             pack.pins.into_iter().partition(|pin| pin.mode == PinMode::Recursive);
         for pin in single {

@@ -14,7 +14,7 @@ use std::fs::File;
 /// Pins that are sorted at once. Each batch costs at most one pass over the index.
 const BATCH: usize = 100_000;
 
-/// A pin in little memory.
+/// A compact representation of a pin.
 #[derive(Clone)]
 pub struct PinRoot {
     /// The binary form of its CID.
@@ -90,7 +90,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Returns how many blocks a DAG lacks at least.
+    /// Returns a lower bound on the number of blocks that a DAG lacks.
     fn count_missing(&mut self, index: &BlockIndex, root: &Cid, mode: PinMode) -> Result<usize> {
         let mut keep = |block| {
             if self.needed.insert(block) {
@@ -109,7 +109,7 @@ impl Survey {
         Ok(self.walk.missing)
     }
 
-    /// Returns how many blocks a pin lacks at least.
+    /// Returns a lower bound on the number of blocks that a pin lacks.
     pub fn examine(&mut self, index: &BlockIndex, pin: &Cid, mode: PinMode) -> Result<usize> {
         let missing = self.count_missing(index, pin, mode)?;
         if missing == 0 {

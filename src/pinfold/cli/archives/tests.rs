@@ -71,7 +71,7 @@ impl Fixture {
         )
     }
 
-    /// A new file of so many leaves, of 2 kB each.
+    /// A new file with leaves of 2 kB each.
     fn file(&mut self, leaves: usize) -> Cid {
         let leaves =
             Vec::from_iter((0..leaves).map(|_| self.put(RAW, format!("{:2000}", self.blocks.len()).into())));
@@ -253,7 +253,7 @@ fn nothing_is_freed_while_a_kept_backup_misses_an_archive() {
     }
     fs::rename(&aside, &with_root).unwrap();
     fixture.assert_whole();
-    // A pin that has never had content holds nothing up.
+    // A pin that has never had content does not prevent pruning.
     fixture.back_up(&[new, nowhere], 1, 0).unwrap();
     assert_eq!(fixture.stored().len(), 2);
 }
@@ -335,7 +335,7 @@ fn archives_of_single_pins_are_reused_and_merged() {
     fixture.assert_each_block_once();
 }
 
-/// Changes, interruptions and harm to the index, in random order.
+/// Changes, interruptions and damage to the index, in random order.
 fn search(steps: usize) {
     let (mut fixture, mut dice) = (Fixture::new(), Dice::new("archives"));
     let mut files = Vec::from_iter((0..8).map(|_| fixture.file(6)));

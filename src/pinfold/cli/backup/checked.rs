@@ -1,4 +1,5 @@
-//! An archive with nothing but its intact blocks, each once. Every archive of a single pin is written and read through it.
+//! Filters an archive down to its intact blocks, without duplicates. All single-pin archives are written and
+//! read through this.
 
 use super::source::BackupBlocks;
 use bytes::{Buf as _, Bytes};
@@ -23,8 +24,8 @@ impl<'a> VerifiedSource<'a> {
         VerifiedSource { root, source, blocks, dag, pass: None, encoder: CarEncoder::of(root) }
     }
 
-    /// Only the blocks of some files. That can take several passes, since an archive has a shared block only where it first
-    /// occurs; so a source that cannot restart gives everything.
+    /// Yields only the blocks of `files`. That can take several passes, since an archive has a shared block
+    /// only where it first occurs; so a source that cannot restart gives everything.
     pub fn only(files: &[Cid], root: Cid, source: &'a mut dyn BackupBlocks) -> VerifiedSource<'a> {
         if !source.restart() {
             return VerifiedSource::of(root, source);

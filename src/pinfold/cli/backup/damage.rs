@@ -14,7 +14,7 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Write as _};
 
-/// All pins are known by their [`key`]s.
+/// Pins are identified by their [`key`]s.
 #[derive(Default)]
 pub struct DamageReport {
     whole: HashSet<u64>,
@@ -22,7 +22,7 @@ pub struct DamageReport {
     partial: HashSet<u64>,
     /// Pins that have their root block, which is all that a direct pin needs.
     rooted: HashSet<u64>,
-    /// What those archives have whole.
+    /// The complete subtrees within the partial archives.
     parts: CompletenessCheck,
 }
 
@@ -35,7 +35,7 @@ pub struct AffectedFile {
 }
 
 impl DamageReport {
-    /// Takes in what one archive of a pin has.
+    /// Records which of a pin's blocks one archive has.
     pub fn add(&mut self, pin: &Cid, dag: CompletenessCheck) {
         if dag.is_whole(pin) {
             return self.add_whole(pin);
@@ -49,7 +49,7 @@ impl DamageReport {
         self.whole.insert(key(pin));
     }
 
-    /// Records that all is there that a pin of this mode keeps.
+    /// Records that the backup has everything that a pin of this mode needs.
     pub fn add_covered(&mut self, pin: &Cid, mode: PinMode) {
         if mode == PinMode::Direct { &mut self.rooted } else { &mut self.whole }.insert(key(pin));
     }
@@ -71,7 +71,7 @@ impl DamageReport {
         self.is_whole(&pin.cid) || pin.mode == PinMode::Direct && self.rooted.contains(&key(&pin.cid))
     }
 
-    /// What to call a pin that is not covered.
+    /// The report line for a pin that is not covered.
     pub fn verdict(&self, pin: &ListedContent) -> String {
         let what = if self.partial.contains(&key(&pin.cid)) { "damaged" } else { "not in the backup" };
         format!("{what}: {}", pin.label())

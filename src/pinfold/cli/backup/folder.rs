@@ -1,7 +1,7 @@
-//! One more numbered backup in a folder.
+//! Adds a numbered backup to a folder.
 //!
-//! The content is copied first, then the list is written, and only then do older backups go. So an interrupted run leaves every
-//! backup as it was, and the next one finds its blocks.
+//! The content is copied first, then the list is written, and only then are older backups removed. So an
+//! interrupted run leaves every backup as it was, and the next one finds its blocks.
 
 use super::manifest::{
     read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest, UNFINISHED,

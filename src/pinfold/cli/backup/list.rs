@@ -14,7 +14,7 @@ use std::os::unix::fs::FileExt as _;
 
 pub use pinfold_ipfs::car::key;
 
-/// No line of a list is longer.
+/// The maximum length of a line, in bytes.
 const MAX_LINE: u64 = 4 << 20;
 
 /// What a line says about the content that its pin keeps.
@@ -25,12 +25,12 @@ pub struct ListedContent {
     /// Whether it has a plain pin, and when that expires.
     pub is_plain: bool,
     expire_at: Option<Timestamp>,
-    /// When it was made, in seconds.
+    /// The pin's creation time, in Unix seconds.
     pub made: i64,
     pub has_requests: bool,
     /// Whether it is an older version of a name.
     pub is_version: bool,
-    /// From 1.
+    /// The line number, starting at 1.
     pub number: u64,
     offset: u64,
     has_tree: bool,
@@ -85,7 +85,7 @@ impl ListedContent {
     }
 }
 
-/// Reads a file from an offset, whatever else reads it meanwhile.
+/// Reads a file at its own offset, independently of other readers.
 struct OffsetReader<'a>(&'a File, u64);
 
 impl Read for OffsetReader<'_> {

@@ -83,10 +83,10 @@ pub struct Manifest {
     #[serde(flatten)]
     pub snapshot: SnapshotInfo,
     pub pins: u64,
-    /// Of the other files of this backup.
+    /// Checksums of the backup's other files.
     pub sha256: BTreeMap<BackupPart, String>,
     pub content: ContentCoverage,
-    /// Pins whose content no board could give.
+    /// Pins whose content no board could supply.
     pub unavailable: u64,
     /// It was written as a stream, in which nothing but its own files comes before the archives.
     pub streamed: bool,
@@ -97,9 +97,11 @@ pub struct Manifest {
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedContent {
-    /// The stored manifest has [`FORMAT_WITH_SHARED_ARCHIVES`] in its place.
+    /// The snapshot's own format. On disk, the manifest's `format` is [`FORMAT_WITH_SHARED_ARCHIVES`]
+    /// instead.
     snapshot_format: u32,
-    /// How many pins are known to have always been incomplete in the folder. Any more have lost content there.
+    /// The number of pins known never to have been complete in the folder. If more are incomplete, the folder
+    /// has lost content.
     never_saved: u64,
 }
 
@@ -131,7 +133,8 @@ impl Manifest {
         to_json(&stored)
     }
 
-    /// Records that the folder has the content of all but so many pins. Returns whether that changes anything.
+    /// Records that the folder has the content of all but `unavailable` pins. Returns whether that changes
+    /// anything.
     pub fn note_shared_content(&mut self, unavailable: u64, may_be_lost: bool) -> bool {
         let never_saved =
             if may_be_lost { 0 } else { self.never_saved().unwrap_or(u64::MAX).min(unavailable) };
@@ -146,7 +149,7 @@ impl Manifest {
         self.shared.map(|shared| shared.never_saved).or(is_in_folder.then_some(self.unavailable))
     }
 
-    /// Whether the folder once had more of this backup, now that so many pins are `incomplete`.
+    /// Whether the folder has lost content of this backup, given the current number of `incomplete` pins.
     pub fn has_lost_content(&self, incomplete: u64) -> bool {
         self.never_saved().is_some_and(|never_saved| incomplete > never_saved)
     }

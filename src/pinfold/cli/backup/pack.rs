@@ -28,7 +28,7 @@ const SUFFIX: &str = ".car";
 pub const SMALL: usize = 1 << 20;
 /// A pack takes no further pin once it has this many bytes.
 const FULL: usize = 8 << 20;
-/// Most bytes of a pack that are read.
+/// Maximum number of bytes to read from a pack.
 const MAX_BYTES: u64 = 2 * FULL as u64;
 /// Bytes of an archive that are read at once.
 const PIECE: u64 = 64 << 10;
@@ -64,7 +64,7 @@ pub struct PackedPin {
 }
 
 impl PackedPin {
-    /// As an archive of its own.
+    /// The pin as a standalone archive.
     pub fn archive(&self) -> Vec<u8> {
         [&car::header(&[self.cid])[..], &self.blocks].concat()
     }
@@ -82,7 +82,7 @@ pub fn is_pack(name: &str) -> bool {
     id.is_some_and(|id| HEXLOWER.decode(id.as_bytes()).is_ok_and(|id| id.len() == 16))
 }
 
-/// What a reader has, for [`car::CarReader`]. Polling it blocks.
+/// Adapts a reader to a stream for [`car::CarReader`]. Polling it blocks.
 pub fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
     stream::iter(std::iter::from_fn(move || {
         let mut piece = Vec::new();
@@ -112,7 +112,7 @@ pub fn contents(from: impl Read) -> Result<Vec<(Cid, PinMode)>> {
     Ok(read_index(from)?.0.pins.iter().map(|pin| (pin.cid.0, pin.mode())).collect())
 }
 
-/// Those of the blocks that some roots lead to, each once.
+/// The blocks reachable from the roots in `open`, each once.
 fn below(blocks: &BTreeMap<Cid, Bytes>, mut open: Vec<Cid>) -> Vec<(Cid, &Bytes)> {
     let mut seen = HashSet::new();
     let mut found = Vec::new();
@@ -126,8 +126,8 @@ fn below(blocks: &BTreeMap<Cid, Bytes>, mut open: Vec<Cid>) -> Vec<(Cid, &Bytes)
 }
 
 impl Pack {
-    /// Checks the index alone. Of a pack that was cut off, the last pins lack blocks. If the index is damaged, it finds the
-    /// pins of `lists`.
+    /// Reads a pack, verifying only its index. If the pack is truncated, its last pins lack blocks. If the
+    /// index is damaged, the pins are reconstructed from `lists`.
     pub fn read(from: impl Read, lists: &[&PinList]) -> Result<Pack> {
         let mut bytes = Vec::new();
         from.take(MAX_BYTES).read_to_end(&mut bytes).context("reading it")?;

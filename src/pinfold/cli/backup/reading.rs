@@ -26,7 +26,7 @@ use tempfile::TempDir;
 
 const UNPACKING: &str = "unpacking the backup folder into TMPDIR";
 const CUT_OFF: &str = "standard input was cut off: try again with the whole backup";
-/// Most blocks of 512 bytes in a row that are skipped in search of a file in a stream.
+/// Maximum number of consecutive 512-byte blocks to skip while searching a stream for the next file.
 const MAX_SKIPPED: u32 = 128 << 10;
 
 /// A backup without its archives.
@@ -36,7 +36,7 @@ pub struct SavedBackup {
     pub manifest: Option<Manifest>,
     pub entries: Option<File>,
     pub secrets: Option<SavedSecrets>,
-    /// A sentence for each of its files that cannot be used.
+    /// A message for each unusable file.
     pub problems: Vec<String>,
     /// Where its list is, if its folder has no archives at all.
     pub lone_list: Option<PathBuf>,
@@ -70,7 +70,7 @@ pub trait BackupVisitor {
     fn damaged_file(&mut self, _name: &str) {}
 }
 
-/// Shows `visitor` the archives of the backup `from`: a folder, one of its lists, or standard input.
+/// Passes to `visitor` the archives of the backup `from`: a folder, one of its lists, or standard input.
 pub fn read(from: &str, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     if from == STANDARD_STREAM {
         read_stream(visitor)
@@ -127,7 +127,7 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
         return Ok(saved);
     }
     let has_shared = names.iter().any(|name| ArchiveId::of(name).is_some() || pin_files::is_pin_file(name));
-    // What is left of an archive counts only if there is no whole one.
+    // Partial archives come last, so that a whole one is preferred.
     names.sort_by_key(|name| matches!(ArchiveName::of(name), Some(ArchiveName::Partial(_))));
     let members = names.into_iter().map(|name| {
         let content = Box::new(ArchiveFile::at(place.join(&name)));
@@ -143,7 +143,8 @@ fn read_folder(from: &Path, visitor: &mut dyn BackupVisitor) -> Outcome<SavedBac
     Ok(saved)
 }
 
-/// A stream whose end is an error: a tar archive says itself where it ends, and a file in it must not look complete.
+/// Turns end of file into an error. A tar archive has its own end marker, and a truncated member must not
+/// look complete.
 struct NoEofReader<R>(R);
 
 impl<R: Read> Read for NoEofReader<R> {
@@ -209,7 +210,8 @@ fn read_stream(visitor: &mut dyn BackupVisitor) -> Outcome<SavedBackup> {
     Ok(saved)
 }
 
-/// Copies a shared archive out of somebody's own tar of a folder: its blocks are needed in another order.
+/// Copies a shared archive from a user-made tar of a backup folder to disk, because its blocks are needed in
+/// a different order.
 fn unpack(member: &mut BackupFile<'_>, folder: &mut Option<TempDir>) -> io::Result<()> {
     let folder = match folder {
         Some(folder) => folder,
@@ -242,7 +244,7 @@ impl BackupParts {
         Ok(())
     }
 
-    /// Whether no other list can follow. Somebody's own tar of a folder has its files in any order.
+    /// Whether no other list can follow. A user-made tar of a folder has its files in any order.
     fn is_complete_stream(&self) -> bool {
         let manifest = self.files.get(&BackupPart::Manifest).and_then(|file| Manifest::read(file).ok());
         manifest.is_some_and(|manifest| {
@@ -305,7 +307,7 @@ impl SavedBackup {
         })
     }
 
-    /// The file with its records, if it has any. Only a tree without any pin is not in the list.
+    /// The file with the tree's records, if any. They are in the pin list unless that is empty.
     pub fn tree(&self) -> Option<&File> {
         match self.list.count() {
             0 => self.entries.as_ref(),
@@ -385,7 +387,7 @@ impl<'a, I: Iterator<Item = io::Result<BackupFile<'a>>>> Read for JoinedArchive<
                 0 => {}
                 read => return Ok(read),
             }
-            // If the stream ends here, more pieces may have been to come.
+            // A stream that is cut off here may have had more pieces, so pass that error on.
             let is_next = |next: &io::Result<BackupFile<'a>>| match next {
                 Ok(next) => {
                     matches!(ArchiveName::of(&next.name), Some(ArchiveName::Piece(cid, _)) if cid == self.cid)

@@ -8,7 +8,7 @@ use std::fs::File;
 
 pub struct LocatedRecord {
     pub record: EntryRecord,
-    /// In Removed, the one that it had.
+    /// For an entry in Removed, its former path.
     pub path: String,
     pub is_removed: bool,
 }

@@ -3,14 +3,14 @@
 use pinfold_base::error::{Error, Result};
 use std::path::Path;
 
-/// Free space that a backup leaves: twice of what the peer itself needs in order to take new pins.
+/// Free space that a backup leaves: twice what the peer itself needs in order to take new pins.
 const RESERVE: u64 = 128 << 20;
-/// On a small file system the reserve is this part of it at most.
+/// On a small file system, the reserve is at most its size divided by this.
 const LARGEST_PART: u64 = 10;
-/// After so many bytes the free space is measured again.
-const MEASURE: u64 = 1 << 20;
+/// After this many bytes the free space is measured again.
+const MEASURE_EVERY: u64 = 1 << 20;
 
-/// The free bytes, and all. What cannot be measured counts as endless, and is found out by writing.
+/// Free and total bytes. If they cannot be measured they count as unlimited, and a write will fail instead.
 fn measure(dir: &Path) -> (u64, u64) {
     rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_blocks > 0).map_or((u64::MAX, u64::MAX), |stat| {
         (stat.f_bavail.saturating_mul(stat.f_frsize), stat.f_blocks.saturating_mul(stat.f_frsize))
@@ -21,7 +21,7 @@ pub fn free_space(dir: &Path) -> u64 {
     measure(dir).0
 }
 
-/// The room on the disk that a backup leaves to others.
+/// Keeps a backup from using up the last free space on its disk.
 pub struct DiskReserve<'a> {
     dir: &'a Path,
     unmeasured: u64,
@@ -29,13 +29,13 @@ pub struct DiskReserve<'a> {
 
 impl DiskReserve<'_> {
     pub fn on(dir: &Path) -> DiskReserve<'_> {
-        DiskReserve { dir, unmeasured: MEASURE }
+        DiskReserve { dir, unmeasured: MEASURE_EVERY }
     }
 
-    /// Refuses to go on with so many bytes more when the disk would be full soon.
+    /// Accounts for `bytes` about to be written. Fails if the free space is below the reserve.
     pub fn take(&mut self, bytes: usize) -> Result<()> {
         self.unmeasured += bytes as u64;
-        if self.unmeasured < MEASURE {
+        if self.unmeasured < MEASURE_EVERY {
             return Ok(());
         }
         self.unmeasured = 0;

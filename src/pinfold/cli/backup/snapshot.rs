@@ -78,12 +78,13 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<IncomingSnapshot> {
     Ok(IncomingSnapshot { head, answer })
 }
 
-/// Whether a refusal is that of a board without snapshots, which forbids a read-only caller what it does not know.
+/// Whether a refusal means that the board has no snapshot route. For unknown routes, such a board answers 403
+/// to a read-only caller.
 fn is_unknown(client: &Client, code: u16) -> bool {
     code == 404 || code == 403 && older_boards::older(client, older_boards::SNAPSHOTS).is_some()
 }
 
-/// A board before 0.12 has nothing but its list to give.
+/// A board before 0.12 can only provide its pin list.
 fn ask_older(client: &Client) -> Outcome<IncomingSnapshot> {
     let release = client.ask::<VersionInfo>(&Method::GET, "/version")?.0.version;
     let text =
@@ -103,9 +104,9 @@ fn ask_older(client: &Client) -> Outcome<IncomingSnapshot> {
 }
 
 impl IncomingSnapshot {
-    /// Reads the rest into files without a name in `dir`.
+    /// Reads the rest into unnamed files in `dir`.
     pub fn fetch(mut self, dir: &Path) -> Outcome<FetchedSnapshot> {
-        let mut spool = Spool { dir, room: DiskReserve::on(dir), files: BTreeMap::new() };
+        let mut spool = Spool { dir, reserve: DiskReserve::on(dir), files: BTreeMap::new() };
         spool.write(BackupPart::List, &[])?;
         let mut pins = 0;
         let mut last = String::new();
@@ -150,7 +151,7 @@ fn writing(dir: &Path) -> String {
 
 struct Spool<'a> {
     dir: &'a Path,
-    room: DiskReserve<'a>,
+    reserve: DiskReserve<'a>,
     files: BTreeMap<BackupPart, BufWriter<File>>,
 }
 
@@ -162,7 +163,7 @@ impl Spool<'_> {
             None => BufWriter::new(tempfile::tempfile_in(self.dir).map_err(failed)?),
         };
         for piece in pieces {
-            self.room.take(piece.len())?;
+            self.reserve.take(piece.len())?;
             file.write_all(piece).map_err(failed)?;
         }
         self.files.insert(part, file);

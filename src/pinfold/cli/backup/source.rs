@@ -5,13 +5,13 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write as _};
 use std::path::PathBuf;
 
-/// What is given up of a file when a read fails.
+/// How much of a file is skipped when a read fails.
 const SECTOR: u64 = 4 << 10;
-/// After so many bad sectors in a row, the disk is taken to be gone.
+/// After this many bad sectors in a row, the disk is taken to be gone.
 const MAX_BAD_SECTORS: u32 = 4_096;
 
 pub trait BackupBlocks: Read {
-    /// Goes back to the start; whether it could.
+    /// Rewinds to the start, and returns whether that was possible.
     fn restart(&mut self) -> bool {
         false
     }
@@ -47,7 +47,7 @@ impl<F: Read + Seek> PastBadSectors<F> {
     }
 }
 
-/// File systems with checksums report a mismatch as a bad message.
+/// File systems with checksums report a mismatch as `EBADMSG`.
 fn is_bad_sector(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::NODATA))
@@ -62,7 +62,8 @@ impl<F: Read + Seek> Read for PastBadSectors<F> {
     }
 }
 
-/// A file that is opened when it is first read. One that cannot be read looks cut off, so that it does not cost the others.
+/// A file that is opened on the first read. A read error is printed and treated as end of file, so that other
+/// archives can still be used.
 pub struct ArchiveFile {
     path: PathBuf,
     file: Option<PastBadSectors<File>>,
@@ -74,7 +75,7 @@ impl ArchiveFile {
         ArchiveFile { path, file: None, has_failed: false }
     }
 
-    /// Refuses to go on if it has ended early: what could not be read may well be intact.
+    /// Fails if reading ended with an error, since the unread part may well be intact.
     pub fn check(&self) -> Result<(), Error> {
         if self.has_failed {
             return Err(Error::io(format!(

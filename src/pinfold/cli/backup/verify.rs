@@ -1,5 +1,5 @@
-//! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It only marks the
-//! damaged archives, so that the next backup mends them.
+//! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It
+//! only marks the damaged archives, so that the next backup repairs them.
 
 use super::checked::VerifiedSource;
 use super::damage::DamageReport;

@@ -1,9 +1,9 @@
 //! Where the API is: `--host`, or the service.json of a folder, or the default.
 //!
 //! An API address is a multiaddress: `/ip4/127.0.0.1/tcp/9094`, `/dns4/node1/tcp/9094/https`,
-//! `/unix/run/api.sock`. What people type for a machine (`node1`, `node1:9094`) and what `up` prints (`http://…`) is
-//! understood, too. Several are tried in order. A folder's own file also gives the credentials, so
-//! that on the board itself `pinfold -c FOLDER status` needs no password on the command line.
+//! `/unix/run/api.sock`. Host names (`node1`, `node1:9094`) and URLs (`http://…`) are accepted too. Several
+//! addresses are tried in order. A folder's own file also gives the credentials, so that on the board itself
+//! `pinfold -c FOLDER status` needs no password on the command line.
 
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use pinfold_api::http::endpoint::{Address, Endpoint};
@@ -16,9 +16,7 @@ use std::io::Read as _;
 use std::net::{Ipv6Addr, ToSocketAddrs as _};
 use std::path::Path;
 
-/// The address of the API when nobody says otherwise.
 pub const DEFAULT_HOST: &str = "/ip4/127.0.0.1/tcp/9094";
-/// The port of the API when nobody says otherwise.
 const DEFAULT_PORT: u16 = 9094;
 
 /// Parses one API address.
@@ -27,7 +25,7 @@ pub fn parse_host(text: &str, https: bool) -> Result<Endpoint> {
         return Ok(Endpoint { place: Address::Unix(Path::new("/").join(path)), https });
     }
     if !text.starts_with('/') {
-        return typed(text, https, &|host| (host, DEFAULT_PORT).to_socket_addrs().is_ok());
+        return parse_host_or_url(text, https, &|host| (host, DEFAULT_PORT).to_socket_addrs().is_ok());
     }
     let address: Multiaddr =
         text.parse().map_err(|e| Error::invalid(format!("failed to parse multiaddr \"{text}\": {e}")))?;
@@ -63,23 +61,23 @@ pub fn parse_host(text: &str, https: bool) -> Result<Endpoint> {
     }
 }
 
-/// A machine as people name it: `attic`, `attic:9094`, `[::1]:9094`, `http://attic:9094`. A lone word may also be a mistake:
-/// it must be a machine that `is_known`.
-fn typed(text: &str, https: bool, is_known: &dyn Fn(&str) -> bool) -> Result<Endpoint> {
+/// Parses a host or URL: `attic`, `attic:9094`, `[::1]:9094`, `http://attic:9094`. A bare word may be a typo,
+/// so it must pass `is_known`.
+fn parse_host_or_url(text: &str, https: bool, is_known: &dyn Fn(&str) -> bool) -> Result<Endpoint> {
     let wrong = |why: &str| {
         Error::invalid(format!(
             "failed to parse multiaddr \"{text}\": must begin with / (like {DEFAULT_HOST}), or be a machine and a port (like \
              attic:{DEFAULT_PORT}){why}"
         ))
     };
-    // http:// takes nothing back: with credentials, only --force-http does.
-    let (rest, https, usual) = match text.split_once("://") {
+    // `http://` does not turn HTTPS off: with credentials, only `--force-http` does.
+    let (rest, https, scheme_port) = match text.split_once("://") {
         None => (text, https, None),
         Some(("http", rest)) => (rest, https, Some(80)),
         Some(("https", rest)) => (rest, true, Some(443)),
         Some(_) => return Err(wrong("")),
     };
-    let rest = if usual.is_some() { rest.strip_suffix('/').unwrap_or(rest) } else { rest };
+    let rest = if scheme_port.is_some() { rest.strip_suffix('/').unwrap_or(rest) } else { rest };
     if rest.contains('@') {
         return Err(wrong("; credentials are for --basic-auth"));
     }
@@ -100,13 +98,13 @@ fn typed(text: &str, https: bool, is_known: &dyn Fn(&str) -> bool) -> Result<End
     if !is_name {
         return Err(wrong(""));
     }
-    if port.or(usual).is_none() && !is_known(host) {
+    if port.or(scheme_port).is_none() && !is_known(host) {
         return Err(wrong(", and no machine of that name was found"));
     }
-    Ok(Endpoint { place: Address::Tcp(host.into(), port.or(usual).unwrap_or(DEFAULT_PORT)), https })
+    Ok(Endpoint { place: Address::Tcp(host.into(), port.or(scheme_port).unwrap_or(DEFAULT_PORT)), https })
 }
 
-/// Parses a comma list of API addresses.
+/// Parses a comma-separated list of API addresses.
 pub fn parse_hosts(text: &str, https: bool) -> Result<Vec<Endpoint>> {
     text.split(',').map(str::trim).filter(|t| !t.is_empty()).map(|t| parse_host(t, https)).collect()
 }
@@ -132,7 +130,7 @@ pub fn from_folder(folder: &PeerFolder, env: &Env) -> Result<(FolderApi, Option<
     Ok((api, ids.into_iter().flatten().find(|id| !id.is_empty())))
 }
 
-/// A folder that belongs to somebody else is the usual case of a peer that is a service.
+/// Adds advice to a permission error, which usually means that the peer runs as a service under another user.
 fn unreadable(doing: &str, e: &std::io::Error) -> Error {
     match e.kind() {
         std::io::ErrorKind::PermissionDenied => Error::from_io(
@@ -165,7 +163,8 @@ mod tests {
 
     #[test]
     fn machines_are_named_as_people_do() {
-        let of = |text: &str, https| typed(text, https, &|host| host != "nosuch").map(|e| e.url(""));
+        let of =
+            |text: &str, https| parse_host_or_url(text, https, &|host| host != "nosuch").map(|e| e.url(""));
         for (text, url) in [
             ("attic", "http://attic:9094"),
             ("attic:1", "http://attic:1"),

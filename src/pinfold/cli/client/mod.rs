@@ -1,13 +1,14 @@
 //! The HTTP client of the command line.
 //!
-//! [`Client::call`] has one JSON answer, [`Client::open`] one that comes in pieces (listings, uploads, downloads); both go by
-//! `stream.rs`. Content of other web servers, which redirect and stand behind proxies, comes by [`pinfold_base::web`].
+//! [`Client::call`] returns one JSON response and [`Client::open`] a streamed one (listings, uploads,
+//! downloads); both use `stream.rs`. Other web servers, which may redirect or need a proxy, are reached
+//! through [`pinfold_base::web`].
 //!
-//! Several API addresses are tried in order, and only the next one when one cannot be reached: an
-//! answer, even an error, is an answer. Everything that waits ends: at `--timeout`, or at the limits below.
+//! API addresses are tried in order. Only a transport failure moves on to the next one; an error response is
+//! final. Every wait is bounded, by `--timeout` or by the limits below.
 //!
-//! Where the address comes from the folder of a peer, who answers must be that peer: with its daemon off, another
-//! cluster may have taken the port, and would get what was meant for this one.
+//! If the address comes from a peer's folder, the client verifies that this peer is the one answering. While
+//! its daemon is off, another cluster may have taken the port.
 
 pub mod hosts;
 pub mod saved_login;
@@ -30,15 +31,15 @@ use std::time::Duration;
 
 /// Longest wait for a connection to one address.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest silence while an answer is awaited or comes in. Garbage collection on a large node is the
-/// slowest answer there is, and its own limit is a day.
-pub(crate) const SILENCE: Duration = Duration::from_secs(24 * 3600);
+/// The longest wait for a response or its next piece. The slowest call, garbage collection on a large node,
+/// has its own limit of a day.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Largest answer that is not streamed: the result of garbage collection lists every removed block.
 pub(crate) const MAX_ANSWER: u64 = 256 << 20;
-/// Longest address of a request, without the peer's own, bytes: with that it has 64 KiB at most.
+/// Maximum length of a request's path and query, in bytes. It keeps the whole URL within 64 KiB.
 const MAX_ADDRESS: usize = 65_000;
 
-/// Why HTTPS is spoken where the address does not say it.
+/// Why HTTPS is used although the address does not specify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HttpsReason {
     Not,
@@ -57,10 +58,10 @@ pub struct Client {
     suggests_login: bool,
     https: HttpsReason,
     debug: bool,
-    /// The folder that the addresses come from, and whose it is.
+    /// The folder that the addresses come from, and the id of its peer.
     owner: Option<(PathBuf, String)>,
-    /// The owner has answered.
-    met: OnceLock<()>,
+    /// Set once the answering peer has been checked against `owner`.
+    verified: OnceLock<()>,
 }
 
 impl Client {
@@ -70,7 +71,7 @@ impl Client {
         let mut authorization = None;
         let mut endpoints = None;
         let mut owner = None;
-        // pinfold's own folder is looked at even when nobody names it: `up` may have chosen other ports.
+        // Use pinfold's default folder even without `-c`, because `up` may have chosen other ports.
         let folder = globals.config.as_ref().map(PathBuf::from).or_else(|| {
             own_folder().filter(|_| program_name == ProgramName::Pinfold && globals.host.is_none())
         });
@@ -88,16 +89,18 @@ impl Client {
         if let Some(folder) = folder {
             match hosts::from_folder(&PeerFolder::new(&folder), env) {
                 Ok((api, peer)) => {
-                    // The daemon's certificate names the board, not 127.0.0.1; and nobody is in between.
+                    // Skip verification for local addresses: the certificate names the board, not 127.0.0.1,
+                    // and the traffic never leaves the machine.
                     verify &= !api.endpoints.iter().all(Endpoint::is_this_machine);
                     authorization = api.authorization;
-                    // Who says how to come in means the network API.
+                    // Explicit credentials or transport flags select the network API instead of the local
+                    // socket.
                     let is_explicit = globals.basic_auth.is_some() || globals.https || globals.force_http;
                     let socket = api.socket.filter(|_| !is_explicit);
                     endpoints = Some(socket.into_iter().chain(api.endpoints).collect());
                     owner = peer.filter(|_| globals.host.is_none()).map(|peer| (folder, peer));
                 }
-                // With --host the folder was only asked for credentials.
+                // With `--host`, the folder is only an optional source of credentials.
                 Err(_) if globals.host.is_some() => {}
                 Err(e) => return Err(Failure::argument("finding the API", e)),
             }
@@ -157,7 +160,7 @@ impl Client {
             https: HttpsReason::Not,
             debug: globals.debug,
             owner: None,
-            met: OnceLock::new(),
+            verified: OnceLock::new(),
         }
     }
 
@@ -167,14 +170,14 @@ impl Client {
         self.endpoints.iter().find(browsed).map_or_else(|| path.to_owned(), |endpoint| endpoint.url(path))
     }
 
-    /// Whether all that is known of the API are addresses of this machine.
+    /// Whether all of the API's addresses are on this machine.
     pub fn is_this_machine(&self) -> bool {
         self.endpoints.iter().all(Endpoint::is_this_machine)
     }
 
-    /// One request, one answer; `None` when it has no body.
+    /// Sends a request and returns its JSON response; `None` if the body is empty.
     pub fn call(&self, method: &Method, path: &str) -> Outcome<Option<Value>> {
-        fits(path)?;
+        check_length(path)?;
         self.first(|endpoint| self.call_one(endpoint, method, path))
     }
 
@@ -193,19 +196,19 @@ impl Client {
         parse(method, path, &body)
     }
 
-    /// A request whose answer comes in pieces.
+    /// Sends a request and streams the response.
     pub fn open(&self, method: &Method, path: &str) -> Outcome<stream::StreamedResponse> {
-        fits(path)?;
+        check_length(path)?;
         self.first(|endpoint| stream::open(self, endpoint, method, path, None, 0))
     }
 
-    /// A file from an offset on.
+    /// Streams a file from `offset` on.
     pub fn open_from(&self, path: &str, offset: u64) -> Outcome<stream::StreamedResponse> {
-        fits(path)?;
+        check_length(path)?;
         self.first(|endpoint| stream::open(self, endpoint, &Method::GET, path, None, offset))
     }
 
-    /// An upload: `upload` is made once, when a connection stands.
+    /// Sends `upload` once, to the first address that accepts a connection.
     pub fn upload(&self, path: &str, upload: stream::UploadBody) -> Outcome<stream::StreamedResponse> {
         self.send(&Method::POST, path, upload)
     }
@@ -229,7 +232,7 @@ impl Client {
         path: &str,
         upload: stream::UploadBody,
     ) -> Outcome<stream::StreamedResponse> {
-        fits(path)?;
+        check_length(path)?;
         // Only connecting may be repeated elsewhere: an upload that began is not sent twice.
         let endpoint = self.first(|e| stream::reach(self, e).map(|()| e))?;
         stream::open(self, endpoint, method, path, Some(upload), 0)
@@ -238,7 +241,7 @@ impl Client {
     fn first<'c, T>(&'c self, mut ask: impl FnMut(&'c Endpoint) -> Outcome<T>) -> Outcome<T> {
         let mut last = None;
         for endpoint in &self.endpoints {
-            match self.meet(endpoint).and_then(|()| ask(endpoint)) {
+            match self.verify_peer(endpoint).and_then(|()| ask(endpoint)) {
                 Err(error @ Failure::Transport(_)) => last = Some(error),
                 answer => return answer,
             }
@@ -246,34 +249,34 @@ impl Client {
         Err(last.expect("a client has at least one address"))
     }
 
-    /// Makes sure that who answers is the peer whose folder names the address. What it is asked first needs no
-    /// credentials, so that no stranger gets them.
-    fn meet(&self, endpoint: &Endpoint) -> Outcome {
+    /// Verifies that the peer at `endpoint` is the folder's own. The first request carries no credentials, so
+    /// that they do not leak to another peer.
+    fn verify_peer(&self, endpoint: &Endpoint) -> Outcome {
         let Some((folder, peer)) = &self.owner else { return Ok(()) };
         let own_socket = PeerFolder::new(folder).api_socket().map(Address::Unix);
-        if self.met.get().is_some() || own_socket.as_ref() == Some(&endpoint.place) {
+        if self.verified.get().is_some() || own_socket.as_ref() == Some(&endpoint.place) {
             return Ok(());
         }
-        let there = match stream::who(self, endpoint)? {
+        let actual = match stream::peer_id_at(self, endpoint)? {
             Some(id) => id,
             // An older pinfold, or ipfs-cluster.
             None => match self.call_one(endpoint, &Method::GET, "/id") {
                 Ok(id) => id.and_then(|id| Some(id.get("id")?.as_str()?.to_owned())).unwrap_or_default(),
-                // Whatever it is, it will say that to the request itself, too.
+                // The actual request will get the same error and report it.
                 Err(Failure::Api(_)) => return Ok(()),
                 Err(failure) => return Err(failure),
             },
         };
-        if there.is_empty() || there == *peer {
-            let _ = self.met.set(());
+        if actual.is_empty() || actual == *peer {
+            let _ = self.verified.set(());
             return Ok(());
         }
         let (folder, place) = (folder.display(), endpoint.label());
-        let there = super::text::plain(&there);
+        let actual = super::text::plain(&actual);
         Err(Failure::argument(
             "finding the API",
             format!(
-                "the peer of {folder} ({peer}) should answer at {place}, but another one does: {there}. Is the \
+                "the peer of {folder} ({peer}) should answer at {place}, but another one does: {actual}. Is the \
                  daemon of {folder} running? To talk to the other one, name its folder with -c or its API with \
                  --host"
             ),
@@ -311,7 +314,7 @@ fn parse(method: &Method, path: &str, body: &[u8]) -> Outcome<Option<Value>> {
     })
 }
 
-/// The error that an answer of status 400 and more carries.
+/// Converts a response with a status of 400 or above into a failure.
 fn api_error(status: u16, body: &[u8]) -> Failure {
     if let Ok(error) = serde_json::from_slice::<ErrorBody>(body) {
         return Failure::Api(ErrorBody {
@@ -326,7 +329,7 @@ fn api_error(status: u16, body: &[u8]) -> Failure {
             .and_then(|s| s.canonical_reason())
             .unwrap_or("no reason given")
             .to_string(),
-        // What Go's servers say, ipfs-cluster's among them.
+        // The message of Go's HTTP server, which ipfs-cluster uses.
         text if text.contains("HTTP request to an HTTPS server") => {
             format!("{} (use --https)", super::text::plain(text))
         }
@@ -335,8 +338,8 @@ fn api_error(status: u16, body: &[u8]) -> Failure {
     Failure::Api(ErrorBody { code: status, message })
 }
 
-/// Names, metadata and everything else that an option says travel in the address of a request.
-fn fits(path: &str) -> Outcome {
+/// Checks the length of a request's URL, which carries names, metadata and all other options.
+fn check_length(path: &str) -> Outcome {
     if path.len() <= MAX_ADDRESS {
         return Ok(());
     }
@@ -377,7 +380,7 @@ impl Client {
         }
     }
 
-    /// Adds the likely cause to errors whose own words do not say it.
+    /// Adds the likely cause to an obscure transport error.
     fn hint(&self, endpoint: &Endpoint, text: &str) -> String {
         let answered = text.contains("InvalidContentType") || text.contains("corrupt message");
         if answered || text.contains("handshake eof") {

@@ -1,11 +1,10 @@
-//! Requests whose bodies come in pieces: listings, uploads, downloads.
+//! Requests with streamed bodies: listings, uploads, downloads.
 //!
-//! hyper's client on smol, driven from blocking code: one connection per request, the body handed out
-//! piece by piece. Memory stays constant whatever the size, because nothing is read before it is asked
-//! for. An upload and the reading of its answer go on at the same time. The end of a body is only
-//! believed together with its framing, and with a trailer `X-Stream-Error` that is absent or empty.
+//! hyper's client on smol, driven from blocking code, with one connection per request. Bodies are read on
+//! demand, so memory use is constant. An upload runs concurrently with reading its response. A body counts as
+//! complete only if its framing is intact and the `X-Stream-Error` trailer is absent or empty.
 
-use super::{api_error, refused, Client, CONNECT_TIMEOUT, MAX_ANSWER, SILENCE};
+use super::{api_error, refused, Client, CONNECT_TIMEOUT, IDLE_TIMEOUT, MAX_ANSWER};
 use crate::cli::failure::{Failure, Outcome};
 use bytes::{Buf, Bytes};
 use http_body_util::{combinators::BoxBody, BodyExt, Empty, StreamBody};
@@ -34,7 +33,7 @@ pub struct UploadBody {
     pub pieces: async_channel::Receiver<io::Result<Bytes>>,
 }
 
-/// An answer of which the body is still to come.
+/// A response whose body has not been read yet.
 pub struct StreamedResponse {
     body: Incoming,
     unread: Bytes,
@@ -45,7 +44,7 @@ pub struct StreamedResponse {
     length: Option<u64>,
     is_folder: bool,
     done: bool,
-    /// Why the upload ended early, if it was not for the connection.
+    /// The local error that ended the upload, if any.
     upload_failed: Arc<OnceLock<String>>,
     // Dropping it closes the connection.
     _connection: smol::Task<()>,
@@ -80,8 +79,8 @@ async fn connect(client: &Client, endpoint: &Endpoint, method: &Method) -> Outco
     })
 }
 
-/// Who answers at an address, by its own word. It is asked without credentials.
-pub(super) fn who(client: &Client, endpoint: &Endpoint) -> Outcome<Option<String>> {
+/// The peer id that the server at `endpoint` reports. No credentials are sent.
+pub(super) fn peer_id_at(client: &Client, endpoint: &Endpoint) -> Outcome<Option<String>> {
     let url = endpoint.url("/health");
     let request = Request::get("/health").header("Host", endpoint.authority());
     let request = request.header("User-Agent", format!("pinfold/{}", pinfold_base::VERSION));
@@ -94,7 +93,7 @@ pub(super) fn who(client: &Client, endpoint: &Endpoint) -> Outcome<Option<String
     Ok(answer.headers().get(PEER_ID).and_then(|id| id.to_str().ok()).map(str::to_owned))
 }
 
-/// Sends a request; the head of the answer, and what keeps the connection.
+/// Sends a request. Returns the response head and the task that drives the connection.
 async fn send(
     client: &Client,
     endpoint: &Endpoint,
@@ -201,13 +200,13 @@ fn frames(
     })
 }
 
-/// `future`, or the deadline, or an error after a silence that nobody would wait for.
+/// Awaits `future` until `deadline`, or for `IDLE_TIMEOUT` if there is none.
 async fn until<T>(
     deadline: Option<Instant>,
     what: &str,
     future: impl std::future::Future<Output = Outcome<T>>,
 ) -> Outcome<T> {
-    let left = deadline.map_or(SILENCE, |d| d.saturating_duration_since(Instant::now()));
+    let left = deadline.map_or(IDLE_TIMEOUT, |d| d.saturating_duration_since(Instant::now()));
     smol::future::or(future, async {
         runtime::sleep(left.max(Duration::from_millis(1))).await;
         Err(Failure::Deadline(format!("{what}: deadline exceeded")))
@@ -215,7 +214,7 @@ async fn until<T>(
     .await
 }
 
-/// The cause inside of hyper's error: its own words alone say little.
+/// A hyper error with its chain of causes, since its own message says little.
 fn reason(error: &hyper::Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
@@ -227,7 +226,7 @@ fn reason(error: &hyper::Error) -> String {
 }
 
 impl StreamedResponse {
-    /// The length of the body, if the server said it.
+    /// The length of the body, if the server sent it.
     pub fn length(&self) -> Option<u64> {
         self.length
     }
@@ -272,7 +271,7 @@ impl StreamedResponse {
         Ok(None)
     }
 
-    /// The next line of the body, without its end; blank lines are skipped. `None` at the end.
+    /// The next line of the body, trimmed; blank lines are skipped. `None` at the end.
     ///
     /// # Errors
     /// When the answer breaks off, or ended with an error of the API.
@@ -310,7 +309,7 @@ impl StreamedResponse {
         }
     }
 
-    /// Whether the next line can be had without waiting: nothing needs to be shown before.
+    /// Whether a complete line is buffered, so that the caller need not flush its output yet.
     pub fn has_line(&self) -> bool {
         memchr(b'\n', &self.unread).is_some()
     }
@@ -336,7 +335,7 @@ impl StreamedResponse {
     }
 }
 
-/// A body as a reader, for the tar unpacker. The failure that ends it is kept for whoever asks.
+/// Adapts a body to [`Read`] for the tar unpacker, and keeps the failure that ends it.
 pub struct BodyReader<'a> {
     answer: &'a mut StreamedResponse,
     piece: Bytes,

@@ -43,7 +43,7 @@ impl PaxRecords {
     }
 }
 
-/// What is `None` stays as for any new file.
+/// Attributes that are `None` keep the defaults of a new file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FileAttributes {
     mode: Option<u32>,
@@ -53,15 +53,15 @@ pub(super) struct FileAttributes {
 
 impl FileAttributes {
     pub(super) fn of(header: &tar::Header, pax: &PaxRecords) -> FileAttributes {
-        // A plain header cannot say "none", so its usual values mean that.
+        // A plain tar header cannot express "unset", so the default values stand for that.
         let (usual, least) = if header.entry_type().is_dir() { (0o755, 0o700) } else { (0o644, 0) };
         let mode = header.mode().ok().filter(|mode| mode & 0o777 != usual).map(|mode| mode | least);
         let time = header.mtime().ok().filter(|time| *time != 0).map(|time| i128::from(time) * SECOND);
-        // No set-user-id bits from strangers.
+        // Drop the setuid, setgid and sticky bits: the archive is not trusted.
         FileAttributes { mode: pax.mode.or(mode).map(|mode| mode & 0o777), time: pax.time.or(time) }
     }
 
-    /// Not for a symbolic link.
+    /// Must not be called on a symbolic link.
     pub(super) fn apply(self, path: &Path) -> io::Result<()> {
         if let Some(mode) = self.mode {
             unless_unsupported(fs::set_permissions(path, fs::Permissions::from_mode(mode)))?;

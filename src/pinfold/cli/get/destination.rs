@@ -9,7 +9,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-/// How many entries of a local folder are looked up to tell what it is.
+/// How many entries of a local folder are sampled to recognise an earlier download.
 const SAMPLE: usize = 15;
 
 /// `-o` itself, or `name` inside it if that is a folder. `is_earlier_download` says whether such a folder is itself what is
@@ -27,8 +27,9 @@ pub(super) fn choose(
     }
 }
 
-/// Whether `folder` is a download of what is at `address`, and not a place such as `~/Downloads` to put one in. An interrupted
-/// download has left its staging folder. Of a finished one, most entries have their names from there.
+/// Whether `folder` is an earlier download of `address`, rather than a place such as `~/Downloads` to put one
+/// in. An interrupted download is recognised by its staging folder, and a finished one by most of its names
+/// existing at `address`.
 pub(super) fn is_earlier_download(client: &Client, address: &str, name: &OsStr, folder: &Path) -> bool {
     let is_staged = |target: &Path| StagingFolder::path_for(target).is_ok_and(|staging| staging.exists());
     let is_in_cluster = |entry: &OsStr| {
@@ -38,7 +39,7 @@ pub(super) fn is_earlier_download(client: &Client, address: &str, name: &OsStr, 
             percent::encode(entry.as_bytes())
         );
         match client.open(&Method::GET, &path) {
-            // Its name is there, though its content is lost.
+            // The entry exists, but its content is lost.
             Err(Failure::Api(error)) => error.code == StatusCode::GATEWAY_TIMEOUT,
             answer => answer.is_ok(),
         }

@@ -1,5 +1,5 @@
-//! `get --resume`. The peer sends an archive without the content of larger files, and each of those is then skipped, continued
-//! or fetched. Bytes that were here already count only if the whole file has its CID.
+//! `get --resume`. The peer sends an archive without the content of larger files, and each of those is then
+//! skipped, continued or fetched. Existing bytes are kept only if the complete file matches its CID.
 
 use super::staging::{is_folder, merge, overwrite, remove, StagingFolder};
 use super::unpack::{under, OmittedFile, UnpackSummary, UnsavedEntry};
@@ -50,7 +50,7 @@ fn compare(new: &Path, local: &Path) -> io::Result<Comparison> {
     Ok(Comparison::Identical)
 }
 
-/// Whether a file has its CID when it is imported in one of the usual ways.
+/// Whether a file matches its CID when it is imported in one of the usual ways.
 fn is_intact(path: &Path, file: &OmittedFile) -> io::Result<bool> {
     let usual = ImportSettings {
         cid_version: Some(file.cid.version().into()),
@@ -75,15 +75,16 @@ fn size_under(root: &Path, path: &Path) -> Option<u64> {
     let is_direct = path.ancestors().skip(1).all(|above| is_folder(&under(root, above)).unwrap_or(false));
     fs::symlink_metadata(under(root, path))
         .ok()
-        .filter(|about| is_direct && about.is_file())
-        .map(|about| about.len())
+        .filter(|meta| is_direct && meta.is_file())
+        .map(|meta| meta.len())
 }
 
 /// Makes sure that a path leads to a regular file, and removes whatever is in the way.
 fn prepare(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let file = under(root, path);
     if size_under(root, path).is_some() {
-        // It may have got its final mode. Where there are no modes, it can be written anyway.
+        // The file may already have its final, read-only mode. A failure is harmless on file systems without
+        // modes.
         let mode = fs::metadata(&file)?.permissions().mode() | 0o600;
         let _ = fs::set_permissions(&file, fs::Permissions::from_mode(mode));
         return Ok(file);

@@ -1,4 +1,4 @@
-//! The folder beside the destination in which a download grows, and the move from there into place.
+//! The staging folder beside a download's destination, and the final move into place.
 
 use crate::cli::text;
 use rustix::fs::{flock, FlockOperation, Mode, OFlags};
@@ -20,7 +20,7 @@ pub(super) struct StagingFolder {
 }
 
 impl StagingFolder {
-    /// A target always has the same one, so the next download finds what an interrupted one has left.
+    /// The path depends only on the target, so that the next download finds what an interrupted one left.
     pub(super) fn path_for(target: &Path) -> io::Result<PathBuf> {
         let mut name = target.file_name().ok_or_else(|| io::Error::other("it has no name"))?.to_owned();
         if name.len() + SUFFIX.len() > MAX_NAME {
@@ -66,7 +66,7 @@ impl StagingFolder {
     }
 
     pub(super) fn remove(self) {
-        // What cannot be removed has a name that deceives nobody.
+        // Errors are ignored: the suffix marks any leftover as incomplete.
         let _ = remove(&self.partial()).and(remove(&self.resumed())).and(fs::remove_dir(&self.path));
     }
 }
@@ -109,8 +109,8 @@ pub(super) fn is_folder(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Moves `new` to `local`, which is no folder. An earlier download may have made the folder above it read-only, which it
-/// then is again afterwards.
+/// Moves `new` to `local`, which must not be a folder. If an earlier download made the parent read-only, it
+/// is made writable temporarily.
 pub(super) fn overwrite(new: &Path, local: &Path) -> io::Result<()> {
     match (replace(new, local), local.parent()) {
         (Err(denied), Some(folder)) if denied.kind() == io::ErrorKind::PermissionDenied => {

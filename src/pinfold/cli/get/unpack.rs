@@ -14,19 +14,20 @@ use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-/// Most symbolic links in one download: they are remembered until its end.
+/// Maximum number of symbolic links in one download. They are held in memory until the end.
 const MAX_LINKS: usize = 100_000;
 /// Longest name or target of a link, in bytes.
 const MAX_NAME: usize = 64 << 10;
 /// Bytes copied at a time.
 const BUFFER: usize = 64 << 10;
 
-/// Paths are from the root of the archive.
+/// Paths are relative to the root of the archive.
 #[derive(Debug, Default)]
 pub(super) struct UnpackSummary {
     pub(super) files: u64,
     pub(super) bytes: u64,
-    /// They get their attributes last: writing to a folder changes its time, and needs the right to.
+    /// Folders get their attributes last, because adding entries changes their time and needs write
+    /// permission.
     pub(super) folders: Vec<(PathBuf, FileAttributes)>,
     pub(super) omitted: Vec<OmittedFile>,
     pub(super) unsaved: Vec<UnsavedEntry>,
@@ -39,7 +40,7 @@ pub(super) struct UnsavedEntry {
 }
 
 impl UnpackSummary {
-    /// Records an error that costs only the entry at `path`, and returns any other, such as a full disk.
+    /// Records an error that affects only the entry at `path`, and returns any other, such as a full disk.
     pub(super) fn leave_out(&mut self, path: &Path, error: io::Error) -> io::Result<()> {
         let reason = match Errno::from_io_error(&error).filter(|_| !path.as_os_str().is_empty()) {
             Some(Errno::EXIST) => "another entry has the same name on this file system",
@@ -74,12 +75,12 @@ pub(super) fn under(root: &Path, path: &Path) -> PathBuf {
 /// Unpacks a tar stream with one root, a file or a folder, as `place`.
 pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<UnpackSummary> {
     let mut archive = tar::Archive::new(reader);
-    let mut what = UnpackSummary::default();
+    let mut summary = UnpackSummary::default();
     let mut root: Option<Vec<u8>> = None;
     let mut links: Vec<(PathBuf, PathBuf, FileAttributes)> = Vec::new();
     let mut buffer = vec![0u8; BUFFER];
     let mut refused_folders: BTreeSet<PathBuf> = BTreeSet::new();
-    // With its size, if the previous entry was a file that has been written.
+    // The path and size of the previous entry, if it was a file that was written.
     let mut last_file: Option<(PathBuf, u64)> = None;
     // Names that do not fit a header come in entries of their own. They are read here, with a limit,
     // because the library would read them whole, whatever their size.
@@ -118,17 +119,17 @@ pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<UnpackSu
         if let Some(reason) = pax.lost {
             if let Some((_, size)) = previous.filter(|(previous, _)| *previous == below) {
                 fs::remove_file(&path)?;
-                (what.files, what.bytes) = (what.files - 1, what.bytes - size);
-                what.omitted.pop_if(|file| file.path == below);
+                (summary.files, summary.bytes) = (summary.files - 1, summary.bytes - size);
+                summary.omitted.pop_if(|file| file.path == below);
             }
-            what.unsaved.push(UnsavedEntry { path: below, reason });
+            summary.unsaved.push(UnsavedEntry { path: below, reason });
             continue;
         }
         match entry.header().entry_type() {
             tar::EntryType::Directory => match make_parent(place, &below).and_then(|()| make_folder(&path)) {
-                Ok(()) => what.folders.push((below, attributes)),
+                Ok(()) => summary.folders.push((below, attributes)),
                 Err(error) => {
-                    what.leave_out(&below, error)?;
+                    summary.leave_out(&below, error)?;
                     refused_folders.insert(below);
                 }
             },
@@ -138,11 +139,11 @@ pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<UnpackSu
                         attributes.apply(&path)?;
                         let omitted =
                             |(cid, size)| OmittedFile { path: below.clone(), cid, size, attributes };
-                        what.omitted.extend(pax.cid.zip(pax.omitted).map(omitted));
-                        (what.files, what.bytes) = (what.files + 1, what.bytes + size);
+                        summary.omitted.extend(pax.cid.zip(pax.omitted).map(omitted));
+                        (summary.files, summary.bytes) = (summary.files + 1, summary.bytes + size);
                         last_file = Some((below, size));
                     }
-                    Err(error) => what.leave_out(&below, error)?,
+                    Err(error) => summary.leave_out(&below, error)?,
                 }
             }
             tar::EntryType::Symlink => {
@@ -154,7 +155,7 @@ pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<UnpackSu
                 }
                 links.push((below, PathBuf::from(OsStr::from_bytes(&target)), attributes));
             }
-            // Whatever else there is has no place in IPFS, or is a kind of header that peers do not send.
+            // Other entry types do not exist in IPFS, or are headers that peers never send.
             _ => return Err(bad(&name, "neither a file nor a folder nor a symbolic link")),
         }
     }
@@ -163,19 +164,20 @@ pub(super) fn unpack(reader: &mut dyn Read, place: &Path) -> io::Result<UnpackSu
     if let Some(path) = all.iter().find(|path| path.ancestors().skip(1).any(|above| all.contains(above))) {
         return Err(bad(path.as_os_str().as_bytes(), "it is below a symbolic link"));
     }
-    // All folders first: where a file system ignores case, one could otherwise turn out to be a link.
+    // Create all parent folders first: on a case-insensitive file system, one could otherwise resolve to a
+    // link.
     let parents = Vec::from_iter(links.iter().map(|(below, ..)| make_parent(place, below)));
     for ((below, target, attributes), parent) in links.into_iter().zip(parents) {
         let path = under(place, &below);
         match parent.and_then(|()| std::os::unix::fs::symlink(target, &path)) {
             Ok(()) => attributes.apply_time(&path)?,
-            Err(error) => what.leave_out(&below, error)?,
+            Err(error) => summary.leave_out(&below, error)?,
         }
     }
     if fs::symlink_metadata(place).is_err() {
         return Err(io::Error::other("the peer sent nothing"));
     }
-    Ok(what)
+    Ok(summary)
 }
 
 /// A name that did not fit a header.
@@ -206,7 +208,8 @@ fn make_folder(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns its size. What the file system has refused in the middle is removed; what has broken off stays, to be resumed.
+/// Writes a file and returns its size. A file too large for the file system is removed; an interrupted one is
+/// kept for resuming.
 fn write_file(path: &Path, content: &mut impl Read, buffer: &mut [u8]) -> io::Result<u64> {
     let mut file = fs::OpenOptions::new().write(true).create_new(true).open(path)?;
     let mut size = 0;
@@ -283,8 +286,8 @@ mod tests {
             ("root/sub/b", Regular, "b"),
             ("root/empty", Directory, ""),
         ]);
-        let what = unpack(&mut tar.as_slice(), &place).expect("unpack");
-        assert_eq!((what.files, what.bytes), (2, 6));
+        let summary = unpack(&mut tar.as_slice(), &place).expect("unpack");
+        assert_eq!((summary.files, summary.bytes), (2, 6));
         assert_eq!(fs::read(place.join("link")).expect("through the link"), b"hello");
         assert_eq!(fs::read(place.join("sub/b")).expect("sub"), b"b");
         assert!(place.join("empty").is_dir());
@@ -308,14 +311,11 @@ mod tests {
         let dir = tempfile::tempdir().expect("dir");
         let place = dir.path().join("out");
         unpack(&mut tar.as_slice(), &place).expect("unpack").folders[0].1.apply(&place).expect("applied");
-        let about = |path: &Path| fs::metadata(path).expect("there");
-        assert_eq!(about(&place).permissions().mode() & 0o7777, 0o755, "still to be removed by its owner");
-        assert_eq!(
-            about(&place).modified().expect("a time"),
-            UNIX_EPOCH + Duration::from_secs(1_000_000_000)
-        );
-        assert_eq!(about(&place.join("tool")).permissions().mode() & 0o7777, 0o755, "without set-user-id");
-        let time = about(&place.join("plain")).modified().expect("a time");
+        let meta = |path: &Path| fs::metadata(path).expect("there");
+        assert_eq!(meta(&place).permissions().mode() & 0o7777, 0o755, "still to be removed by its owner");
+        assert_eq!(meta(&place).modified().expect("a time"), UNIX_EPOCH + Duration::from_secs(1_000_000_000));
+        assert_eq!(meta(&place.join("tool")).permissions().mode() & 0o7777, 0o755, "without set-user-id");
+        let time = meta(&place.join("plain")).modified().expect("a time");
         assert_eq!(time, UNIX_EPOCH + Duration::from_secs(1_100_000_000));
     }
 
@@ -382,9 +382,9 @@ mod tests {
             ("root/cut", Regular, "x"),
             ("root/z", Regular, "z"),
         ]);
-        let what = unpack(&mut tar.as_slice(), &place).expect("unpack");
-        let unsaved = Vec::from_iter(what.unsaved.iter().map(|entry| entry.path.to_str().expect("UTF-8")));
-        assert_eq!((what.files, unsaved), (3, vec!["a", &long[5..], "l"]));
+        let summary = unpack(&mut tar.as_slice(), &place).expect("unpack");
+        let unsaved = Vec::from_iter(summary.unsaved.iter().map(|entry| entry.path.to_str().expect("UTF-8")));
+        assert_eq!((summary.files, unsaved), (3, vec!["a", &long[5..], "l"]));
         assert_eq!(["a", "z"].map(|name| fs::read(place.join(name)).expect(name)), [b"x", b"z"]);
         assert!(!place.join("l").is_symlink() && !dir.path().join("evil").exists());
     }
@@ -395,11 +395,11 @@ mod tests {
         let lost = ("././@PaxHeader", tar::EntryType::XHeader, "21 PINFOLD.lost=gone\n");
         let (padded, marker) = (("root/a", Regular, "x\0\0"), ("root/a", Regular, ""));
         let tar = tar_of(&[padded, lost, marker, ("root/b", Regular, "b"), lost, ("root/c", Regular, "")]);
-        let what = unpack(&mut tar.as_slice(), &dir.path().join("out")).expect("unpack");
+        let summary = unpack(&mut tar.as_slice(), &dir.path().join("out")).expect("unpack");
         let unsaved = Vec::from_iter(
-            what.unsaved.iter().map(|entry| format!("{} {}", entry.path.display(), entry.reason)),
+            summary.unsaved.iter().map(|entry| format!("{} {}", entry.path.display(), entry.reason)),
         );
-        assert_eq!((what.files, what.bytes, unsaved.join(", ")), (1, 1, "a gone, c gone".into()));
+        assert_eq!((summary.files, summary.bytes, unsaved.join(", ")), (1, 1, "a gone, c gone".into()));
         assert_eq!(fs::read_dir(dir.path().join("out")).expect("listed").count(), 1);
     }
 

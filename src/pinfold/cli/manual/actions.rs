@@ -1,7 +1,7 @@
-//! What the scripts for bash and zsh do for a value: words of a small language, which both engines know.
+//! Completion actions, a small language shared by the bash and zsh scripts.
 //!
-//! `words A B` offers these, `list A B` some of these by comma, `file`, `folder`, `peer` and `peers` what their names say.
-//! A value for which nothing can be offered has no action.
+//! `words A B` offers one of the words, and `list A B` a comma-separated list of them. `file`, `folder`,
+//! `path`, `peer` and `peers` offer what their names say. A value without completions has no action.
 
 use super::values::{of_flag, Values};
 use super::{commands, CommandEntry};
@@ -20,7 +20,7 @@ pub(super) fn action(values: Values, entries: &[CommandEntry]) -> Option<String>
     })
 }
 
-/// Each action of a flag's value, empty where there is none, with the patterns `'COMMANDS:FLAG'` of the flags it is for.
+/// Groups the `'COMMANDS:FLAG'` patterns of all flags with a value by their action, which may be empty.
 pub(super) fn by_flag(entries: &[CommandEntry]) -> Vec<(String, Vec<String>)> {
     let mut arms: Vec<(String, Vec<String>)> = Vec::new();
     for entry in entries {

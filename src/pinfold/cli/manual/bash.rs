@@ -1,7 +1,7 @@
 //! Completions for bash: a function that reads the words before the cursor as the program would.
 //!
-//! It needs nothing but bash 4: the package bash-completion only loads it. bash makes three words of `--flag=value`, and
-//! names with a colon or a comma are its own affair; what is offered has neither.
+//! The script needs only bash 4; the bash-completion package merely loads it. bash splits `--flag=value` into
+//! three words. Names that contain a colon or a comma get no special handling.
 
 use super::actions::{action, by_flag};
 use super::{entries, identifier, names, CommandEntry};
@@ -20,7 +20,7 @@ pub(super) fn script(program_name: ProgramName) -> String {
     out
 }
 
-/// What stands behind which words.
+/// Writes the function that lists the subcommands, flags and arguments of each command.
 fn at(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# What can stand behind the commands of $1: further commands, flags, arguments.");
     let _ = writeln!(out, "{function}_at() {{\n    children='' flags='' arguments=''\n    case \"$1\" in");
@@ -39,7 +39,7 @@ fn at(out: &mut String, function: &str, entries: &[CommandEntry]) {
     out.push_str("    *) return 1 ;;\n    esac\n}\n\n");
 }
 
-/// Which flags take a value, and what it can be.
+/// Writes the function that gives the action for each flag's value.
 fn value(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# What the value of the flag $2 (without dashes) can be behind the commands of $1; fails for a switch.");
     let _ = writeln!(out, "{function}_value() {{\n    value=''\n    case \"$1:$2\" in");
@@ -49,7 +49,7 @@ fn value(out: &mut String, function: &str, entries: &[CommandEntry]) {
     out.push_str("    *) return 1 ;;\n    esac\n}\n\n");
 }
 
-/// The part that is the same for all.
+/// The fixed part of the script.
 const ENGINE: &str = r#"# The peers, as the peer of this machine knows them; nothing when it does not answer at once.
 @FUNCTION@_peers() {
     command @NAME@ --timeout 1 peers ls 2>/dev/null | sed -n 's/^\([A-Za-z0-9]\{40,\}\) |.*/\1/p'

@@ -20,7 +20,7 @@ pub(super) fn script(program_name: ProgramName) -> String {
     out
 }
 
-/// Which commands stand behind which.
+/// Writes the function that lists the subcommands of each command.
 fn children(out: &mut String, function: &str, entries: &[CommandEntry]) {
     let _ = writeln!(out, "# The commands behind those of $argv[1].\nfunction {function}_children");
     switch(out, entries, |entry| names(&entry.children));
@@ -78,7 +78,8 @@ fn lines(out: &mut String, name: &str, function: &str, entry: &CommandEntry, ent
     }
 }
 
-/// What is offered for a value, as flags of `complete`: `files` stands before those of files, `only` before the others.
+/// The options of `complete` for a value. They are prefixed with `files` for file completion, and with `only`
+/// otherwise.
 fn offer(values: Values, function: &str, entries: &[CommandEntry], files: &str, only: &str) -> String {
     match values {
         Values::Nothing => only.to_owned(),
@@ -98,7 +99,7 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
-/// The part that is the same for all.
+/// The fixed part of the script.
 const ENGINE: &str = r#"# The commands before the cursor, without flags and their values.
 function @FUNCTION@_path
     set -l at ''

@@ -1,14 +1,13 @@
-//! What the tables say, for `man` and for shells: manual pages and completions, made by `pinfold man` and `pinfold
-//! completion`.
+//! Generates manual pages (`pinfold man`) and shell completions (`pinfold completion`).
 //!
-//! Everything comes from the tables that the program itself works by: commands and flags ([`super::table`]), exit codes
-//! ([`super::exits`]), keys ([`pinfold_config::keys()`]); what has no table anywhere else stands in [`tables`] (files,
-//! variables, examples) and [`values`] (what a flag's value can be). Tests hold those against the program. The packages
-//! take the committed copies in `packaging/man` and `packaging/completions`; a test fails when they are not what is
-//! written here, and `UPDATE_GOLDENFILES=1 cargo test --test suite commands::manual` writes them anew.
+//! Both come from the tables that the program itself uses: commands and flags ([`super::table`]), exit codes
+//! ([`super::exits`]) and keys ([`pinfold_config::keys()`]). The rest is in [`tables`] (files, variables,
+//! examples) and [`values`] (possible flag values), which tests check against the program. The packages ship
+//! the committed copies in `packaging/man` and `packaging/completions`. A test fails when those are stale,
+//! and `UPDATE_GOLDENFILES=1 cargo test --test suite commands::manual` regenerates them.
 //!
-//! What this module must never do: say something that the program does not, ask a clock, or let a shell run what a peer
-//! answered.
+//! The output must match the program's behaviour and not depend on the clock. The scripts must never execute
+//! text from a peer.
 
 mod actions;
 mod bash;
@@ -51,7 +50,6 @@ pub fn script(shell: &str, name: &str) -> Option<String> {
     }
 }
 
-/// `man`.
 pub(super) fn man(name: Option<&str>) -> Outcome {
     let name = name.unwrap_or(PAGES[0]);
     let Some(text) = page(name) else {
@@ -63,7 +61,6 @@ pub(super) fn man(name: Option<&str>) -> Outcome {
     print(&text, &format!("this is the source of a manual page; read it with: pinfold man {name} | man -l -"))
 }
 
-/// `completion`.
 pub(super) fn completion(shell: &str, name: Option<&str>) -> Outcome {
     let name = name.unwrap_or(NAMES[0]);
     let Some(text) = script(shell, name) else {
@@ -81,7 +78,7 @@ pub(super) fn completion(shell: &str, name: Option<&str>) -> Outcome {
     )
 }
 
-/// Prints; whoever sees it on a terminal probably wanted to see something else.
+/// Prints `text`, and on a terminal also `hint`, since the user probably meant to redirect the output.
 fn print(text: &str, hint: &str) -> Outcome {
     let mut out = std::io::stdout();
     out.write_all(text.as_bytes())?;
@@ -92,18 +89,18 @@ fn print(text: &str, hint: &str) -> Outcome {
     Ok(())
 }
 
-/// One command of a program with all the words before it, and the flags that may stand behind it.
+/// A command with its full path and the flags that it accepts.
 struct CommandEntry {
     /// The commands from the first word on; empty for the program itself.
     path: Vec<&'static Command>,
     /// Its own flags and the global ones that it does not hide.
     flags: Vec<VisibleFlag>,
-    /// What can stand behind it as a further word: sub-commands.
+    /// Its subcommands.
     children: Vec<&'static Command>,
 }
 
 impl CommandEntry {
-    /// The words before what may follow, as somebody types them.
+    /// The command's path as typed, such as `pin add`.
     fn words(&self) -> String {
         names(&self.path)
     }
@@ -123,7 +120,7 @@ fn commands(entries: &[CommandEntry]) -> String {
     entries.first().map(|entry| names(&entry.children)).unwrap_or_default()
 }
 
-/// A flag as it is offered: a name that the command itself uses means no global flag.
+/// A flag as offered for one command. A global flag loses the aliases that the command's own flags use.
 #[derive(Clone)]
 struct VisibleFlag {
     flag: &'static table::Flag,
@@ -164,7 +161,7 @@ fn dashed(name: &str) -> String {
     format!("{}{name}", if name.chars().count() == 1 { "-" } else { "--" })
 }
 
-/// A name as it can be part of a shell function's.
+/// Makes a name usable within a shell function's name.
 fn identifier(name: &str) -> String {
     name.replace('-', "_")
 }

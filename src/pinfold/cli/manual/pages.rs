@@ -122,7 +122,7 @@ fn flag_text(flag: &Flag) -> String {
     }
 }
 
-/// The tables write half sentences; here they begin and end like whole ones.
+/// Turns a help fragment into a sentence, with a capital and a full stop.
 fn sentence(text: &str) -> String {
     // A name of a file or of a key stays as it is written.
     let is_name = text.split(' ').next().is_some_and(|word| word.contains(['.', '_', '/']));
@@ -141,11 +141,11 @@ fn exit_status(page: &mut Page, program_name: ProgramName) {
             for exit in EXITS {
                 page.term(&bold(&exit.code.to_string()), exit.meaning);
             }
-            let helpless: Vec<String> =
+            let no_restart: Vec<String> =
                 EXITS.iter().filter(|exit| !exit.again).map(|exit| exit.code.to_string()).collect();
             page.paragraph(&format!(
                 "After {} the service manager does not restart a peer, because it would loop.",
-                helpless.join(", ")
+                no_restart.join(", ")
             ));
         }
         ProgramName::Service => {
@@ -294,7 +294,7 @@ mod tests {
                 for begin in ["env::var(\"", "env::var_os(\"", "variable(\""] {
                     for rest in text.split(begin).skip(1) {
                         let name = rest.split('"').next().unwrap_or_default();
-                        // Those of the tests and of the simulator are theirs.
+                        // Skip internal variables, such as those of the tests and the simulator.
                         if name.starts_with("PINFOLD_") || name.contains('{') || name == "env::var_os(" {
                             continue;
                         }

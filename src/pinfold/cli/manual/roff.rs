@@ -1,15 +1,15 @@
 //! The language of manual pages (`man(7)`), as much of it as our pages need.
 //!
-//! What is written must look the same with groff and with mandoc, and must be what stands in a terminal when it is
-//! copied from there: `--flag` with two plain dashes. So all text goes through [`Page::text`] (prose, with code between
-//! backticks) or [`code`]; nothing else may put words on a page.
+//! The output must render the same with groff and mandoc, and survive copying from a terminal: `--flag` needs
+//! two ASCII dashes. So all text must go through [`Page::text`] (prose, with code between backticks) or
+//! [`code`].
 
 use std::fmt::Write;
 
-/// Columns after which source lines are broken; only for whoever reads the source.
+/// The line width of the roff source. It does not affect rendering.
 const WIDTH: usize = 78;
 
-/// A page that is being written, and whether its last line is the title of a section: that begins a paragraph already.
+/// A page being written, and whether its last line is a heading, which already starts a paragraph.
 pub(super) struct Page(String, bool);
 
 impl Page {
@@ -18,7 +18,7 @@ impl Page {
         page.line(".\\\" Made by `pinfold man` from the program's own tables; a test keeps it true.");
         let title = code(&name.to_uppercase());
         page.line(&format!(".TH {title} {section} {date} \"pinfold {version}\" \"pinfold manual\""));
-        // Words to be typed must not be hyphenated, nor spread over the line.
+        // Turn off hyphenation and justification, which would distort commands.
         page.line(".nh");
         page.line(".ad l");
         page
@@ -114,8 +114,8 @@ fn guard(line: &str) -> String {
     }
 }
 
-/// Prose: what is between backticks is bold and can be copied. A space inside of code stays one word's space for the
-/// breaking of lines, which roff undoes anyway.
+/// Converts prose to roff. Text between backticks becomes bold code. Source lines may break at spaces within
+/// code, since roff refills them anyway.
 fn prose(text: &str) -> String {
     let mut out = String::new();
     for (n, part) in text.split('`').enumerate() {
@@ -127,13 +127,14 @@ fn prose(text: &str) -> String {
     out.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Words of prose: a dash may become a real hyphen, a quote a curled one. Flags are found by their two dashes.
+/// Escapes ordinary prose. Hyphens and apostrophes are left for roff to typeset, except for the dashes of
+/// flags.
 fn plain(text: &str) -> String {
     let mut out = String::new();
     let mut last = ' ';
     let mut rest = text.chars().peekable();
     while let Some(c) = rest.next() {
-        // `--flag`, `-1`: a dash that begins a word is one to be typed.
+        // A dash that begins a word, as in `--flag` or `-1`, must stay ASCII.
         let begins = !last.is_alphanumeric();
         match c {
             '-' if begins || rest.peek() == Some(&'-') => out.push_str("\\-"),
@@ -145,14 +146,14 @@ fn plain(text: &str) -> String {
     out
 }
 
-/// Something to be typed: every character stays what it is.
+/// Escapes code so that every character renders literally.
 pub(super) fn code(text: &str) -> String {
     let mut out = String::new();
     for c in text.chars() {
         match c {
             '-' => out.push_str("\\-"),
             '\'' => out.push_str("\\(aq"),
-            // A long list may go on in the next line.
+            // Allow a line break after a comma.
             ',' => out.push_str(",\\:"),
             c => push(&mut out, c),
         }
@@ -166,12 +167,12 @@ pub(super) fn bold(text: &str) -> String {
     format!("\\fB{}\\fR", code(text))
 }
 
-/// A place for something of the reader's.
+/// A placeholder for the user to fill in.
 pub(super) fn italic(text: &str) -> String {
     format!("\\fI{}\\fR", code(text))
 }
 
-/// What has a meaning for roff wherever it stands, and what is not ASCII.
+/// Appends a character, escaping roff's special characters and everything beyond ASCII.
 fn push(out: &mut String, c: char) {
     match c {
         '\\' => out.push_str("\\(rs"),

@@ -82,7 +82,7 @@ pub(super) const VARIABLES: &[(&str, &str)] = &[
     ("BLOCKING_MAX_THREADS", "How many threads may wait for the disk at once."),
 ];
 
-/// Examples of a program: what for, and the commands.
+/// A program's examples, each with a description and its commands.
 pub(super) fn examples(program_name: ProgramName) -> &'static [(&'static str, &'static str)] {
     match program_name {
         ProgramName::Pinfold => &[

@@ -1,18 +1,18 @@
-//! What the value of a flag or an argument can be, for those that complete it.
+//! The possible values of flags and arguments, for shell completion.
 //!
-//! A command's declaration says it of its arguments, and has one word for the value of a flag ("FILE", "FORMAT"); what a
-//! shell can offer for that stands here. Tests
-//! hold each line against the table and against what the program takes.
+//! A command's declaration gives the completions of its arguments, but only a placeholder ("FILE", "FORMAT")
+//! for a flag's value. This module maps flags to completions. Tests check each entry against the command
+//! table and against what the program accepts.
 
 use crate::cli::table::Flag;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Values {
-    /// Nothing: a number, a name, an address.
+    /// No completions, as for a number, a name or an address.
     Nothing,
     /// One of these.
     Words(&'static [&'static str]),
-    /// Some of these, by comma.
+    /// A comma-separated list of these.
     List(&'static [&'static str]),
     /// A file or folder.
     File,
@@ -21,7 +21,7 @@ pub(in crate::cli) enum Values {
     Path,
     /// A peer of the cluster, as the local peer knows them.
     Peer,
-    /// Some peers, by comma.
+    /// A comma-separated list of peers.
     Peers,
     Commands,
 }

@@ -58,7 +58,7 @@ fn value(out: &mut String, function: &str, entries: &[CommandEntry]) {
     out.push_str("  *) return 1 ;;\n  esac\n}\n\n");
 }
 
-/// The part that is the same for all.
+/// The fixed part of the script.
 const ENGINE: &str = r#"# The peers, as the peer of this machine knows them; nothing when it does not answer at once.
 @FUNCTION@_peers() {
   command @NAME@ --timeout 1 peers ls 2>/dev/null | sed -n 's/^\([A-Za-z0-9]\{40,\}\) |.*/\1/p'

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 
 pub(super) struct Results {
     import: ImportOptions,
-    /// The board's lines for the changed files, by their places in the upload.
+    /// The board's lines for the changed files, by their index in the upload.
     sent: HashMap<usize, AddedOutput>,
     /// A board reports all files before the folders.
     pub(super) files: Vec<AddedOutput>,

@@ -32,7 +32,7 @@ pub(super) enum LocalContent {
         cid: String,
         dag_size: u64,
     },
-    /// It is this one of [`Scan::to_send`].
+    /// An index into [`Scan::to_send`].
     Changed(usize),
     Folder(Vec<LocalEntry>),
 }
@@ -41,7 +41,7 @@ pub(super) enum LocalContent {
 pub(super) struct Scan {
     pub(super) rules: UploadRules,
     pub(super) import: ImportOptions,
-    /// Whether size and time decide.
+    /// Whether equal size and time count as unchanged, without hashing.
     pub(super) is_quick: bool,
     pub(super) hashed: Counter,
     /// What the cluster has, by composed path.
@@ -53,15 +53,15 @@ pub(super) struct Scan {
     pub(super) renamed: Vec<RenamedPath>,
 }
 
-fn modified(about: &Metadata) -> i64 {
-    Timestamp { secs: about.mtime(), nanos: about.mtime_nsec() as u32 }.unix_nanos()
+fn modified(meta: &Metadata) -> i64 {
+    Timestamp { secs: meta.mtime(), nanos: meta.mtime_nsec() as u32 }.unix_nanos()
 }
 
 impl Scan {
     /// `None` if it cannot be added.
     pub(super) fn entry(
         &mut self,
-        look: &mut Preflight,
+        preflight: &mut Preflight,
         path: &Path,
         name: &str,
         depth: usize,
@@ -69,24 +69,24 @@ impl Scan {
         let (stored, bytes) = (self.stored.remove(&*composed(name)), raw::bytes(name));
         let stat =
             || if self.rules.follows(&bytes) { fs::metadata(path) } else { fs::symlink_metadata(path) };
-        let is_alike = |about: &Metadata| {
-            about.is_file()
+        let is_alike = |meta: &Metadata| {
+            meta.is_file()
                 && stored.as_ref().is_some_and(|stored| {
-                    (stored.size, stored.modified) == (Some(about.len()), modified(about))
+                    (stored.size, stored.modified) == (Some(meta.len()), modified(meta))
                 })
         };
-        if let Some(about) = self.is_quick.then(stat).and_then(Result::ok).filter(is_alike) {
-            return Ok(stored.map(|stored| self.unchanged(name, stored, &about)));
+        if let Some(meta) = self.is_quick.then(stat).and_then(Result::ok).filter(is_alike) {
+            return Ok(stored.map(|stored| self.unchanged(name, stored, &meta)));
         }
-        let Some(item) = look.open(path, &bytes, depth, self.rules)? else { return Ok(None) };
-        let about = stat().ok();
-        let size = about.as_ref().map(Metadata::len);
+        let Some(item) = preflight.open(path, &bytes, depth, self.rules)? else { return Ok(None) };
+        let meta = stat().ok();
+        let size = meta.as_ref().map(Metadata::len);
         let position = self.to_send.len();
         self.to_send.push(UploadSource::Path(path.to_owned(), bytes.into()));
         // What cannot be hashed is left to the upload, which reports it.
         let cid = match item {
             OpenedPath::Folder(names) => {
-                let entries = self.folder(look, path, name, &names, depth)?;
+                let entries = self.folder(preflight, path, name, &names, depth)?;
                 if stored.is_some_and(|stored| stored.cid.is_empty()) && self.to_send.len() == position + 1 {
                     self.to_send.pop();
                 }
@@ -102,19 +102,19 @@ impl Scan {
                     .map(|link| link.cid)
             }
         };
-        if let Some((stored, about)) =
-            stored.filter(|stored| cid.is_some_and(|cid| cid.to_string() == stored.cid)).zip(about)
+        if let Some((stored, meta)) =
+            stored.filter(|stored| cid.is_some_and(|cid| cid.to_string() == stored.cid)).zip(meta)
         {
             self.to_send.pop();
-            return Ok(Some(self.unchanged(name, stored, &about)));
+            return Ok(Some(self.unchanged(name, stored, &meta)));
         }
-        look.bytes += size.unwrap_or(0);
+        preflight.bytes += size.unwrap_or(0);
         Ok(Some(LocalContent::Changed(position)))
     }
 
-    fn unchanged(&mut self, name: &str, stored: ManifestEntry, about: &Metadata) -> LocalContent {
+    fn unchanged(&mut self, name: &str, stored: ManifestEntry, meta: &Metadata) -> LocalContent {
         let content = LocalContent::Unchanged { cid: stored.cid.clone(), dag_size: stored.dag_size };
-        let (modified, mode) = (modified(about), Some(about.mode() & 0o777));
+        let (modified, mode) = (modified(meta), Some(meta.mode() & 0o777));
         if (modified, mode) != (stored.modified, stored.mode) {
             self.to_touch.push((name.to_owned(), ManifestEntry { modified, mode, ..stored }));
         }
@@ -123,7 +123,7 @@ impl Scan {
 
     fn folder(
         &mut self,
-        look: &mut Preflight,
+        preflight: &mut Preflight,
         path: &Path,
         name: &str,
         names: &[OsString],
@@ -137,7 +137,7 @@ impl Scan {
                 let from = std::mem::replace(&mut inner, format!("{name}/{numbered}"));
                 self.renamed.push(RenamedPath { from, to: inner.clone() });
             }
-            let content = self.entry(look, &path.join(own), &inner, depth + 1)?;
+            let content = self.entry(preflight, &path.join(own), &inner, depth + 1)?;
             entries.extend(content.map(|content| LocalEntry { name: own.as_bytes().into(), content }));
         }
         Ok(entries)

@@ -78,8 +78,8 @@ impl AccountPolicy {
         Ok(found.missing)
     }
 
-    /// Restores what it may, and reports the rest. `unmarked` pins have not got their public marks. `folders` has the saved and
-    /// the present id of those that have another one now.
+    /// Restores what the policy allows, and reports the rest. `unmarked` counts the pins that did not get
+    /// their public marks. `folders` maps saved folder ids to current ones, where they differ.
     pub fn restore(
         self,
         client: &Client,

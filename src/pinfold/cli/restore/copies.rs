@@ -13,16 +13,16 @@ use std::collections::HashSet;
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
-/// How long further copies are waited for while none is finished.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two looks at them, at least.
-const LOOK: Duration = Duration::from_millis(100);
+/// How long to wait without any copy finishing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The minimum pause between status requests.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits while the holders pin what was restored, and names the pins on which one has failed. Returns whether none
-/// is still at work.
+/// Waits while the holders pin what was restored, and names the pins on which one has failed. Returns whether
+/// all have finished.
 pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport) -> Outcome<bool> {
     let mut fewest = u64::MAX;
-    let mut deadline = Instant::now() + PATIENCE;
+    let mut deadline = Instant::now() + STALL_TIMEOUT;
     loop {
         let began = Instant::now();
         let mut waiting = 0;
@@ -32,7 +32,7 @@ pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport
         })?;
         if waiting < fewest {
             fewest = waiting;
-            deadline = Instant::now() + PATIENCE;
+            deadline = Instant::now() + STALL_TIMEOUT;
         }
         if waiting == 0 {
             break;
@@ -43,7 +43,7 @@ pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport
                 .push(here(format!("boards are still copying {waiting} pins: `pinfold status` shows them")));
             break;
         }
-        std::thread::sleep(LOOK.max(began.elapsed()));
+        std::thread::sleep(POLL_INTERVAL.max(began.elapsed()));
     }
     each_with_status(client, restored, "pin_error", |pin| {
         report.short_of_copies += 1;

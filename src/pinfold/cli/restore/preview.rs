@@ -28,7 +28,7 @@ pub fn run(
 ) -> Outcome {
     let client = ctl.client;
     let (existing, mut pins) = (existing_pins(client)?, Vec::new());
-    // The peer shows only their number, and their labels can outgrow a small board.
+    // A job reports only the number of pins, since their labels could exhaust a small board's memory.
     let (is_job, mut count) = (job::reader().is_some(), 0);
     for pin in scope.pins(&saved.list) {
         let pin = pin?;

@@ -1,4 +1,4 @@
-//! Which pins and entries of a backup a restore is about.
+//! Which pins and entries of a backup a restore covers.
 
 use crate::cli::backup::list::{key, lines, pins, ListedContent, PinList};
 use crate::cli::backup::reading::SavedBackup;
@@ -12,14 +12,15 @@ use pinfold_state::tree::{StoredCid, DERIVED_IDS};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
 
-/// Pins are known by their [`key`]s.
+/// Pins are identified by their [`key`]s.
 #[derive(Default)]
 pub struct RestoreScope {
     only: Option<TreePath>,
     /// Pins that the entries need.
     needed: HashSet<u64>,
-    /// Plain pins that do not come back as such: they have expired, or only some files are wanted. The pin that keeps their
-    /// content meanwhile has this time, which tells it from the plain pin that the cluster may still have.
+    /// Plain pins that are not restored as such, because they have expired or only some files are wanted. The
+    /// value is the timestamp of the interim pin that keeps their content, which distinguishes it from a
+    /// plain pin that the cluster may still have.
     dropped: HashMap<u64, i64>,
     /// Pins that do not come back at all.
     unwanted: HashSet<u64>,
@@ -42,7 +43,7 @@ pub enum Relevance {
 }
 
 impl RestoreScope {
-    /// Until the backup has been read.
+    /// The scope is incomplete until [`RestoreScope::read`] has been called.
     pub fn new(only: Option<TreePath>) -> RestoreScope {
         RestoreScope { only: only.filter(|path| !path.0.is_empty()), ..RestoreScope::default() }
     }

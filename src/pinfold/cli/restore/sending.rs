@@ -16,9 +16,9 @@ use std::io::{self, Read, Write as _};
 
 /// Bytes of small pins that are sent together.
 const BATCH: usize = 8 << 20;
-/// Longest answer: a sentence for each pin.
+/// The maximum size of a response, which may have a message for each pin.
 const MAX_ANSWER: u64 = 16 << 20;
-/// Reasons for which pins were rejected that are kept for the result. All are printed when they arrive.
+/// Maximum number of rejection messages kept for the report. All are printed as they arrive.
 const MAX_REASONS: usize = 100;
 
 /// The options of a request; see `PinRules`.
@@ -37,14 +37,14 @@ struct QueuedPin {
     content: Option<Vec<u8>>,
 }
 
-/// What has come of the pins so far, by their [`key`]s.
+/// The results so far, by each pin's [`key`].
 #[derive(Default)]
 pub struct SentPins {
-    /// What its archive has is back, and a pin keeps it.
+    /// Pins whose archive has been stored and pinned.
     pub stored: HashSet<u64>,
-    /// The same, but its own line is still to be sent.
+    /// Pins stored provisionally, whose line of the list has yet to be sent.
     provisional: HashSet<u64>,
-    /// The cluster could not take it.
+    /// Pins that the cluster refused.
     pub rejected: HashSet<u64>,
     pub reasons: HashMap<u64, String>,
     pub total: PinsReport,
@@ -123,7 +123,7 @@ impl<'a> PinSender<'a> {
         self.sent
     }
 
-    /// Sends what waits. `rest` continues the last archive.
+    /// Sends the queued pins. `rest` continues the last archive.
     fn send(&mut self, rest: &mut dyn Read) -> Outcome {
         let pins = std::mem::take(&mut self.waiting);
         self.bytes = 0;

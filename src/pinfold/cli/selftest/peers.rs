@@ -95,7 +95,7 @@ impl ProcessTable {
 /// The most memory that one peer has had, in bytes.
 #[derive(Clone, Copy, Default, serde::Serialize)]
 pub(super) struct PeakMemory {
-    /// With the executable and the mapped databases, which the kernel can drop and read again.
+    /// Includes the executable and the mapped databases, which the kernel can drop and read again.
     pub resident_bytes: u64,
     /// The kernel keeps no peak of this, so it is sampled after every request.
     pub anonymous_bytes: u64,
@@ -157,7 +157,7 @@ impl Peers {
 
     /// Starts a peer, and waits until it can take uploads. Returns the address at which others can join it.
     pub fn start(&self, peer: usize, join: Option<&str>) -> Result<String> {
-        // Chosen at the last moment, also for a restart: a port that is not in use may go to another program.
+        // Choose the ports just before each start, since another program may take an unused one.
         let folder = self.folder_of(peer);
         let (mut config, _) = Config::load(&folder, &Env::empty())?;
         random_ports(&mut config)?;
@@ -179,7 +179,8 @@ impl Peers {
         let mut command = Command::new(std::env::current_exe().context("finding this program")?);
         command.arg0("pinfold").arg("-c").arg(self.folder_of(peer).path());
         command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name)));
-        // Its input stays open until this process ends, even by SIGKILL. Its own process group keeps Ctrl-C from it.
+        // The child exits when its input closes, which happens even if this process is killed. A separate
+        // process group shields it from Ctrl-C.
         command.env(job::ENDS_WITH_INPUT, "1").stdin(Stdio::piped()).process_group(0);
         command.stdout(log.try_clone()?).stderr(log);
         Ok(command)

@@ -28,9 +28,9 @@ pub(super) const ALL: [(&str, Step); 7] = [
     ("stop", Trial::stop),
 ];
 
-/// Each file has its own number at this interval, so that no two files share a block.
+/// Each file is stamped with its number at this byte interval, so that no two files share a block.
 const STAMP_INTERVAL: usize = 4096;
-/// The bytes by which a block is found on disk: enough random ones to occur nowhere else.
+/// The number of bytes used to find a block on disk; enough to be unique.
 const NEEDLE: usize = 64;
 /// The multicodec of raw blocks, and the multihash that holds its content itself.
 const RAW: u64 = 0x55;
@@ -181,7 +181,7 @@ impl Trial {
         let began = Instant::now();
         self.peers.start(self.victim, None)?;
         self.wait_for_files(self.victim)?;
-        // Not before the start, whose recovery from the kill would find the damage instead of the scrub.
+        // Damage the block only after the restart, or crash recovery would find it instead of the scrub.
         let blocks = self.peers.folder_of(self.victim).path().join("ipfs");
         let is_damaged = damage(&blocks, &self.content(0)[..NEEDLE]).context("damaging a block")?;
         require(is_damaged, || format!("the first file is not on the disk of {}", name(self.victim)))?;
@@ -278,7 +278,7 @@ impl Trial {
         })
     }
 
-    /// The path that pins a new CID. It has its content in itself, so that the consensus is measured, and no transfer.
+    /// The API path that pins a new CID. The CID inlines its content, so only consensus is measured.
     fn next_pin(&mut self) -> Result<String> {
         self.pins += 1;
         let hash =
@@ -295,7 +295,7 @@ fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {
     holds.then_some(()).ok_or_else(|| Error::internal(otherwise()))
 }
 
-/// Changes a byte of `needle` in the first file below `path` that has it; whether there was one.
+/// Changes a byte of `needle` in the first file below `path` that has it. Returns whether there was one.
 fn damage(path: &Path, needle: &[u8]) -> std::io::Result<bool> {
     if path.is_dir() {
         for entry in path.read_dir()? {

@@ -1,8 +1,9 @@
 //! The index of a backup folder: a file of [`Page`]s that is only appended to, and a way to find a block in it.
 //!
-//! The pages of an archive count only if they are all there, so a torn or damaged index costs reading those archives again.
-//! Each run numbers the blocks in the order of the file, and keeps 32 bits of a keyed hash with each number. That table is small
-//! enough for the page cache, and it only proposes candidates: a block is found by its whole CID.
+//! The pages of an archive count only if they are all there, so a torn or damaged index only means reading
+//! those archives again. Each run numbers the blocks in the order of the file, and keeps 32 bits of a keyed
+//! hash with each number. That table is small enough for the page cache, and it only proposes candidates: a
+//! block is found by its whole CID.
 
 use super::name::ArchiveId;
 use super::page::{ArchiveEnd, Page, MAGIC};
@@ -250,7 +251,7 @@ impl BlockIndex {
         self.search(cid, |block| accepts(block) && self.table.pages[self.table.page_of(block)].is_current)
     }
 
-    /// Whether an archive has a block, or had it before it was damaged.
+    /// Whether an archive has a block, or had it before being damaged.
     pub fn has_had(&self, cid: &[u8]) -> Result<bool> {
         Ok(self.search(cid, |_| true)?.is_some())
     }
@@ -265,11 +266,11 @@ impl BlockIndex {
         Ok(None)
     }
 
-    /// Rewrites the file if over a fifth of it is out of date, and the rest fits into `room` bytes.
-    pub(super) fn compact(self, room: u64) -> Result<()> {
+    /// Rewrites the file if over a fifth of it is out of date, and the rest fits into `max_bytes` bytes.
+    pub(super) fn compact(self, max_bytes: u64) -> Result<()> {
         let current = || self.table.pages.iter().enumerate().filter(|(_, page)| page.is_current);
         let needed: u64 = current().map(|(_, page)| u64::from(page.length)).sum();
-        if needed > room || self.path.metadata().is_ok_and(|file| file.len() <= needed + needed / 4) {
+        if needed > max_bytes || self.path.metadata().is_ok_and(|file| file.len() <= needed + needed / 4) {
             return Ok(());
         }
         write_private_with(&self.path, |out| {

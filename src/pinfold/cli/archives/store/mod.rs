@@ -42,12 +42,13 @@ use writer::ArchiveWriter;
 /// The folder with all that can be rebuilt from the archives.
 pub const INDEX: &str = "index";
 pub const INDEX_FILE: &str = "blocks.idx";
-/// An empty file in [`INDEX`] with an archive's name and this suffix has the next backup read that archive.
+/// An empty file in [`INDEX`] with an archive's name and this suffix makes the next backup re-read that
+/// archive.
 const SUSPECT: &str = ".suspect";
 /// Where releases before 0.21 listed the archives that they trusted.
 const INVENTORY: &str = "inventory.txt";
 /// Free space for temporary files, besides half the size of the index.
-const TEMPORARY_ROOM: u64 = 32 << 20;
+const TEMPORARY_SPACE: u64 = 32 << 20;
 
 pub struct ArchiveStore {
     folder: PathBuf,
@@ -55,7 +56,7 @@ pub struct ArchiveStore {
     pub index: BlockIndex,
     /// Blocks from this number on were indexed in this run.
     loaded_blocks: BlockId,
-    /// It has taken over the blocks of an interrupted run.
+    /// Whether the store has adopted the blocks of an interrupted run.
     pub has_resumed: bool,
     last: Option<ArchiveId>,
     writer: Option<ArchiveWriter>,
@@ -89,8 +90,9 @@ fn archives_in(folder: &Path, suffix: &str) -> Result<Vec<ArchiveId>> {
     Ok(archives)
 }
 
-/// Takes over what an interrupted run and earlier releases have written. Those releases delete an archive with the last list that
-/// names its pin, so it has to be renamed before another pin may depend on it.
+/// Adopts the archives that an interrupted run and earlier releases have written. Those releases delete an
+/// archive with the last list that names its pin, so it has to be renamed before another pin may depend on
+/// it.
 fn adopt(content: &Path) -> Result<()> {
     let is_archive = |name: &str| {
         is_pack(name)
@@ -99,9 +101,9 @@ fn adopt(content: &Path) -> Result<()> {
     let mut last = archives_in(content, "")?.pop();
     each_name(content, |name| {
         let path = content.join(&name);
-        let is_draft =
+        let is_unfinished =
             name == writer::UNFINISHED || name.split_once(".tmp.").is_some_and(|(stem, _)| is_archive(stem));
-        if is_archive(&name) || is_draft && writer::recover(&path)? {
+        if is_archive(&name) || is_unfinished && writer::recover(&path)? {
             let id = last.insert(ArchiveId::after(last)?);
             fs::rename(&path, content.join(id.to_string()))
                 .context(format!("renaming {}", path.display()))?;
@@ -116,7 +118,7 @@ fn adopt(content: &Path) -> Result<()> {
 fn choose_temporary_folder(backup: &Path, places: [&Path; 2]) {
     let index_size = backup.join(INDEX).join(INDEX_FILE).metadata().map_or(0, |index| index.len());
     let is_usable = |place: &&Path| {
-        free_space(place) >= index_size / 2 + TEMPORARY_ROOM
+        free_space(place) >= index_size / 2 + TEMPORARY_SPACE
             && rustix::fs::access(*place, rustix::fs::Access::WRITE_OK).is_ok()
     };
     spill::use_folder(places.into_iter().find(is_usable).unwrap_or(places[0]));
@@ -192,7 +194,7 @@ impl ArchiveStore {
         self.folder.join(INDEX).join(format!("{id}{SUSPECT}"))
     }
 
-    /// Has the next backup read an archive, whatever the index says about it.
+    /// Makes the next backup re-read an archive, whatever the index says about it.
     pub fn distrust(&self, id: ArchiveId) -> Result<()> {
         match self.folder.join(INDEX).exists() {
             true => write_private(&self.suspect_path(id), &[]),

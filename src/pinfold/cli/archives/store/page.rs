@@ -31,7 +31,7 @@ const MAX_BODY: usize = 16 << 20;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ArchiveEnd {
     pub size: u64,
-    /// It has bytes that are neither its header nor an intact block.
+    /// The archive has bytes that belong to neither its header nor an intact block.
     pub is_damaged: bool,
 }
 
@@ -44,7 +44,7 @@ pub struct Entry {
 
 pub struct Link<'a> {
     pub cid: &'a [u8],
-    /// Of its target, if that is in the same page.
+    /// The target's position, if it is in the same page.
     pub position: Option<usize>,
 }
 

@@ -29,7 +29,7 @@ impl ArchiveScan {
     pub fn of(path: &Path) -> ArchiveScan {
         // The archive of an earlier release has roots in its header.
         let roots = File::open(path).ok().and_then(|file| {
-            // What is verified must come from the disk.
+            // Drop the cached pages, so that verification reads from the disk.
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
             runtime::block_on(CarReader::open(pieces(file))).ok().map(|reader| reader.roots().to_vec())
         });
@@ -52,7 +52,7 @@ impl ArchiveScan {
 }
 
 impl ArchiveStore {
-    /// Reads an archive, and indexes it again unless it has just what the index says.
+    /// Reads an archive, and indexes it again unless it matches the index.
     pub fn check(&mut self, id: ArchiveId, counter: &Counter) -> Result<()> {
         let known = self.index.archives().get(&id).map(|archive| archive.end);
         if self.was_just_indexed(id) || known.is_some() && self.matches_index(id, counter)? {
@@ -102,7 +102,7 @@ impl ArchiveStore {
         let mut archives =
             Vec::from_iter(self.index.archives().iter().map(|(id, archive)| (*id, archive.end.size)));
         let newest = archives.last().map(|(id, _)| *id);
-        // A round leaves out later archives, or it might follow new ones for ever.
+        // A round excludes archives added after it began, or it might never return to the old ones.
         let rest_of_round = (Bound::Excluded(last), Bound::Included(end));
         archives.sort_by_key(|(id, _)| !rest_of_round.contains(&Some(*id)));
         let mut read = 0;

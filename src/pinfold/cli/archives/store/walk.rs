@@ -55,7 +55,7 @@ impl DagWalk {
         (self.roots, self.missing) = (stored_links(vec![*root]), 0);
     }
 
-    /// Has later walks enter again what was not whole, after blocks have been added.
+    /// Makes later walks revisit incomplete blocks. Call it after adding blocks.
     pub fn forget_failures(&mut self) {
         self.visited = self.whole.clone();
     }

@@ -14,7 +14,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
-/// No archive that is written here is larger.
+/// The maximum size of a new archive.
 pub const MAX_ARCHIVE: u64 = if cfg!(test) { 64 << 10 } else { 128 << 20 };
 /// The archive that is being written.
 pub(super) const UNFINISHED: &str = "unfinished.part";
@@ -27,7 +27,7 @@ pub(super) struct ArchiveWriter {
     page: PageBuilder,
 }
 
-/// Cuts what an interrupted run was writing down to its intact start. Returns whether any block is left.
+/// Truncates the archive of an interrupted run to its intact prefix. Returns whether any block is left.
 pub(super) fn recover(path: &Path) -> Result<bool> {
     let (mut scan, mut end) = (ArchiveScan::of(path), 0);
     while scan.next()?.is_some() && !scan.blocks.has_skipped() {
@@ -101,7 +101,7 @@ impl ArchiveStore {
             fs::rename(content.join(UNFINISHED), self.path(id)).context(self.writing())?;
             sync_folder(&content)?;
         }
-        // An open file would keep its space.
+        // Close the cached file, or deleting it would not free its space.
         self.reading.take();
         std::mem::take(&mut self.replaced).into_iter().try_for_each(|id| remove(&self.path(id)))
     }
