@@ -17,16 +17,16 @@ use pinfold_state::tree::{
 use pinfold_state::Pin;
 use ring::digest::{digest, SHA256};
 
-/// No CID is shorter than this, except for one that contains its content.
+/// Minimum length of a CID as text. Only an inline CID can be shorter.
 const SHORTEST_CID: usize = 40;
 
-/// An id that every board derives alike. Those that boards count up stay below these.
+/// An id that is the same on every board. Ids from `new_id` stay below this range.
 pub(super) fn derived_id(purpose: &str, name: &str) -> EntryId {
     let hash = digest(&SHA256, format!("{purpose}/{name}").as_bytes());
     hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | EntryId::from(*byte)) | DERIVED_IDS
 }
 
-/// How often a user's name can have been given out while the private folders of its earlier holders still exist.
+/// How many times a user name can be reused while its earlier owners' private folders still exist.
 const MAX_HOMES: usize = 64;
 
 /// The ids that a user's private folder can have.
@@ -35,7 +35,7 @@ fn home_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
         .map(move |n| if n == 0 { derived_id("home", user) } else { derived_id(&format!("home {n}"), user) })
 }
 
-/// What the audit log calls something. It names nothing in a restricted folder, since every admin reads it.
+/// Describes a path for the audit log. Paths in restricted folders are hidden, since every admin reads it.
 pub(super) fn audited(path: &str, access: Option<&FolderAccess>) -> String {
     access.map_or_else(|| format!("{path:?}"), |_| "something in a restricted folder".to_owned())
 }
@@ -76,7 +76,7 @@ impl Files {
                     ))
                 }
             };
-            // It may have been made, or its user removed, since the looks above.
+            // The folder may have been created, or its user removed, since the lookups above.
             if arrival.is_new && self.home(key)?.is_some()
                 || self.service.local.accounts().roster()?.users.get(key) != Some(user)
             {
@@ -169,7 +169,8 @@ impl Files {
         }
     }
 
-    /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
+    /// Validates and normalises permissions: users must exist, and the owner defaults to the previous owner
+    /// or the caller, so that they cannot lock themselves out.
     pub(super) fn checked_access(
         &self,
         folder: &NodePath,
@@ -212,7 +213,7 @@ impl Files {
         Ok(access)
     }
 
-    /// Refuses what would reveal or change all folders, unless none is restricted for the viewer.
+    /// Guards operations that reveal or change all folders: the viewer must own every restricted one.
     pub async fn check_unrestricted(&self) -> Result<()> {
         if self.principal.is_limited() {
             self.principal.check_admin("do this")?;
@@ -233,7 +234,7 @@ impl Files {
         self.tree.shows(pin, &self.principal.viewer).unwrap_or(false)
     }
 
-    /// Refuses a text, such as a decoded URL, that names the pin of something that the viewer may not see.
+    /// Refuses a text, such as a decoded URL, that contains a CID which the viewer may not see.
     pub fn check_named(&self, text: &str) -> Result<()> {
         if self.principal.viewer == Viewer::Board {
             return Ok(());
@@ -275,12 +276,12 @@ pub(super) fn cids_in(text: &str) -> impl Iterator<Item = Cid> + '_ {
     words.filter_map(|word| word.parse().ok())
 }
 
-/// Both versions of a CID, which lead to the same blocks.
+/// The v0 and v1 forms of a CID, which address the same blocks.
 pub(super) fn forms_of(cid: &Cid) -> impl Iterator<Item = Cid> {
     Cid::new_v0(*cid.hash()).into_iter().chain([Cid::new_v1(cid.codec(), *cid.hash())])
 }
 
-/// The refusal of a CID that the caller may not read.
+/// The error for a CID that the caller may not read.
 pub(super) fn private_content(cid: &Cid) -> Error {
     Error::forbidden(format!("{cid} belongs to a private folder: ask its owner for a link"))
 }

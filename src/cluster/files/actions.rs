@@ -1,5 +1,5 @@
-//! What the caller may do with an entry, so that a page can leave out the rest. The answers come from the checks that the
-//! changes themselves go through.
+//! The actions that the caller may take on an entry, so that the web page can hide the others. They are
+//! derived from the same checks that guard the changes.
 
 use super::Files;
 use pinfold_base::error::Result;
@@ -7,7 +7,7 @@ use pinfold_base::types::FileAction;
 use pinfold_state::tree::{EntryId, Lookup as _};
 
 impl Files {
-    /// For an entry that the caller has found, in the tree or in Removed.
+    /// The allowed actions for an entry that the caller has already looked up, in the tree or in Removed.
     pub fn actions(&self, id: EntryId) -> Result<Vec<FileAction>> {
         let Some(trail) = self.tree.trail(id)? else { return Ok(Vec::new()) };
         if !self.may_write(&trail)? {

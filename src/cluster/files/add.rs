@@ -1,7 +1,7 @@
-//! `add`: uploaded files to blocks on the allocated peers to a pin.
+//! `add`: imports uploaded files, stores their blocks on the allocated peers, and pins the roots.
 //!
-//! The importer runs here, once, and every block goes to the holders ([`BlockUpload`]). An add that fails leaves nothing behind that
-//! the next garbage collection does not free, on any holder ([`holder`]).
+//! The importer runs once, on this peer, and sends every block to the holders ([`BlockUpload`]). Whatever a
+//! failed add leaves on a holder is freed by the next garbage collection ([`holder`]).
 
 use super::{FileService, Files, PlacedEntry, WriteTarget};
 use crate::timers::Timers;
@@ -43,17 +43,17 @@ pub(crate) use block_upload::BlockUpload;
 pub use gaps::DagGap;
 pub(crate) use holder::{answers, IdleUploadCalls};
 
-/// Between two progress lines of a file.
+/// Bytes of a file between two progress lines.
 const PROGRESS_BYTES: u64 = 262_144;
 /// How long an upload waits for the settings of the IPFS node.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a holder may take to store what it was sent.
 const STORE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Most entries of one upload: they wait in temporary files until it is committed.
+/// Maximum entries per upload. They are kept in temporary files until it is committed.
 pub const MAX_ENTRIES: usize = 1_000_000;
-/// Deepest folder of an upload.
+/// Maximum folder depth of an upload.
 pub const MAX_DEPTH: usize = 128;
-/// Lines waiting for the client.
+/// Output lines buffered for the client.
 const LINES_AHEAD: usize = 64;
 /// Parts or entries that an upload handles before other tasks get a turn.
 const PER_TURN: usize = 8;
@@ -63,30 +63,31 @@ const PER_TURN: usize = 8;
 pub struct AddOptions {
     /// Pin options (`pin_update` and `mode` are ignored).
     pub pin: PinOptions,
-    /// What the client says of how files become blocks.
+    /// The client's settings for turning files into blocks.
     pub import: ImportSettings,
     /// The upload is one CAR archive, whose blocks are taken as they are.
     pub archive: bool,
-    /// Accepts an archive that leaves its DAG incomplete, and is told why before the first line.
+    /// If set, an archive may leave its DAG incomplete. The gap is stored here before the first output line.
     pub partial: Option<Arc<OnceLock<DagGap>>>,
     /// Keep modes and times of the files where the client sends them.
     pub preserve: PreservedAttributes,
     /// Wrap everything in a folder.
     pub wrap: bool,
     pub progress: bool,
-    /// Blocks to this peer only.
+    /// Store the blocks on this peer only.
     pub local: bool,
     pub no_pin: bool,
-    /// The name that it takes from what has it now. Until all boards know versions, what has a name for that case (one that
-    /// gives way to an older one, see `pin.keep`) is pinned beside it.
+    /// A name that the upload takes over from the pin that has it. Until all boards support versions, an
+    /// upload with a fallback name (`pin.name` with `pin.keep.name`) is pinned beside the old pin instead.
     pub replace: Option<String>,
-    /// Who puts it where in the file tree; `None` only pins it.
+    /// The uploader and the destination in the file tree. With `None`, the upload is only pinned.
     pub into: Option<(Principal, WriteTarget)>,
-    /// Who uploads it, if an expiring upload is to change that person's added entries of the same content, as a pin does.
+    /// If set, an upload with an expiry updates this principal's added entries with the same content, as a
+    /// pin would.
     pub uploader: Option<Principal>,
-    /// Whether it becomes an added entry there, which an unpin ends, and not an ordinary file.
+    /// Create an added entry, which an unpin removes, instead of an ordinary file.
     pub is_added: bool,
-    /// Whether it gets a plain pin beside its place there.
+    /// Create a plain pin in addition to the entry.
     pub also_pins: bool,
     /// Store nothing and pin nothing: only say what the CIDs would be.
     pub only_hash: bool,
@@ -99,7 +100,7 @@ pub struct PreservedAttributes {
     pub mode: bool,
     /// The times that the client sends.
     pub mtime: bool,
-    /// These, for everything that has none of its own.
+    /// Defaults for items that have no mode or time of their own.
     pub all: Attributes,
 }
 
@@ -150,7 +151,7 @@ impl FileService {
     /// `POST /add` prints them.
     ///
     /// # Errors
-    /// Bad options and an allocation that is impossible are returned here, before anything is read.
+    /// Invalid options and allocation failures are returned here, before anything is read.
     pub(crate) async fn add(
         self: &Arc<Self>,
         caller: Files,
@@ -166,7 +167,8 @@ impl FileService {
         let tree_upload = TreeUpload::of(self, &mut options)?;
         // A folder that demands several boards overrules the client.
         options.local &= options.pin.min_boards <= 1;
-        // Asked before the upload: who looked at the same version and is faster has the name.
+        // Look up the current version before uploading: of two uploads that replace the same version, the
+        // first to commit gets the name.
         if options.pin.keep.name && !options.pin.name.is_empty() && !self.pins.can_replace() {
             options.replace = None;
         }
@@ -208,8 +210,8 @@ impl FileService {
         Ok(out.boxed())
     }
 
-    /// What the IPFS node behind this peer was told of importing. One that does not answer now cannot hold up what others are
-    /// to store.
+    /// The import settings of this peer's IPFS node. Falls back to the defaults, so that an unresponsive node
+    /// does not block an upload that other peers will store.
     pub(super) async fn import_settings(&self) -> ImportSettings {
         let asked =
             runtime::timeout(SETTINGS_TIMEOUT, "the IPFS node", self.local.ipfs.import_settings()).await;
@@ -228,13 +230,13 @@ struct UploadImport {
     holders: Vec<String>,
     upload: BlockUpload,
     shortfall: Option<Shortfall>,
-    /// What had the name that this upload takes.
+    /// The version that this upload replaces.
     replaced: Option<RequestId>,
     lines: async_channel::Sender<Result<AddedOutput>>,
     tree_upload: Option<Box<TreeUpload>>,
     entries: usize,
     roots: usize,
-    /// The roots, each after what the file tree needs of its contents. Their names may repeat.
+    /// Finished roots, each preceded by its contents if it goes into the file tree. Root names may repeat.
     finished: ItemQueue,
 }
 
@@ -287,7 +289,7 @@ impl UploadImport {
                             current = Some(CurrentFile { path, attributes, importer, bytes: 0, told: 0 });
                         }
                         PartKind::Directory => {
-                            // A folder without a name is the thing that is added: what follows is in it.
+                            // An unnamed folder is the root of the upload and contains all later parts.
                             self.options.wrap |= path.is_empty();
                             listing.add(&UploadItem::folder(path, attributes)).await?;
                         }
@@ -332,7 +334,7 @@ impl UploadImport {
         self.place(listing, file.path, EntryKind::File, done, file.attributes).await
     }
 
-    /// Lists a finished file or link and tells the client, unless it is a root.
+    /// Lists a finished file or link and reports it to the client. A root is queued for the commit instead.
     async fn place(
         &mut self,
         listing: &mut UploadListing,
@@ -342,7 +344,7 @@ impl UploadImport {
         attributes: Attributes,
     ) -> Result<()> {
         let is_root = !self.options.wrap && !path.contains(&b'/');
-        // An entry of a folder needs a name, and Kubo takes the CID.
+        // A folder entry needs a name. Like Kubo, fall back to the CID.
         let path = if path.is_empty() && !is_root { dag.cid.to_string().into() } else { path };
         let item = UploadItem { path, body, dag, attributes, is_root };
         if is_root {
@@ -360,8 +362,8 @@ impl UploadImport {
         Ok(())
     }
 
-    /// Waits for the holders and pins the roots. A root is told to the client only when it is pinned, so that its line
-    /// means what it says.
+    /// Waits for the holders and pins the roots. A root is reported only once it is pinned, so the client can
+    /// treat its line as an acknowledgement.
     async fn commit_roots(&mut self) -> Result<()> {
         if self.options.replace.is_some() && self.roots != 1 {
             return Err(Error::invalid(format!(
@@ -399,7 +401,7 @@ impl UploadImport {
         Ok(committing)
     }
 
-    /// Commits a root; its place, if it went into the file tree.
+    /// Commits a root. Returns its entry if it went into the file tree.
     async fn pin(&mut self, root: Cid) -> Result<Option<PlacedEntry>> {
         let mut pin = Pin { mode: PinMode::Recursive, ..self.upload.pin(root)? };
         if let Some(tree_upload) = &mut self.tree_upload {
@@ -442,7 +444,8 @@ impl UploadImport {
     }
 }
 
-/// Small files need no waiting, so a few uploads of them could keep Raft and all other requests off the event loop.
+/// Yields to the executor regularly. Importing small files never waits, so a few such uploads could otherwise
+/// starve Raft and all other requests.
 fn yielding<T: Send + 'static>(items: BoxStream<'static, T>) -> BoxStream<'static, T> {
     let pass_on = |(index, item): (usize, T)| async move {
         if index % PER_TURN == PER_TURN - 1 {

@@ -1,4 +1,5 @@
-//! How long things have been in Removed, measured without the wall clock, so that no wrong date shortens their stay.
+//! Measures how long entries have been in Removed without the wall clock, so that a wrong date cannot delete
+//! them early.
 //!
 //! An entry records the log index of its removal. The leader notes which index it had applied at which moment of its monotonic
 //! clock, and now and then saves these marks for its successors. Time that no leader has measured does not count, so an age is
@@ -13,18 +14,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const FORMAT: u8 = 1;
-/// With 30 days in Removed, this makes things stay a few hours longer.
+/// With a retention of 30 days, this resolution keeps entries a few hours longer than necessary.
 const MAX_MARKS: usize = 256;
-/// The pause between two saves doubles from the first to the second, so that a board that runs only briefly still makes
-/// progress, and one that runs for long hardly writes.
+/// The interval between saves doubles from the first value to the second, so that a short-lived leader still
+/// makes progress and a long-lived one rarely writes.
 const SAVE_EVERY: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs(6 * 3_600)];
 
-/// Log indexes, each with the least time that has passed since it was applied; oldest first.
+/// Log indexes, oldest first, each with a lower bound on the time since it was applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct AgeMarks(Vec<(u64, Duration)>);
 
 impl AgeMarks {
-    /// The least time that has passed since this index was applied.
+    /// A lower bound on the time since this index was applied.
     pub(super) fn age(&self, index: u64) -> Duration {
         self.0
             .get(self.0.partition_point(|(known, _)| *known < index))
@@ -54,14 +55,14 @@ impl AgeMarks {
     }
 }
 
-/// What this peer has measured; clone is cheap.
+/// This peer's measurements. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct RemovalAges(Arc<Mutex<AgeSample>>);
 
 #[derive(Default)]
 struct AgeSample {
     marks: AgeMarks,
-    /// The moment that the marks are as of.
+    /// When the marks were last updated.
     at: Option<Instant>,
     /// The saved marks that were last read.
     note: Option<Vec<u8>>,

@@ -1,19 +1,19 @@
 //! Many pins in one request: a list of lines, each a CID or a whole pin, taken a batch at a time.
 //!
-//! Every line stands for itself: it becomes a pin as `POST /pins/CID` would make it (defaults filled in, checked,
-//! allocated), or it is refused with its number and the reason, and the others go on. The pins of a batch are one entry
-//! of the log, [`PinChange::Claim`], so that a thousand of them cost what one costs: two flushes on a majority. Batches
-//! are committed in the order of the lines, a few at a time under way ([`IN_FLIGHT`]); a CID that is in one of those is
-//! not sent again before they are done, so that of two lines about one CID the later one wins. A pin that is in
-//! the state already, as the line wants it, is left alone: an import that broke off can be repeated from its beginning.
+//! Lines are independent. Each becomes a pin as with `POST /pins/CID` (defaults, checks, allocation), or is
+//! rejected with its line number and the reason. A batch is a single log entry, [`PinChange::Claim`], so a
+//! thousand pins cost the same as one: two flushes on a majority. Batches are committed in line order, up to
+//! [`IN_FLIGHT`] at a time. A batch that repeats a CID in flight waits for the earlier ones, so that the
+//! later line wins. A pin that already matches its line is skipped, so an interrupted import can be repeated
+//! from the start.
 //!
-//! With `keep=true`, as `pinfold` sends it, pins that exist take the options that are given, and otherwise stay as they are,
-//! whatever the list says of them. One without a name may get one, and an expiry goes that neither the list nor the options give, because it would delete what the list
-//! is to keep.
+//! With `keep=true`, which `pinfold` sends, existing pins take the request's explicit options and ignore the
+//! list's values, with two exceptions: an unnamed pin may get a name, and an expiry is cleared if neither the
+//! list nor the options give one, because it would delete content that the list is meant to keep.
 //!
-//! What ends an import (no majority, a full disk, a list that is mostly rubbish) is told with the number of the last
-//! line before which everything is done. It must never hold more than the batches under way, whatever the length of the
-//! list, nor go on reading faster than the majority commits.
+//! A fatal error (no majority, a full disk, a mostly invalid list) reports the line up to which everything is
+//! done. However long the list is, an import must hold only the batches in flight in memory, and must not
+//! read faster than the majority commits.
 
 mod overrides;
 mod preview;
@@ -41,51 +41,51 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of lines in one batch, one long line excepted: what is made of them fits a command of
-/// [`Command::MAX_BYTES`] with room for the holders.
+/// Maximum bytes of lines per batch, unless a single line is longer. The resulting pins and their allocations
+/// fit within [`Command::MAX_BYTES`].
 const BATCH_BYTES: usize = 256 << 10;
 /// Batches whose commit is under way while the next one is read and checked.
 const IN_FLIGHT: usize = 4;
-/// Paths that are looked up at one time.
+/// Paths that are resolved concurrently.
 const LOOKUPS: usize = 16;
-/// A list that comes in drops is not held back for longer than this.
+/// How long a partial batch waits for the next line.
 const LINGER: Duration = Duration::from_millis(200);
-/// Refused lines that are told one by one; more are counted.
+/// Rejected lines that are reported individually. Any others are only counted.
 pub const MAX_TOLD: usize = 100;
-/// Refused lines after which a list in which most are refused is taken for something else than pins.
+/// The import is aborted once this many lines, and more than half of all lines, have been rejected.
 pub const MAX_REFUSED: u64 = 1_000;
-/// What a pin takes in a command besides its line, for each holder.
+/// Approximate size of one holder in an encoded pin.
 const HOLDER_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedLine {
-    /// Its number, from 1.
+    /// Line number, starting at 1.
     pub line: u64,
     pub error: String,
 }
 
-/// What became of a list, as `POST /pins` answers it.
+/// The outcome of an import, as returned by `POST /pins`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportSummary {
     /// Lines that are not blank.
     pub lines: u64,
-    /// Pins that were not there before.
+    /// New pins.
     pub added: u64,
-    /// Pins that were there and are otherwise now.
+    /// Existing pins that were modified.
     pub changed: u64,
-    /// Pins that were there just so.
+    /// Existing pins that already matched.
     pub unchanged: u64,
     pub refused: u64,
-    /// The first [`MAX_TOLD`] of them.
+    /// The first [`MAX_TOLD`] rejected lines.
     pub errors: Vec<RefusedLine>,
-    /// Lines that are neither pins nor wrong, and may have been meant otherwise: the first [`MAX_TOLD`].
+    /// The first [`MAX_TOLD`] lines that were skipped without an error but may have been meant as pins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<LineNote>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineNote {
-    /// Its number, from 1.
+    /// Line number, starting at 1.
     pub line: u64,
     pub text: String,
 }
@@ -110,7 +110,7 @@ impl ImportSummary {
         }
     }
 
-    /// The sentence about what is done, for the error that ended it after the line `upto`.
+    /// Describes the progress for an error that ended the import after line `upto`.
     fn so_far(&self, upto: u64) -> String {
         if upto == 0 {
             return "nothing in the list was pinned".into();
@@ -123,20 +123,20 @@ impl ImportSummary {
     }
 }
 
-/// Who sends a list, and with which options.
+/// The caller and options of an import.
 struct Importer {
     files: Files,
     options: PinOptions,
 }
 
-/// A pin that may be committed, and where it comes from.
+/// A pin that is ready to commit, with its line number.
 struct ReadyPin {
     line: u64,
     pin: Pin,
     new: bool,
 }
 
-/// A pin of which holders must be asked before some of them lose it.
+/// A pin that may lose holders, which must be consulted first.
 struct ShrinkingPin {
     ready: ReadyPin,
     existing: Pin,
@@ -148,7 +148,7 @@ struct CheckedBatch {
     asks: Vec<ShrinkingPin>,
     /// Lines that change added entries, by their numbers.
     repins: Vec<(u64, Cid, PinOptions)>,
-    /// Whether one of them has an expiry of its own.
+    /// Whether any pin in the batch has an expiry.
     expires: bool,
     told: ImportSummary,
 }
@@ -160,7 +160,7 @@ struct PendingBatch {
     task: smol::Task<Result<ImportSummary>>,
 }
 
-/// Batches under way, in the order of the lines, and what came of those before.
+/// The batches in flight, in line order, and the totals of the finished ones.
 #[derive(Default)]
 struct PendingBatches {
     under_way: VecDeque<PendingBatch>,
@@ -194,11 +194,11 @@ impl PendingBatches {
 }
 
 impl FileService {
-    /// Pins everything that the list names; see the module. `options` are for lines that are a CID alone, and for what
-    /// a whole pin leaves to the default.
+    /// Pins everything in the list; see the module documentation. `options` apply to bare CIDs and to the
+    /// fields that a JSON pin leaves unset.
     ///
     /// # Errors
-    /// What ended it early, with the last line that is done.
+    /// The cause of an early end, with the last completed line.
     pub async fn import<S>(
         self: &Arc<Self>,
         by: Principal,
@@ -213,7 +213,7 @@ impl FileService {
         let (fewest, _) = self.check_list_options(&options)?;
         self.local.check_clock(options.expire_at).await?;
         self.metrics.until_settled(fewest).await;
-        // A line is left out when its pin is there already: that must not be one whose removal was acknowledged.
+        // Lines whose pins exist are skipped, so the state must include every acknowledged unpin.
         self.local.catch_up().await?;
         let mut flights = PendingBatches::default();
         let importer = Arc::new(Importer { files: self.view(by), options });
@@ -238,7 +238,7 @@ impl FileService {
         }
     }
 
-    /// Refuses options that a list cannot have; fewest and most copies.
+    /// Rejects options that do not apply to a list. Returns the minimum and maximum number of copies.
     fn check_list_options(&self, options: &PinOptions) -> Result<(i32, i32)> {
         if options.pin_update.is_some() {
             return Err(Error::invalid("pin-update works for a single pin, not for a list"));
@@ -266,7 +266,7 @@ impl FileService {
             );
             let mut checked = self.check_lines(batch.clone(), importer.clone()).await?;
             if flights.have(&checked) {
-                // What those bring must be seen first.
+                // A batch in flight changes one of these CIDs: wait for it, then check again.
                 flights.land(0).await?;
                 checked = self.check_lines(batch, importer.clone()).await?;
             }
@@ -296,7 +296,7 @@ impl FileService {
         Ok(())
     }
 
-    /// A batch with CIDs in place of the paths that lead to them now. For a `publisher`, they may be looked up outside.
+    /// Resolves the paths in a batch to CIDs. With a `publisher`, lookups may use the public network.
     async fn looked_up(&self, batch: Vec<ListEntry>, publisher: Option<&Files>) -> Vec<ListEntry> {
         let is_path = |what: &ContentPath| what.root_cid().is_none() || !what.names.is_empty();
         if !batch.iter().any(|entry| matches!(entry, ListEntry::Pin { pin, .. } if is_path(&pin.what))) {
@@ -341,7 +341,7 @@ impl FileService {
         let keeps = options.keep != KeptOptions::default();
         let now = Timestamp::now();
         let mut checked = CheckedBatch { ready: Vec::with_capacity(batch.len()), ..CheckedBatch::default() };
-        // What earlier lines of this batch bring, by position in `ready`.
+        // The pins from earlier lines of this batch, as indexes into `ready`.
         let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
         for entry in batch {
             let line = entry.line();
@@ -349,7 +349,7 @@ impl FileService {
             let wanted = match entry {
                 ListEntry::Object { key, bytes, .. } => {
                     let json = transfer::read_object(key.clone(), bytes);
-                    // What is no pin of its own counts as little as a comment.
+                    // Objects that are not pins in their own right are skipped like comments.
                     let Some(json) = json.map_err(|e| e.context("not a pin")).transpose() else {
                         continue;
                     };
@@ -375,12 +375,12 @@ impl FileService {
             let earlier = drafted.get(&pin.cid).map(|at| checked.ready[*at].pin.clone());
             let existing = match earlier {
                 Some(earlier) => Some(earlier),
-                // Not this line's fault: the state cannot be read.
+                // A read error is not this line's fault, so it ends the import.
                 None => self.local.find_plain(&pin.cid)?,
             };
             let cid = pin.cid;
             let new = existing.is_none();
-            // The line is there for the entries that follow it.
+            // The line only provides the pin for the file entries that follow it.
             if is_for_files && existing.as_ref().is_some_and(|old| old.mode == PinMode::Recursive) {
                 checked.told.unchanged += 1;
                 continue;
@@ -399,7 +399,8 @@ impl FileService {
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
                 let mut kept = as_it_is(old, &pin);
-                // A direct pin lacks what a recursive line asks for. A bare CID asks for no mode.
+                // Upgrade a direct pin if the line asks for a recursive one. A bare CID does not specify a
+                // mode.
                 let has_mode = !matches!(entry, ListEntry::Pin { pin, .. } if pin.direct.is_none());
                 if (old.mode, pin.mode) == (PinMode::Direct, PinMode::Recursive)
                     && (has_mode || !options.keep.mode)
@@ -429,7 +430,7 @@ impl FileService {
             }
             checked.expires |= !pin.expire_at.is_zero();
             let ready = ReadyPin { line, pin, new };
-            // An earlier line of this batch is about to change it, and what it will be is not known yet.
+            // An earlier line of this batch will change this pin, and its holders are not known yet.
             let open = checked.asks.iter().any(|asks| asks.ready.pin.cid == cid);
             match settle(ready, existing, open, options, &candidates) {
                 Ok(PinDecision::Unchanged) => checked.told.unchanged += 1,
@@ -444,7 +445,7 @@ impl FileService {
         Ok(checked)
     }
 
-    /// The pin that a line wants, not allocated yet. What the line says goes before the options.
+    /// Builds the unallocated pin for a line. The line's values override the options.
     fn listed(&self, listed: &ListedPin, options: &PinOptions) -> Result<Pin> {
         let cid = listed.what.root_cid().ok_or_else(|| Error::internal("a path was not looked up"))?;
         let mut pin = self.pins.described(cid, options)?;
@@ -465,16 +466,16 @@ impl FileService {
         Ok(pin)
     }
 
-    /// The pin that a whole pin wants, not allocated yet but for the holders that it names. What it leaves open comes from
-    /// the options.
+    /// Builds a pin from its JSON form, keeping the holders that it names. Unset fields come from the
+    /// options.
     fn whole(&self, json: &PinJson, options: &PinOptions, members: &[PeerId]) -> Result<Pin> {
         let mut pin = Pin::from_json(json)?;
         must_be_content(&pin.cid)?;
         if let Some(older) = pin.requests.last().filter(|_| pin.is_older_version()) {
-            // Its name is that of another pin.
+            // The plain name now belongs to a newer version.
             pin.name = format!("{} (until {})", older.name, older.replaced.plain());
         }
-        // Who imports a pin wants it; requests are made by those who have them.
+        // An imported pin is a plain pin. Pinning-service requests are not imported.
         (pin.requests, pin.only_requested) = (Vec::new(), false);
         if pin.kind != PinType::Data {
             return Err(Error::invalid(here(
@@ -499,7 +500,7 @@ impl FileService {
         for (key, value) in &options.metadata {
             pin.metadata.entry(key.clone()).or_insert_with(|| value.clone());
         }
-        // Who is no member, or a witness, cannot hold it; who can keeps it, so that an export comes back as it was.
+        // Drop non-members and witnesses, but keep the other holders so that an export round-trips.
         pin.allocations.retain(|peer| members.contains(peer));
         if pin.is_everywhere() {
             pin.allocations.clear();
@@ -508,8 +509,7 @@ impl FileService {
         Ok(pin)
     }
 
-    /// Commits what was checked. A batch that the state refuses as a whole (somebody pinned otherwise meanwhile) is
-    /// brought pin by pin.
+    /// Commits a checked batch. If it conflicts with a concurrent change, its pins are retried one by one.
     async fn commit_batch(&self, checked: CheckedBatch, files: Files) -> Result<ImportSummary> {
         let CheckedBatch { mut ready, asks, repins, mut told, .. } = checked;
         for (line, cid, options) in repins {
@@ -527,7 +527,7 @@ impl FileService {
                 Err(error) => told.refuse(one.line, &error),
             }
         }
-        // Of two lines about one CID the later one wins.
+        // If two lines have the same CID, the later one wins.
         ready.sort_by_key(|ready| ready.line);
         let mut rest = ready.as_slice();
         while !rest.is_empty() {
@@ -571,21 +571,20 @@ impl CheckedBatch {
     }
 }
 
-/// A pin that stays as it is, but for what would end it against the wish of a list, and for a name where it has none.
+/// Keeps an existing pin, but clears its expiry if the list gives none, and names it if it has no name.
 fn as_it_is(old: &Pin, wanted: &Pin) -> Pin {
     let expire_at = if wanted.expire_at.is_zero() { Timestamp::ZERO } else { old.expire_at };
     let name = if old.name.is_empty() { &wanted.name } else { &old.name };
     Pin { name: name.clone(), expire_at, only_requested: false, ..old.clone() }
 }
 
-/// What is to be done about a pin.
 enum PinDecision {
     Unchanged,
     Ready(Box<ReadyPin>),
     Asks(Box<ShrinkingPin>),
 }
 
-/// Compares a pin with what is there, and allocates it.
+/// Compares a pin with the existing one, and allocates it.
 fn settle(
     mut ready: ReadyPin,
     existing: Option<Pin>,
@@ -658,7 +657,7 @@ struct Batches<S> {
     entries: S,
     /// An entry that did not fit the last batch.
     carried: Option<ListEntry>,
-    /// What ended the list behind the last batch.
+    /// The read error to return after the last batch.
     failed: Option<Error>,
     done: bool,
 }

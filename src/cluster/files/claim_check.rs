@@ -1,5 +1,6 @@
-//! The leader verifies that every entry has a pin which covers its content, and gives those that lack one a pin of their own.
-//! What no board has any more is then reported as lost, like the content of any other pin.
+//! The leader verifies that every entry has a pin which covers its content, and gives those that lack one a
+//! pin of their own. Content that no board has any more is then reported as lost, like the content of any
+//! other pin.
 //!
 //! Every scrub asks for a check, and so does the upgrade to the first cluster version that has it. It reads each entry once
 //! or twice, and the folder blocks of added folders that have changed, but no file.
@@ -53,16 +54,16 @@ impl Files {
         Ok(self.keeper_of(node)?.filter(|pin| pin.mode == PinMode::Recursive).map(|pin| pin.cid))
     }
 
-    /// Mends the entries that rely on the pin of a folder which does not contain them.
+    /// Repairs entries that rely on a folder's pin although it does not contain them.
     async fn check_folder_pin(&self, pin: Cid) -> Result<()> {
         let mut last = Vec::new();
-        // What is in a folder shows only after that folder has been mended.
+        // Repeat, because missing entries inside a subfolder show up only after that subfolder is repaired.
         loop {
             let needed = self.needed(pin).await?;
             let absent = match unixfs::absent(&*self.blocks()?, pin, needed).await {
                 Ok(absent) if absent.is_empty() => return Ok(()),
                 Ok(absent) => absent,
-                // It shows as lost or at risk, and the next check tries again.
+                // The folder is reported as lost or at risk, and the next check tries again.
                 Err(error) => {
                     log::warn!(target: "cluster", "cannot check the files of the folder {pin}: {error}");
                     return Ok(());
@@ -97,7 +98,7 @@ impl Files {
         let Some(trail) = self.tree.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
         let record = match self.own_pin(&trail)? {
             Some(pin) => {
-                // With too few boards at hand, all are named; the leader trims them later.
+                // If too few boards are available, allocate to all of them. The leader trims the list later.
                 let on_all = || Pin { allocations: self.service.local.holder_ids(), ..pin.clone() };
                 Some(
                     Box::pin(self.placed_with_content(pin.clone()))
@@ -113,7 +114,7 @@ impl Files {
         self.push(batch, vec![Op::PinOwn { id, kept_by: kept_by.map(StoredCid), record }]).await
     }
 
-    /// A pin of nothing but a file, without holders.
+    /// An unallocated pin for a single file.
     pub(super) fn own_pin(&self, file: &NodePath) -> Result<Option<Pin>> {
         let Some(cid) = file.node.cid().filter(|_| !file.node.is_folder() && needs_pin(&file.node)) else {
             return Ok(None);
@@ -126,7 +127,7 @@ impl Files {
     }
 }
 
-/// Whether an entry has content that is not in its CID, as it is in one that is too long to be pinned.
+/// Whether an entry has content that needs a pin. A CID that is too long to pin holds its content inline.
 pub(super) fn needs_pin(entry: &Entry) -> bool {
     entry.cid().is_some_and(|cid| Pin::new(cid, Timestamp::ZERO).check().is_ok())
 }

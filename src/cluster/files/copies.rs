@@ -14,7 +14,7 @@ use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, ReplicationFactors
 use pinfold_state::Pin;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// Entries by which the copies of a folder that has changed are judged.
+/// Entries sampled to estimate the copies of a modified folder.
 const SAMPLE: usize = 200;
 
 impl Files {
@@ -71,8 +71,9 @@ impl Files {
         self.check_copies(Some(ReplicationFactors(min, min)))
     }
 
-    /// Allocates a pin of content that the cluster has already. It begins with every board that has it, since the claim
-    /// that keeps it there may end at any moment; the leader drops surplus copies once the others are verified.
+    /// Allocates a pin of content that the cluster has already. The pin starts out on every board that has
+    /// the content, since the claim that keeps it there may end at any moment; the leader drops surplus
+    /// copies once the others are verified.
     pub(super) async fn placed_with_content(&self, pin: Pin) -> Result<Pin> {
         let FileService { local, pins, placement, .. } = &*self.service;
         let existing = local.find(&pin.cid)?;
@@ -105,7 +106,7 @@ impl Files {
         keepers.iter().map(|keeper| self.service.local.find(&self.tree.bundle(keeper)?.pin.0)).collect()
     }
 
-    /// The copies of a node; of a folder, those of what has fewest.
+    /// A node's copies. For a folder, reports the pin with the fewest.
     pub async fn replica_summary(&self, node: &Node) -> Result<ReplicaSummary> {
         let boards = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
         let mut pins = self.pins_of(node)?;
@@ -133,7 +134,7 @@ impl Files {
         }))
     }
 
-    /// Whether any board has all of a pin. `known` remembers the answers.
+    /// Whether any board has a complete copy of a pin. `known` caches the results.
     pub(super) async fn has_copy(&self, pin: &Pin, known: &mut HashMap<Cid, bool>) -> bool {
         if let Some(has_copy) = known.get(&pin.cid) {
             return *has_copy;

@@ -1,4 +1,4 @@
-//! Between entries and UnixFS: a folder's CID on request, and entries for a folder that has one.
+//! Converts between entries and UnixFS: computes a folder's CID on demand, and builds entries from a DAG.
 
 use super::{new_entry, Files, PlacedEntry, Subtree, WriteTarget};
 use crate::MAX_ENTRIES;
@@ -24,7 +24,7 @@ use std::time::Duration;
 const FETCH: Duration = Duration::from_secs(10);
 /// Entries of a folder whose first blocks are read at once.
 const AT_ONCE: usize = 16;
-/// Blocks of folders that are stored together.
+/// Folder blocks per write.
 const TOGETHER: usize = 64;
 
 pub(crate) fn entry_of(name: &str, body: EntryKind, done: &ImportedDag, about: Attributes) -> Result<Entry> {
@@ -46,7 +46,7 @@ pub(crate) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> 
     })
 }
 
-/// An entry that has been in the tree since `since`.
+/// Converts a UnixFS directory entry to a tree entry created at `since`.
 fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
     let body = match found.kind {
         NodeKind::File => EntryKind::File,
@@ -64,7 +64,8 @@ impl Files {
         Ok(Arc::new(TimeoutGetter(self.service.local.ipfs().block_reader(true)?)))
     }
 
-    /// The CID of anything. The blocks of a folder that has changed are built here, and last until garbage is collected.
+    /// The DAG of any node. A modified folder's blocks are built on this peer and last until the next garbage
+    /// collection.
     pub async fn content(&self, node: &Node) -> Result<ImportedDag> {
         let mut sink = LocalSink { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
         let done = self.build(node, &mut sink).await?;
@@ -125,7 +126,7 @@ impl Files {
                         "the folder has more than {most} entries: take it in parts"
                     )));
                 }
-                // Listings continue by time, so no two entries get the same.
+                // Listings are paginated by time, so every entry gets a distinct one.
                 since = since.saturating_add(1);
                 let cid = found.cid;
                 let entry = listed(found, dag_size, since)?;

@@ -1,4 +1,4 @@
-//! Changes that bring no new content.
+//! Changes to the tree that upload no new content.
 
 use super::place::IncomingEntry;
 use super::{new_entry, new_id, Files, OnConflict, PlacedEntry, WriteTarget};
@@ -6,7 +6,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_state::tree::{EntryId, EntryKind, Folder, FolderForm, Lookup as _, NodePath, Op, Viewer, ROOT};
 
-/// How often a copy starts over because a pin of its source has gone.
+/// Maximum attempts at a copy, which restarts if a pin of its source disappears.
 const COPY_ATTEMPTS: usize = 3;
 
 impl Files {
@@ -70,12 +70,12 @@ impl Files {
     async fn copy_once(&self, from: &NodePath, to: &WriteTarget, deep: bool) -> Result<PlacedEntry> {
         let first = self.check_way(from, to)?;
         let user = if let Viewer::User(user) = &self.principal.viewer { Some(user) } else { None };
-        // A member's shares the quota of their private folder.
+        // A member's copy of a restricted folder shares the quota of their private folder.
         let member =
             user.filter(|_| !self.principal.is_admin() && to.folder == ROOT && from.node.access().is_some());
         let id = member.map_or_else(new_id, |user| self.id_for_copy(user))?;
         let mut subtree = self.outline_of(&from.node, id, deep).await?;
-        // The copy of a restricted folder is as restricted, and belongs to whoever made it.
+        // The copy of a restricted folder keeps the restrictions, and belongs to whoever made it.
         if let (EntryKind::Folder(Folder { access: Some(access), quota, .. }), Some(user)) =
             (&mut subtree.top.body, user)
         {
@@ -85,7 +85,7 @@ impl Files {
         self.insert_subtree(first, subtree, to, false).await
     }
 
-    /// Refuses a move or copy into itself or over a folder above it; returns what else the change needs.
+    /// Refuses to move or copy an entry into itself or over an ancestor. Returns any extra operations needed.
     fn check_way(&self, from: &NodePath, to: &WriteTarget) -> Result<Vec<Op>> {
         let folder = self.folder_of(to)?;
         let key = to.name.as_ref().map_or(&from.node.key, |name| &name.key);
@@ -110,7 +110,8 @@ impl Files {
         self.commit(vec![Op::Remove { what: what.node.expected(), replaced: false }]).await
     }
 
-    /// The same for a network drive, where a Mac deletes the files that it wrote for its own use: those go for good.
+    /// Like `trash`, for the network drive. Metadata files that a Mac wrote for itself are deleted
+    /// permanently.
     pub async fn remove(&self, what: &NodePath) -> Result<()> {
         self.check_removable(what)?;
         if Box::pin(self.remove_as_version(what)).await? {

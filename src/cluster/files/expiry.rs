@@ -1,6 +1,7 @@
-//! Ends the pins and added entries that have expired, old versions of names, and the parts of finished uploads.
+//! Removes expired pins and added entries, old versions of names, and the part pins of finished uploads.
 //!
-//! It is the leader's task. The members' clocks and timers decide when to propose; the log decides what is removed.
+//! Runs on the leader. The members' clocks and timers decide when to propose; the log decides what is
+//! removed.
 
 use super::FileService;
 use crate::pins::parts::PinnedParts;
@@ -33,7 +34,7 @@ impl ExpiryJob {
         let now = local.confirmed_time().await?;
         self.timers.run(local, now).await?;
         let applied = local.consensus.status().applied;
-        // A state in which nothing has happened since has the same expiries: an idle board stays idle.
+        // Skip the scan if the state is unchanged and nothing is due, so that an idle board stays idle.
         if self.known.is_some_and(|(at, next)| at == applied && next.is_none_or(|expiry| expiry > now)) {
             return Ok(());
         }
@@ -49,7 +50,7 @@ impl ExpiryJob {
             }
             if pin.expire_at <= now && !Timers(local).is_running(pin.cid.into(), pin.expire_at.secs)? {
                 let expire = Command::Pin(PinChange::Expire(pin.cid, pin.expire_at));
-                // Nothing is removed of a pin that was prolonged, or is gone already.
+                // The command has no effect if the pin was extended or removed meanwhile.
                 if let Outcome::Pin(pin) = local.consensus.propose(expire).await? {
                     let at = pin.expire_at.plain();
                     log::info!(target: "cluster", "unpinned {} ({:?}): it expired on {at} UTC", pin.cid, pin.name);

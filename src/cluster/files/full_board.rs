@@ -17,29 +17,29 @@ use pinfold_state::tree::{
 use pinfold_state::Pin;
 use std::collections::{BTreeSet, HashMap};
 
-/// When a store is fuller than the first percentage, removed files go until it is at the second.
+/// Eviction starts when a store reaches the first percentage, and brings it down to the second.
 const LOW: [u64; 2] = [95, 90];
-/// It must be that full at so many looks in a row: another program may need the space only for a moment.
+/// Consecutive checks at which a store must be that full: another program may need the space only briefly.
 const LOOKS: u32 = 10;
-/// How long people are told about that, seconds.
+/// How long users are notified of an early deletion, in seconds.
 const TOLD: i64 = 24 * 3_600;
 
-/// For how many looks each board has been nearly full.
+/// The number of consecutive checks at which each board was nearly full.
 pub(super) type SpacePressure = HashMap<PeerId, u32>;
 
 /// How a full board gets rid of a removed file.
 #[derive(Clone, Copy, PartialEq)]
 enum Eviction {
-    /// Other boards keep its pin.
+    /// Drop this board's copy. Other boards keep theirs.
     DropCopy,
-    /// The same for a file whose folder's pin is still needed, so it first gets a pin of its own.
+    /// Like `DropCopy`, but the file first gets its own pin, because its folder's pin is still needed.
     DropPart,
     Delete,
     /// The board does not have it, or something else needs it.
     Nothing,
 }
 
-/// Operations that free space, and the pins of which the board is to give up its copy after them.
+/// Operations that free space, and the pins whose copies the board drops afterwards.
 #[derive(Default)]
 struct EvictionPlan {
     ops: Vec<Op>,
@@ -72,18 +72,18 @@ impl Files {
         for board in low.keys() {
             *pressure.entry(*board).or_default() += 1;
         }
-        // What was given up the last time may not have been released yet.
+        // The previous eviction may not have freed its space yet.
         let is_releasing = !self.tree.is_empty(DISCARDED)?
             || self.tree.note(LeaderNote::Review)?.is_some()
             || !unsettled(&self.tree)?.is_empty();
         let board = pressure.iter().find(|(_, looks)| **looks >= LOOKS).map(|(board, _)| *board);
         let Some(board) = board.filter(|_| !is_releasing) else { return Ok(()) };
-        // The blocks of an upload are garbage if it fails.
+        // Wait for running uploads: if one fails, its space is freed anyway.
         if self.service.is_receiving(board).await {
             return Ok(());
         }
         pressure.remove(&board);
-        // Garbage may be all that is in the way.
+        // A garbage collection alone may free enough.
         if !self.service.pins.reclaim(board).await? {
             return Ok(());
         }
@@ -96,7 +96,7 @@ impl Files {
         if plan.copies.is_empty() {
             return self.delete_early(board, excess, &now).await;
         }
-        // Until then the board refuses writes.
+        // Older cluster versions cannot drop copies, so there the board stays full and refuses writes.
         if self.service.local.checks_claims() {
             self.commit_all(plan.ops).await?;
             Box::pin(self.drop_copies(board, Vec::from_iter(plan.copies))).await?;
@@ -137,7 +137,7 @@ impl Files {
         self.commit(batch.take()).await
     }
 
-    /// The boards that are nearly full, with the bytes that each has too many.
+    /// The nearly full boards, each with the number of bytes to free.
     async fn low_stores(&self) -> HashMap<PeerId, u64> {
         let is_low = |store: &StoreOf| store.limit > 0 && store.used >= store.limit / 100 * LOW[0];
         let stores = self.service.placement.stores().await.into_iter().filter(is_low);
@@ -146,7 +146,7 @@ impl Files {
             .collect()
     }
 
-    /// Frees `excess` bytes on a board by these remedies, from the oldest removed files on.
+    /// Plans to free `excess` bytes on a board using only `remedies`, oldest removed files first.
     async fn plan_room(
         &self,
         board: PeerId,
@@ -186,7 +186,7 @@ impl Files {
         Ok(plan)
     }
 
-    /// The new pin begins on the holders of the folder's, which the leader then prunes.
+    /// Gives a file its own pin on the holders of its folder's pin. The leader then prunes the folder's pin.
     fn plan_own_pin(&self, plan: &mut EvictionPlan, file: &Node, folder: &Pin) -> Result<()> {
         let Some(mut own) = self.tree.trail(file.id)?.map(|file| self.own_pin(&file)).transpose()?.flatten()
         else {
@@ -226,7 +226,8 @@ impl Files {
         })
     }
 
-    /// Whether entries that a full board must leave alone need some of a pin's content, and whether one needs all of it.
+    /// Returns whether entries that must not be evicted need part of a pin's content, and whether one needs
+    /// all of it.
     async fn need_of(&self, pin: Cid, now: &RetentionClock) -> Result<(bool, bool)> {
         let (tree, now) = (self.tree.clone(), now.clone());
         runtime::unblock(move || {

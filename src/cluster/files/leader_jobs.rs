@@ -1,4 +1,5 @@
-//! What the leader does for the tree by itself. It reads what is due from the state, so a new leader carries on.
+//! The leader's background jobs for the file tree. Pending work is read from the state, so a new leader
+//! resumes it.
 
 use super::ages::RemovalAges;
 use super::full_board::SpacePressure;
@@ -13,11 +14,11 @@ use smol::Task;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks for work that somebody may be waiting for.
+/// Polling interval for work that a user may be waiting for.
 const TICK: Duration = Duration::from_secs(1);
-/// Between two looks at how full the boards are, at most.
+/// Maximum interval between checks of the boards' free space.
 const MEASURE: Duration = Duration::from_secs(30);
-/// A task rests this many times as long as it worked, but no longer than [`LONGEST_REST`] of its pauses.
+/// A job rests this many times as long as it worked, up to [`LONGEST_REST`] times its normal pause.
 const REST: u32 = 4;
 const LONGEST_REST: u32 = 100;
 /// A staged folder that has not changed for this long was left by a board that died.
@@ -36,7 +37,7 @@ enum LeaderJob {
 }
 
 impl LeaderJob {
-    /// The worker's name, and what the log says that it cannot do.
+    /// The worker's name, and the action to name in the log if it fails.
     fn labels(&self) -> (&'static str, &'static str) {
         match self {
             LeaderJob::Update => ("tree-update", "update the file tree"),
@@ -105,7 +106,7 @@ impl Worker for LeaderWorker {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        // Splitting spends its time waiting for the holders, which calls for no rest.
+        // Splitting mostly waits for the holders, so it needs no extra rest.
         let worked = last.filter(|_| !matches!(self.job, LeaderJob::SplitPins { .. }));
         let rest = worked.map_or(Duration::ZERO, |last| last.took * REST);
         runtime::doze(rest.clamp(self.pause, self.pause.saturating_mul(LONGEST_REST))).await;
@@ -127,7 +128,7 @@ impl Worker for LeaderWorker {
 }
 
 impl Files {
-    /// Discards the staged folders that are as they were at the last look.
+    /// Discards the staged folders that have not changed since the previous round.
     async fn drop_abandoned(&self, before: &mut Vec<Node>) -> Result<()> {
         let staged = self.tree.children(STAGED, b"", pinfold_state::Command::MAX_BATCH)?;
         let ops = staged

@@ -1,4 +1,4 @@
-//! What the visitor of a link gets: something to look at, or a place to upload to.
+//! A link visitor's access: viewing shared content, or uploading to a folder.
 
 use super::{FileService, Files, OnConflict, WriteTarget};
 use crate::Principal;
@@ -13,15 +13,15 @@ use pinfold_state::tree::{EntryId, EntryKind, Lookup as _, Node, NodePath, Op};
 use pinfold_state::ShareLink;
 use std::sync::Arc;
 
-/// What the smallest upload takes of the allowance, so that empty files cannot fill the disk either; bytes.
+/// Minimum bytes charged to the allowance per upload, so that empty files cannot fill the disk.
 const LEAST_CHARGE: u64 = 4_096;
-/// How much an upload takes of it at a time; bytes.
+/// Bytes charged to the allowance at a time.
 const INSTALMENT: u64 = 16 << 20;
 
 pub enum LinkAccess {
     View(SharedEntry),
     Upload(DropBox),
-    /// A path in the content of a pin, and the blocks for it.
+    /// A link into a pin, and a reader for its blocks.
     Pinned(ShareLink, Arc<dyn BlockGetter>),
 }
 
@@ -73,8 +73,8 @@ impl SharedEntry {
 }
 
 impl DropBox {
-    /// Takes the next instalment off the allowance, and returns the sum so far. Bytes are paid for before they are stored,
-    /// because an upload that breaks off takes room too, until the next garbage collection.
+    /// Charges the next instalment to the allowance and returns the total so far. Bytes are charged before
+    /// they are stored, because an aborted upload also uses space until the next garbage collection.
     async fn pay(&self, paid: u64, total: u64) -> Result<u64> {
         let next = INSTALMENT.min(total - paid);
         self.files.commit(vec![Op::Spend(self.link, next)]).await.map(|()| paid + next)
@@ -105,7 +105,7 @@ impl DropBox {
                     }
                     Ok(Some((data, (content, seen, paid))))
                 });
-            // It is refused if the link has been revoked meanwhile.
+            // Makes the commit fail if the link was revoked during the upload.
             let condition = Some(Op::Spend(self.link, 0));
             self.files
                 .write_if(
@@ -118,7 +118,7 @@ impl DropBox {
                 )
                 .await
         };
-        // These messages name folders.
+        // Replace these messages, which would reveal folder names to the visitor.
         Box::pin(write).await.map(drop).map_err(|error| match error.kind() {
             Kind::TooLarge => too_large(),
             Kind::Forbidden | Kind::Conflict => {

@@ -1,4 +1,4 @@
-//! Links to give away: made, listed, taken back, and opened by whoever has one.
+//! Encodes and verifies the addresses of share links, and handles links that are not tree entries yet.
 
 use super::{link_to_pin, FileService};
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use subtle::ConstantTimeEq as _;
 
-/// The longest that a link may show something.
+/// Maximum lifetime of a link.
 const MAX_LIFE: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
-/// Bytes of an id in a link, and of its key behind them.
+/// Lengths in bytes of the id in a link's address, and of the proof that follows it.
 const ID: usize = 8;
 const PROOF: usize = 16;
 
@@ -60,12 +60,12 @@ impl FileService {
         open.map(|link| self.shown_link(&link)).collect()
     }
 
-    /// Shows nothing by this link any more.
+    /// Revokes a link that is not a tree entry.
     pub(super) async fn take_back_link(&self, id: u64) -> Result<()> {
         self.local.consensus.propose(Command::Link(LinkChange::TakeBack(id))).await.map(drop)
     }
 
-    /// The id in the word of a link, if this cluster made that word.
+    /// The id in a link's address, if this cluster issued that address.
     pub fn link_id(&self, encoded: &str) -> Result<Option<u64>> {
         let Some(id) = BASE32.decode(encoded.as_bytes()).ok().filter(|bytes| bytes.len() == ID + PROOF)
         else {
@@ -79,7 +79,7 @@ impl FileService {
     /// The open link to a pin with this id.
     pub(super) fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
         let now = Timestamp::now();
-        // The list first: a link that leaves it meanwhile is then found in the tree.
+        // Check the list first, so that a link that is converted concurrently is then found in the tree.
         let listed = links(&*self.local.state)?.into_iter().find(|link| link.id == id);
         let entry = self
             .local
@@ -87,7 +87,7 @@ impl FileService {
             .node(id)?
             .filter(|node| node.folder == LINKED && self.is_open(node) == Ok(true));
         let link = listed.or(entry.and_then(|node| link_to_pin(&node))).filter(|link| now < link.until);
-        // What nobody keeps any more is shown to nobody.
+        // A link stops working when its pin is gone.
         Ok(link.filter(|link| self.local.find(&link.cid).is_ok_and(|pin| pin.is_some())))
     }
 }
@@ -99,7 +99,7 @@ impl FileService {
         Ok(xor(&derived_proof(id, &self.local.secret()?), &mask))
     }
 
-    /// The same for many links. A cluster without a secret has none.
+    /// The proofs of many links. Empty if the cluster has no secret.
     pub(crate) fn link_proofs(
         &self,
         state: &dyn StateStore,

@@ -20,22 +20,22 @@ use pinfold_state::{version, MAX_LINKS};
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// What a new link is to be.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinkOptions {
     pub life: Duration,
-    /// Whether its end was given as a date, which stays when the clock is set.
+    /// Whether the expiry was given as a date, which is not adjusted when the clock is corrected.
     pub ends_on_date: bool,
-    /// Whether it shows the present content wherever that is moved, instead of keeping one version.
+    /// Whether the link follows the current content, even when moved, instead of keeping one version.
     pub follow: bool,
-    /// It then admits nobody until the accounts service has been given the password.
+    /// If set, the link admits nobody until the accounts service has stored the password.
     pub has_password: bool,
     /// Makes it an upload link that accepts this many bytes.
     pub upload: Option<u64>,
 }
 
 impl FileService {
-    /// Whether a link has not ended. It ends with the token that made it, and an upload link with its author's right to write.
+    /// Whether a link is still valid. Besides expiring, it ends with the token that created it, and an upload
+    /// link ends when its author loses write access.
     pub(super) fn is_open(&self, link: &Entry) -> Result<bool> {
         let is_in_time = link.expires.is_some_and(|end| now() < end);
         let Some(terms) = link.terms.link.as_ref().filter(|_| is_in_time) else { return Ok(is_in_time) };
@@ -74,7 +74,7 @@ impl Files {
         Ok(())
     }
 
-    /// The terms of a new link; `None` while older boards would not know them.
+    /// The terms of a new link, or `None` until all boards support them.
     pub(super) fn link_terms(
         &self,
         options: &LinkOptions,
@@ -111,7 +111,8 @@ impl Files {
         }
         let follow = options.follow || options.upload.is_some();
         self.check_room_for_link()?;
-        // Random, because logs tell links apart by their first characters, and lower than the ids of its contents.
+        // The id is random because logs identify links by their first characters. It must be lower than the
+        // ids of the link's contents.
         let id = FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1);
         let mut subtree = Subtree::default();
         if follow {
@@ -169,8 +170,8 @@ impl Files {
         })
     }
 
-    /// Whether the caller may see the address of a link that is in a folder where they may write, and revoke it. A member has
-    /// only their own links, and those in their own folders.
+    /// Whether the caller may see the address of a link and revoke it, given that they may write to its
+    /// folder. Members manage only their own links and those in their own folders.
     fn manages_link(&self, origin: &RemovalOrigin, link: &Entry) -> Result<bool> {
         let author = link.terms.link.as_ref().and_then(|terms| terms.author.user.as_ref());
         if author.is_some() && author == self.principal.author.user.as_ref() {
@@ -180,7 +181,8 @@ impl Files {
         Ok(self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), NodePath::access)))
     }
 
-    /// A link that the caller manages, as they may see it: an admin sees of any other only who made it, and until when.
+    /// A link as the caller may see it. Admins also get the links that they do not manage, but without the
+    /// address or target.
     fn managed(&self, link: Node) -> Result<Option<LinkInfo>> {
         let is_theirs = match self.allowed(link.clone(), AccessLevel::Write)? {
             Some((origin, link)) => self.manages_link(&origin, &link)?,
@@ -259,7 +261,7 @@ impl Files {
             }
         };
         let target = target.filter(|target| target.area() == ROOT);
-        // It may since have been moved to somebody else's folder, or its name may have gone to one.
+        // The target may have moved to another user's folder, or such a folder may have taken its name.
         let owner = |access: Option<&FolderAccess>| access.and_then(|access| access.owner.clone());
         Ok(target.filter(|target| match creator {
             Viewer::Board => owner(target.access()) == owner(origin.access.as_ref()),

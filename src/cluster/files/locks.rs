@@ -13,10 +13,10 @@ use pinfold_state::tree::Viewer;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-/// A path, and what to do there.
+/// Applies a lock request to a path.
 const LOCKS: Method<(String, LockRequest), Locks> =
     Method::of_holders("cluster.locks", Duration::from_secs(5));
-/// Most bytes of all locks: a thousand or more, and few enough for one answer.
+/// Total size limit of the lock table: enough for a thousand locks, and small enough for one reply.
 const MAX_BYTES: usize = 512 << 10;
 const SCHEME: &str = "opaquelocktoken:";
 
@@ -27,10 +27,10 @@ pub struct Lock {
     /// Whether it covers everything below the path.
     pub deep: bool,
     pub shared: bool,
-    /// What the client says about itself, as XML.
+    /// The client's description of the lock owner, as XML.
     pub owner: String,
     pub viewer: Viewer,
-    /// How long it still lasts.
+    /// Remaining lifetime.
     pub life: Duration,
 }
 
@@ -127,7 +127,7 @@ fn here(service: &FileService, path: &TreePath, request: LockRequest) -> Result<
 }
 
 impl Files {
-    /// Sends a request to the leader; the locks as they are afterwards.
+    /// Sends a request to the leader and returns the resulting locks.
     pub async fn locks(&self, path: &TreePath, request: LockRequest) -> Result<Locks> {
         match self
             .service

@@ -1,4 +1,4 @@
-//! What a folder has already, so that a merge need not send it again.
+//! Lists a folder's contents, so that a merge can skip unchanged files.
 
 use super::Files;
 use crate::PinOptions;
@@ -21,9 +21,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// The first line of a manifest.
 #[derive(Serialize, Deserialize)]
 pub struct ManifestHead {
-    /// While the folder is as it was added.
+    /// Set only while the folder is unchanged since it was added.
     pub cid: Option<String>,
-    /// Whether an unpin could end it. Merging anything else than its own content puts an end to that.
+    /// Whether an unpin could remove the folder. Merging different content into it makes it ordinary.
     pub added: bool,
     /// The import settings of the board's IPFS node.
     pub import: ImportSettings,
@@ -33,7 +33,7 @@ pub struct ManifestHead {
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct ManifestEntry {
-    /// From the folder of the manifest.
+    /// Relative to the manifest's folder.
     pub path: String,
     /// Empty for a folder.
     pub cid: String,
@@ -62,7 +62,8 @@ fn listed((path, node): (String, Node)) -> ManifestEntry {
 }
 
 impl Files {
-    /// Leaves out what has to be sent even if it is unchanged: files without a copy, and added entries, which that makes ordinary.
+    /// Omits entries that must be uploaded even if unchanged: files without a copy, and added entries, which
+    /// the upload makes ordinary.
     pub async fn manifest(
         &self,
         folder: &NodePath,
@@ -106,7 +107,7 @@ impl Files {
         Ok((head, entries.boxed()))
     }
 
-    /// The keepers of these files that some board has whole. It does not ask about those that are `known` to be.
+    /// The pins of these files that some board holds completely. Those in `known` are not checked again.
     async fn keepers_with_copy(
         &self,
         nodes: &[(String, Node)],

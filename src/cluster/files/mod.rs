@@ -1,9 +1,8 @@
-//! Files and folders, as the page, the command line, the network drive and `ipfs files` all use them.
+//! The file tree, shared by the web page, the command line, the network drive and `ipfs files`.
 //!
-//! | file | contents |
-//! |---|---|
-//! | `place` | giving something a name that may be taken |
-//! | `moving` | what a change of place may do to rights and to the time in Removed |
+//! | file | contents | |---|---|
+//! | `place` | placing an entry and resolving name conflicts |
+//! | `moving` | how moves affect permissions and retention |
 //! | `quota` | what counts towards a quota |
 //! | `edit`, `settings` | mkdir, move, copy, remove; settings |
 //! | `write`, `add` | new content; uploads |
@@ -11,9 +10,9 @@
 //! | `renewal` | what adding again, or merging, does to a claim |
 //! | `saving` | programs that save by renaming |
 //! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
-//! | `subtree` | a folder that is built aside and then appears at once |
+//! | `subtree` | staging a folder so that it appears atomically |
 //! | `dag` | from UnixFS folders to entries, and back |
-//! | `removed`, `restoring` | who sees what in Removed, and versions; bringing something back |
+//! | `removed`, `restoring` | who sees what in Removed, and versions; restoring |
 //! | `rewind` | taking a folder back in time |
 //! | `import` | merging the tree of a backup into this one |
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
@@ -24,7 +23,7 @@
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `actions` | what a caller may do with an entry |
-//! | `pin_view`, `reading` | the pin list and the blocks, as far as a caller may have them |
+//! | `pin_view`, `reading` | the pin list and the blocks, filtered by the caller's permissions |
 //! | `read_grant` | whether a running download may go on |
 //! | `scope` | what a token for one folder sees |
 //! | `public` | marks for the public network |
@@ -34,11 +33,12 @@
 //! | `review` | the leader makes pins match what their entries need |
 //! | `claim_check` | the leader verifies that a pin covers every entry |
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
-//! | `retention`, `ages` | what ends a stay in Removed, and how it is timed |
+//! | `retention`, `ages` | when removed entries are deleted, and how their age is measured |
 //! | `full_board` | making room on a board that is nearly full |
 //!
-//! Reads are local. A write first catches up with a majority, then proposes operations that name the versions it saw. It must
-//! never: return a [`NodePath`] that its viewer may not see, or replace something without being asked to.
+//! Reads are local. A write first catches up with a majority, then proposes operations that name the versions
+//! it saw. This module must never return a [`NodePath`] that its viewer may not see, or replace something
+//! without being asked to.
 
 mod access;
 mod actions;
@@ -132,7 +132,7 @@ pub struct Files {
     principal: Arc<Principal>,
     /// Read when it is first needed.
     moves: Arc<OnceLock<Result<MoveHistory>>>,
-    /// The time of all its changes, if they are to count as one.
+    /// A common timestamp for all changes, so that they count as one.
     fixed_time: Option<i64>,
 }
 
@@ -230,7 +230,7 @@ impl Files {
         &self.principal
     }
 
-    /// What the viewer may not see does not exist.
+    /// Entries that the viewer may not see are treated as missing.
     pub fn find(&self, path: &TreePath) -> Result<Option<NodePath>> {
         self.service.local.consensus().check_version(version::FILES)?;
         let found = self.tree.descend(self.tree.root()?, path)?;
@@ -246,12 +246,12 @@ impl Files {
             .ok_or_else(|| Error::not_found(format!("there is no file or folder {:?}", path.to_string())))
     }
 
-    /// What is directly in a folder, in the order of the names' keys.
+    /// A folder's children, ordered by name key.
     pub fn list(&self, folder: &Node) -> BoxStream<'static, Result<(String, Node)>> {
         self.visible(self.tree.list(folder.id))
     }
 
-    /// Everything below a folder, with its path from there.
+    /// A folder's descendants, with their relative paths.
     pub fn walk(&self, folder: &Node) -> BoxStream<'static, Result<(String, Node)>> {
         self.visible(self.tree.walk(folder.id))
     }
@@ -278,7 +278,7 @@ impl Files {
         }
     }
 
-    /// A folder and those that were above it at a time, from the inside out.
+    /// A folder and its ancestors at the given time, innermost first.
     fn ancestors_at(&self, folder: EntryId, time: i64) -> Result<Vec<Node>> {
         self.move_history()?.ancestors_at(&self.tree, folder, time)
     }
@@ -299,7 +299,7 @@ impl Files {
         Err(Error::forbidden(format!("you may not change {:?}: {fix}", trail.path())))
     }
 
-    /// Catches up with a majority. Call it before looking up what a write starts from.
+    /// Catches up with a majority. Call this before reading the entries that a write depends on.
     pub async fn prepare(&self) -> Result<()> {
         self.service.local.check_writable()?;
         self.service.local.consensus().majority().await?;
@@ -326,7 +326,8 @@ impl Files {
         if ops.iter().any(places) && self.service.local.cluster_version() >= version::SUCCESSION {
             ops.insert(0, Op::Actor(self.principal.actor()));
         }
-        // The folder's pin is withheld from now on, until its other files have pins of their own.
+        // Removing a bundled file withholds its folder's pin from the public network. Request a review, which
+        // gives the other files their own pins.
         let is_bundled = |id| self.tree.node(id).is_ok_and(|node| node.is_some_and(|node| node.is_bundled()));
         if ops.iter().any(|op| matches!(op, Op::Remove { what, .. } if self.service.network.shares_everything() && is_bundled(what.id))) {
             ops.push(Op::Review);
@@ -347,8 +348,9 @@ impl Files {
         }
     }
 
-    /// Commits the operations of several items together. If the state refuses that, it commits each item alone, so that one
-    /// cannot hold up the others. `sizes` has how many operations each has. Returns why each was refused, if it was.
+    /// Commits the operations of several items together. If the state rejects that, commits each item
+    /// separately, so that one cannot block the others. `sizes` holds each item's number of operations.
+    /// Returns each item's error, if any.
     async fn commit_each(&self, ops: Vec<Op>, sizes: Vec<usize>) -> Result<Vec<Option<Error>>> {
         let try_commit = |ops: Vec<Op>| async move {
             match self.commit(ops).await {

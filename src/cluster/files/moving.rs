@@ -1,7 +1,8 @@
-//! What a change of place may do to an entry's readers and to its time in Removed. See decision 43.
+//! How a move may affect an entry's readers and its retention in Removed. See decision 43.
 //!
-//! [`Files::judge_move`] decides for every move, overwrite, restore and rewind. One that takes something out of people's sight, or
-//! into a shorter time, leaves a *remnant*: a copy in Removed, as if the entry had been removed where it was.
+//! [`Files::judge_move`] decides for every move, overwrite, restore and rewind. A move that hides an entry
+//! from some users, or shortens its retention, leaves a *remnant*: a copy in Removed, as if the entry had
+//! been removed where it was.
 
 use super::subtree::own_copies;
 use super::Files;
@@ -15,12 +16,12 @@ use pinfold_state::tree::{
     REMOVED, ROOT, STAGED,
 };
 
-/// What an entry would have at a place.
+/// The settings that an entry would have at a destination.
 pub(super) struct PlaceSettings<'a> {
     pub(super) access: Option<&'a FolderAccess>,
     /// Seconds in Removed; `None` is the cluster's default.
     pub(super) keep: Option<u64>,
-    /// The same of the folder that it would be in.
+    /// The destination folder's own `keep`.
     pub(super) folder_keep: Option<u64>,
 }
 
@@ -33,14 +34,14 @@ pub(super) fn readers(trail: &NodePath) -> Option<&FolderAccess> {
     trail.top().and_then(|top| top.origin.as_ref()).map_or(trail.access(), |origin| origin.access.as_ref())
 }
 
-/// Its time in Removed, as it is set or was recorded.
+/// The entry's retention in seconds, as configured or as recorded when it was removed.
 fn keep(trail: &NodePath) -> Option<u64> {
     trail.keep().or(trail.top().and_then(|top| top.terms.retention.keep))
 }
 
 impl Files {
-    /// Refuses what would open a restricted folder, or let an append-only token shorten a time. Otherwise returns whether the
-    /// entry must leave a remnant.
+    /// Refuses a move that would expose a restricted folder, or let an append-only token shorten a retention
+    /// period. Otherwise returns whether the entry must leave a remnant.
     pub(super) fn judge_move(&self, from: &NodePath, to: &PlaceSettings<'_>) -> Result<bool> {
         if ![ROOT, REMOVED].contains(&from.area()) {
             return Ok(false);
@@ -59,7 +60,8 @@ impl Files {
         let time = |seconds| self.or_default(seconds);
         let is_shortened = time(to.keep) < time(keep(from));
         let is_live = from.area() == ROOT;
-        // What is written under its new name would have its time.
+        // Compare with the folder too: anything written under the new name would inherit the entry's
+        // retention.
         if self.principal.is_append_only()
             && is_live
             && (is_shortened || time(to.keep) < time(to.folder_keep))
@@ -70,15 +72,15 @@ impl Files {
         // A new owner could delete it for good.
         let is_taken =
             opens_wider(to.access, before) || owner(to.access).is_some_and(|new| owner(before) != Some(new));
-        // Whoever may delete something for good needs no copy of it.
+        // No remnant is needed if the caller could delete the entry permanently anyway.
         let is_theirs = !is_live && self.principal.manages(before);
         Ok((is_taken || is_shortened) && !is_theirs && self.service.local.checks_claims())
     }
 
-    /// Copies an entry aside. Returns the operations that put the copy into Removed, and its id. Unless they are committed,
-    /// the leader cleans up.
+    /// Stages a copy of an entry. Returns the operations that put the copy into Removed, and its id. If they
+    /// are never committed, the leader cleans up.
     pub(super) async fn stage_remnant(&self, from: &NodePath) -> Result<(Vec<Op>, EntryId)> {
-        // Ids keep their highest bits, which tell a private folder.
+        // Keep the high bits of the ids, which identify private folders.
         let mask = random::id()? & !DERIVED_IDS;
         let copy = |folder: EntryId, entry: &Entry| -> Result<(Entry, Vec<Op>)> {
             let copy = Entry { id: entry.id ^ mask, version: 0, copies: own_copies(entry), ..entry.clone() };

@@ -14,7 +14,7 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{links, ClaimShare, Command, LinkChange, Pin, PinMode, ShareLink};
 
-/// The link that an entry stands for, if it is one to a CID.
+/// The link that an entry represents, if it links to a CID.
 pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
     let EntryKind::Pinned { path, name } = &entry.body else { return None };
     Some(ShareLink {
@@ -90,7 +90,8 @@ impl Files {
         })
     }
 
-    /// Turns the links of earlier releases into entries with the same addresses. Those whose pin is gone show nothing, and end.
+    /// Turns the links of earlier releases into entries with the same addresses. Links whose pin is gone are
+    /// dropped.
     pub(super) async fn convert_links(&self) -> Result<()> {
         if !self.service.local.has_claims() {
             return Ok(());
@@ -109,7 +110,8 @@ impl Files {
         Ok(())
     }
 
-    /// The operations that give a link its entry. It makes nothing public, and what is private stays so when its pin ends.
+    /// The operations that create a link's entry. They publish nothing, and private content stays private
+    /// after its other claims end.
     async fn claiming(&self, link: &ShareLink, mut pin: Pin) -> Result<Vec<Op>> {
         link.check()?;
         let files = self.clone();

@@ -1,4 +1,5 @@
-//! The pin list as one caller may use it. The APIs have no other way to it, so none of them can forget whose files a pin keeps.
+//! The pin list as one caller may use it. This is the APIs' only access to pins, so none of them can skip the
+//! permission checks.
 
 use super::Files;
 use crate::pins::PinService;
@@ -47,7 +48,7 @@ impl PinView {
         Ok(self.0.service.local.find(cid)?.filter(|pin| self.0.shows(pin)))
     }
 
-    /// The same, or ipfs-cluster's error for a CID that is not pinned.
+    /// Returns the pin, or ipfs-cluster's error if the CID is not pinned.
     pub async fn get(&self, cid: &Cid) -> Result<Pin> {
         self.0.check_cid(cid)?;
         self.0.service.local.allocation(cid).await
@@ -65,7 +66,8 @@ impl PinView {
         self.0.service.local.allocations().try_filter(move |pin| ready(files.shows(pin))).boxed()
     }
 
-    /// What `make` makes of those that are `wanted`, off the executor. It reads `rows` pins at a time.
+    /// Reads pins in pages of `rows`, filters them with `wanted` and maps each page with `make`, off the
+    /// executor.
     pub fn pages<T: Send + 'static>(
         &self,
         rows: usize,
@@ -79,7 +81,7 @@ impl PinView {
         })
     }
 
-    /// What `make` makes of each pin, with the state of its copies.
+    /// Maps each visible pin with `make`, and pairs the result with the state of its copies.
     pub async fn with_summaries<T: Send + 'static>(
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
@@ -118,7 +120,7 @@ impl PinView {
         runtime::unblocked(self.0.tree.export(self.0.principal.viewer.clone()))
     }
 
-    /// Whether the pinning service lists a pin for the sake of an added entry.
+    /// Whether the pinning service lists a pin because of an added entry.
     pub fn is_listed_entry(&self, pin: &Pin) -> bool {
         self.0.is_listed_entry(pin)
     }
@@ -129,7 +131,7 @@ impl PinView {
         file.is_ok_and(|file| file.is_some_and(|file| file.cid() == Some(pin.cid)))
     }
 
-    /// The sizes of what CIDs name, as their first blocks say. Those with `true` may be fetched from other boards.
+    /// Content sizes, read from the root blocks. A CID paired with `true` may be fetched from other boards.
     pub async fn sizes(&self, wanted: &[(Cid, bool)]) -> Result<Vec<Option<u64>>> {
         wanted.iter().try_for_each(|(cid, _)| self.0.check_cid(cid))?;
         Ok(self.0.service.local.sizes_of(wanted).await)
@@ -151,7 +153,7 @@ impl PinView {
         Ok(self.0.service.network.visibilities(cids).await)
     }
 
-    /// The ids of the boards whose statuses may be about an earlier form of a pin.
+    /// The ids of the boards whose statuses may describe an outdated version of a pin.
     pub async fn lagging(&self) -> Arc<[String]> {
         self.reading().lagging().await.iter().map(ToString::to_string).collect()
     }
@@ -209,7 +211,7 @@ impl PinView {
         self.changing()?.pin(cid, options).await
     }
 
-    /// The same, and then how many blocks its holders have reached, until they have all.
+    /// Like `pin`, then streams the number of blocks that the holders have reached until they finish.
     pub async fn pin_and_follow(
         &self,
         cid: Cid,
@@ -219,13 +221,14 @@ impl PinView {
         self.changing()?.pin_and_follow(cid, options).await
     }
 
-    /// Pins what the caller has put into this board's node. An archive can name a root whose blocks it does not bring.
+    /// Pins content that the caller has stored in this board's node. Permissions are still checked, because
+    /// an archive can name a root without containing its blocks.
     pub async fn pin_what_came_here(&self, cid: Cid) -> Result<Pin> {
         self.0.check_pinning(cid, &PinOptions::default()).await?;
         self.changing()?.pin_what_came_here(cid).await
     }
 
-    /// The request that has a name now.
+    /// The request that currently holds a name.
     pub async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {
         self.reading().holder_of(name).await
     }
@@ -267,7 +270,7 @@ impl PinView {
         Ok(pins.collect(local).map(move |(member, cids)| (member, cids.map(hide))).boxed())
     }
 
-    /// The same on all boards, with each CID as it is removed.
+    /// Collects garbage on all boards, and streams each CID as it is removed.
     pub async fn stream_garbage(&self) -> Result<BoxStream<'static, Result<String>>> {
         let pins = self.changing()?;
         let shows_cids = self.0.before_collection().await;

@@ -15,7 +15,7 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 
-/// How often a change of claims starts over because an entry has changed meanwhile.
+/// Maximum attempts at a change of claims that conflicts with concurrent changes.
 pub(super) const ATTEMPTS: usize = 10;
 
 impl Files {
@@ -43,7 +43,7 @@ impl Files {
         Ok(())
     }
 
-    /// The same as of this moment, and off the executor.
+    /// Catches up with a majority, then runs `check_entries` off the executor.
     pub async fn check_pin(&self, cid: Cid) -> Result<()> {
         if self.principal.viewer == Viewer::Board {
             return Ok(());
@@ -89,12 +89,13 @@ impl Files {
     /// Resolves `/ipfs/…`, `/ipns/…` or `/ipld/…`, then pins.
     pub async fn pin_path(&self, path: ContentPath, mut options: PinOptions) -> Result<Pin> {
         self.service.local.check_writable()?;
-        // What a name stands for changes with time; a pin is of what it stands for now.
+        // A name's target can change, so pin its current target.
         let cid = Box::pin(self.resolve_for_pin(path.as_pinned(), &mut options)).await?;
         self.pin(cid, options).await
     }
 
-    /// The root of a public pin's path may be searched for outside, so it must not be somebody else's private content.
+    /// A public pin's root may be looked up on the public network, so it must not be another user's private
+    /// content.
     pub(super) async fn resolve_for_pin(&self, path: ContentPath, options: &mut PinOptions) -> Result<Cid> {
         if let Some(root) = path.root_cid().filter(|_| options.is_public()) {
             let files = self.clone();
@@ -132,7 +133,7 @@ impl Files {
             return Ok(None);
         };
         let mut entries = self.added(cid).await?;
-        // What is said of a pin is for all to see, so it is not recorded in a restricted folder.
+        // A pin's options are visible to everyone, so they are not applied to entries in restricted folders.
         entries.retain(|(trail, _)| trail.area() == ROOT && trail.access().is_none());
         if entries.is_empty() {
             return Ok(None);
@@ -159,7 +160,7 @@ impl Files {
                 keep_alive(&mut new, &old);
             }
             pinfold_allocator::check_factors(new.replication_min, new.replication_max)?;
-            // An entry that was never given a number goes on following its folder.
+            // An entry without an explicit number of copies keeps inheriting its folder's.
             let is_set = is_given || !is_kept && (from.copies.is_some() || new.factors() != old.factors());
             let to = AddedClaim {
                 copies: if is_set { Some(new.factors()) } else { from.copies },
@@ -176,7 +177,7 @@ impl Files {
         self.service.local.find(&cid)
     }
 
-    /// The added entries of a CID that the viewer may change, also those in Removed.
+    /// The added entries of a CID that the viewer may change, including those in Removed.
     pub(super) async fn added(&self, cid: Cid) -> Result<Vec<(NodePath, AddedClaim)>> {
         let files = self.clone();
         runtime::unblock(move || {
@@ -192,7 +193,7 @@ impl Files {
         .await
     }
 
-    /// What an added entry has as a pin. One of unknown origin has that in its pin's record.
+    /// The pin options of an added entry. If its claim is unrecorded, they come from the pin's record.
     pub(super) fn as_pin(&self, trail: &NodePath, added: &AddedClaim) -> Result<AddedClaim> {
         let record = self.keeper_of(&trail.node)?.filter(Pin::is_only_filed);
         Ok(match record.filter(|_| trail.node.terms.claim == Claim::Unrecorded) {
@@ -201,7 +202,8 @@ impl Files {
         })
     }
 
-    /// Makes a request of the pinning service. What it replaces ends; an added entry goes to Removed.
+    /// Creates a pinning-service request and ends the one that it replaces. A replaced added entry goes to
+    /// Removed.
     pub async fn request(
         &self,
         cid: Cid,
@@ -233,8 +235,8 @@ impl Files {
         Ok(made)
     }
 
-    /// The mark that a request for `cid` takes over from the one that it replaces. Nobody has asked to publish other content,
-    /// so that inherits only a private mark, and only if it is new to the cluster.
+    /// The mark that a request for `cid` inherits from the one it replaces. Different content must not be
+    /// published unasked, so it inherits only a private mark, and only if it is new to the cluster.
     fn passed_mark(&self, old: &Pin, request: u64, cid: Cid) -> Result<Option<bool>> {
         if old.cid != cid {
             let is_new = self.service.local.find(&cid)?.is_none();
@@ -257,13 +259,13 @@ impl Files {
         pin.is_only_filed() && self.tree.any_added(&pin.cid, lasts).unwrap_or(false)
     }
 
-    /// Whether the pinning service lists a pin for the sake of an added entry.
+    /// Whether the pinning service lists a pin because of an added entry.
     pub fn is_listed_entry(&self, pin: &Pin) -> bool {
         self.tree.is_listed_entry(pin).unwrap_or(false)
     }
 }
 
-/// A pin whose public mark belongs to an added entry, and so not to all files with its content.
+/// Strips a pin's public mark, which belongs to one added entry and not to every file with that content.
 pub(crate) fn unmarked(mut pin: Pin) -> Pin {
     pin.set_mark(pin.private_mark());
     Pin { mode: PinMode::Recursive, ..pin }

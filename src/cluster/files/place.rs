@@ -1,4 +1,4 @@
-//! Giving something a name that may be taken. Every upload, move, copy and restore ends here.
+//! Places an entry in a folder and resolves name conflicts. Every upload, move, copy and restore ends here.
 
 use super::moving::PlaceSettings;
 use super::{joined, new_id, Files};
@@ -13,14 +13,14 @@ use pinfold_state::tree::{
 };
 use std::collections::HashMap;
 
-/// How often a write starts over because another one took its name first. Each round has a winner.
+/// Maximum attempts at a write that loses the race for its name. One writer succeeds in each round.
 const ATTEMPTS: usize = 100;
 
 /// What to do if the name is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnConflict {
     Refuse,
-    /// Give the new one a number.
+    /// Give the new entry a numbered name.
     KeepBoth,
     Replace,
     /// Replace exactly this, and refuse anything else.
@@ -46,13 +46,13 @@ pub struct PlacedEntry {
     pub existed: bool,
     /// Set if fewer boards could take its content than are to keep it.
     pub shortfall: Option<Shortfall>,
-    /// What got a number in a merge.
+    /// Entries that got a numbered name in a merge.
     pub(crate) renamed: Vec<RenamedPath>,
     /// Whether a merged folder has files besides those of the upload.
     pub(super) has_other_files: bool,
     /// The copy that a move has left in Removed.
     pub remnant: Option<EntryId>,
-    /// Where it comes from, if it has to leave one.
+    /// The source of a move that must leave a remnant.
     pub(super) leaves: Option<Box<NodePath>>,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct IncomingEntry {
     pub(super) entry: Box<Entry>,
     /// Whether it is to be created, not moved.
     pub(super) is_new: bool,
-    /// Uploading what is already there adds nothing.
+    /// An upload of identical content reuses the existing entry.
     pub(super) is_upload: bool,
     /// Whether the client has named the pin of an added entry.
     pub(super) is_named: bool,
@@ -75,7 +75,7 @@ impl IncomingEntry {
         IncomingEntry { entry: Box::new(entry), is_new: true, is_upload: false, is_named: false }
     }
 
-    /// What an upload is to have as an added entry.
+    /// The claim of an upload that becomes an added entry.
     pub(super) fn added(&self) -> Option<&AddedClaim> {
         self.entry.terms.claim.added().filter(|_| self.is_upload)
     }
@@ -86,8 +86,8 @@ impl IncomingEntry {
 }
 
 impl Files {
-    /// Removes a node, for good if a Mac wrote it for its own use. Only an admin's word counts for one that was renamed, which
-    /// may be any file.
+    /// Removes a node, permanently if it is a Mac metadata file. Any file can be renamed to look like one, so
+    /// a renamed file is discarded only for an admin.
     pub(super) fn removal(&self, node: &Node, replaced: bool) -> Op {
         let is_trusted = self.principal.is_admin() || node.version == 0 && !self.principal.is_append_only();
         if is_trusted && !node.is_folder() && is_clutter(&node.name) {
@@ -118,7 +118,7 @@ impl Files {
         self.check_write(&folder).map(|()| folder)
     }
 
-    /// Commits an arrival, after the operations in `first`.
+    /// Commits an incoming entry, after the operations in `first`.
     pub(super) async fn place(
         &self,
         first: &[Op],
@@ -173,15 +173,16 @@ impl Files {
         Ok(!self.has_copy(&old, copies).await)
     }
 
-    /// What makes a folder and the folders above it ordinary, if one is an added entry. A write that changes nothing needs
-    /// this: whoever has just saved a file must not lose it to an unpin.
+    /// The operation that makes a folder and its ancestors ordinary, if one of them is an added entry. Even a
+    /// write that changes nothing needs this, so that an unpin cannot remove a file that was just saved.
     pub(super) fn making_ordinary(folder: &NodePath) -> Option<Op> {
         let is_added = |node: &Node| node.own_pin().is_some() && node.terms.claim != Claim::Ordinary;
         let form = folder.node.as_folder().filter(|_| folder.nodes().any(is_added)).map(|own| own.form);
         form.map(|form| Op::Set(folder.node.id, EntrySetting::Form(form)))
     }
 
-    /// The operations that place an arrival now. It gets no number that a name in the folder `beside` has.
+    /// The operations that place an incoming entry. A numbered name also avoids the names in the folder
+    /// `beside`.
     pub(super) fn plan(
         &self,
         arrival: &IncomingEntry,
@@ -229,7 +230,7 @@ impl Files {
                     .chain(properties)
                     .map(|setting| Op::Set(old.node.id, setting));
                 let mut ops: Vec<Op> = self.renewal(&old, arrival)?.into_iter().chain(settings).collect();
-                // A merge does that once for each folder.
+                // A merge does this itself, once per folder.
                 if beside.is_none() {
                     ops.extend(Files::making_ordinary(&self.folder_of(target)?));
                 }
@@ -264,7 +265,7 @@ impl Files {
         ops.extend(settings.into_iter().map(|setting| Op::Set(entry.id, setting)));
         if let Some(added) = entry.terms.claim.added().filter(|_| arrival.is_upload) {
             ops.push(Op::Claim(entry.id, entry.terms.claim.clone()));
-            // What the client says of a pin shows in its record, also where the CID is pinned already.
+            // Write the client's name and metadata to the pin's record, even if the CID is already pinned.
             if !is_private && (arrival.is_named || !added.metadata.is_empty()) {
                 ops.push(Op::Repin {
                     id: entry.id,
@@ -276,7 +277,7 @@ impl Files {
         Ok((ops, PlacedEntry { path, entry, existed, leaves, ..PlacedEntry::default() }))
     }
 
-    /// Moves the contents of a staged folder into an existing one. Returns what got a number.
+    /// Moves the contents of a staged folder into an existing one. Returns the entries that were renamed.
     pub(super) async fn merge(
         &self,
         staged: EntryId,
@@ -333,7 +334,7 @@ impl Files {
     }
 }
 
-/// What an entry would have in a folder, with the settings that it takes over.
+/// The settings that an entry would have in a folder, including those that it inherits.
 fn conditions<'a>(
     entry: &'a Entry,
     folder: &'a NodePath,
@@ -352,10 +353,11 @@ fn conditions<'a>(
     conditions
 }
 
-/// The name that an entry gets in the target, and the node that has it now. To keep both, it is a free name, or that of a
-/// node that `repeats` the entry.
+/// Returns the entry's name in the target, and the node that currently has it. With `KeepBoth`, the name is
+/// either free or belongs to a node that `repeats` the entry.
 ///
-/// Each name is looked up once: the tree changes meanwhile, and a file that only a second look found would be replaced.
+/// Each name is looked up only once. The tree changes concurrently, and a file found only by a second lookup
+/// would be replaced.
 fn choose_name(
     tree: &impl Lookup,
     entry: &Entry,
@@ -377,7 +379,7 @@ fn choose_name(
     Ok((name, holder))
 }
 
-/// Passes on to an entry what belongs to the name that it takes over; returns what has to be set once it is there.
+/// Makes an entry inherit from the node that it replaces. Returns the settings to apply once it is placed.
 pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &IncomingEntry) -> Vec<EntrySetting> {
     entry.line = old.line;
     if arrival.is_upload && arrival.is_new && entry.body == old.body {
@@ -412,7 +414,7 @@ mod tests {
         Entry::new(id, "photos", EntryKind::Folder(Folder::default()), 0)
     }
 
-    /// A tree in which somebody else takes the name `photos` after so many lookups.
+    /// A tree in which somebody else takes the name `photos` after this many lookups.
     struct TakenAfter(Cell<usize>);
 
     impl Lookup for TakenAfter {

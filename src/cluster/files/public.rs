@@ -17,7 +17,7 @@ fn marking(what: &str, public: bool) -> String {
 }
 
 impl Files {
-    /// Whether it is marked, or in a marked folder.
+    /// Whether an entry or one of its ancestors is marked public.
     pub fn is_marked(&self, what: &NodePath) -> Result<bool> {
         Ok(self.marked(what)?.is_some())
     }
@@ -36,7 +36,7 @@ impl Files {
         Ok(paths)
     }
 
-    /// The name of the outermost marked entry on the way, and whether that is the last one.
+    /// The name of the outermost marked entry on a path, and whether it is the path's last entry.
     fn marked(&self, what: &NodePath) -> Result<Option<(String, bool)>> {
         let entries = self.service.local.publicity()?.entries;
         for node in what.nodes() {
@@ -94,8 +94,8 @@ impl Files {
         Box::pin(self.audit(&marking(&what, public))).await;
     }
 
-    /// Takes the public marks off the added entries in something, so that restoring it publishes nothing. Returns whether there
-    /// were any.
+    /// Takes the public marks off the added entries in a subtree, so that restoring it publishes nothing.
+    /// Returns whether there were any.
     pub(super) async fn unmark_added(&self, top: &Node) -> Result<bool> {
         let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
         let mut batch = OpBatch::default();
@@ -113,8 +113,8 @@ impl Files {
         self.commit(batch.take()).await.map(|()| has_any)
     }
 
-    /// Ends the marks in a top-level folder that is about to be hidden; whether there were any. The state ends those that
-    /// are set meanwhile.
+    /// Removes the public marks in a top-level folder that is about to be restricted, and returns whether
+    /// there were any. The state removes marks that are set concurrently.
     pub(super) async fn end_marks(&self, folder: &NodePath) -> Result<bool> {
         let mut has_any = self.unmark_added(&folder.node).await?;
         for id in self.service.local.publicity()?.entries {

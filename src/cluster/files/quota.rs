@@ -10,10 +10,10 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_state::tree::{EntryId, Lookup as _, Node, NodePath, DERIVED_IDS, LINKED, REMOVED, ROOT};
 
-/// Most top-level copies of restricted folders that a member can have, also in Removed.
+/// Most top-level copies of restricted folders that a member can have, including those in Removed.
 const MAX_COPIES: usize = 16;
 
-/// The ids of those copies, by which they are found without reading the top folder.
+/// The ids of those copies. They are derived, so the copies can be found without listing the top folder.
 fn copy_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
     (0..MAX_COPIES).map(move |n| derived_id(&format!("copy {n}"), user))
 }
@@ -36,7 +36,7 @@ impl QuotaBudget {
     }
 }
 
-/// Top-level folders that share a quota. The first has it.
+/// Top-level folders that share a quota. It is set on the first one.
 struct QuotaPool(Vec<Node>);
 
 impl QuotaPool {
@@ -54,7 +54,8 @@ impl QuotaPool {
 }
 
 impl Files {
-    /// How much may be written to a place. The commit decides; this spares sending what cannot fit.
+    /// How much may be written to a target. The commit enforces the quota; this only stops an oversized
+    /// upload early.
     pub fn quota_budget(&self, target: &WriteTarget) -> Result<QuotaBudget> {
         let trail = self.existing_or_folder(target)?;
         let frees = trail.node.id != target.folder && !self.principal.is_append_only();
@@ -98,7 +99,7 @@ impl Files {
         for link in self.tree.list(LINKED) {
             let link = link?.1;
             let Some(origin) = link.origin.as_ref().filter(|_| link.size > 0) else { continue };
-            // Its own folder may be gone, but the top-level one has the same owner or name.
+            // The link's original folder may be gone, so match the top-level folder by owner or name.
             let is_from = |top: &Node| match top.access().and_then(|access| access.owner.as_ref()) {
                 Some(owner) if top.id >= DERIVED_IDS => {
                     origin.access.as_ref().and_then(|then| then.owner.as_ref()) == Some(owner)
@@ -144,7 +145,7 @@ impl Files {
         Ok((pool.used().saturating_add(self.kept_by_links(&self.links_into(&pool)?)?), pool.quota()))
     }
 
-    /// Refuses an arrival that exceeds a quota in a way that the state cannot see.
+    /// Refuses an incoming entry that exceeds a quota in a way that the state cannot see.
     pub(super) async fn check_arrival(&self, arrival: &IncomingEntry, target: &WriteTarget) -> Result<()> {
         let entry = &arrival.entry;
         let is_copy = entry
@@ -177,7 +178,7 @@ impl Files {
             .await
     }
 
-    /// The same for so many more bytes at a place.
+    /// Refuses `bytes` more at a place if that exceeds its quota, counting pooled folders and links.
     pub(super) async fn check_shared_quota(&self, place: &NodePath, bytes: u64) -> Result<()> {
         let Some(top) = place.top().filter(|_| bytes > 0) else { return Ok(()) };
         let pool = self.pool(top)?;
@@ -199,7 +200,7 @@ impl Files {
         }
     }
 
-    /// Says more about a change that the state has refused for a quota, if Removed is the cause.
+    /// Adds detail to a quota error from the state if files in Removed are the cause.
     pub(super) fn explain_quota(&self, target: &WriteTarget, error: Error) -> Error {
         let top = self.tree.trail(target.folder).ok().flatten().and_then(|folder| folder.top().cloned());
         let is_full = |top: &Node| {

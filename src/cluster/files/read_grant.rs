@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 /// Most folders that are followed after they were moved out of a running download.
 const MAX_FOLLOWED: usize = 1_000;
 
-/// What a running download depends on. Entries go by their ids, so renaming or replacing them ends nothing.
+/// What a running download depends on. Entries are tracked by id, so renaming or replacing them does not
+/// abort it.
 pub struct ReadGrant {
     files: Files,
     /// These must stay visible.
@@ -26,12 +27,12 @@ pub struct ReadGrant {
 }
 
 impl Files {
-    /// Nothing is revoked while this stays the same.
+    /// No access can be revoked while this index is unchanged.
     pub fn applied_index(&self) -> u64 {
         self.tree.0.applied().index
     }
 
-    /// The grant for what is at a path now, and if the download `is_recursive`, for all below it.
+    /// The grant for the entry at a path and, if `is_recursive`, for its descendants.
     pub async fn read_grant(&self, path: &TreePath, is_recursive: bool) -> Result<ReadGrant> {
         let mut grant = ReadGrant::new(self, None);
         if self.principal.viewer == Viewer::Board {
@@ -93,7 +94,8 @@ impl ReadGrant {
         Ok(())
     }
 
-    /// Fails if a move has taken a part of the download out of the caller's reach. An archive may have listed that already.
+    /// Fails if a move has taken a part of the download out of the caller's reach. An archive may already
+    /// have queued that part.
     fn follow(&mut self, MoveRecord { id, former, .. }: &MoveRecord) -> Result<()> {
         let tree = &self.files.tree;
         let is_sent = |folder| self.folders.contains(&folder);
@@ -131,7 +133,7 @@ impl ReadGrant {
         }
     }
 
-    /// Whether an entry is one of some folders, is in one, or was removed from one.
+    /// Whether an entry is a folder accepted by `is_one`, is inside one, or was removed from one.
     fn is_within(&self, mut id: EntryId, is_one: impl Fn(EntryId) -> bool) -> Result<bool> {
         for _ in 0..MAX_DEPTH {
             let Some(trail) = self.files.tree.trail(id)? else { break };

@@ -1,4 +1,4 @@
-//! The only ways for an API to blocks: by an entry that the caller has found, or by CIDs that are checked here.
+//! The APIs' only access to blocks: through an entry that the caller has looked up, or by CIDs checked here.
 
 use super::access::{cids_in, private_content};
 use super::Files;
@@ -14,11 +14,12 @@ use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
-/// The files inside uploaded folders that are restricted or removed. They have no pins of their own, so the state cannot find
-/// them by their CIDs. It is built when someone who may not see everything asks for a CID that is not pinned.
+/// An index of the files inside uploaded folders that are restricted or removed. They have no pins of their
+/// own, so the state cannot find them by their CIDs. The index is built when someone who may not see
+/// everything asks for a CID that is not pinned.
 #[derive(Default)]
 pub(super) struct BundledFiles {
-    /// The position in the log at which it was last found current.
+    /// The log position at which the index was last known to be current.
     checked: Option<LogPosition>,
     /// The folders that it was built from, with their bytes and files.
     folders: Vec<(EntryId, u64, u64)>,
@@ -37,7 +38,7 @@ impl Files {
         slow_disk::reader(self.service.local.ipfs())
     }
 
-    /// The IPFS node, for a request that names content only in these texts.
+    /// The IPFS node, for a request whose CIDs all appear in `texts`.
     pub async fn ipfs_for(&self, texts: &[String]) -> Result<Arc<dyn Ipfs>> {
         self.principal.check_unlimited()?;
         self.check_contents(texts).await?;
@@ -88,7 +89,7 @@ impl Files {
         runtime::unblocked(std::iter::from_fn(move || next_page().transpose())).try_flatten().boxed()
     }
 
-    /// Refuses the CID of something that the viewer may not see, also where that is inside an uploaded folder.
+    /// Refuses the CID of something that the viewer may not see, even if it is inside an uploaded folder.
     pub(super) async fn check_content(&self, cid: Cid) -> Result<()> {
         self.check_cid(&cid)?;
         if self.principal.viewer == Viewer::Board || self.service.local.find(&cid)?.is_some() {
@@ -164,7 +165,7 @@ impl Files {
         for (folder, ..) in &folders {
             for found in self.tree.walk(*folder) {
                 let (_, node) = found?;
-                // Empty files and folders are everybody's.
+                // Empty files and folders are never private.
                 let cid = node.cid().filter(|_| node.is_bundled() && node.size > 0);
                 entries.extend(cid.map(|cid| (index.hasher.hash_one(cid.hash().digest()), node.id)));
             }

@@ -16,15 +16,15 @@ use pinfold_state::tree::{
 use pinfold_state::{Pin, PinRequest};
 use std::collections::BTreeMap;
 
-/// An empty file that is replaced within this time only held the place for its content; nanoseconds.
+/// An empty file that is replaced within this many nanoseconds was only a placeholder for its content.
 const PLACEHOLDER: i64 = 60 * 1_000_000_000;
 
-/// The time of a folder whose contents were restored into another.
+/// The modification time that marks a folder whose contents were restored into another.
 pub(super) const EMPTIED: i64 = i64::MIN;
 
 /// Something that can be restored.
 pub struct RemovedItem {
-    /// With its own path, also if it was removed inside a folder.
+    /// Has the item's own path, even if it was removed as part of a folder.
     pub origin: RemovalOrigin,
     pub node: Node,
     /// When it is deleted for good.
@@ -33,8 +33,8 @@ pub struct RemovedItem {
     pub remnant: Option<Box<Remnant>>,
 }
 
-/// What only a rewind has a use for: the empty file that Explorer and Finder create before they send its content, and a folder
-/// whose contents were restored into another.
+/// Whether an entry is useful only to a rewind: the empty file that Explorer and Finder create before they
+/// send its content, or a folder whose contents were restored into another.
 pub(super) fn is_placeholder(origin: &RemovalOrigin, node: &Node) -> bool {
     if node.is_folder() {
         return node.files() == 0 && node.modified == EMPTIED;
@@ -43,7 +43,7 @@ pub(super) fn is_placeholder(origin: &RemovalOrigin, node: &Node) -> bool {
 }
 
 impl Files {
-    /// What is directly in [`REMOVED`] or `LINKED`, as far as the viewer has this right where it came from.
+    /// The children of [`REMOVED`] or `LINKED` for which the viewer has `right` at their origin.
     pub(super) fn set_aside(
         &self,
         area: EntryId,
@@ -61,8 +61,9 @@ impl Files {
         Ok((self.right_to_set_aside(&node, &origin)? >= right).then_some((origin, node)))
     }
 
-    /// What the caller may do with something that is directly in [`REMOVED`] or `LINKED`: as much as they could then and may do
-    /// in its folder now, or everything if they managed it then. A remnant is only for those, and for its mover.
+    /// The caller's access to a child of [`REMOVED`] or `LINKED`. Those who managed its origin have full
+    /// access. Others get the lower of their access then and their access to its folder now. A remnant is
+    /// visible only to managers and to its mover.
     pub(super) fn right_to_set_aside(&self, node: &Node, origin: &RemovalOrigin) -> Result<AccessLevel> {
         let (principal, then) = (&self.principal, origin.access.as_ref());
         if principal.manages(then) {
@@ -86,7 +87,8 @@ impl Files {
         all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
     }
 
-    /// The same with what is in those folders, as far as its path matches and that of its folder does not.
+    /// Searches Removed by path, including inside removed folders. The contents of a matching folder are not
+    /// listed.
     pub fn search_removed(&self, search: NameSearch) -> BoxStream<'static, Result<RemovedItem>> {
         let files = self.clone();
         let found = move |(origin, top): (RemovalOrigin, Node)| {
@@ -94,7 +96,7 @@ impl Files {
             if search.matches(&item.origin.path) {
                 return Ok(stream::iter([Ok(item)]).boxed());
             }
-            // An unpinned folder comes back only as a whole.
+            // An unpinned folder can be restored only as a whole.
             let mut below =
                 (top.is_folder() && !item.is_unpinned).then(|| files.tree.walk(top.id)).into_iter().flatten();
             let (search, mut listed) = (search.clone(), None::<String>);
@@ -149,7 +151,8 @@ impl Files {
         }
     }
 
-    /// Deletes one removed thing for good, or all that the caller may: a member only what was in their own folders.
+    /// Permanently deletes one removed entry, or all that the caller may delete. Members may delete only from
+    /// their own folders.
     pub async fn forget(&self, id: Option<EntryId>) -> Result<()> {
         self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
@@ -185,7 +188,7 @@ impl Files {
         Ok(())
     }
 
-    /// What has a path, if anything, and what had it before, newest first.
+    /// The current entry at a path, if any, and its earlier versions, newest first.
     pub async fn versions(&self, path: &TreePath) -> Result<Vec<Node>> {
         let (folder, name) = path.split()?;
         let current = self.find(path)?.map(|trail| trail.node);
@@ -209,8 +212,8 @@ impl Files {
         Ok(all)
     }
 
-    /// A pin as lists show it. One that keeps only an earlier version of a file says so by a replaced request, which tells it
-    /// from the present version wherever the list is imported.
+    /// A pin as lists show it. If it keeps only an earlier version of a file, it gets a replaced request, so
+    /// that an import of the list can tell it from the current version.
     pub fn with_version(&self, mut pin: Pin) -> Result<Pin> {
         if !pin.is_only_filed() || pin.name.is_empty() {
             return Ok(pin);

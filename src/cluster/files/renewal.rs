@@ -1,4 +1,5 @@
-//! What an upload does to the claim of an entry that is there already: one that it repeats, or a folder that it is merged into.
+//! How an upload changes the claim of an existing entry: one with the same content, or a folder that it is
+//! merged into.
 
 use super::place::IncomingEntry;
 use super::subtree::own_copies;
@@ -11,10 +12,10 @@ use pinfold_state::tree::{
 };
 use pinfold_state::Pin;
 
-/// Makes an upload an added entry with what `pin` says, at a place that has the copies `above`.
+/// Makes an upload an added entry with the options of `pin`. `above` is the destination's number of copies.
 pub(super) fn make_added(entry: &mut Entry, pin: &Pin, above: Option<ReplicationFactors>) {
     let copies = entry.copies.take();
-    // A pin's number never lowers that of its folder, but the one who adds a file may.
+    // A claim cannot lower the folder's number of copies, so a lower number is also set on the entry itself.
     entry.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
     entry.terms.claim = Claim::Added(Box::new(AddedClaim { copies, ..AddedClaim::of(pin) }));
 }
@@ -42,7 +43,7 @@ impl Files {
         Ok((to != before).then(|| Op::Repin { id, from: Box::new(from), to: Box::new(to) }))
     }
 
-    /// Gives a folder the options of the upload that has been merged into it, which had so many files.
+    /// Applies the options of a merged upload to its folder. `files` is the number of files in the upload.
     pub(super) async fn renew_folder(
         &self,
         folder: &NodePath,
@@ -53,7 +54,7 @@ impl Files {
         let (mut ops, copies) = if arrival.repeats(&folder.node) {
             (Vec::from_iter(self.renewal(folder, arrival)?), arrival.entry.copies)
         } else {
-            // Files that the upload is not about must lose no copy.
+            // Files that were not part of the upload must not lose copies.
             let is_allowed = |own: &ReplicationFactors| {
                 folder.node.files() <= files || own.highest(self.copies(folder)) == *own
             };
@@ -72,7 +73,8 @@ impl Files {
         }
     }
 
-    /// The same for a merge that has sent only what differs. `cid` and `files` describe the client's whole folder.
+    /// Like `renew_folder`, for a merge that uploaded only the differences. `cid` and `files` describe the
+    /// client's whole folder.
     pub async fn finish_merge(
         &self,
         folder: &NodePath,

@@ -1,4 +1,4 @@
-//! Bringing something back from Removed.
+//! Restores entries from Removed.
 
 use super::place::IncomingEntry;
 use super::removed::EMPTIED;
@@ -12,7 +12,8 @@ use pinfold_state::tree::{
     RemovalOrigin, REMOVED, ROOT,
 };
 
-/// The operations that give a folder those of some settings of which it has none. Rights and quotas come with its record.
+/// The operations that copy settings from `old` where `folder` has none. Permissions and quotas are part of
+/// its record instead.
 fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
     let (own, old) = (OwnSettings::of(folder), OwnSettings::of(old));
     let settings = [
@@ -25,7 +26,8 @@ fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
 }
 
 impl Files {
-    /// Puts something back where it was. A folder merges with one of its name; anything else gets a number if that is taken.
+    /// Restores an entry to its original place. A folder merges with one of the same name; otherwise a taken
+    /// name is numbered.
     pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
         let trail = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&trail)).await?;
@@ -44,7 +46,7 @@ impl Files {
         }
     }
 
-    /// Gives a path back to one of its [versions](Files::versions).
+    /// Makes one of a path's earlier [versions](Files::versions) the current one.
     pub async fn revert(&self, path: &TreePath, version: EntryId) -> Result<()> {
         let node = self.one_removed(version, AccessLevel::Write)?.node;
         self.place(&[Op::Review], &IncomingEntry::moved(node), &self.target(path, OnConflict::Replace)?)
@@ -52,7 +54,8 @@ impl Files {
             .map(drop)
     }
 
-    /// Whether a file from Removed becomes another file in a folder, because the one that it belongs to lives on.
+    /// Whether a removed file is restored as a separate file, because its original or a later version still
+    /// exists.
     pub(super) fn returns_as_copy(&self, removed: &NodePath, folder: EntryId) -> Result<bool> {
         let node = &removed.node;
         if node.folder != REMOVED || node.is_folder() {
@@ -68,7 +71,8 @@ impl Files {
             || latest.and_then(|latest| latest.entry.origin).is_some_and(|origin| origin.replaced))
     }
 
-    /// The folder that a removed one is merged into. An earlier version is not, nor one that is still a pin or a token's folder.
+    /// The existing folder to merge a removed one into. Earlier versions, folders that still have their CID,
+    /// and a token's folder are never merged.
     fn merges_with(&self, removed: &Node, folder: EntryId) -> Result<Option<Node>> {
         let roster = self.service.local.accounts().roster()?;
         let mut scopes = roster.rights.grants.values().filter_map(|grant| grant.scope);
@@ -80,7 +84,7 @@ impl Files {
         Ok(there.filter(|there| !stays_apart && there.is_folder() && there.access() == removed.own_access()))
     }
 
-    /// Moves what a removed folder has into a present one.
+    /// Moves the contents of a removed folder into an existing one.
     async fn restore_into(&self, removed: Node, there: Node) -> Result<PlacedEntry> {
         let target = |folder: &Node| WriteTarget {
             folder: folder.id,
@@ -103,19 +107,19 @@ impl Files {
                 }
             }
         }
-        // It stays for a rewind.
+        // The emptied folder stays in Removed, because a rewind needs it.
         let is_marked = removed.folder == REMOVED && self.service.local.checks_claims();
         let emptied = is_marked.then_some(Op::Set(removed.id, EntrySetting::Emptied(EMPTIED)));
         self.commit(emptied.into_iter().chain([Op::Review]).collect()).await?;
         Ok(PlacedEntry { path, entry: there.entry, existed: true, ..PlacedEntry::default() })
     }
 
-    /// The folder that something returns to: the one that it came from, unless that is gone or has moved to other readers.
-    /// What is missing on the way is created with the rights and settings that it had.
+    /// The folder to restore an entry to: its original one, unless that is gone or has moved to where other
+    /// users read it. Missing ancestors are recreated with their former permissions and settings.
     async fn folder_for(&self, removed: &NodePath) -> Result<EntryId> {
         let origin = removed.removed_from().unwrap_or_default();
         let path = TreePath::parse(&origin.path)?.split()?.0;
-        // From the inside out; the outer ones are missing if they were deleted for good.
+        // Innermost first. The outer ancestors are missing if they were deleted for good.
         let mut old: Vec<Node> = removed.above.iter().skip(1).rev().cloned().collect();
         old.extend(self.ancestors_at(origin.folder, origin.at)?);
         let old_top = old.get(path.0.len().wrapping_sub(1)).map(|top| top.id);
@@ -139,7 +143,7 @@ impl Files {
         Ok(folder)
     }
 
-    /// Finds or creates one folder on the way, never with other permissions than it had.
+    /// Finds or creates one ancestor, always with its former permissions.
     async fn recreate(
         &self,
         above: EntryId,
@@ -149,7 +153,7 @@ impl Files {
     ) -> Result<EntryId> {
         let removed_top = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT));
         let access = removed_top.map_or(origin.access.as_ref(), |top| top.access()).filter(|_| above == ROOT);
-        // One look at each name: a folder that appears after it may have other permissions.
+        // Look up each name only once: a folder that appears afterwards may have different permissions.
         let mut there = None;
         let name = name.or_numbered(true, |name| {
             there = self.tree.child(above, &name.key)?;

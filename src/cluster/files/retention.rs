@@ -1,4 +1,4 @@
-//! What ends a stay in Removed without anyone asking: its time, the number of versions, and a quota.
+//! Automatic deletion from Removed: by age, by number of versions, and by quota.
 
 use super::ages::{AgeMarks, RemovalAges};
 use super::removed::is_placeholder;
@@ -18,9 +18,9 @@ use pinfold_state::tree::{
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-/// A full board takes nothing that was removed more recently; it refuses writes instead.
+/// A full board never evicts anything removed more recently than this. It refuses writes instead.
 const SAFE_FOR: Duration = Duration::from_secs(48 * 3_600);
-/// Nothing was removed from a tree before November 2026; nanoseconds since 1970.
+/// November 2026, in nanoseconds since 1970. An earlier removal time must come from an unset clock.
 const PLAUSIBLE: i64 = 1_793_491_200_000_000_000;
 
 /// The longest time in Removed that a folder can have.
@@ -29,8 +29,8 @@ const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
 /// How many lines are traced in one pass over the moves.
 const TRACED_LINES: usize = 2_000;
 
-/// Each version has the log index and the time of its removal, and its id. So they sort in the order of the log, which no
-/// clock can change.
+/// Each version is its removal's log index and time, then its id, so that versions sort in log order whatever
+/// the clocks say.
 type VersionsByLine = HashMap<EntryId, Vec<(u64, i64, EntryId)>>;
 
 /// The versions that each file has beyond its latest `kept`. Blocks.
@@ -52,7 +52,7 @@ fn surplus_versions(tree: &Tree, mut lines: VersionsByLine, kept: usize) -> Resu
     Ok(surplus)
 }
 
-/// The time, as far as it matters for Removed.
+/// The current time for retention: measured ages and the wall clock.
 #[derive(Clone)]
 pub(super) struct RetentionClock {
     pub(super) marks: AgeMarks,
@@ -60,7 +60,7 @@ pub(super) struct RetentionClock {
 }
 
 impl RetentionClock {
-    /// Whether a full board may take something in Removed.
+    /// Whether a full board may evict a removed entry.
     pub(super) fn may_squeeze(&self, node: &Node) -> bool {
         !node.terms.retention.is_protected && self.has_passed(node, SAFE_FOR)
     }
@@ -81,7 +81,7 @@ impl Files {
         seconds.map_or(self.service.local.settings.versions_kept_for, Duration::from_secs)
     }
 
-    /// For how long what is removed at a place can be restored.
+    /// How long entries removed from this place can be restored.
     pub fn keep(&self, place: &NodePath) -> Duration {
         self.or_default(place.keep())
     }
@@ -97,7 +97,7 @@ impl Files {
         Ok(())
     }
 
-    /// The time of something in Removed: what it had when it was removed, unless its folder has been given more since.
+    /// A removed entry's retention: the value at its removal, or its folder's if that has since been raised.
     fn kept_for(&self, origin: &RemovalOrigin, node: &Node) -> Result<Duration> {
         let folder = self.tree.trail(origin.folder)?.filter(|_| node.terms.keep.is_none());
         let more = folder.and_then(|folder| folder.keep()).max(node.terms.longest_keep);
@@ -118,7 +118,7 @@ impl Files {
     async fn expire_history(&self, now: &RetentionClock, batch: &mut OpBatch) -> Result<()> {
         let mut moves = runtime::unblocked(self.tree.moves());
         while let Some(moved) = moves.try_next().await? {
-            // A remnant may stand in for an entry that is gone.
+            // Expire by age even if the entry is gone, because a remnant may stand in for it.
             if now.marks.age(moved.index) >= self.or_default(moved.former.keep) {
                 self.push(batch, vec![Op::ForgetMove { index: moved.index, id: moved.id }]).await?;
             }
@@ -166,7 +166,7 @@ impl Files {
                 && !is_placeholder(origin, node)
         };
         let mut versions = VersionsByLine::new();
-        // A folder with a quota may have as much again in Removed.
+        // A folder's removed files may take up as much space as its quota.
         let mut used = HashMap::<EntryId, u64>::new();
         let is_live = |id: EntryId| {
             self.tree.trail(id).is_ok_and(|trail| trail.is_some_and(|trail| trail.area() == ROOT))
@@ -196,7 +196,7 @@ impl Files {
             let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
                 && now.has_passed(&node, SAFE_FOR);
-            // A board whose clock was not set removed it. Its date is today's.
+            // The entry was removed by a board whose clock was unset. Stamp it with the current time.
             if origin.at < PLAUSIBLE && super::now() >= PLAUSIBLE {
                 self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])
                     .await?;

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 /// What the entries of a pin need.
 struct PinRequirement {
     pin: Box<Pin>,
-    /// Another number of copies than they have.
+    /// The required number of copies, if it differs from the current one.
     factors: Option<ReplicationFactors>,
     /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a restricted folder.
     is_mixed: bool,
@@ -24,7 +24,7 @@ struct PinRequirement {
     is_outdated: bool,
 }
 
-/// What the entries of a pin are.
+/// A summary of the entries that use a pin.
 #[derive(Default)]
 struct PinUsage {
     /// One of them needs all of the pin's content.
@@ -32,7 +32,7 @@ struct PinUsage {
     has_parts: bool,
     /// A number of copies is set for one of them.
     is_explicit: bool,
-    /// One of them was made as a claim of its own.
+    /// One of them has a recorded claim.
     is_recorded: bool,
     wanted_copies: Vec<ReplicationFactors>,
     /// The different permissions that they have.
@@ -46,7 +46,7 @@ struct PinUsage {
 }
 
 impl Files {
-    /// Goes through all pins, if a change has asked for that.
+    /// Reviews all pins, if a change has requested that.
     pub(super) async fn review(&self) -> Result<()> {
         let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };
         let files = self.clone();
@@ -77,7 +77,7 @@ impl Files {
         Ok(())
     }
 
-    /// Does for one pin what the review that was just asked for would do to its number of copies.
+    /// Updates one pin's number of copies now, ahead of the pending review.
     pub(super) async fn review_now(&self, cid: Cid) -> Result<()> {
         let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };
         let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
@@ -142,9 +142,10 @@ impl Files {
             users.wanted_copies.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
         // Splitting frees nothing while one folder needs all of the content with the highest number.
         let is_all_needed = users.whole_folders.values().any(|own| *own == Some(requested));
-        // Those who see only the files that were taken out do not see its pin, and their backups would lack them.
+        // Users who see only the files that were moved out cannot see the folder's pin, so their backups
+        // would miss those files.
         let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
-        // Strangers get all of a pin or none of it.
+        // The public network gets all of a pin or none of it, so a removed file would hold back the others.
         let is_withheld = users.has_removed && users.has_strays && self.service.network.shares_everything();
         let is_mixed =
             may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
@@ -167,8 +168,8 @@ impl Files {
         }))
     }
 
-    /// Everyone who holds it stays for now; a copy is dropped only when the others are verified. It lowers the number only if the
-    /// note of the review is still `review`.
+    /// Changes a pin's number of copies. All holders stay for now: a copy is dropped only once the others are
+    /// verified. The number is lowered only if the review note still equals `review`.
     pub(super) fn recount(&self, pin: &Pin, factors: ReplicationFactors, review: Option<Vec<u8>>) -> Op {
         let wanted = Pin { replication_min: factors.0, replication_max: factors.1, ..pin.clone() };
         let holders = if pin.is_everywhere() {

@@ -1,4 +1,5 @@
-//! Programs that save a file by giving its name to another one. The new file continues the versions and links of the old.
+//! Support for programs that save by renaming a new file into place. The new file continues the versions and
+//! links of the old.
 //!
 //! The two are joined only when the old file is deleted. One that is renamed and kept is a file of its own, and keeps its links.
 
@@ -13,9 +14,9 @@ use pinfold_state::tree::{
 };
 use std::time::Duration;
 
-/// Between renaming the old file and deleting it, the new one may be uploaded.
+/// Maximum time between renaming the old file and deleting it. It includes the upload of the new one.
 const RENAMED_WITHIN: Duration = Duration::from_secs(300);
-/// Between deleting the old file and the request that creates the new one.
+/// Maximum time between deleting the old file and the request that creates the new one.
 const DELETED_WITHIN: Duration = Duration::from_secs(10);
 /// How many log entries and moves are searched for the rename.
 const RECENT_MOVES: usize = 2_000;
@@ -26,7 +27,7 @@ fn ago(span: Duration) -> i64 {
     now().saturating_sub(span.as_nanos() as i64)
 }
 
-/// What was removed within `span`, oldest first. After a bulk delete, only the latest of it.
+/// The entries removed within `span`, oldest first. After a bulk delete, only the latest ones.
 fn recent_removals(tree: &Tree, span: Duration) -> Result<Vec<Node>> {
     let since = |time: i64| tree.children(REMOVED, &time.to_be_bytes(), RECENT_REMOVALS);
     let (mut too_early, mut late_enough) = (ago(span), now());
@@ -50,7 +51,7 @@ fn has_versions(node: &Node) -> bool {
     node.body == EntryKind::File && !is_clutter(&node.name)
 }
 
-/// Moves `new` to where it is, as the next version of `old`.
+/// Makes `new` the next version of `old`, by moving it onto its own name.
 fn succeeding(old: &Node, new: Node) -> Result<Vec<Op>> {
     let (folder, mut entry) = (new.folder, new.entry.clone());
     let settings = inherit(&mut entry, old, &IncomingEntry::moved(new));
@@ -90,7 +91,7 @@ impl Files {
         let Some(new) = self.writable_file(new.id)?.filter(|new| new.access() == old.access()) else {
             return Ok(false);
         };
-        // No program shares the name under which it sets a file aside.
+        // A file that was shared under its new name is not a program's temporary backup.
         if !self.takes_over(&old.node, &new, RENAMED_WITHIN)? || self.tree.is_shared_as_named(&old.node)? {
             return Ok(false);
         }
@@ -100,7 +101,8 @@ impl Files {
         .await
     }
 
-    /// Lets a file under a new name continue the one that was deleted there just before. Its upload took `upload`.
+    /// Makes a new file the next version of one just deleted at the same path. `upload` is how long its
+    /// upload took.
     pub async fn continue_deleted(&self, new: EntryId, upload: Duration) -> Result<()> {
         let removed = recent_removals(&self.tree, DELETED_WITHIN + upload)?;
         if removed.is_empty() {
@@ -119,7 +121,7 @@ impl Files {
         if !self.takes_over(old, &new, DELETED_WITHIN + upload)? {
             return Ok(());
         }
-        // A file that has had the name since then is the one that continues it.
+        // If another file has had the name in between, that file is the successor.
         let (tree, since, folder, name) =
             (self.tree.clone(), old.terms.removed_in, new.node.folder, old.name.clone());
         let left_it = move |moved: MoveRecord| moved.former.folder == folder && moved.former.name == name;

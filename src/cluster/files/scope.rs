@@ -5,7 +5,7 @@ use pinfold_base::error::Result;
 use pinfold_base::input::path::{TreePath, MAX_DEPTH};
 use pinfold_state::tree::{EntryId, EntryKind, FileEvent, Lookup as _, Node, NodePath, RemovalOrigin, ROOT};
 
-/// The way from the top folder to a token's own. The default hides nothing.
+/// The path from the top folder to a token's folder. The default hides nothing.
 #[derive(Clone, Default)]
 pub(super) struct ScopePath {
     above: Vec<EntryId>,
@@ -15,12 +15,12 @@ pub(super) struct ScopePath {
 }
 
 impl ScopePath {
-    /// Whether a node shows, provided that its folder does.
+    /// Whether a node is visible, given that its folder is.
     pub(super) fn shows(&self, node: &Node) -> bool {
         !self.above.contains(&node.folder) || self.folder == Some(node.id) || self.above.contains(&node.id)
     }
 
-    /// A node without what would tell of the rest of a folder on the way.
+    /// Strips from an ancestor of the token's folder everything that would reveal its other contents.
     pub(super) fn masked(&self, mut node: Node) -> Node {
         if self.above.contains(&node.id) {
             let entry = &mut *node.entry;
@@ -67,14 +67,14 @@ impl Files {
         Ok(false)
     }
 
-    /// Whether something was removed from a token's folder, and from one that is still there.
+    /// Whether an entry's origin was inside the token's folder when it was removed, and still is.
     pub(super) fn was_in_scope(&self, origin: &RemovalOrigin) -> Result<bool> {
         let Some(scope) = self.principal.scope else { return Ok(true) };
         Ok(self.is_in_scope(origin.folder)?
             && self.ancestors_at(origin.folder, origin.at)?.iter().any(|folder| folder.id == scope.folder))
     }
 
-    /// Whether the caller may hear of a change.
+    /// Whether the caller may receive an event.
     pub fn hears(&self, event: &FileEvent) -> bool {
         let is_within = |folder: NodePath| {
             Some(TreePath::parse(&event.path).ok()?.is_within(&TreePath::parse(&folder.path()).ok()?))

@@ -15,7 +15,7 @@ use pinfold_state::tree::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What the audit log says of a setting; `None` for those that it does not record.
+/// A setting's name and value for the audit log, or `None` if it is not audited.
 fn described(setting: &EntrySetting) -> Option<(&'static str, String)> {
     let or_inherit = |value: Option<String>| value.unwrap_or_else(|| "inherit".to_owned());
     Some(match setting {
@@ -42,7 +42,7 @@ fn described(setting: &EntrySetting) -> Option<(&'static str, String)> {
 }
 
 impl Files {
-    /// Returns sentences on what else that has done.
+    /// Applies settings. Returns notes for the user about their side effects.
     pub async fn set(&self, what: &NodePath, settings: Vec<EntrySetting>) -> Result<Vec<String>> {
         self.check_write(what)?;
         let mut ops = Vec::new();
@@ -101,7 +101,8 @@ impl Files {
         Ok(notes)
     }
 
-    /// What records the permissions that `new` replaces, for as long as any earlier move is recorded.
+    /// The operation that records the permissions replaced by `new`. The record lasts as long as any earlier
+    /// move's.
     fn noting_access(&self, top: &NodePath, new: Option<&FolderAccess>) -> Result<Option<Op>> {
         let is_due = top.node.folder == ROOT && top.access() != new && self.service.local.checks_claims();
         let longest = self.tree.area(ROOT)?.terms.longest_keep;
@@ -109,8 +110,8 @@ impl Files {
         Ok(is_due.then(|| Op::noting_access(&top.node, now(), keep)))
     }
 
-    /// Finds or creates the folder of a new token, which permissions know by `name`. With `is_private`, it is for that and the
-    /// caller alone.
+    /// Finds or creates the folder for a new token, which appears in permissions as `name`. With
+    /// `is_private`, only the token and the caller get access.
     pub(crate) async fn folder_for_token(
         &self,
         path: &TreePath,
@@ -158,8 +159,8 @@ impl Files {
         Ok(folder.node.id)
     }
 
-    /// Names in new permissions the folder's tokens that act for no user, so that they keep working. Returns a sentence on the
-    /// others, if their users lose rights.
+    /// Adds the folder's user-less tokens to new permissions, so that they keep working. Returns a note about
+    /// any other tokens whose users lose access.
     fn keep_tokens(&self, folder: &NodePath, access: &mut Option<FolderAccess>) -> Result<Option<String>> {
         let Some(access) = access else { return Ok(None) };
         access.users.retain(|name, _| !name.starts_with(FolderAccess::TOKEN));
@@ -185,7 +186,7 @@ impl Files {
         }))
     }
 
-    /// A sentence on how many private folders follow a setting of the top folder.
+    /// A note on how many private folders inherit a setting of the top folder.
     async fn reach_of(&self, what: &NodePath, setting: &EntrySetting) -> Result<Option<String>> {
         let Some((name, _)) = described(setting).filter(|_| what.node.id == ROOT) else { return Ok(None) };
         let (tree, setting) = (self.tree.clone(), setting.clone());

@@ -1,8 +1,8 @@
 //! Replacing the pin of an added folder, on the same holders and only after the guard has agreed.
 //!
-//! A folder that has lost files is *pruned*: a pin of what is left takes over. Where its files need different numbers of copies,
-//! or the boards cannot take the few new blocks, it is *split*: each file gets a pin of its own. Both are recorded in the
-//! folder's [`Bundle`] until then, so a new leader carries on.
+//! A folder that has lost files is *pruned*: a pin of what is left takes over. Where its files need different
+//! numbers of copies, or the boards cannot take the few new blocks, it is *split*: each file gets a pin of
+//! its own. Both are recorded in the folder's [`Bundle`] until they finish, so a new leader carries on.
 
 use super::add::BlockUpload;
 use super::Files;
@@ -34,8 +34,9 @@ impl Files {
         Ok(self.bundles_of(pin)?.iter().any(|(_, bundle)| !bundle.is_settled() && !bundle.is_splitting()))
     }
 
-    /// Begins to replace the pin of a folder that has lost files; false if it stays. A folder's CID may have been published,
-    /// so its pin stays while files are only added or moved, or while it cannot be read.
+    /// Starts replacing the pin of a folder that has lost files. Returns false if the pin stays. A folder's
+    /// CID may have been published, so its pin stays while files are only added or moved, or while it cannot
+    /// be read.
     pub(super) async fn prune(&self, pin: &Pin, review: &[u8]) -> Result<bool> {
         let cid = pin.cid;
         let needed = self.needed(cid).await?;
@@ -51,7 +52,7 @@ impl Files {
             }
         };
         match self.pin_successor(pin, blocks, review).await {
-            // Entries have come meanwhile, and another review follows.
+            // Entries were added meanwhile, and another review will follow.
             Err(error) if error.kind() == Kind::Conflict => {}
             Err(error) if error.kind() == Kind::Full => self.begin_split(&cid).await?,
             done => done?,
@@ -87,7 +88,7 @@ impl Files {
             ..Pin::new(root, Timestamp::now())
         };
         ReplicationFactors(new.replication_min, new.replication_max) = old.factors();
-        // Or a board that shares everything would publish what is left of a private folder.
+        // Otherwise a board that shares everything would publish what is left of a private folder.
         new.set_mark(old.private_mark());
         let mut upload = BlockUpload::beside(&self.service, &new)?;
         for block in blocks {
@@ -108,7 +109,8 @@ impl Files {
         self.commit(ops).await.map(|()| stored.done())
     }
 
-    /// Has a pin split once its holders have verified it. Boards of older releases cannot verify, so with them it is at once.
+    /// Schedules a split for when the holders have verified the pin. Older releases cannot verify, so with
+    /// them it is split immediately.
     pub(super) async fn begin_split(&self, pin: &Cid) -> Result<()> {
         if !self.service.local.has_claims() {
             return self.split(pin).await;
@@ -118,7 +120,7 @@ impl Files {
         self.commit_unless_changed(ops.collect()).await.map(drop)
     }
 
-    /// Ends the replacements that were begun. `seen` is the log index at which there were none.
+    /// Finishes pending replacements. `seen` is the last log index at which there were none.
     pub(super) async fn settle_bundles(&self, seen: &mut u64) -> Result<()> {
         let applied = self.tree.0.applied().index;
         if applied == *seen {

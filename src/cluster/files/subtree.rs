@@ -1,6 +1,7 @@
 //! A file, or a folder with everything in it, on its way into the tree.
 //!
-//! A folder may need many log entries. It is built in [`STAGED`], where nobody sees it, and then moved into place by one.
+//! A folder may need many log entries. It is built in [`STAGED`], where nobody sees it, and then moved into
+//! place atomically.
 
 use super::place::IncomingEntry;
 use super::{new_id, now, Files, PlacedEntry, WriteTarget};
@@ -16,7 +17,7 @@ use pinfold_state::tree::{
 
 /// Large subtrees take turns, one log entry each. Many at once would delay every other write beyond its time limit.
 static STAGING: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
-/// Entries from which a subtree counts as large.
+/// A subtree with at least this many entries counts as large.
 const LARGE: usize = 256;
 
 #[derive(Default)]
@@ -26,9 +27,9 @@ pub(crate) struct Subtree {
     pub(crate) keeper: Option<StoredCid>,
     /// Whether the client has named the pin of an added entry.
     pub(crate) is_named: bool,
-    /// What got a number, by its paths from the top.
+    /// Entries that got a numbered name, with paths relative to the top.
     pub(crate) renamed: Vec<RenamedPath>,
-    /// What is below the top: folder and record, by id. A folder's id is lower than those of its contents.
+    /// Each descendant's folder and record, sorted by id. A folder's id is lower than those of its contents.
     below: Box<Sorter>,
     names: Box<FingerprintSet>,
 }
@@ -60,14 +61,15 @@ impl Subtree {
     }
 }
 
-/// The number of copies for a copy of an entry, which is an ordinary file even if that is an added one.
+/// The replication factors for a copy of an entry. The copy is always ordinary, so an added entry's factors
+/// carry over from its claim.
 pub(super) fn own_copies(entry: &Entry) -> Option<ReplicationFactors> {
     let pinned = entry.terms.claim.added().and_then(|added| added.copies);
     entry.copies.into_iter().chain(pinned).reduce(ReplicationFactors::highest)
 }
 
 impl Files {
-    /// A copy of something under the id `top`, with new ids below it.
+    /// Copies a subtree, with the id `top` for its root and new ids below it.
     pub(super) async fn outline_of(&self, node: &Node, top: EntryId, deep: bool) -> Result<Subtree> {
         let copy = |entry: &Entry| {
             let id = new_id()?;
@@ -89,7 +91,8 @@ impl Files {
         if node.is_folder() && !deep {
             (subtree.top.content, subtree.top.keeper) = (None, None);
         } else if node.is_folder() {
-            // The walk is depth first, so the folders above an entry are enough: their ids, and those of their copies.
+            // The walk is depth first, so only the current ancestors need a mapping from original id to copy
+            // id.
             let mut above = vec![(node.id, top)];
             let mut below = self.walk(node);
             while let Some((_, node)) = below.try_next().await? {
@@ -104,7 +107,7 @@ impl Files {
         Ok(subtree)
     }
 
-    /// Builds an outline in [`STAGED`]. The last operations stay in the batch.
+    /// Builds a subtree in [`STAGED`]. The last operations stay in the batch.
     pub(super) async fn stage(&self, batch: &mut OpBatch, subtree: Subtree) -> Result<()> {
         self.push(batch, vec![Op::put(STAGED, *subtree.kept_top(), true)?]).await?;
         let (is_large, mut turn) = (subtree.len() >= LARGE, None);
@@ -129,7 +132,7 @@ impl Files {
         Ok(())
     }
 
-    /// Puts an outline into the tree, after the operations in `first`.
+    /// Puts a subtree into the tree, after the operations in `first`.
     pub(crate) async fn insert_subtree(
         &self,
         first: Vec<Op>,
@@ -147,7 +150,7 @@ impl Files {
         };
         let merged = self.tree.child(target.folder, &name.key)?;
         let merged = merged.filter(|there| target.merge && there.is_folder() && subtree.top.is_folder());
-        // Planning first refuses early, and finds a folder that is there already.
+        // Plan before staging, to fail early and to detect an identical existing folder.
         if merged.is_none()
             && (arrival.is_new || self.plan(&arrival, target, None)?.1.entry.id != subtree.top.id)
         {
@@ -162,7 +165,8 @@ impl Files {
             let Some(there) = merged else { return self.place(&last, &arrival, target).await };
             let there = self.folder_of(target)?.down(there);
             self.check_write(&there)?;
-            // Part of it may be there already, and the state checks the folder's own size.
+            // Count only the minimum growth, since some files may exist already. The state checks the
+            // folder's actual size.
             let (size, files) =
                 self.tree.node(arrival.entry.id)?.map_or((0, 0), |staged| (staged.size, staged.files()));
             self.check_shared_quota(&there, size.saturating_sub(there.node.size)).await?;

@@ -17,7 +17,7 @@ use pinfold_state::tree::{
 };
 use pinfold_state::{Pin, RequestId};
 
-/// Most paths of each kind that an answer names.
+/// Most paths of each kind that a response lists.
 const MAX_NAMED: usize = 100;
 
 impl Files {
@@ -97,8 +97,8 @@ impl Files {
         .await
     }
 
-    /// The answer for a CID without a pin: there is nothing left to end if a folder was added with it, and other pins have taken
-    /// over.
+    /// Unpins a CID that has no pin. This succeeds without effect if it is an added folder whose pin was
+    /// pruned or split.
     fn unpin_replaced(&self, cid: Cid) -> Result<(Pin, Option<UnpinOutcome>)> {
         let went = Some(UnpinOutcome { still_kept: true, ..UnpinOutcome::default() });
         let successor = self.tree.bundle(&cid)?.pin.0;
@@ -118,7 +118,7 @@ impl Files {
         Err(Error::not_found(NOT_PINNED))
     }
 
-    /// Ends the plain pin and the requests; the record as it was, or `None` if there were none.
+    /// Ends the plain pin and the requests. Returns the previous record, or `None` if there were none.
     async fn unpin_claims(&self, cid: Cid) -> Result<Option<Pin>> {
         if !self.service.local.has_claims() && self.service.local.has_tree() {
             self.service.local.catch_up().await?;
@@ -174,7 +174,7 @@ impl Files {
         Err(Error::conflict(format!("{cid} is not pinned, but kept by {what}: {fix}")))
     }
 
-    /// Ends the claims of added entries; whether there were any.
+    /// Ends the claims of added entries. Returns whether there were any.
     async fn end_added(
         &self,
         cid: Cid,
@@ -271,7 +271,7 @@ impl Files {
         self.end_added(cid, None, ClaimEnd::Removal, &mut UnpinOutcome::default()).await.map(drop)
     }
 
-    /// Ends the claims of the added entries that have expired; the next expiry.
+    /// Ends the claims of the added entries that have expired. Returns the next expiry.
     pub(crate) async fn expire_added(&self, now: Timestamp) -> Result<Option<Timestamp>> {
         let mut next = None;
         let mut after = Some(Vec::new());
@@ -296,7 +296,8 @@ impl Files {
         Ok(next)
     }
 
-    /// Pins the content of an unpinned entry again, if it has not been collected. Returns what makes the entry an added one.
+    /// Pins the content of an unpinned entry again, if it has not been collected. Returns the operation that
+    /// makes the entry an added one.
     pub(super) async fn pin_again(
         &self,
         node: &Node,

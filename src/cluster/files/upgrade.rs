@@ -1,5 +1,6 @@
-//! Named pins become added entries, and their older versions go to Removed: when a cluster gets its tree, when a backup without
-//! a tree is restored or a list with versions is imported, and when a name that a pin still has is replaced.
+//! Converts named pins to added entries, and moves their older versions to Removed. This happens when a
+//! cluster gets its tree, when a backup without a tree is restored, when a list with versions is imported,
+//! and when an upload replaces a name that a pin still holds.
 //!
 //! A pin stays only a pin if it expires, is direct, is not UnixFS, is a huge folder, has no copy, or has a name that no file can
 //! have. A name with versions can be a path, whose folders are then created. Requests of the pinning service stay requests. Each entry takes over its pin in the same commit, which is refused if
@@ -20,16 +21,17 @@ use pinfold_state::{holder, Command, Pin, PinMode, PinReader, PinRequest, PinTyp
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
-/// How often a page of pins starts over because content cannot be read: boards that were just restarted need a moment.
+/// Attempts at a page of pins whose content cannot be read. Freshly restarted boards need a moment.
 const ATTEMPTS: u32 = 3;
-/// Nobody asked for this conversion, so it must fit into the memory of a small board.
+/// Maximum entries of a converted folder. The conversion is automatic, so it must fit in a small board's
+/// memory.
 const MOST_ENTRIES: usize = 100_000;
 
 /// A name under which a pin becomes an entry.
 struct PinName {
     cid: Cid,
     request: PinRequest,
-    /// What hands the pin over to the entry.
+    /// The operation that hands the pin over to the entry.
     handover: Op,
 }
 
@@ -40,13 +42,13 @@ impl PinName {
         PinName { cid, request, handover }
     }
 
-    /// Of several with one name, the highest gets it: the present version of the name, or else the newest pin.
+    /// When pins share a name, the highest rank gets it: the name's current version, or else the newest pin.
     fn rank(&self) -> (bool, i64) {
         (self.request.id != 0, self.request.created.unix_nanos())
     }
 }
 
-/// Who gets which name in one conversion, by hashes of the names.
+/// Which pin gets which name in one conversion, keyed by name hash.
 #[derive(Default)]
 struct NameAssignments {
     hasher: RandomState,
@@ -131,8 +133,8 @@ impl Files {
         !consensus.members().iter().all(|member| member.witness || consensus.answers(member))
     }
 
-    /// Converts the names with versions that are paths, which releases before 0.12 kept as pins if the folder was missing; how
-    /// many entries it made.
+    /// Converts versioned names that are paths, which releases before 0.12 kept as pins if the folder was
+    /// missing. Returns the number of entries created.
     pub(crate) async fn convert_paths(&self, gives_up: bool) -> Result<u64> {
         let mut names = self.all_names().await?;
         let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, |mut pins| {
@@ -159,7 +161,8 @@ impl Files {
         let files = self.clone();
         runtime::unblock(move || {
             let mut names = NameAssignments::default();
-            // The first pass finds the names with older versions, by which the second knows their present ones.
+            // The first pass finds the names with older versions, so that the second can identify their
+            // current versions.
             for _ in 0..2 {
                 for pin in &PinReader::new(files.tree.0.clone()) {
                     files.labels(&pin?, &names)?.iter().for_each(|label| names.note(label));
@@ -189,7 +192,7 @@ impl Files {
         Ok(labels.into_iter().map(|request| PinName::of(pin.cid, request)).collect())
     }
 
-    /// Converts the pins of a list from a release without a tree, which have just been restored; how many entries it made.
+    /// Converts freshly restored pins from a release without a tree. Returns the number of entries created.
     pub async fn convert_list(&self, mut pins: impl Stream<Item = Result<Pin>> + Unpin) -> Result<u64> {
         self.service.local.consensus().check_version(pinfold_state::version::CLAIMS)?;
         let mut names = NameAssignments::default();
@@ -200,7 +203,7 @@ impl Files {
             }
             let own = (!pin.only_requested).then(|| PinRequest::own(&pin));
             for request in own.into_iter().chain(pin.requests).filter(|request| !request.name.is_empty()) {
-                // Importing has made one plain pin of all its requests.
+                // The import merged all of its requests into one plain pin.
                 let label = PinName { cid: pin.cid, request, handover: Op::TakeOver(StoredCid(pin.cid), 0) };
                 names.note(&label);
                 labels.push(label);
@@ -248,7 +251,7 @@ impl Files {
             self.convert(&mut batch, &mut names, PinName::of(cid, request), (folder, name.clone()), true)
                 .await?;
             match self.commit(batch.take()).await {
-                // The leader was faster.
+                // The leader converted it first.
                 Err(error) if error.kind() == Kind::Conflict => self.service.local.catch_up().await?,
                 done => done?,
             }
@@ -270,7 +273,7 @@ impl Files {
         let (Some(name), folder) = (path.pop(), TreePath(path)) else { return Ok(false) };
         if let Some(top) = folder.0.first() {
             let has_versions = names.has_versions(text) || holder(&*self.tree.0, text)?.is_some();
-            // A pin is for all to see.
+            // Pins are visible to everyone, so they must not move into a restricted folder.
             let is_restricted = self.tree.child(ROOT, &top.key)?.is_some_and(|top| top.access().is_some());
             if !has_versions || is_restricted {
                 return Ok(false);
@@ -285,7 +288,8 @@ impl Files {
         self.convert(batch, names, label, (&self.get(&folder)?, name), gives_up).await
     }
 
-    /// Whether it made an entry. With `gives_up`, a pin whose content cannot be read now stays a pin.
+    /// Returns whether an entry was created. With `gives_up`, a pin whose content cannot be read now stays a
+    /// pin.
     async fn convert(
         &self,
         batch: &mut OpBatch,
@@ -358,7 +362,7 @@ impl Files {
         self.push(batch, vec![placed, claim, label.handover]).await.map(|()| true)
     }
 
-    /// The name itself for the pin that is to get it, and otherwise one with a number that no other pin has as its name.
+    /// The plain name for the highest-ranked pin. Others get a numbered name that no other pin uses.
     fn free_name(
         &self,
         names: &mut NameAssignments,

@@ -1,4 +1,5 @@
-//! New content. Its blocks are durable on their holders before the entry is proposed, so a write that breaks off changes nothing.
+//! Writes new content. Its blocks are durable on their holders before the entry is proposed, so an aborted
+//! write changes nothing.
 
 use super::add::BlockUpload;
 use super::dag::entry_of;
@@ -18,12 +19,12 @@ use pinfold_state::tree::{
 use pinfold_state::Pin;
 use std::sync::OnceLock;
 
-/// What a client has sent with a file, such as `SHA1:… MD5:…`.
+/// The checksums that a client sent with a file, such as `SHA1:… MD5:…`.
 #[derive(Clone)]
 pub struct Checksums(pub String);
 
 impl Checksums {
-    /// The property that holds them. It names their CID, because the next version inherits it.
+    /// The property that holds them. Its value includes the CID, because the file's next version inherits it.
     pub const PROPERTY: &str = "{urn:pinfold}checksums";
     const TAGS: [&str; 2] = ["<checksums xmlns=\"urn:pinfold\">", "</checksums>"];
 
@@ -52,7 +53,7 @@ impl Files {
         self.write_if(None, target, requested, about, checksums, content).await
     }
 
-    /// The same, unless the state refuses `condition`, which is committed with it.
+    /// Like `write`, but commits `condition` with the file, and fails if the state rejects it.
     pub(super) async fn write_if(
         &self,
         condition: Option<Op>,
@@ -138,7 +139,7 @@ impl Files {
             merge: false,
         };
         let mut options = self.pin_options(&target)?;
-        // They have all its other blocks.
+        // Prefer the current holders, which have all the file's other blocks.
         options.user_allocations = self.keeper_of(&what.node)?.map(|pin| pin.allocations).unwrap_or_default();
         let mut upload = BlockUpload::begin(&self.service, options).await?;
         let done = unixfs::restamp(&*self.blocks()?, &cid, about, upload.sink()).await?;
@@ -148,7 +149,7 @@ impl Files {
             .map(drop)
     }
 
-    /// What a pin for this place looks like.
+    /// The pin options for content written to this target.
     pub(crate) fn pin_options(&self, target: &WriteTarget) -> Result<PinOptions> {
         let name = self.pin_name(target, target.name.as_ref().map_or("", |name| &name.text))?;
         let place = self.existing_or_folder(target)?;
@@ -181,7 +182,7 @@ impl Files {
         // With claims, the state adds the holders and the copies by itself.
         let Some(old) = old else { return Ok(ops) };
         let factors = pin.factors().highest(old.factors());
-        // The earlier holders may be gone, so the new ones keep it until failover has compared.
+        // The earlier holders may be gone, so add the new ones until failover has checked the copies.
         if factors != old.factors() || !pin.allocations.iter().all(|holder| old.is_allocated_to(holder)) {
             let holders = pin.allocations.iter().map(|holder| holder.to_bytes()).collect();
             ops.extend([Op::Copies { cid: StoredCid(pin.cid), factors, holders }, Op::Review]);

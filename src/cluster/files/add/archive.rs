@@ -1,4 +1,4 @@
-//! `add` of a CAR archive: its blocks as they are, then its roots as pins.
+//! `add` of a CAR archive: stores its blocks unchanged and pins its roots.
 
 use super::outline::ArchiveOutline;
 use super::{AddPart, PartKind, UploadImport};
@@ -18,7 +18,7 @@ use std::collections::HashSet;
 const MAX_ROOTS: usize = 1_000;
 
 impl UploadImport {
-    /// Takes one archive; nothing is pinned of one that is damaged, or cut off inside a block.
+    /// Imports one archive. Nothing is pinned if it is damaged or ends in the middle of a block.
     pub(super) async fn archive(
         &mut self,
         caller: &Files,
@@ -38,7 +38,7 @@ impl UploadImport {
         }
         let pins = !self.options.no_pin && !self.options.only_hash;
         if pins {
-            // What cannot be pinned is refused before anything is stored.
+            // Reject roots that cannot be pinned before storing anything.
             roots
                 .iter()
                 .try_for_each(|root| self.service.pins.described(*root, &self.options.pin)?.check())?;
@@ -53,7 +53,7 @@ impl UploadImport {
             bytes += block.data.len() as u64;
             let inline = inline_content(&block.cid).is_some();
             if missing.remove(&block.cid) || inline && roots.contains(&block.cid) {
-                // A root that is no file has no size to tell.
+                // A root that is not a UnixFS node is reported with size 0.
                 let size = Node::read(&block.cid, block.data.clone()).map_or(0, |node| node.size());
                 roots
                     .iter()
@@ -92,7 +92,7 @@ impl UploadImport {
     }
 }
 
-/// The bytes of the file that has begun. A second one is an error: which of them was meant?
+/// The content of the current file. A second file is an error.
 fn content(parts: BoxStream<'static, Result<AddPart>>) -> BoxStream<'static, Result<Bytes>> {
     let bytes = |part: Result<AddPart>| match part? {
         AddPart::Data(data) => Ok(data),

@@ -1,4 +1,5 @@
-//! The way of all new content into the cluster: choose its holders, send them the blocks, and wait until enough have them.
+//! How all new content enters the cluster: choose its holders, send them the blocks, and wait until enough
+//! have them.
 
 use super::fanout::{AckPolicy, BlockFanout, Board, FarHolder, Holder, SpareHolder};
 use super::holder::{store_locally, store_remotely, PendingCommit};
@@ -30,7 +31,7 @@ impl BlockUpload {
         Ok(BlockUpload { service: service.clone(), options: Box::new(options), holders, allocations, fanout })
     }
 
-    /// The same for `add`, which may keep the blocks on this peer, leave them unpinned, or only hash them.
+    /// Like `begin`, but `add` may also keep the blocks on this peer, leave them unpinned, or only hash them.
     pub(super) async fn for_add(service: &Arc<FileService>, add: &AddOptions) -> Result<BlockUpload> {
         let options = Box::new(add.pin.clone());
         let (holders, allocations) =
@@ -46,7 +47,7 @@ impl BlockUpload {
         Ok(BlockUpload { service: service.clone(), options, holders, allocations, fanout: Box::new(fanout) })
     }
 
-    /// For blocks that belong with those of a pin: they go to its holders, and to nobody else.
+    /// Starts an upload that goes only to the holders of an existing pin.
     pub(crate) fn beside(service: &Arc<FileService>, pin: &Pin) -> Result<BlockUpload> {
         let mut holders = service.metrics.alive();
         holders.retain(|peer| pin.is_allocated_to(peer));
@@ -69,7 +70,7 @@ impl BlockUpload {
         self.holders.iter().map(ToString::to_string).collect()
     }
 
-    /// Waits until the blocks are durable, and returns what keeps them until their pins are committed.
+    /// Waits until the blocks are durable. The returned guard protects them until their pins are committed.
     pub(super) async fn flush(&mut self) -> Result<PendingCommit> {
         let stored = Box::pin(std::mem::replace(&mut *self.fanout, BlockFanout::nowhere()).finish()).await?;
         let planned = self.allocations.clone();
@@ -85,7 +86,7 @@ impl BlockUpload {
         Ok(Pin { allocations: self.allocations.clone(), ..self.service.pins.described(root, &self.options)? })
     }
 
-    /// Both steps, for a single root.
+    /// Flushes the blocks and returns the pin of their single root.
     pub(crate) async fn finish(mut self, root: Cid) -> Result<(Pin, PendingCommit)> {
         let committing = self.flush().await?;
         Ok((self.pin(root)?, committing))
@@ -93,7 +94,7 @@ impl BlockUpload {
 }
 
 impl FileService {
-    /// Who gets the blocks, and what the pin will say (empty: everywhere).
+    /// Returns the peers that get the blocks, and the pin's allocations (empty means every board).
     pub(in crate::files) async fn holders(
         &self,
         options: &PinOptions,
@@ -110,7 +111,7 @@ impl FileService {
             && !allocations.contains(&me)
             && options.user_allocations.is_empty()
         {
-            // The blocks are here: this peer takes the last place.
+            // The blocks will be on this peer, so it replaces the last allocation.
             allocations.pop();
             allocations.push(me);
         }
@@ -125,7 +126,7 @@ impl FileService {
         Ok((holders, allocations))
     }
 
-    /// Starts to send blocks to these holders. The pin's `allocations` tell whether other boards can stand in for them.
+    /// Starts sending blocks to these holders. Spares can replace them unless `allocations` is empty.
     fn fanout(
         self: &Arc<Self>,
         holders: &[PeerId],
@@ -166,7 +167,7 @@ impl FileService {
 
     fn holder(self: &Arc<Self>, board: Board, fetches: bool) -> Holder {
         let service = self.clone();
-        // This peer is not asked by a call: that would copy every byte of an upload twice more.
+        // Bypass RPC for this peer, which saves two copies of every byte.
         if board.peer == self.local.me {
             return Holder::start(board, |batches, accept| store_locally(service, batches, accept));
         }

@@ -1,11 +1,11 @@
-//! Blocks on their way to a holder, as they are written in a call.
+//! The wire format of blocks sent to a holder.
 
 use crate::rpc::cid_of;
 use pinfold_base::error::Result;
 use pinfold_ipfs::Block;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Blocks on their way to a peer: (CID bytes, data).
+/// Pairs of binary CID and block data.
 #[derive(Serialize, Deserialize)]
 pub(super) struct BlockBatch(pub Vec<(Vec<u8>, BlockData)>);
 
@@ -15,7 +15,7 @@ impl BlockBatch {
     }
 }
 
-/// A run of bytes, without a copy for each.
+/// Serialises as one byte string instead of byte by byte.
 pub(super) struct BlockData(pub bytes::Bytes);
 
 impl Serialize for BlockData {

@@ -1,4 +1,4 @@
-//! Calls to holders that wait for the next upload. For a small file, opening and closing a stream costs more
+//! Keeps calls to holders open for the next upload. For a small file, opening and closing a stream costs more
 //! than sending its block.
 
 use futures::channel::oneshot;
@@ -10,7 +10,7 @@ use std::time::Instant;
 /// Idle calls count against the number that a holder serves for one peer.
 const MAX_IDLE_PER_PEER: usize = 32;
 
-/// The tasks that have an idle call, each waiting to be told where to send it.
+/// One channel per task that owns an idle call. A taker sends it the channel on which to hand the call over.
 pub(crate) struct CallPool<C>(Mutex<Vec<(PeerId, oneshot::Sender<oneshot::Sender<C>>)>>);
 
 impl<C> Default for CallPool<C> {

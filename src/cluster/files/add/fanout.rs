@@ -1,9 +1,10 @@
 //! Sends the blocks of an upload to its holders, and decides when enough of them have it.
 //!
-//! An upload waits for two boards, on two machines if its holders are on more than one, or for as many as its folder demands.
-//! The other holders are left behind once they would slow it down, and fetch the content afterwards. A holder that refuses the
-//! upload, or does not answer in time, is replaced if the upload needs it; where nobody can replace it, fewer are enough. Memory
-//! is bounded by [`BATCH_BYTES`] × [`BATCHES_AHEAD`] per holder.
+//! An upload waits for two boards, on two machines if its holders are on more than one, or for as many as its
+//! folder demands. The other holders are left behind once they would slow it down, and fetch the content
+//! afterwards. A holder that refuses the upload, or does not answer in time, is replaced if the upload needs
+//! it; if there is no replacement, fewer holders suffice. Memory is bounded by [`BATCH_BYTES`] ×
+//! [`BATCHES_AHEAD`] per holder.
 //!
 //! Boards in other zones take part only if none in this zone can, or if the folder demands more than there are.
 
@@ -40,7 +41,7 @@ const SLACK: Duration = Duration::from_millis(25);
 const SLACK_SHARE: u32 = 10;
 
 pub(super) type Batches = async_channel::Receiver<Arc<Vec<Block>>>;
-/// Tells that a holder has accepted an upload.
+/// Signals that a holder has accepted an upload.
 pub(super) type AcceptSignal = async_channel::Sender<()>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,8 @@ pub(super) struct Board {
     pub(super) domain: FailureDomain,
 }
 
-/// One holder: batches go in; what keeps them until they are pinned comes out.
+/// The sending side of one holder. Its task stores the batches and returns a guard that protects them until
+/// they are pinned.
 pub(super) struct Holder {
     board: Board,
     batches: async_channel::Sender<Arc<Vec<Block>>>,
@@ -60,26 +62,26 @@ pub(super) struct Holder {
 /// Starts a holder that takes the place of another one.
 pub(super) type SpareHolder = Box<dyn FnOnce() -> Holder + Send + Sync>;
 
-/// Starts a holder in another zone. It is told whether it can fetch the blocks from a holder that is sent them.
+/// Starts a holder in another zone. The argument says whether it can fetch the blocks from another holder.
 pub(super) type FarHolder = Box<dyn FnOnce(bool) -> Holder + Send + Sync>;
 
-/// Whether a board can be expected to fetch so many bytes.
+/// Whether a board can be expected to fetch this many bytes.
 pub(super) type FetchCheck = Box<dyn Fn(&PeerId, u64) -> bool + Send + Sync>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AckPolicy {
     /// How many copies the content is to have.
     pub(super) wanted: usize,
-    /// With fewer machines the upload fails.
+    /// The upload fails with fewer machines than this.
     pub(super) min: usize,
-    /// Nobody fetches what is not pinned, so every holder is waited for.
+    /// Wait for every holder, because one that falls behind would never fetch unpinned content.
     pub(super) all: bool,
 }
 
 /// An upload that is durable on enough holders.
 #[derive(Default)]
 pub(super) struct StoredUpload {
-    /// They keep it while these live.
+    /// The holders keep the blocks while these guards live.
     pub(super) kept: Vec<HolderGuard>,
     lost: Vec<PeerId>,
     spares: Vec<PeerId>,
@@ -87,7 +89,7 @@ pub(super) struct StoredUpload {
 }
 
 pub(super) struct BlockFanout {
-    /// `None` if blocks go nowhere.
+    /// `None` if the blocks are discarded.
     needs: Option<AckPolicy>,
     holders: Vec<Holder>,
     spares: Vec<SpareHolder>,
@@ -118,13 +120,13 @@ impl AckPolicy {
         self.wanted.clamp(1, BOARDS).max(self.min)
     }
 
-    /// Whether the boards that are done are all that an upload needs of those that it has.
+    /// Whether the boards in `done` satisfy the policy, as far as the boards in `all` can.
     fn is_met(self, done: &[Board], all: &[Board]) -> bool {
         let needed = if self.all { all.len() } else { self.boards() };
         done.len() >= needed.min(all.len()) && machines(done) >= needed.min(machines(all))
     }
 
-    /// Refuses an upload that these boards are too few for.
+    /// Fails if these boards are on fewer than `min` machines.
     pub(super) fn check(self, boards: &[Board]) -> Result<()> {
         let able = machines(boards);
         if able >= self.min {
@@ -150,7 +152,7 @@ impl Holder {
 }
 
 impl StoredUpload {
-    /// Puts the boards that stood in for others among the holders of a pin.
+    /// Replaces lost holders in a pin's allocations with the spares that took over.
     pub(super) fn correct(&self, allocations: &mut Vec<PeerId>) {
         let added = Vec::from_iter(
             self.spares.iter().filter(|spare| !allocations.is_empty() && !allocations.contains(spare)),
@@ -187,12 +189,13 @@ impl BlockSink for BlockFanout {
 }
 
 impl BlockFanout {
-    /// `spares` are the best first.
+    /// `spares` is sorted best first.
     pub(super) fn new(needs: AckPolicy, holders: Vec<Holder>, spares: Vec<SpareHolder>) -> BlockFanout {
         BlockFanout { needs: Some(needs), holders, spares, ..BlockFanout::nowhere() }
     }
 
-    /// Those of them that are `holding` fetch the content afterwards, unless the upload needs them.
+    /// Adds boards in other zones. Those in `holding` fetch the content afterwards, unless the upload needs
+    /// them.
     pub(super) fn with_far(self, far: Vec<FarHolder>, holding: &[Board]) -> BlockFanout {
         BlockFanout { far, behind: holding.iter().map(|board| (board.peer, 0)).collect(), ..self }
     }
@@ -280,7 +283,8 @@ impl BlockFanout {
         }
     }
 
-    /// Waits for the steps of the holders that are needed, and for the others within the slack. Returns those that have ended.
+    /// Waits for the steps of the required holders, then for the others until the slack is used up. Returns
+    /// the results of the steps that finished.
     async fn enough<T>(
         needs: AckPolicy,
         mut all: Vec<Board>,
@@ -345,7 +349,7 @@ impl BlockFanout {
         self.check(needs)
     }
 
-    /// Gives up a holder, with its own reason if it has one.
+    /// Drops a holder, preferring its task's error to `error`.
     async fn fail(&mut self, holder: Holder, error: Error) {
         let has_ended = holder.batches.is_closed() || holder.accepted.is_closed() && self.began.is_none();
         let own = if has_ended { holder.task.await.err() } else { None };
@@ -376,7 +380,7 @@ impl BlockFanout {
         })
     }
 
-    /// Waits until enough holders have everything durably.
+    /// Waits until enough holders have stored all blocks durably.
     pub(super) async fn finish(mut self) -> Result<StoredUpload> {
         let Some(needs) = self.needs else { return Ok(self.stored) };
         self.send().await?;
@@ -403,7 +407,8 @@ impl BlockFanout {
         let boards =
             done.len() + unfinished.filter(|(peer, sent)| (self.can_fetch)(peer, self.sent - sent)).count();
         for (_, task) in tasks {
-            // It has been sent everything, so it need not fetch that again if it is done soon.
+            // This holder has been sent everything. Give it a moment to finish, so that it need not fetch the
+            // blocks again.
             runtime::spawn(runtime::timeout(ANSWER, "a holder", task)).detach();
         }
         self.stored.shortfall = (boards < needs.wanted).then_some(Shortfall { boards, wanted: needs.wanted });

@@ -12,7 +12,7 @@ use pinfold_ipfs::unixfs::{Attributes, DirectoryBuilder};
 #[derive(Default)]
 struct OpenFolder {
     path: BString,
-    /// `None` if the client has named only what is in it.
+    /// `None` if the folder is only implied by the paths of its contents.
     attributes: Option<Attributes>,
     entries: DirectoryBuilder,
 }

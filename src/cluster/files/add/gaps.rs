@@ -24,7 +24,7 @@ const MAX_WAITING: usize = 1 << 16;
 /// Why a DAG does not count as complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DagGap {
-    /// A block that no board in reach has; `None` if the search was given up.
+    /// A block that no reachable board has, or `None` if the search was abandoned.
     pub(super) missing: Option<Cid>,
 }
 
@@ -40,7 +40,7 @@ impl fmt::Display for DagGap {
 }
 
 impl FileService {
-    /// Those of these roots that are not known to be complete.
+    /// The roots that are not known to be complete, each with its gap.
     pub(super) async fn gaps_below(&self, roots: &[Cid]) -> Vec<(Cid, DagGap)> {
         let deadline = Instant::now() + SEARCH_TIME;
         let mut gaps = Vec::new();

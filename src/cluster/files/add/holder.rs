@@ -1,18 +1,18 @@
-//! The way of an upload's blocks to one holder, and how long the holder keeps them for it.
+//! Transfers an upload's blocks to one holder, which protects them until they are pinned.
 //!
 //! ```text
 //!  importer                                       holder
 //!     │ ── blocks, batch by batch ─────────────────> │ stored under a lease
 //!     │ ── is all of it durable? ──────────────────> │
-//!     │ <───────────────────────── so many blocks ── │
-//!     │    (the root is pinned)                      │ the lease goes on
-//!     │ ── pinned, as of this index of the log ────> │ seen it: the lease ends
+//!     │ <───────────────────────── block count ───── │
+//!     │    (the root is pinned)                      │ the lease continues
+//!     │ ── pinned, as of this index of the log ────> │ index applied: the lease ends
 //!     │ ── the next upload, or the end of the call > │
 //! ```
 //!
-//! An importer that breaks off, for whatever reason, ends the call. The holder cannot know then whether the root was
-//! pinned a moment before; a majority can. So it catches up with the log, and lets go: what is pinned is kept for the
-//! pin's sake, everything else is garbage at once.
+//! If the importer aborts, the call ends, and the holder cannot tell whether the root was pinned just before.
+//! It therefore catches up with a majority before it releases the lease. Pinned blocks are then protected by
+//! their pin, and the rest become garbage immediately.
 
 use super::blocks::{BlockBatch, BlockData};
 use super::call_pool::CallPool;
@@ -35,16 +35,16 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Store blocks, and keep them until their pins are known.
+/// Stores blocks and protects them until their pins are known.
 const UPLOAD: Method<Bidirectional, Bidirectional> =
     Method::of_holders("cluster.upload", PEER_TIMEOUT).bulk();
-/// Store these blocks: the call of pinfold 0.4 and older.
+/// Stores blocks. Used by pinfold 0.4 and older.
 const BLOCKS: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
-/// Is an upload on its way to you?
+/// Asks whether a peer is receiving an upload.
 const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
 /// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
 const UNTOLD: Duration = Duration::from_secs(600);
-/// Between two attempts to hear from a majority, at first and at most.
+/// Initial and maximum delay between attempts to reach a majority.
 const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 /// How a holder that understands [`UploadMessage::Next`] accepts an upload. Older holders send an empty
 /// frame, and older importers ignore its content.
@@ -56,16 +56,17 @@ const REUSE_PERIOD: Duration = Duration::from_secs(1);
 /// Most blocks of one [`UploadMessage::Fetch`], which are all held in memory.
 const MAX_FETCHED: usize = 32;
 
-/// What an importer says.
+/// A message from the importer to a holder.
 #[derive(Serialize, Deserialize)]
 enum UploadMessage {
-    /// Store these; none is a sign of life.
+    /// Blocks to store. An empty batch is a heartbeat.
     Store(BlockBatch),
     /// How many blocks are durable?
     Count,
-    /// What was to be pinned is, as of this index of the log.
+    /// The upload's pins are committed as of this log index.
     Pinned(u64),
-    /// Get these from IPFS and store them. It is for other zones, so that blocks cross once and within the limit.
+    /// Blocks to fetch through IPFS and store. Used for other zones, so that blocks cross between zones only
+    /// once and within the bandwidth limit.
     Fetch(Vec<Vec<u8>>),
     /// Begins another upload on the same call, after [`UploadMessage::Pinned`].
     Next,
@@ -78,23 +79,24 @@ pub(crate) struct UploadCall {
 
 pub(crate) type IdleUploadCalls = CallPool<UploadCall>;
 
-/// What keeps an upload's blocks from garbage collections at a holder.
+/// Protects an upload's blocks from garbage collection on a holder.
 pub(super) enum GcGuard {
     /// The lease of an embedded node.
     Lease(Lease),
-    /// Kubo has none: no collection is begun through this peer meanwhile.
+    /// Kubo has no leases, so this lock stops this peer from starting a collection.
     Turn(#[allow(dead_code, reason = "held, not read")] RwLockReadGuardArc<()>),
 }
 
-/// What holds an upload's blocks at one holder, from when they are durable until they are pinned.
+/// The importer's handle that keeps durable blocks on one holder until they are pinned.
 pub(super) enum HolderGuard {
-    /// What holds them here; an importer of an older peer has nothing.
+    /// The guard on this peer. `None` if the holder is an older peer, which uses a timer instead.
     Here(Option<GcGuard>),
-    /// Takes the index to the other end of the call; closed without one, the upload has broken off.
+    /// Sends the commit index to a remote holder. Closing the channel without one aborts the upload.
     There(async_channel::Sender<u64>),
 }
 
-/// An upload whose pins are being committed. Dropped before they all are, nobody may know whether one is.
+/// An upload whose pins are being committed. If it is dropped before `done`, the outcome is unknown and the
+/// holders ask a majority.
 pub(crate) struct PendingCommit {
     service: Arc<FileService>,
     kept: Vec<HolderGuard>,
@@ -106,12 +108,12 @@ impl PendingCommit {
         PendingCommit { service: service.clone(), kept: stored.kept, shortfall: stored.shortfall }
     }
 
-    /// Everything that was to be pinned is.
+    /// Tells the holders that all pins are committed.
     pub(crate) fn done(mut self) {
         let applied = self.service.local.state.applied().index;
         for kept in self.kept.drain(..) {
             if let HolderGuard::There(holder) = kept {
-                // Full or closed: it will ask the majority.
+                // If this fails, the holder asks a majority.
                 let _ = holder.try_send(applied);
             }
         }
@@ -129,7 +131,7 @@ impl Drop for PendingCommit {
 }
 
 impl GcGuard {
-    /// Begins to hold what comes to this peer.
+    /// Starts protecting the blocks that this peer receives.
     async fn begin(service: &FileService) -> Result<GcGuard> {
         if let Some(lease) = service.local.ipfs.lease().await? {
             return Ok(GcGuard::Lease(lease));
@@ -151,7 +153,7 @@ impl GcGuard {
     }
 }
 
-/// Lets go of blocks as soon as this peer's state tells whether a majority has pinned them.
+/// Releases the guard once this peer's state is recent enough to show whether the blocks were pinned.
 fn release_when_decided(service: &FileService, hold: GcGuard, mut pinned_at: Option<u64>) {
     if pinned_at.is_some_and(|index| service.local.state.applied().index >= index) {
         return;
@@ -226,7 +228,7 @@ pub(super) async fn store_remotely(
     batches: Batches,
     accept: AcceptSignal,
 ) -> Result<HolderGuard> {
-    // The client is heard meanwhile; blocks are sent when it is known in which words.
+    // The client's data is read meanwhile, but no block is sent until the holder's protocol is known.
     let (UploadCall { mut call, reusable_until }, older) = match begin_upload(&service, peer).await {
         Ok(call) => (call, false),
         Err(error) if UPLOAD.is_unknown(&error) => {
@@ -238,7 +240,7 @@ pub(super) async fn store_remotely(
     let _ = accept.try_send(());
     call.set_idle(STORE_TIMEOUT);
     loop {
-        // The client may take its time between two blocks: the holder must not take us for dead.
+        // A slow client leaves gaps between blocks, so send heartbeats to keep the call alive.
         let (batch, beat) = match rpc::next_or_beat(&batches).await {
             NextItem::Item(batch) if fetches => {
                 for blocks in batch.chunks(MAX_FETCHED) {
@@ -285,7 +287,7 @@ pub(super) async fn store_remotely(
     Ok(HolderGuard::There(holder))
 }
 
-/// Keeps a call alive until there is an index to tell, or the upload has broken off.
+/// Keeps a call alive until the commit index can be sent or the upload is aborted.
 async fn until_pinned(
     mut upload: UploadCall,
     pinned: async_channel::Receiver<u64>,
@@ -302,7 +304,8 @@ async fn until_pinned(
                     return Ok(());
                 };
                 call.finish().await?;
-                // Until the other end has read it: dropping the call would take it back.
+                // Wait for the holder to close its end. Dropping the call now could discard the unread
+                // message.
                 while call.recv_bytes().await?.is_some() {}
                 return Ok(());
             }
@@ -319,7 +322,7 @@ async fn until_pinned(
 struct IncomingUpload<'a> {
     service: &'a Arc<FileService>,
     hold: Option<GcGuard>,
-    /// The log index by which its pins are committed, once the importer has told it.
+    /// The log index by which its pins are committed, once the importer has sent it.
     pinned_at: Option<u64>,
 }
 
@@ -338,7 +341,7 @@ pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
 }
 
 impl FileService {
-    /// Whether an upload is on its way to a board, or may be. Peers before 0.12 cannot tell, and count as idle.
+    /// Whether a board is receiving an upload, or may be. Peers before 0.12 lack this call and count as idle.
     pub(crate) async fn is_receiving(&self, board: PeerId) -> bool {
         self.local.rpc.ask(board, &RECEIVING, &()).await.unwrap_or_else(|error| error.kind() != Kind::Version)
     }

@@ -1,4 +1,5 @@
-//! What an upload has brought so far. Parts come in any order, so no folder can be built before the last of them.
+//! The items of an upload received so far. Parts come in any order, so folders are built only after the last
+//! one.
 
 use super::{yielding, MAX_DEPTH};
 use bstr::{BStr, BString, ByteSlice as _};
@@ -16,9 +17,9 @@ pub(super) struct UploadItem {
     pub(super) body: EntryKind,
     /// Empty for a folder that is not built yet.
     pub(super) dag: ImportedDag,
-    /// As the client has sent them.
+    /// As sent by the client.
     pub(super) attributes: Attributes,
-    /// It is in no folder of the upload, and is pinned by itself.
+    /// Whether the item is at the top of the upload, and so gets its own pin.
     pub(super) is_root: bool,
 }
 
@@ -32,7 +33,7 @@ impl UploadItem {
         matches!(self.body, EntryKind::Folder(_))
     }
 
-    /// The path of the folder above it, and its name.
+    /// The parent's path and the item's name.
     pub(super) fn split(&self) -> (&BStr, &BStr) {
         let (above, name) = self.path.rsplit_once_str("/").unwrap_or((b"", &self.path));
         (above.into(), name.into())
@@ -59,7 +60,7 @@ fn damaged(error: postcard::Error) -> Error {
     Error::corrupt(format!("the temporary list of an upload is damaged: {error}"))
 }
 
-/// Any number of items, which come back by their keys, and otherwise in their order.
+/// An unbounded queue that returns items sorted by key, and in insertion order for equal keys.
 #[derive(Default)]
 pub(super) struct ItemQueue(Sorter);
 
@@ -90,7 +91,7 @@ enum TakenPath<'a> {
 pub(super) struct UploadListing {
     items: ItemQueue,
     taken: FingerprintSet,
-    /// It is listed already, as are the folders above it.
+    /// The folder listed last, which need not be listed again, nor its ancestors.
     last_folder: BString,
 }
 
@@ -147,7 +148,7 @@ fn sort_key(folder: &BStr) -> Vec<u8> {
     folder.iter().map(|&byte| if byte == b'/' { 0 } else { byte + u8::from(byte < b'/') }).collect()
 }
 
-/// One of the two would be gone.
+/// The error for a duplicate name, which would otherwise lose one of the two items.
 fn twice(name: &BStr) -> Error {
     Error::invalid(format!(
         "the upload contains \"{name}\" twice in one folder: rename one, or add them in two calls"

@@ -16,7 +16,7 @@ pub(super) type Cids = BoxStream<'static, Result<Cid>>;
 #[derive(Default)]
 pub(super) struct ArchiveOutline {
     held: FingerprintSet,
-    /// The roots, and all that a block links to.
+    /// The roots and all link targets.
     linked: FingerprintSet,
     /// How many blocks are in both sets.
     matched: usize,
@@ -27,7 +27,7 @@ pub(super) struct ArchiveOutline {
     list_error: Option<Error>,
 }
 
-/// The version of a CID makes no difference, but its codec decides which links a block has.
+/// Ignores the CID's version but keeps its codec, which determines a block's links.
 fn key(cid: &Cid) -> Cid {
     Cid::new_v1(cid.codec(), *cid.hash())
 }
@@ -56,7 +56,7 @@ impl ArchiveOutline {
         if self.list_error.is_none() {
             self.list_error = self.blocks.push(&[], &block.cid.to_bytes()).await.err();
         }
-        // What cannot be followed is refused when it is pinned, with the reason.
+        // An undecodable block is rejected later, with the reason, when it is pinned.
         self.link(links_of(&block.cid, &block.data).unwrap_or_default()).await
     }
 
@@ -78,12 +78,12 @@ impl ArchiveOutline {
         self.matched < self.linked.count()
     }
 
-    /// Whether it has blocks to which none of its roots leads.
+    /// Whether the archive has blocks that are neither roots nor linked from another block.
     pub(super) fn has_detached_blocks(&self) -> bool {
         self.matched < self.held.count()
     }
 
-    /// The blocks that it has, and those that it lacks.
+    /// The blocks that the archive contains, and those that it lacks.
     pub(super) async fn into_lists(self) -> Result<(Cids, Cids)> {
         self.list_error.map_or(Ok(()), Err)?;
         let held = self.held;

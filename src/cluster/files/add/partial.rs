@@ -21,9 +21,10 @@ use std::time::Duration;
 
 /// CIDs that are checked in one go, or listed in one block.
 const PAGE: usize = 4_096;
-/// Blocks beside the archive that are looked for: when so many are found, the others are taken to be there.
+/// How many of the blocks that the archive lacks are looked up. If all are found, the rest are assumed to
+/// exist.
 const LOOKED_FOR: usize = 16;
-/// How long one of them may take to come from whoever has it.
+/// Time limit for fetching one of those blocks.
 const FETCH: Duration = Duration::from_secs(5);
 
 impl UploadImport {
@@ -48,8 +49,8 @@ impl UploadImport {
         roots: &[Cid],
         outline: ArchiveOutline,
     ) -> Result<()> {
-        // The embedded node spares what a wanted root leads to, but Kubo spares only what it has pinned.
-        // Which of the two another board has is not known here.
+        // The embedded node's garbage collector keeps everything reachable from a wanted root, but Kubo keeps
+        // only completed pins. We do not know which of the two another board runs.
         let local = &self.service.local;
         let stays_embedded =
             local.ipfs.embedded().is_some() && self.upload.holders() == [local.me.to_string()];
@@ -91,10 +92,10 @@ impl UploadImport {
         Ok(())
     }
 
-    /// Refuses the archive if one of these blocks cannot be had: its pin would wait for ever.
+    /// Refuses the archive if one of these blocks cannot be fetched: its pin would wait for ever.
     async fn check_available(&self, cids: &[Cid]) -> Result<()> {
         let local = &self.service.local;
-        // A witness cannot look for any.
+        // A witness cannot fetch blocks.
         if local.is_witness() {
             return Ok(());
         }
@@ -108,7 +109,8 @@ impl UploadImport {
         Ok(())
     }
 
-    /// A plain pin that exists keeps its options except for the public mark. It gains the holders of this part, and lasts at least as long as asked.
+    /// An existing plain pin keeps its options except for the public mark. It gains the holders of this part,
+    /// and lasts at least as long as asked.
     async fn pin_or_renew(&self, root: Cid) -> Result<()> {
         let (local, options) = (&self.service.local, &self.options.pin);
         let mut pin = self.upload.pin(root)?;
@@ -151,7 +153,8 @@ impl UploadImport {
     }
 }
 
-/// A pin opens all below it to every reader, so it must not reach into a private folder. Returns the first lacking CIDs.
+/// A pin makes its whole DAG readable to every reader, so it must not link into a private folder. Returns the
+/// first few missing CIDs.
 async fn check_rights(caller: &Files, roots: Vec<Cid>, lacking: Cids) -> Result<Vec<Cid>> {
     let files = caller.clone();
     runtime::unblock(move || roots.iter().try_for_each(|root| files.check_claim(root, None))).await?;

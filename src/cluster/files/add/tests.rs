@@ -114,7 +114,7 @@ fn an_add_that_nobody_stored_fails_with_the_reason() {
         assert_eq!(error.kind(), kind, "{error}");
         assert!(error.message().contains("failed to put block on all destinations"), "{error}");
     }
-    // A little, which is sent only at the end.
+    // An upload smaller than a batch is sent only by `finish`.
     let error = block_on(async {
         let mut fanout = fanout(vec![stores(&node)]);
         put(&mut fanout, 1).await?;

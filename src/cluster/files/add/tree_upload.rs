@@ -28,13 +28,13 @@ pub(super) struct TreeUpload {
     is_added: bool,
     /// Ids of the folders above the last item, by their paths in the upload.
     folders: HashMap<BString, EntryId>,
-    /// Of the root that is committed next.
+    /// The entries of the root that is committed next.
     subtree: Subtree,
     /// The files below that root that may need thumbnails.
     pictures: Vec<EntryId>,
 }
 
-/// A path of the upload, from its root on. With `wrap`, the empty path is the root.
+/// An upload path relative to its root. With `wrap`, the empty path is the root.
 fn below_root(path: &[u8], wrap: bool) -> &[u8] {
     if wrap {
         path
@@ -44,7 +44,8 @@ fn below_root(path: &[u8], wrap: bool) -> &[u8] {
 }
 
 impl TreeUpload {
-    /// Gives the options their folder's number of copies. `None` for an upload that is only pinned.
+    /// Applies the target folder's copy settings to `options`. Returns `None` for an upload that is only
+    /// pinned.
     pub(super) fn of(
         service: &Arc<FileService>,
         options: &mut AddOptions,
@@ -75,13 +76,14 @@ impl TreeUpload {
         })))
     }
 
-    /// Refuses a path that the tree cannot have, before the rest is uploaded. A root may get another name.
+    /// Rejects an invalid path before the rest is uploaded. The root's name is not checked, since it may be
+    /// replaced.
     pub(super) fn check_path(path: &BStr, wrap: bool) -> Result<()> {
         let mut names = below_root(path, wrap).split_str("/").filter(|name| !name.is_empty());
         names.try_for_each(|name| Name::new(&raw::text(name)).map(drop))
     }
 
-    /// The id of a folder. Those above it get theirs first.
+    /// The id of a folder. Assigns ids to it and its ancestors as needed.
     fn folder(&mut self, path: &BStr) -> Result<EntryId> {
         if !self.folders.contains_key(path) {
             for end in [0].into_iter().chain(path.find_iter("/")).chain([path.len()]) {
@@ -148,14 +150,15 @@ impl TreeUpload {
         let mut placed = Box::pin(self.files.insert_subtree(ops, subtree, &self.target, true)).await?;
         self.pictures.extend(may_need_thumbnail(&placed.entry).then_some(placed.entry.id));
         service.thumbnails.queue_uploads(self.pictures.drain(..));
-        // The pin's mark covers only this version of a folder. Nobody has asked to publish other files in it.
+        // The pin's mark covers only this version of a folder, so mark the entry too, unless that would
+        // publish files that were not part of the upload.
         if options.is_public() && placed.entry.is_folder() && !placed.has_other_files {
             service.network.change_publicity(PublicChange::MarkEntry(placed.entry.id, true)).await?;
         }
         if placed.entry.terms.claim.added().is_some() {
             service.pins.lift_expiry(cid).await?;
         }
-        // Where it has become an ordinary file, there is no added entry to carry the mark.
+        // If the upload became an ordinary file, no added entry carries the mark, so set it on the pin.
         let mark =
             mark_in(&options.metadata).filter(|_| self.is_added && placed.entry.own_pin() == Some(cid));
         if let Some(mark) = mark
@@ -172,7 +175,7 @@ impl TreeUpload {
         Ok(placed)
     }
 
-    /// In a cluster without claims, applies what the client says about a pin to one that exists; what it leaves open stays.
+    /// In a cluster without claims, applies the client's options to an existing pin. Unset options are kept.
     async fn amend_record(
         &self,
         service: &FileService,

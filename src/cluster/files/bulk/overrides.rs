@@ -1,10 +1,10 @@
-//! What the options of an import change in a pin that exists.
+//! How the options of an import change an existing pin.
 
 use crate::PinOptions;
 use pinfold_state::Pin;
 
-/// `old`, with the values of `wanted` for the options that were given. What a list alone says changes nothing, because
-/// lists know less about a pin than the cluster does.
+/// `old`, with the values of `wanted` for the options that were given. Values that appear only in the list
+/// are ignored, because lists know less about a pin than the cluster does.
 pub(super) fn apply(old: &Pin, wanted: &Pin, options: &PinOptions) -> Pin {
     let mut pin = old.clone();
     if !options.keep.name {

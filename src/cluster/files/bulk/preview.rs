@@ -1,4 +1,4 @@
-//! What an import would do, without doing it: every pin as it would be, then what would come of the list.
+//! Dry run of an import: streams the pins that it would write, then the summary.
 
 use super::{Batches, ImportSummary, Importer};
 use crate::files::FileService;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub enum PlannedPin {
     /// A pin that would be added or changed.
     Pin(Box<PinJson>),
-    /// The last item. A CID that stands twice in the list may count twice.
+    /// The last item. A CID that appears twice in the list may count twice.
     Sum(ImportSummary),
 }
 

@@ -33,7 +33,7 @@ fn pin(n: u64, copies: i32, holders: &[PeerId]) -> Pin {
     pin
 }
 
-/// What is decided about a requested pin: its holders, and of which kind the decision is.
+/// Returns the kind of decision for a requested pin, and the pin with its holders.
 fn decide(requested: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Result<(&'static str, Pin)> {
     let ready = ReadyPin { line: 1, pin: requested, new: existing.is_none() };
     let settled = settle(ready, existing.cloned(), open, &PinOptions::default(), &candidates(all))?;
@@ -58,7 +58,7 @@ fn batches_are_bounded_in_lines_and_in_bytes() {
     };
     assert_eq!(sizes(Vec::new()), Vec::<usize>::new());
     assert_eq!(sizes((1..=2_500).map(|n| line(n, 60)).collect()), [1_000, 1_000, 500]);
-    // Three lines of a third fit, a fourth begins the next batch; a line beyond the limit has one for itself.
+    // Three of these lines fill a batch. An oversized line gets a batch of its own.
     let third = BATCH_BYTES / 3;
     assert_eq!(sizes((1..=7).map(|n| line(n, third)).collect()), [3, 3, 1]);
     assert_eq!(sizes(vec![line(1, 10), line(2, 2 * BATCH_BYTES), line(3, 10)]), [1, 1, 1]);

@@ -9,7 +9,7 @@ use pinfold_state::tree::{pin_of_part, Claim, Lookup as _, Node, Op, StoredCid};
 use pinfold_state::Pin;
 
 impl TreeMerge {
-    /// The operations that keep the content of an entry, which is made to name the pins that they use.
+    /// Returns the operations that claim an entry's content, and points the entry at the claimed pins.
     pub(super) async fn claim(&mut self, saved: &mut SavedEntry) -> Result<Vec<Op>> {
         if self.rules.dry_run {
             return Ok(Vec::new());
@@ -51,14 +51,14 @@ impl TreeMerge {
         cid.map_or(Ok(None), |cid| self.files.service.local.find(&cid.0))
     }
 
-    /// If the pin of a folder will never be whole, the pin whose holders have what there is. The folder's files then get pins
-    /// of their own, so that the intact ones get their copies.
+    /// If a folder's pin can never be completed, returns the pin whose holders have the surviving blocks. The
+    /// folder's files then get their own pins, so that the intact ones are replicated.
     async fn incomplete(&mut self, pin: &Pin, content: SavedContent, is_part: bool) -> Result<Option<Pin>> {
         Ok(match content {
             _ if !is_part => None,
             SavedContent::Whole => None,
             SavedContent::Intact | SavedContent::Damaged => (!self.has_copy(pin).await).then(|| pin.clone()),
-            // A pin of fewer files may have taken over.
+            // A pruned pin may have replaced it.
             SavedContent::Absent => {
                 self.pin(Some(self.files.tree.bundle(&pin.cid)?.pin).filter(|now| now.0 != pin.cid))?
             }
@@ -69,7 +69,7 @@ impl TreeMerge {
         self.files.has_copy(pin, &mut self.copies).await
     }
 
-    /// Lets the content that has arrived keep a present file whose own pin has no copy left.
+    /// Repairs an existing file whose pin has no copy left by moving it to the restored pin.
     pub(super) async fn heal(&mut self, present: &Node, saved: &SavedEntry, path: &str) -> Result<()> {
         let handovers = saved.record.handovers(&self.files.tree)?;
         let has_arrived = matches!(saved.content, SavedContent::Whole | SavedContent::Intact);
@@ -97,7 +97,8 @@ impl TreeMerge {
         self.queue.push(ops, Some(MergeChange::new(ChangeKind::Repaired, path))).await
     }
 
-    /// Keeps an unpin from taking the file that stands for an ordinary one.
+    /// Makes an existing added entry ordinary, like the saved entry that it matches, so that an unpin cannot
+    /// remove it.
     pub(super) async fn make_ordinary(&mut self, present: &Node) -> Result<()> {
         let mut ops =
             Vec::from_iter(present.terms.claim.added().map(|_| Op::Claim(present.id, Claim::Ordinary)));

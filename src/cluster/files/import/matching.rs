@@ -1,4 +1,4 @@
-//! Which present entry a saved one is: the one with its id, or one like it at its path.
+//! Matches a saved entry to an existing one, by id or by an equivalent entry at its path.
 
 use super::{Destination, MergeTarget, TreeMerge, TreeRules};
 use crate::files::Files;
@@ -8,9 +8,9 @@ use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, DERIVED_IDS, REMOVED, ROOT};
 
 pub(super) struct MatchedName {
-    /// Its own name, or one with a number if something else has that.
+    /// The saved name, with a number appended if it is taken.
     pub(super) name: Name,
-    /// What stands for it already, and has that name.
+    /// The existing entry that matches the saved one.
     pub(super) twin: Option<Node>,
     /// The entry itself, wherever it is, if its content is still kept.
     pub(super) known: Option<NodePath>,
@@ -25,8 +25,8 @@ fn is_same_home(a: &Entry, b: &Entry) -> bool {
     a.id >= DERIVED_IDS && b.id >= DERIVED_IDS && owner(a) == owner(b)
 }
 
-/// Whether a saved folder may be merged into another one: nobody gets to see its files who could not, and common files do
-/// not vanish into a private folder.
+/// Whether a saved folder may be merged into an existing one without exposing its files to more users or
+/// hiding common files in a private folder.
 fn may_merge(saved: &Entry, present: &Entry) -> bool {
     saved.access() == present.access()
         || saved.access().is_none() && present.id < DERIVED_IDS
@@ -48,8 +48,9 @@ impl Files {
         Ok(ids.iter().any(|id| *id == rules.cluster || rules.ancestors.contains(id)))
     }
 
-    /// The users whose accounts are not those of their name in the backup. In another cluster that is only assumed if the
-    /// backup's accounts are declined: people who have lost everything set up their own account before they restore.
+    /// Users who share only their name with an account in the backup. For another cluster's backup, this
+    /// applies only if its accounts are not restored, because people who have lost everything recreate their
+    /// own account first.
     pub(super) fn namesakes(&self, rules: &TreeRules) -> Result<Vec<String>> {
         let local = &self.service.local;
         if !rules.no_accounts && !self.is_own_backup(rules)? {
@@ -68,16 +69,16 @@ impl Files {
 }
 
 impl TreeMerge {
-    /// Looks for a record of the folder at `depth`.
+    /// Finds the match for a saved record in the folder at `depth`.
     pub(super) fn find(&self, depth: usize, record: &EntryRecord) -> Result<MatchedName> {
         let (tree, entry, level) = (&self.files.tree, &record.entry, &self.levels[depth]);
         let wanted = Name::new(&entry.name)?;
-        // The ids of private folders are derived from names, which can be given out again.
+        // The ids of private folders are derived from names, which can be reused.
         let is_same = |known: &NodePath| {
             known.is_promised() && (known.node.created == entry.created || is_same_home(entry, &known.node))
         };
         let known = tree.trail(entry.id)?.filter(is_same);
-        // A private folder and what is in Removed have no path to return to.
+        // Private folders and entries in Removed are matched by id, not by path.
         let is_found_by_id = |known: &&NodePath| match level.is_removed {
             true => known.area() == REMOVED,
             false => known.area() == ROOT && entry.id >= DERIVED_IDS,
@@ -112,8 +113,8 @@ impl TreeMerge {
         Ok(MatchedName { name, twin, known })
     }
 
-    /// Whether an entry in Removed can be moved to a folder without opening to anybody. A file there has the saved content,
-    /// but a folder may have got more since.
+    /// Whether an entry can move from Removed to a folder without exposing anything. A file has exactly the
+    /// saved content, but a folder may have gained entries since the backup.
     pub(super) fn keeps_rights(
         &self,
         known: &NodePath,

@@ -1,15 +1,14 @@
-//! Merges the tree of a backup or an export into the present one. See decision 42.
+//! Merges the tree of a backup or an export into the current one. See decision 42.
 //!
-//! | file | contents |
-//! |---|---|
-//! | `matching` | which present entry a saved one is |
-//! | `claims` | the pins that keep what comes back |
-//! | `settings` | what a present entry gets of the saved one's settings |
+//! | file | contents | |---|---|
+//! | `matching` | matching saved entries to existing ones |
+//! | `claims` | the pins that keep restored entries |
+//! | `settings` | applying saved settings to existing entries |
 //! | `queue` | committing in batches, in which one entry can fail alone |
-//! | `report`, `visibility` | what the caller is told, and which entries that may name |
+//! | `report`, `visibility` | the report, and which entries it may name |
 //!
-//! Records come folders first, and their pins exist already. It must never replace or move a live entry, change present
-//! rights, or do anything when it is repeated.
+//! Each folder's record precedes its contents, and all pins exist already. A merge must be idempotent, and
+//! must never replace or move a live entry or change existing permissions.
 
 mod claims;
 mod matching;
@@ -48,13 +47,13 @@ pub struct TreeRules {
     pub dry_run: bool,
     /// Whether added entries lose their public marks.
     pub unmark: bool,
-    /// The id of the cluster that the backup is of.
+    /// The id of the cluster that was backed up.
     pub cluster: String,
-    /// The ids that it had before its recoveries.
+    /// That cluster's ids before its recoveries.
     pub ancestors: Vec<String>,
-    /// Whether the backup's accounts were declined.
+    /// Whether the backup's accounts are left out of the restore.
     pub no_accounts: bool,
-    /// The owner of each private folder in the backup, and when that was created.
+    /// The owner and creation time of each private folder in the backup.
     pub homes: Vec<(String, i64)>,
 }
 
@@ -62,7 +61,8 @@ pub struct TreeRules {
 pub struct MergeRequest {
     #[serde(flatten)]
     rules: TreeRules,
-    /// Who gets the report, if not the caller. It counts what they may not read, and is shorter.
+    /// The report's reader, if not the caller. The report is then shorter, and only counts the entries that
+    /// they may not read.
     reader: Option<Viewer>,
 }
 
@@ -72,17 +72,17 @@ impl From<TreeRules> for MergeRequest {
     }
 }
 
-/// What has arrived of the content of an entry.
+/// How much of an entry's content has been restored.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SavedContent {
     #[default]
     Absent,
-    /// All that its pin keeps.
+    /// Its pin is complete.
     Whole,
-    /// All of its own, but not all that its pin keeps.
+    /// The entry is complete, but its pin is not.
     Intact,
-    /// Only a part of its own.
+    /// Part of the entry is missing.
     Damaged,
 }
 
@@ -91,7 +91,7 @@ pub struct SavedEntry {
     pub record: EntryRecord,
     #[serde(default)]
     pub content: SavedContent,
-    /// It is not restored for its own sake, but only leads to what is.
+    /// The folder is included only as an ancestor of restored entries.
     #[serde(default)]
     pub is_ancestor: bool,
 }
@@ -99,33 +99,33 @@ pub struct SavedEntry {
 /// A folder of the backup whose records are being read.
 struct FolderLevel {
     saved_id: EntryId,
-    /// Its path in the present tree; in Removed, the one that it had.
+    /// Its path in the current tree, or its former path if it is in Removed.
     path: String,
     is_removed: bool,
     /// Whether it, or a folder above it, was an added entry in the backup.
     is_added: bool,
-    /// From the reader of the report.
+    /// Whether it is hidden from the report's reader.
     is_hidden: bool,
     place: MergeTarget,
-    /// Files that need a number. They wait, so that they take no name that a later record has.
+    /// Files that need a numbered name. They are placed last, so that they cannot take a later record's name.
     deferred: Vec<SavedEntry>,
 }
 
 enum MergeTarget {
     At(Destination),
-    /// The folder is elsewhere now. Another one takes its place once something is to go there.
+    /// The folder is not at this path. A substitute is created once something is restored into it.
     Vacant(Box<SavedEntry>),
     Skipped,
 }
 
-/// The present folder that stands for a saved one.
+/// The existing folder that a saved one is merged into.
 #[derive(Clone, Default)]
 struct Destination {
     id: EntryId,
     access: Option<FolderAccess>,
-    /// This restore has created it.
+    /// Whether this restore created it.
     is_new: bool,
-    /// It is being put together as it was, and so keeps its CID and its time.
+    /// Whether it is being rebuilt exactly as saved, and so keeps its CID and modification time.
     rebuilds: bool,
     form: FolderForm,
     /// It is known not to be in an added entry.
@@ -136,28 +136,28 @@ struct TreeMerge {
     files: Files,
     rules: TreeRules,
     reader: Option<Viewer>,
-    /// Users who only have the name of one in the backup.
+    /// Users who share only their name with an account in the backup.
     namesakes: Vec<String>,
     levels: Vec<FolderLevel>,
     queue: CommitQueue,
-    /// The present ids of saved folders that have another one.
+    /// Maps saved folder ids to current ones, where they differ.
     folders: HashMap<EntryId, EntryId>,
-    /// Whether a pin has a whole copy.
+    /// Caches whether a pin has a complete copy.
     copies: HashMap<Cid, bool>,
-    /// Quotas come last, so that they refuse nothing that had fitted.
+    /// Quotas are set last, so that they cannot reject restored files.
     quotas: Vec<(Op, MergeChange)>,
     moves: Vec<(EntryId, Vec<FormerPlace>)>,
 }
 
 impl Files {
-    /// Adds what the tree lacks of saved entries.
+    /// Adds the saved entries that the tree lacks.
     pub async fn import(
         &self,
         MergeRequest { rules, reader }: MergeRequest,
         mut entries: impl Stream<Item = Result<SavedEntry>> + Unpin,
     ) -> Result<TreeReport> {
         self.check_unrestricted().await?;
-        // The caller may not be named in the rights that come back.
+        // Act as the board, because the restored permissions may not include the caller.
         let files = self.service.view(Principal::board());
         let mut merge = Box::new(TreeMerge {
             namesakes: files.namesakes(&rules)?,
@@ -222,7 +222,7 @@ impl TreeMerge {
         self.levels.last_mut().expect("an area is open")
     }
 
-    /// Makes a record refer to present users and folders.
+    /// Rewrites a record to refer to current users and folders.
     fn adapt(&self, record: &mut EntryRecord) {
         if self.rules.unmark {
             record.unmark();
@@ -332,7 +332,7 @@ impl TreeMerge {
         Ok(())
     }
 
-    /// The present folder for the innermost level. Creates those that are vacant.
+    /// The destination of the innermost level. Creates any vacant folders on its path.
     async fn destination(&mut self) -> Result<Destination> {
         let mut to = Destination::default();
         for depth in 0..self.levels.len() {
@@ -363,7 +363,7 @@ impl TreeMerge {
         let record = &mut saved.record;
         let saved_id = record.entry.id;
         if self.files.tree.node(saved_id)?.is_some() {
-            // A private folder stays one.
+            // A private folder's id must stay in the derived range.
             record.entry.id = new_id()? | if saved_id >= DERIVED_IDS { DERIVED_IDS } else { 0 };
         } else if !record.moves.is_empty() {
             self.moves.push((saved_id, std::mem::take(&mut record.moves)));
@@ -414,7 +414,7 @@ impl TreeMerge {
         Ok(room(&self.files)?.is_none_or(|room| bytes <= room))
     }
 
-    /// Moves an entry out of Removed, with its id, and so with its links and tokens.
+    /// Moves an entry out of Removed. It keeps its id, so its links and tokens work again.
     async fn bring_back(
         &mut self,
         node: Node,
@@ -436,7 +436,7 @@ impl TreeMerge {
         self.complete(&node, saved, level).await
     }
 
-    /// Gives a present entry what it lacks of the saved one.
+    /// Gives an existing entry any settings and content that only the saved one has.
     async fn complete(&mut self, present: &Node, saved: &SavedEntry, level: &mut FolderLevel) -> Result<()> {
         if let EntryKind::Folder(folder) = &present.body {
             let above = match &self.level().place {
@@ -466,7 +466,7 @@ impl TreeMerge {
         self.heal(present, saved, &level.path).await
     }
 
-    /// Notes that the innermost folder will not have all that its CID has.
+    /// Marks the innermost folder as modified: an entry was left out, so its saved CID no longer matches.
     async fn note_gap(&mut self) -> Result<()> {
         let level = self.level();
         let MergeTarget::At(to) = &mut level.place else { return Ok(()) };
@@ -507,18 +507,19 @@ impl FolderLevel {
     }
 }
 
-/// Whether an added entry would end as soon as it is back. One that may be an ordinary file loses its expiry instead.
+/// Whether an added entry has already expired. One that is only presumed to be added loses its expiry
+/// instead.
 fn has_expired(record: &mut EntryRecord) -> bool {
     let Claim::Added(added) = &mut record.claim else { return false };
     let now = Timestamp::now().secs;
     added.expires.take_if(|end| *end <= now).is_some() && !added.is_presumed
 }
 
-/// The folder that takes the place of one that has moved, or of which only a part is restored.
+/// A substitute for a folder that has moved or is only partly restored.
 fn stand_in(mut saved: SavedEntry, known: Option<&NodePath>) -> SavedEntry {
     let record = &mut saved.record;
     (record.entry.content, record.entry.keeper, record.claim) = (None, None, Claim::Ordinary);
-    // Rights that were tightened since hold here too.
+    // Use the current permissions, which may have been tightened since the backup.
     let present = known.and_then(|known| known.node.access());
     if let (EntryKind::Folder(folder), Some(present)) = (&mut record.entry.body, present) {
         folder.access = Some(present.clone());

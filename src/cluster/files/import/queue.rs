@@ -1,4 +1,4 @@
-//! Collects the operations of many entries into batches, and reports what has come of each.
+//! Collects the operations of many entries into batches, and reports each entry's outcome.
 
 use super::{ChangeKind, MergeChange, TreeReport};
 use crate::files::Files;
@@ -22,7 +22,7 @@ pub(super) struct CommitQueue {
     has_committed: bool,
     report: TreeReport,
     max_listed: usize,
-    /// Whether the changes that come in now are only counted.
+    /// Whether new changes are counted without being named.
     pub(super) hides_names: bool,
 }
 
@@ -98,7 +98,7 @@ impl CommitQueue {
             match (change, refusal) {
                 (Some(change), None) => self.record(change),
                 (Some(change), Some(error)) => self.record(MergeChange::failed(change.path, &error)),
-                // Its entry has just been changed by somebody, or has failed itself.
+                // The entry was changed concurrently, or its own failure is already reported.
                 (None, _) => {}
             }
         }

@@ -8,18 +8,18 @@ use std::collections::HashSet;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TreeReport {
-    /// Files and folders that are back.
+    /// Files and folders restored.
     pub restored: u64,
-    /// Those that are not, because their pin is missing.
+    /// Entries not restored because their pin is missing.
     pub skipped: u64,
-    /// Those that are not, for whatever reason.
+    /// Entries not restored for any reason, including `skipped`.
     pub failed: u64,
-    /// What simply came back is listed only in a dry run.
+    /// Entries that were restored unchanged are listed only in a dry run.
     pub changes: Vec<MergeChange>,
     pub unlisted: u64,
     /// Changes that the reader may not see, other than failures.
     pub hidden: u64,
-    /// The saved and the present id of each folder that has another one now.
+    /// The saved and current id of each folder whose id has changed.
     pub folders: Vec<(EntryId, EntryId)>,
 }
 
@@ -36,17 +36,17 @@ pub struct MergeChange {
 pub enum ChangeKind {
     Restored,
     RestoredToRemoved,
-    /// It is back at the path in `detail`, because something else has its own.
+    /// Restored to the path in `detail`, because its own was taken.
     Renamed,
-    /// It is back, but belongs to no user.
+    /// Restored, but owned by no user.
     Ownerless,
-    /// It was there, but its content was lost.
+    /// The entry existed, and its lost content was restored.
     Repaired,
-    /// It stays at the path in `detail`.
+    /// The entry has moved to the path in `detail`, and stays there.
     Moved,
-    /// The setting in `detail` is back.
+    /// The setting in `detail` was restored.
     Setting,
-    /// The setting in `detail` differs, and stays.
+    /// The setting in `detail` differs from the saved one, and was kept.
     KeptSetting,
     Expired,
     /// `detail` says why.
@@ -68,7 +68,7 @@ impl MergeChange {
 }
 
 impl TreeReport {
-    /// Takes in a second merge of the same entries, which alone says what is still missing.
+    /// Adds the report of a second merge of the same entries. Its failures replace those of the first.
     pub fn add_repetition(&mut self, mut second: TreeReport) {
         self.changes.retain(|change| change.kind != ChangeKind::Failed);
         let known: HashSet<&MergeChange> = self.changes.iter().collect();

@@ -1,14 +1,14 @@
-//! A present entry gets the saved settings of which it has none of its own.
+//! Applies saved settings to an existing entry, except where it has its own.
 
 use super::{ChangeKind, MergeChange, TreeMerge};
 use pinfold_base::error::Result;
 use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{Entry, EntrySetting, Lookup as _, Node, Op, ReplicationFactors, ROOT};
 
-/// One setting of both entries.
+/// One setting, compared between the saved and the existing entry.
 struct Comparison {
     name: &'static str,
-    /// What would set the saved value, if there is one and it is not the present one.
+    /// The saved setting, if there is one and it differs from the current value.
     saved: Option<EntrySetting>,
     is_set: bool,
 }

@@ -6,7 +6,7 @@ use pinfold_base::error::Result;
 use pinfold_state::tree::{Entry, Lookup as _, Viewer};
 
 impl Files {
-    /// For an entry whose saved folder the reader sees.
+    /// Whether the reader may see a saved entry, given that they see its saved folder.
     pub(crate) fn shows_saved(&self, reader: &Viewer, saved: &Entry) -> Result<bool> {
         let present = self.tree.trail(saved.id)?.map(|trail| self.tree.access(&trail)).transpose()?;
         Ok(reader.sees(saved.access()) && reader.sees(present.flatten().as_ref()))
@@ -14,8 +14,8 @@ impl Files {
 }
 
 impl TreeMerge {
-    /// For an entry of the innermost level. Who may read what is in Removed depends on folders that may not be back yet, so
-    /// none of that is named.
+    /// Whether the report hides an entry of the innermost level. Everything in Removed is hidden, because its
+    /// permissions depend on folders that may not be restored yet.
     pub(super) fn hides(&self, saved: &Entry) -> Result<bool> {
         let Some((reader, parent)) = self.reader.as_ref().zip(self.levels.last()) else { return Ok(false) };
         let goes_out_of_sight =

@@ -18,12 +18,12 @@ use pinfold_base::types::{RewindReport, SkippedPath};
 use pinfold_state::tree::{Lookup as _, NodePath, Op, OpBatch, REMOVED};
 use plan::{PlannedStep, RewindPlan};
 
-/// Most steps, and most things that were skipped, that an answer lists.
+/// Maximum steps, and maximum skipped paths, in a report.
 const MAX_LISTED: usize = 1_000;
 
 impl Files {
-    /// What was removed, replaced or moved since a time returns, and what was added or restored since goes to Removed. What was
-    /// moved in from elsewhere stays.
+    /// Puts back the entries that were removed, replaced or moved since `to`, and removes those added or
+    /// restored since. Entries moved in from elsewhere stay.
     pub async fn rewind(&self, folder: &NodePath, to: Timestamp, is_dry_run: bool) -> Result<RewindReport> {
         self.check_write(folder)?;
         if !folder.node.is_folder() {
@@ -36,9 +36,10 @@ impl Files {
         let RewindPlan { mut steps, mut skipped } =
             runtime::unblock(move || plan::plan(&files, top, to.unix_nanos())).await?;
         if !is_dry_run && !steps.is_empty() {
-            // What leaves a folder as that returns was never at the new place, and so is hidden from the tokens there.
+            // All steps share one timestamp. An entry that leaves a returning folder then never counts as
+            // having been at the destination, and stays hidden from the tokens there.
             let at_once = Files { fixed_time: Some(now()), ..self.clone() };
-            // A step may need room that a later one makes.
+            // Retry refused steps once, because a later step may have freed the space that they need.
             let (mut done, refused) = Box::pin(at_once.take_steps(steps)).await?;
             let (late, refused) =
                 Box::pin(at_once.take_steps(refused.into_iter().map(|(step, _)| step).collect())).await?;
@@ -91,7 +92,7 @@ impl Files {
         Ok((done, refused))
     }
 
-    /// Does what has to precede the return of an entry, as it does any other move or restore.
+    /// Prepares an entry's return as for any move or restore: clears public marks and stages a remnant.
     async fn prepare_step(&self, step: &mut PlannedStep) -> Result<()> {
         let Some(returning) = &mut step.returning else { return Ok(()) };
         let Some(from) = self.tree.trail(returning.id)? else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! The steps from the present tree to an earlier one.
 //!
-//! Folders are visited from the top down, so each is in its place before anything is moved into it. What goes to Removed from a
-//! folder that stays where it is goes first, and so makes room. All calls block.
+//! Folders are visited from the top down, so each is in its place before anything is moved into it. Removals
+//! from folders that do not move come first, to free space. All calls block.
 
 use super::timeline::{PastPlace, PastState, Timeline};
 use crate::files::{joined, Files};
@@ -23,13 +23,13 @@ pub(super) struct PlannedStep {
     pub(super) path: String,
     pub(super) returning: Option<ReturningEntry>,
     pub(super) removed_files: u64,
-    /// It only frees a name, for an entry that has its own turn.
+    /// The step only frees a name. The displaced entry is returned by a later step.
     is_interim: bool,
-    /// It only brings back a time and mode.
+    /// The step only restores a time and mode.
     pub(super) resets_attributes: bool,
     /// The top-level folder that it changes, and by how many bytes that grows.
     growth: (EntryId, i128),
-    /// The step that brings back the folder around it.
+    /// The index of the step that returns the enclosing folder.
     after: Option<usize>,
 }
 
@@ -60,7 +60,8 @@ struct PendingFolder {
     mask: EntryId,
     path: String,
     top: EntryId,
-    /// It was in Removed then, or another folder stands for it. So what it has always had goes too.
+    /// The folder was in Removed at the target time, or another one replaces it, so its older contents are
+    /// removed too.
     is_surplus: bool,
     after: Option<usize>,
 }
@@ -68,7 +69,7 @@ struct PendingFolder {
 #[derive(PartialEq)]
 enum EntryVerdict {
     Stays,
-    /// It stays, because what it has replaced cannot come back.
+    /// The entry stays, because the version that it replaced cannot be restored.
     Irreplaceable,
     Returns,
     Goes,
@@ -77,13 +78,13 @@ enum EntryVerdict {
 struct RewindPlanner<'f> {
     files: &'f Files,
     timeline: Timeline<'f>,
-    /// What is to return, by its folder and its key there.
+    /// The entries to return, by destination folder and name key.
     wanted: HashMap<EntryId, BTreeMap<Vec<u8>, Rc<PastPlace>>>,
     returning: HashSet<EntryId>,
-    /// Those of them that have been given a step, and those that wait in Removed for it.
+    /// The returning entries that have a step. Those in `parked` wait in Removed for theirs.
     returned: HashSet<EntryId>,
     parked: HashMap<EntryId, usize>,
-    /// The folders and keys of what cannot be taken back.
+    /// The folders and name keys of entries that cannot be restored.
     lost: HashSet<(EntryId, Vec<u8>)>,
     first: Vec<PlannedStep>,
     steps: Vec<PlannedStep>,
@@ -189,7 +190,7 @@ impl RewindPlanner<'_> {
         }
     }
 
-    /// How many files go with a folder that goes; `None` if something in it stays.
+    /// The number of files removed along with a folder, or `None` if something in it must stay.
     fn files_that_go(&mut self, top: PendingFolder) -> Result<Option<u64>> {
         let mut open = vec![top];
         let mut count = 0;
@@ -213,7 +214,8 @@ impl RewindPlanner<'_> {
     fn visit(&mut self, folder: &PendingFolder, open: &mut Vec<PendingFolder>) -> Result<()> {
         let files = self.files;
         let mut wanted = self.wanted.remove(&folder.id).unwrap_or_default();
-        // What has the name of something that returns: the step that removes it, or `None` if it stays.
+        // For each entry that holds a returning entry's name: the step that removes it, or `None` if it
+        // stays.
         let mut blockers = HashMap::new();
         for found in files.tree.list(folder.id) {
             let node = found?.1;
@@ -289,7 +291,7 @@ impl RewindPlanner<'_> {
         Ok(())
     }
 
-    /// Adds the step that gives an entry which stays its time and mode back, if it needs one.
+    /// Adds a step that restores the time and mode of an entry that stays, if needed.
     fn reset_attributes(&mut self, node: &Node, inside: &PendingFolder) -> Result<()> {
         self.steps.extend(self.timeline.old_attributes(node, inside.mask)?.map(|op| PlannedStep {
             ops: vec![op],
@@ -374,7 +376,7 @@ impl RewindPlanner<'_> {
 
     /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on those.
     fn finish(mut self) -> Result<RewindPlan> {
-        // They have had no turn.
+        // These entries never got a return step, so do not move them to Removed.
         for step in self.parked.values() {
             self.steps[*step].ops.clear();
         }

@@ -1,6 +1,6 @@
 //! Where each entry was at a time, and what can stand for it now: the entry itself, or its copy in a remnant.
 //!
-//! Entries are known by their own ids here, also where only a copy is left. All calls block.
+//! Entries are identified by their original ids, even if only a copy is left. All calls block.
 
 use crate::files::moving::{readers, PlaceSettings};
 use crate::files::{joined, Files};
@@ -15,24 +15,24 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
-/// What the rewound folder had of an entry.
+/// An entry's relation to the rewound folder at the target time.
 #[derive(Clone)]
 pub(super) enum PastState {
-    /// It had it, and this is how it gets it back.
+    /// The entry was in the folder, at this place.
     Kept(Rc<PastPlace>),
-    /// The entry was somewhere else, or cannot be taken back.
+    /// The entry was somewhere else, or cannot be restored.
     Elsewhere,
     /// It did not exist, or was in Removed.
     Absent,
 }
 
-/// The place that an entry had, and what is to have it again.
+/// An entry's former place, and the node that will occupy it.
 pub(super) struct PastPlace {
     pub(super) node: Node,
-    /// The bits in which the ids of `node` and its contents differ from those of the entries that they stand for.
+    /// XOR mask from the ids of `node` and its contents to those of the original entries.
     pub(super) mask: EntryId,
     pub(super) path: String,
-    /// The top-level folder that it is to be in, or that it is.
+    /// The top-level folder of this place, which may be the node itself.
     pub(super) top: EntryId,
     pub(super) return_trip: Option<Box<ReturnTrip>>,
     access: Option<FolderAccess>,
@@ -40,7 +40,7 @@ pub(super) struct PastPlace {
     depth: usize,
 }
 
-/// For an entry that is not in its place.
+/// How a displaced entry gets back to its former place.
 pub(super) struct ReturnTrip {
     pub(super) former: FormerPlace,
     /// Its present path and top-level folder, unless it is in Removed.
@@ -53,17 +53,18 @@ pub(super) struct Timeline<'f> {
     time: i64,
     /// The places of the entries that have moved since; `None` for those that were in Removed.
     past: HashMap<EntryId, Option<FormerPlace>>,
-    /// The masks of the remnants that were left since, by the entry that was moved; and of those that are folders.
+    /// The masks of the remnants left since the target time, by moved entry. `folder_remnants` has those of
+    /// folders.
     remnants: HashMap<EntryId, Vec<EntryId>>,
     folder_remnants: Vec<EntryId>,
     /// Newer folders that count as old, because they hold older entries of which no earlier place is known.
     adopted: HashSet<EntryId>,
-    /// The lines that have begun since, with a version that was restored as a copy.
+    /// Version lines that began after the target time, when a version was restored as a copy.
     copied_lines: HashSet<EntryId>,
     /// Whether the rewound folder has moved to another top-level folder since.
     has_changed_top: bool,
     fates: HashMap<EntryId, PastState>,
-    /// What cannot be taken back: the folder that it was in, its name, its path, and why.
+    /// The entries that cannot be restored: former folder, name, path and reason.
     pub(super) lost: Vec<(EntryId, Name, String, Error)>,
 }
 
@@ -150,8 +151,8 @@ impl<'f> Timeline<'f> {
         Ok(timeline)
     }
 
-    /// Lets only one of an entry and its restored remnant have existed: the entry if it can return, unless it is the copy that
-    /// is being rewound.
+    /// Treats only one of an entry and its restored remnant as having existed. The original wins if it can
+    /// return, unless the copy is being rewound.
     fn settle_twins(&mut self, original: EntryId, copy: EntryId, made: i64, is_rewound: bool) -> Result<()> {
         // Nothing is recorded of an original that is deleted for good.
         let Some(past) = self.past.get(&original).cloned() else { return Ok(()) };
@@ -170,7 +171,7 @@ impl<'f> Timeline<'f> {
             return Ok(());
         }
         self.past.extend([(original, None), (copy, past)]);
-        // What happened in the original before the copy was made has happened in the copy.
+        // The copy inherits the original's moves from before it was made.
         let mask = original ^ copy;
         let earlier = self
             .past
@@ -228,7 +229,7 @@ impl<'f> Timeline<'f> {
         Ok(())
     }
 
-    /// Lets a folder and those above it count as old.
+    /// Treats a folder and its ancestors as older than the target time.
     fn adopt(&mut self, mut id: EntryId) -> Result<()> {
         while let Some(folder) =
             self.files.tree.node(id)?.filter(|folder| folder.created > self.time && self.adopted.insert(id))
@@ -241,7 +242,7 @@ impl<'f> Timeline<'f> {
         Ok(())
     }
 
-    /// The entries that have moved or were removed since, in an order that does not depend on chance.
+    /// The entries moved or removed since the target time, in a deterministic order.
     pub(super) fn displaced(&self) -> Vec<EntryId> {
         let mut ids: Vec<EntryId> = self.past.keys().copied().collect();
         ids.sort_unstable();
@@ -252,7 +253,8 @@ impl<'f> Timeline<'f> {
         self.past.contains_key(&id)
     }
 
-    /// What gives an entry, or its copy with this mask, the time and mode that an append-only token has overwritten since.
+    /// The operation that restores a time and mode overwritten by an append-only token. `mask` maps a copy to
+    /// its original.
     pub(super) fn old_attributes(&self, node: &Node, mask: EntryId) -> Result<Option<Op>> {
         let then = self.files.tree.attributes_at(node.id ^ mask, self.time)?;
         let then = then.filter(|then| (then.modified, then.mode) != (node.modified, node.mode));
@@ -265,7 +267,8 @@ impl<'f> Timeline<'f> {
         node.created > self.time && !self.adopted.contains(&node.id)
     }
 
-    /// Whether a newer file has replaced one that existed at the time, or may have, and that is deleted for good.
+    /// Whether a newer file replaced one that existed, or may have existed, at the target time and has been
+    /// permanently deleted.
     pub(super) fn has_lost_predecessor(&self, file: &Node) -> Result<bool> {
         if file.line == file.id || self.copied_lines.contains(&file.line) || is_clutter(&file.name) {
             return Ok(false);
@@ -286,7 +289,7 @@ impl<'f> Timeline<'f> {
     }
 
     pub(super) fn fate(&mut self, id: EntryId) -> Result<PastState> {
-        // Folders come first. The provisional fate ends a cycle, which records that have expired can leave.
+        // Resolve ancestors first. The provisional state breaks cycles, which expired records can cause.
         let mut open = Vec::new();
         let mut next = id;
         while !self.fates.contains_key(&next) {
@@ -311,7 +314,7 @@ impl<'f> Timeline<'f> {
         Ok(fate)
     }
 
-    /// The entry itself, then its copies from the oldest on; each with its mask.
+    /// The entry itself, then its copies, oldest first, each with its mask.
     fn candidates(&self, id: EntryId) -> Result<Vec<(NodePath, EntryId)>> {
         let own = self.remnants.get(&id).into_iter().flatten();
         let mut found = Vec::new();
@@ -335,7 +338,7 @@ impl<'f> Timeline<'f> {
             }
             (None, _) => None,
         };
-        // Its folder is deleted for good, but a copy of that has been restored in its place.
+        // If the entry's folder was permanently deleted, use a restored copy of that folder.
         let origin = first.and_then(|(trail, _)| trail.node.origin.as_ref());
         if let Some((former, origin)) =
             former.as_mut().zip(origin).filter(|(former, origin)| former.folder == origin.folder)
@@ -351,7 +354,7 @@ impl<'f> Timeline<'f> {
         Ok(former)
     }
 
-    /// Picks what stands for an entry in a folder.
+    /// Picks the candidate that takes an entry's place in a folder.
     fn choose(
         &mut self,
         folder: &PastPlace,
@@ -361,7 +364,8 @@ impl<'f> Timeline<'f> {
         let mut refusal = None;
         let is_displaced = former.until != i64::MAX;
         if is_displaced && !self.knows_name(&former, &candidates)? {
-            // What was only renamed out of the caller's sight keeps its present name.
+            // If the caller could not see the former name, an entry that was only renamed keeps its current
+            // one.
             match candidates.iter().find(|(trail, _)| trail.node.folder == folder.node.id) {
                 Some((trail, _)) => former.name.clone_from(&trail.node.name),
                 None => return Ok(PastState::Elsewhere),
@@ -372,7 +376,7 @@ impl<'f> Timeline<'f> {
             let is_top = folder.node.id == ROOT;
             let own = former.settings.as_ref().map_or(trail.node.own_access(), |own| own.access.as_ref());
             let access = if is_top { own.cloned() } else { folder.access.clone() };
-            // Nothing is said of a folder that is none of the caller's business.
+            // Skip silently, so that nothing is revealed about a folder that the caller may not change.
             if self.files.principal.right(access.as_ref()) < AccessLevel::Write {
                 continue;
             }
@@ -399,7 +403,8 @@ impl<'f> Timeline<'f> {
                 Err(error) => return Err(error),
             }
         }
-        // Of what is gone, the records do not tell whether it existed yet, or who could see it at the top level.
+        // For a deleted entry, the records do not show whether it existed yet or, at the top level, who could
+        // see it.
         let is_known = refusal.is_some() || candidates.is_empty() && folder.node.id != ROOT;
         if is_known {
             let why = refusal.unwrap_or_else(|| Error::not_found("it was deleted for good"));
@@ -445,7 +450,7 @@ impl<'f> Timeline<'f> {
             && principal.scope.is_none_or(|scope| above.iter().any(|folder| folder.id == scope.folder)))
     }
 
-    /// Refuses a return that the caller may not make; otherwise whether it leaves a remnant.
+    /// Refuses a move back that the caller may not make. Otherwise returns whether it leaves a remnant.
     fn judge(&self, from: &NodePath, to: &PastPlace, folder: &PastPlace, has_remnant: bool) -> Result<bool> {
         let files = self.files;
         if !files.may_write(from)? {
@@ -456,7 +461,8 @@ impl<'f> Timeline<'f> {
         if from.area() == ROOT {
             files.check_movable(from, folder.node.id)?;
         }
-        // What has come into it since leaves by steps of its own.
+        // Entries that arrived since are moved out by their own steps, so they do not count towards the
+        // depth.
         let stays = |node: &Node| !self.is_newer(node) && !self.has_moved(node.id ^ to.mask);
         if !fits_at(&files.tree, &from.node, to.depth, stays)? {
             return Err(too_deep());
@@ -472,7 +478,8 @@ impl<'f> Timeline<'f> {
         )
     }
 
-    /// Whether an entry may return to more readers than it has: if they had all of it then, or have got their rights since.
+    /// Whether an entry may return to a place with more readers. It may if they could read all of it then, or
+    /// were granted access since.
     fn may_open(&self, from: &NodePath, to: &PastPlace, has_remnant: bool) -> Result<bool> {
         let top = match from.removed_from() {
             Some(origin) if origin.folder != ROOT => self.files.ancestors_at(origin.folder, origin.at)?.pop(),
@@ -480,7 +487,7 @@ impl<'f> Timeline<'f> {
         };
         let is_own_top = to.top == from.node.id;
         if !is_own_top && top.is_some_and(|top| top.id ^ to.mask == to.top || top.id == to.top) {
-            // What is newer would go to Removed with the wider rights.
+            // Newer contents would go to Removed with the wider permissions.
             let mut below = self.files.tree.walk(from.node.id);
             let newer = below.find(|found| !found.as_ref().is_ok_and(|(_, node)| !self.is_newer(node)));
             return Ok(newer.transpose()?.is_none());

@@ -1,7 +1,7 @@
-//! One file per picture, named `KEY-OWNER`, in 64 folders that are each bounded by themselves.
+//! One file per picture, named `KEY-OWNER`, in 64 folders that each have their own size limit.
 //!
-//! Listing one small folder finds a key or makes room, so there is no index to keep in memory or to repair. Nothing is
-//! flushed: a file whose checksum is wrong is made again. All calls block.
+//! A lookup or eviction lists one small folder, so there is no index to keep in memory or to repair. Nothing
+//! is flushed: a file whose checksum is wrong is made again. All calls block.
 
 use cid::Cid;
 use parking_lot::Mutex;
@@ -18,9 +18,9 @@ use std::time::{Duration, SystemTime};
 const SHARDS: u64 = 64;
 /// The cache takes at most this much, or a twentieth of a smaller disk, and leaves as much free.
 const MAX_BYTES: u64 = 512 << 20;
-/// What a smaller file counts as, which bounds the number of files.
+/// Smaller files are counted at this size, which bounds the number of files.
 const MIN_FILE_BYTES: u64 = 16 << 10;
-/// A file's time says when it was last used, but only this precisely, to spare the card.
+/// A file's mtime records its last use, but only to this precision, to reduce SD card wear.
 const USE_PRECISION: Duration = Duration::from_secs(7 * 24 * 3_600);
 const MAX_UNSAVED_FAILURES: usize = 256;
 
@@ -77,7 +77,7 @@ fn checksum(key: CacheKey, body: &[u8]) -> [u8; 32] {
 pub(super) struct Cache {
     folder: PathBuf,
     max_bytes: u64,
-    /// Keeps a full disk from having the same bad pictures decoded again and again.
+    /// Failures that could not be written, so that bad pictures are not decoded repeatedly on a full disk.
     unsaved_failures: Mutex<VecDeque<(CacheKey, PictureInfo)>>,
 }
 

@@ -36,7 +36,7 @@ const HEAD_BYTES: u64 = 256 << 10;
 pub(super) const MAX_QUEUED_UPLOADS: usize = 4_096;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A file to examine. Getting its `blocks` is what checks that the caller may read it.
+/// A file to examine. The caller's permission was checked when `blocks` was obtained.
 pub struct PictureSource {
     pub blocks: Arc<dyn BlockGetter>,
     pub cid: Cid,
@@ -105,7 +105,7 @@ impl Thumbnails {
             return Ok(Some(info));
         }
         let _request = self.requests.clone();
-        // Before queueing, so that a file that no board has holds nobody else up.
+        // Read before queueing, so that an unavailable file does not block other requests.
         let pieces = unixfs::cat_ahead(source.blocks.clone(), source.cid, Some(0..HEAD_BYTES), 1).await?;
         let head = pieces.map_ok(|piece| piece.to_vec()).try_concat().await?;
         let turn = async {

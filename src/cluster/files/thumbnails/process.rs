@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Includes reading the file. The child limits its CPU time itself.
 const TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
-/// A panic or a failed allocation, a stack overflow, and the end of the CPU time.
+/// A panic or a failed allocation, a stack overflow, and the CPU time limit.
 const CAUSED_BY_PICTURE: [Signal; 3] = [Signal::ABORT, Signal::SEGV, Signal::XCPU];
 
 /// Ends the process when its request is cancelled.
