@@ -1,14 +1,19 @@
-//! Commands inside of messages, as whoever reads them has to type them.
+//! Adapts the commands that messages suggest, so that the reader can type them as shown.
 //!
-//! The one executable has three names, and a command is about a peer: one in a folder (`-c`), or one that is asked over HTTP
-//! (`--host`). "Run `pinfold state cleanup`", told to somebody who called `ipfs-cluster-service` or named a folder, is about
-//! another peer than his, or makes him a second one. So every command that a message suggests is made here. Messages have it
-//! as plain `pinfold …` in backquotes and go through [`here`]; through [`of`], when they are about another folder than the
-//! command line is; through [`elsewhere`], when they are for another board; or through [`answered`], when a peer has sent
-//! them. Where nothing but a command stands, it is [`own`], [`command`] or [`answer`]. A process says once who reads it
-//! ([`AdviceAudience::listens`]); where there is no command line, as in a test, the messages stay as they are written.
+//! The executable has three names, and each command targets a peer by folder (`-c`) or over HTTP (`--host`).
+//! For a user who ran `ipfs-cluster-service` or passed `-c`, a plain "run `pinfold state cleanup`" would act
+//! on the wrong peer or create a second one. Messages therefore write commands as `pinfold …` in backticks,
+//! and pass through one of these:
 //!
-//! A command that names its folder already (`pinfold -c …`) stays as it is, so that a message may pass here twice.
+//! - [`here`] for the peer that the command line targets
+//! - [`of`] for a peer in another folder
+//! - [`elsewhere`] for a peer on another board
+//! - [`answered`] for a message received from a peer
+//!
+//! [`own`], [`command`] and [`answer`] do the same for a bare command. A process sets its audience once, with
+//! [`AdviceAudience::listens`]. Without one, as in tests, messages are left unchanged.
+//!
+//! A command that already names its folder (`pinfold -c …`) is left alone, so a message may be adapted twice.
 
 use std::fmt;
 use std::path::Path;
@@ -16,14 +21,14 @@ use std::sync::OnceLock;
 
 static READER: OnceLock<AdviceAudience> = OnceLock::new();
 
-/// What a command in a message begins with.
+/// The prefix that marks a command in a message.
 const WRITTEN: &str = "pinfold ";
 
-/// Which peer a command is about, as words of a shell.
+/// The peer that a command targets, as shell arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandContext {
     Folder(String),
-    /// An address of its API, with the flags that it takes.
+    /// The address of the peer's API, with any flags that it needs.
     Host(String),
 }
 
@@ -45,22 +50,22 @@ impl fmt::Display for CommandContext {
 /// Who reads the messages of this process.
 #[derive(Clone, Debug)]
 pub struct AdviceAudience {
-    /// The name that was called.
+    /// The name under which the executable was invoked.
     pub program: &'static str,
-    /// Whether the program of that name has the command that begins these words: `state import FILE`.
+    /// Whether that program has the given command, such as `state import FILE`.
     pub has: fn(&str) -> bool,
-    /// Whether that command asks a peer, and takes `--host`; others work on a folder.
+    /// Whether the given command calls a peer and so takes `--host`. Other commands work on a folder.
     pub asks: fn(&str) -> bool,
-    /// Where it works when nothing is named; on other boards it will be the same.
+    /// The program's default target, which is assumed to be the same on other boards.
     pub usual: Option<CommandContext>,
-    /// Where plain `pinfold` does.
+    /// The default target of plain `pinfold`.
     pub pinfolds: Option<CommandContext>,
-    /// What the command line is about.
+    /// The target of the current command line.
     pub place: CommandContext,
 }
 
 impl AdviceAudience {
-    /// From here on, messages are for this reader. The first one stays.
+    /// Sets the audience for this process. Only the first call has an effect.
     pub fn listens(self) {
         let _ = READER.set(self);
     }
@@ -77,12 +82,13 @@ impl AdviceAudience {
         }
     }
 
-    /// The command line that does `words` to the peer that the command line is about.
+    /// The command line that runs `words` against the current target.
     pub fn own(&self, words: &str) -> String {
         self.command(&self.place, words)
     }
 
-    /// A command that a peer has suggested. It names its own folder, which says nothing on another machine.
+    /// Adapts a command suggested by a peer. The peer names its own folder, which is meaningless on another
+    /// machine.
     fn answer(&self, suggested: &str) -> String {
         let words = suggested.strip_prefix(WRITTEN).map(without_folder);
         match words.filter(|words| (self.asks)(words) && matches!(self.place, CommandContext::Host(_))) {
@@ -92,25 +98,25 @@ impl AdviceAudience {
     }
 }
 
-/// The words of a command behind the folder that it names.
+/// Strips a leading `-c FOLDER` from a command.
 fn without_folder(words: &str) -> &str {
     let Some(rest) = words.strip_prefix("-c ") else { return words };
     let end = if rest.starts_with('\'') { "' " } else { " " };
     rest.split_once(end).map_or(words, |(_, command)| command)
 }
 
-/// The command line that does `words` to the peer in this folder.
+/// The command line that runs `words` against the peer in this folder.
 pub fn command(folder: &Path, words: &str) -> String {
     let place = CommandContext::folder(folder);
     READER.get().map_or_else(|| format!("pinfold {place} {words}"), |reader| reader.command(&place, words))
 }
 
-/// The command line that does `words` to the peer of this process.
+/// The command line that runs `words` against the peer of this process.
 pub fn own(words: &str) -> String {
     READER.get().map_or_else(|| format!("{WRITTEN}{words}"), |reader| reader.own(words))
 }
 
-/// A command line that a peer has suggested, for whoever asked it.
+/// Adapts a command line suggested by a peer for the local user.
 pub fn answer(command: &str) -> String {
     let Some(reader) = READER.get() else { return command.to_owned() };
     let message = reader.answer(command);
@@ -122,19 +128,19 @@ pub fn answer(command: &str) -> String {
     }
 }
 
-/// A message about the peer of this process.
+/// Adapts a message about the peer of this process.
 pub fn here(text: impl AsRef<str>) -> String {
     let text = text.as_ref();
     READER.get().map_or_else(|| text.to_owned(), |reader| told(text, |w| reader.own(w)))
 }
 
-/// A message about the peer in this folder.
+/// Adapts a message about the peer in this folder.
 pub fn of(folder: &Path, text: impl AsRef<str>) -> String {
     let (text, place) = (text.as_ref(), CommandContext::folder(folder));
     READER.get().map_or_else(|| text.to_owned(), |reader| told(text, |w| reader.command(&place, w)))
 }
 
-/// A message about a peer on another board, which is taken to be where such a peer usually is.
+/// Adapts a message about a peer on another board, which is assumed to use the default folder.
 pub fn elsewhere(text: impl AsRef<str>) -> String {
     let text = text.as_ref();
     let Some((reader, usual)) = READER.get().and_then(|r| Some((r, r.usual.as_ref()?))) else {
@@ -143,13 +149,13 @@ pub fn elsewhere(text: impl AsRef<str>) -> String {
     told(text, |words| reader.command(usual, words))
 }
 
-/// A message that a peer has sent, for whoever asked it.
+/// Adapts a message received from a peer for the local user.
 pub fn answered(text: &str) -> String {
     let Some(reader) = READER.get() else { return text.to_owned() };
     text.split('`').map(|part| reader.answer(part)).collect::<Vec<_>>().join("`")
 }
 
-/// The text with each of its commands as `command` has it.
+/// Rewrites each command in `text` with `command`.
 fn told(text: &str, command: impl Fn(&str) -> String) -> String {
     let parts = text.split('`').map(|part| match part.strip_prefix(WRITTEN) {
         Some(words) if !words.starts_with('-') => command(words),
@@ -158,7 +164,7 @@ fn told(text: &str, command: impl Fn(&str) -> String) -> String {
     parts.collect::<Vec<_>>().join("`")
 }
 
-/// A path as a word of a shell command.
+/// Quotes a path for the shell, if necessary.
 pub fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = |c: char| c.is_alphanumeric() || "/._-+,:@=%".contains(c);

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// With its newline. `None` where a sandbox hides `/proc/sys`.
+/// Includes the trailing newline. `None` where a sandbox hides `/proc/sys`.
 pub fn id() -> Option<&'static str> {
     static ID: LazyLock<Option<String>> =
         LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok());

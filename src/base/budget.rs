@@ -1,8 +1,8 @@
 //! The memory that all requests of a peer share. See decision 52.
 //!
-//! There is one count of bytes in use, and each [`Priority`] may raise it to its own ceiling. So buffers that only add speed
-//! go first, visitors wait next, and small requests of users last. Whoever waits for memory while holding some needs
-//! another way to go on.
+//! There is a single count of bytes in use, and each [`Priority`] may raise it to its own ceiling. Under
+//! pressure, optional buffers are refused first, then visitors wait, and users' small requests wait last. To
+//! avoid deadlock, a task that waits for memory while holding some needs another way to make progress.
 
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -37,7 +37,7 @@ impl Priority {
         }
     }
 
-    /// How much may be in use in all, with a reservation of this size.
+    /// The limit on total usage for granting a reservation of this size.
     fn ceiling(self, bytes: usize) -> usize {
         match self {
             Priority::ReadAhead => 12 * MIB,
@@ -56,7 +56,7 @@ pub struct MemoryBudget(Mutex<BudgetState>);
 #[derive(Default)]
 struct BudgetState {
     used: usize,
-    /// The part of it that visitors hold.
+    /// The part of `used` that visitors hold.
     used_by_visitors: usize,
     /// Oldest first.
     users: Vec<Waiter>,
@@ -69,11 +69,11 @@ struct Waiter {
     grant: oneshot::Sender<Reservation>,
 }
 
-/// Bytes of a budget, until it is dropped.
+/// Bytes reserved from a budget, released on drop.
 pub struct Reservation {
     budget: &'static MemoryBudget,
     bytes: usize,
-    /// The part of them that was taken for a visitor.
+    /// The part of `bytes` that was reserved for a visitor.
     for_visitor: usize,
 }
 
@@ -89,7 +89,7 @@ impl BudgetState {
         fits
     }
 
-    /// Those who are still waiting.
+    /// The queue for a priority, with cancelled waiters removed.
     fn queue(&mut self, priority: Priority) -> &mut Vec<Waiter> {
         let queue = if priority == Priority::User { &mut self.users } else { &mut self.visitors };
         queue.retain(|waiter| !waiter.grant.is_canceled());
@@ -107,7 +107,7 @@ impl MemoryBudget {
         }))
     }
 
-    /// A reservation of nothing, which can grow.
+    /// An empty reservation, which can grow.
     pub fn empty(&'static self) -> Reservation {
         Reservation { budget: self, bytes: 0, for_visitor: 0 }
     }
@@ -117,7 +117,8 @@ impl MemoryBudget {
         reservation.try_resize(priority, bytes).then_some(reservation)
     }
 
-    /// Waits for so many bytes, or for [`MAX_RESERVATION`] if that is less. `None` if too many are waiting already.
+    /// Waits for `bytes`, capped at [`MAX_RESERVATION`]. Returns `None` if too many visitors are already
+    /// waiting.
     pub async fn reserve(&'static self, priority: Priority, bytes: usize) -> Option<Reservation> {
         let bytes = bytes.min(MAX_RESERVATION);
         let granted = {
@@ -136,7 +137,7 @@ impl MemoryBudget {
         granted.await.ok()
     }
 
-    /// Whether a user has waited this long for more than the visitors leave of their own ceiling.
+    /// Whether a user has waited this long for more memory than is left of the visitors' ceiling.
     pub fn do_visitors_delay_a_user(&self, patience: Duration) -> bool {
         let mut state = self.0.lock();
         let left = Priority::Visitor.ceiling(0).saturating_sub(state.used_by_visitors);
@@ -157,7 +158,7 @@ impl MemoryBudget {
             admitted.extend(fitting.map(|waiter| (priority, waiter)));
             *state.queue(priority) = queue;
         }
-        // A grant that nobody takes is released, which needs the lock.
+        // Unlock first: an undelivered grant is dropped, which takes the lock again.
         drop(state);
         for (priority, Waiter { bytes, grant, .. }) in admitted {
             let _ = grant.send(Reservation { budget: self, bytes, for_visitor: priority.for_visitor(bytes) });
@@ -199,7 +200,7 @@ impl Drop for Reservation {
     }
 }
 
-/// The same bytes, which keep a reservation until their last clone is dropped.
+/// Ties a reservation to `data`, so that it lasts until the last clone is dropped.
 pub fn attach(data: Bytes, reservation: impl Send + 'static) -> Bytes {
     struct Reserved<R>(Bytes, R);
 

@@ -1,4 +1,4 @@
-//! Time as data: timestamps in pins and answers, durations in config files.
+//! Time as data: timestamps in pins and responses, durations in config files.
 //!
 //! Wall-clock time never decides anything that is replicated (a Pi's clock starts in 1970): it is read
 //! here, put into a record as data, and only compared by the peer that proposes a command. Waiting is
@@ -19,13 +19,13 @@ pub struct Timestamp {
     pub nanos: u32,
 }
 
-/// How long before the end of 32-bit time a program is no longer started.
+/// The program refuses to start this many seconds before 32-bit time overflows.
 const MARGIN_SECS: i64 = 3_600;
 /// Seconds from 1970 back to Go's zero time.
 const ZERO_SECS: i64 = -62_135_596_800;
 /// Seconds from 1970 to the end of the last year that RFC 3339 can write.
 const LAST_SECS: i64 = 253_402_300_799;
-/// Length of a time with all its nanoseconds.
+/// Length of a formatted timestamp with nanoseconds.
 const LONGEST: usize = 30;
 
 impl Timestamp {
@@ -39,7 +39,7 @@ impl Timestamp {
         Timestamp::parse(&format!("{}T00:00:00Z", crate::RELEASE.1)).unwrap_or(Timestamp::EARLIEST)
     }
 
-    /// The wall clock, as it is (it may be wrong).
+    /// The wall clock, which may be wrong.
     pub fn now() -> Self {
         match SystemTime::now().duration_since(UNIX_EPOCH) {
             Ok(d) => Timestamp { secs: d.as_secs() as i64, nanos: d.subsec_nanos() },
@@ -47,14 +47,13 @@ impl Timestamp {
         }
     }
 
-    /// Whether every part of this program can tell the time that it is: std and what is built on it cannot where seconds
-    /// have 32 bits, and end the process instead. Asked once, before anything else, so that a clock that woke up in the far
-    /// future is told in words.
+    /// Checks that the current time is representable. With 32-bit seconds, std panics on dates after 2038.
+    /// Called first at startup, so that a clock set far in the future gives a clear error instead.
     pub fn can_be_told() -> Result<()> {
         if usize::BITS >= 64 {
             return Ok(());
         }
-        // The kernel itself counts on.
+        // Ask the kernel directly, since its clock does not overflow.
         let now = rustix::time::clock_gettime(rustix::time::ClockId::Realtime).tv_sec;
         within(now, i64::from(i32::MAX))
     }
@@ -69,7 +68,7 @@ impl Timestamp {
         self == Self::ZERO
     }
 
-    /// The same without the fraction, as stored in the state.
+    /// Truncates to whole seconds, as stored in the state.
     #[must_use]
     pub fn trunc(self) -> Self {
         Timestamp { secs: self.secs, nanos: 0 }
@@ -99,7 +98,7 @@ impl Timestamp {
             Error::invalid(format!("\"{text}\" is not a time like 2006-01-02T15:04:05Z: {e}"))
         })?;
         let secs = t.unix_timestamp();
-        // The year zero can be read; and with an hour's offset, the one after the last.
+        // The parser accepts the year 0, and a UTC offset can push a time into the year 10000.
         if !(ZERO_SECS..=LAST_SECS).contains(&secs) {
             return Err(Error::invalid(format!(
                 "\"{text}\" is not a time between the years 1 and 9999, UTC"
@@ -115,9 +114,9 @@ impl Timestamp {
     }
 }
 
-/// Whether a clock that says `now` can be told by who counts to `last`.
+/// Checks that `now` is safely below `last`, the highest representable time.
 fn within(now: i64, last: i64) -> Result<()> {
-    // What goes on while the program runs comes after.
+    // Leave a margin for the time that the program will run.
     if now <= last.saturating_sub(MARGIN_SECS) {
         return Ok(());
     }
@@ -129,9 +128,9 @@ fn within(now: i64, last: i64) -> Result<()> {
 }
 
 impl Timestamp {
-    /// As RFC 3339 writes it, in `buffer`: a listing has three times in each of its lines.
+    /// Formats as RFC 3339 without allocating, because a listing has three timestamps per line.
     fn text(self, buffer: &mut [u8; LONGEST]) -> &str {
-        // The range that RFC 3339 can write; anything outside is shown as its nearest end.
+        // Clamp to the range that RFC 3339 can express.
         let secs = self.secs.clamp(ZERO_SECS, LAST_SECS);
         let t = OffsetDateTime::from_unix_timestamp(secs).unwrap_or(OffsetDateTime::UNIX_EPOCH);
         *buffer = *b"0000-00-00T00:00:00.000000000Z";
@@ -241,7 +240,7 @@ mod tests {
         ] {
             assert_eq!(Timestamp::parse(text).expect(text).to_string(), text);
         }
-        // Found by fuzzing: they were read, and written as their nearest neighbour.
+        // These are out of range, so they would not survive a round trip.
         for text in ["0000-01-01T00:00:00Z", "0001-01-01T00:00:00+01:00", "9999-12-31T23:59:59-01:00"] {
             assert_eq!(Timestamp::parse(text).expect_err(text).kind(), crate::Kind::Invalid, "{text}");
         }

@@ -1,9 +1,9 @@
 //! The one error type of pinfold.
 //!
-//! An error is one plain sentence that names the thing, the cause and the fix, and a [`Kind`] that
-//! says what the rest of the program does with it: which HTTP status and which exit code it becomes,
-//! and whether every peer would have met it (*deterministic*, part of the replicated history) or only
-//! this one (a disk, a network: never allowed to influence replicated state).
+//! An error is one plain sentence that names the thing, the cause and the fix, and a [`Kind`] that says what
+//! the rest of the program does with it: which HTTP status and which exit code it becomes, and whether every
+//! peer would get the same error (*deterministic*, part of the replicated history) or only this one (a disk,
+//! a network: never allowed to influence replicated state).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -81,8 +81,8 @@ impl Kind {
         }
     }
 
-    /// Whether every peer that applies the same command to the same state meets the same error.
-    /// Only such errors may be the result of a committed command; any other one stops the peer.
+    /// Whether every peer that applies the same command to the same state gets the same error. Only such
+    /// errors may be the result of a committed command; any other one stops the peer.
     pub fn is_deterministic(self) -> bool {
         matches!(self, Kind::Invalid | Kind::NotFound | Kind::Conflict | Kind::TooLarge | Kind::Forbidden)
     }
@@ -127,7 +127,7 @@ impl Error {
         &self.message
     }
 
-    /// The same error with what was being done in front: `<doing>: <message>`.
+    /// Prefixes the message with the failed action: `<doing>: <message>`.
     #[must_use]
     pub fn context(self, doing: impl fmt::Display) -> Self {
         Error { kind: self.kind, message: format!("{doing}: {}", self.message) }

@@ -42,8 +42,8 @@ pub use error::{Error, Kind, Result};
 
 /// The version of this build, as `pinfold version` prints it.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Version and date of this release, for manual pages and for boards without a clock. A test asks for a new date when the
-/// version changes; no clock is asked, so that builds are reproducible.
+/// Version and date of this release, for manual pages and for boards without a clock. The date is hard-coded
+/// to keep builds reproducible, and a test requires a new one when the version changes.
 pub const RELEASE: (&str, &str) = ("0.22.0", "2026-12-31");
 
 /// The major and minor number of a version such as `0.10.2-rc1`.

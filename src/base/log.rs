@@ -4,10 +4,10 @@
 //! has (`raft`, `restapi`, `pintracker`, …, see [`facilities`]); a line without one gets the facility of its
 //! module, and lines of libraries that of [`LIBRARIES`]. Levels are set per facility: `info,raft:debug`.
 //!
-//! A line looks as in ipfs-cluster, `time\tLEVEL\tfacility\tmessage`; under systemd, which adds the time by
-//! itself, it is `<priority>facility: message`. A message that repeats itself is written a few times and
-//! then counted (a log on an SD card is a cost). Text from peers and clients may be in a message, so that
-//! control characters never reach the terminal and no message can look like two lines of the log.
+//! Lines use ipfs-cluster's format, `time\tLEVEL\tfacility\tmessage`. Under systemd, which adds the time
+//! itself, they are `<priority>facility: message`. A repeated message is written a few times and then only
+//! counted, to spare the SD card. Messages may contain text from peers and clients, so they are escaped:
+//! control characters never reach the terminal, and a message cannot forge a second log line.
 //!
 //! This module must never fail or block for long: a line that stderr does not take is lost.
 
@@ -31,14 +31,14 @@ use std::time::{Duration, Instant};
 pub const REPEAT_BURST: u32 = 5;
 /// After this time a repeated message is written again, with the count of those left out.
 pub const REPEAT_WINDOW: Duration = Duration::from_secs(10);
-/// The most different messages that are remembered for counting.
+/// Maximum distinct messages tracked for repeats.
 const REPEAT_MEMORY: usize = 256;
 /// The longest line, in bytes; journald cuts at 48 KiB.
 const MAX_LINE: usize = 16 * 1024;
-/// The facility of lines of libraries.
+/// The facility for log lines from dependencies.
 pub const LIBRARIES: &str = "libraries";
 
-/// A facility, the level it has unless told otherwise, and the beginning of the modules it stands for.
+/// A facility, its default level, and the module prefixes that it covers.
 struct Facility {
     name: &'static str,
     level: LevelFilter,
@@ -49,8 +49,7 @@ const fn facility(name: &'static str, modules: &'static [&'static str]) -> Facil
     Facility { name, level: LevelFilter::Info, modules }
 }
 
-/// ipfs-cluster's facilities, those of its libraries, and ours. Where a module is claimed twice, the longer
-/// claim counts.
+/// ipfs-cluster's facilities, those of its libraries, and ours. The longest matching module prefix wins.
 const FACILITIES: &[Facility] = &[
     facility("service", &["pinfold", "pinfold_api::http"]),
     facility("cluster", &["pinfold_cluster"]),
@@ -88,7 +87,7 @@ const FACILITIES: &[Facility] = &[
     facility("allocator", &["pinfold_allocator"]),
     facility("net", &["pinfold_net"]),
     facility("p2p-gorpc", &["pinfold_net::rpc"]),
-    // What libraries say is of use only to those who look for a fault in them.
+    // Library logs are useful only for debugging those libraries.
     Facility { name: "swarm2", level: LevelFilter::Error, modules: &["libp2p"] },
     Facility { name: "libp2p-raft", level: LevelFilter::Error, modules: &[] },
     Facility { name: "raftlib", level: LevelFilter::Error, modules: &["raft"] },
@@ -131,8 +130,8 @@ impl Default for LogLevels {
 }
 
 impl LogLevels {
-    /// Reads `info,raft:debug`: a level for all, levels for some, the last word counting. A level for all
-    /// leaves the libraries as quiet as they are, except `debug`, which is asked for to see everything.
+    /// Parses `info,raft:debug`: a global level and per-facility overrides, of which the last wins. The
+    /// global level does not affect facilities that are quiet by default, unless it is `debug`.
     fn parse(spec: &str) -> Result<Self> {
         let mut levels = LogLevels::default();
         let parts = spec.split(',').map(str::trim).filter(|part| !part.is_empty());
@@ -176,7 +175,7 @@ impl LogLevels {
 
 fn parse_level(text: &str) -> Result<LevelFilter> {
     Ok(match text.to_ascii_lowercase().as_str() {
-        // The names of ipfs-cluster that have no counterpart here go to their neighbours.
+        // ipfs-cluster's levels that have no counterpart here map to the nearest one.
         "critical" | "fatal" | "panic" | "dpanic" | "error" => LevelFilter::Error,
         "warning" | "warn" => LevelFilter::Warn,
         "notice" | "info" => LevelFilter::Info,
@@ -214,24 +213,24 @@ impl LogStyle {
     }
 }
 
-/// systemd names the device and inode of the stream it reads. A shell inside a service inherits the variable
-/// and has another stderr, so that the variable alone says nothing.
+/// Compares stderr with the device and inode in `JOURNAL_STREAM`. The variable alone is not enough: a shell
+/// inside a service inherits it but has a different stderr.
 fn stderr_is_journal() -> bool {
     let Ok(stream) = std::env::var("JOURNAL_STREAM") else { return false };
     let Some((device, inode)) = stream.split_once(':') else { return false };
-    // The widths of these fields differ between architectures; as text they compare anywhere.
+    // Compare as text, because the widths of these fields differ between architectures.
     rustix::fs::fstat(std::io::stderr())
         .is_ok_and(|stat| stat.st_dev.to_string() == device && stat.st_ino.to_string() == inode)
 }
 
-/// Whether a character does something to a line instead of standing in it: marks that turn the order of letters make it read
-/// as another one, and so does what nobody sees. Joiners stay, because scripts and emoji need them.
+/// Whether a character can disguise a line: control characters, bidirectional marks and invisible characters.
+/// Joiners are allowed, because scripts and emoji need them.
 pub fn steers(c: char) -> bool {
     let is_hidden = matches!(c, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{feff}');
     c.is_control() || is_hidden || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Text that came from elsewhere, with what would steer the terminal made visible.
+/// Escapes the characters in untrusted text that could control the terminal.
 pub fn plain(text: &str) -> Cow<'_, str> {
     if text.chars().any(steers) {
         text.chars().flat_map(|c| if steers(c) { c.escape_debug().collect() } else { vec![c] }).collect()
@@ -243,7 +242,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 /// A message made safe for one line of the log: control characters are shown, line breaks are indented.
 fn sanitise(message: &str, out: &mut String) {
     let message = message.trim_end();
-    // Every request is logged.
+    // Fast path, since every request is logged.
     if message.len() <= MAX_LINE && message.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return out.push_str(message);
     }
@@ -276,7 +275,7 @@ fn format_line(style: LogStyle, time: Timestamp, level: Level, facility: &str, m
                 Level::Debug => ("DEBUG", "35"),
                 Level::Trace => ("TRACE", "35"),
             };
-            // Always three digits, so that columns stay below each other.
+            // Always three digits, so that columns line up.
             let seconds = time.trunc().to_string();
             let _ = write!(line, "{}.{:03}Z\t", seconds.trim_end_matches('Z'), time.nanos / 1_000_000);
             let _ = if colour { write!(line, "\x1b[{paint}m{name}\x1b[0m") } else { write!(line, "{name}") };
@@ -293,7 +292,7 @@ fn format_line(style: LogStyle, time: Timestamp, level: Level, facility: &str, m
             let _ = write!(line, "<{priority}>{facility}: ");
             let mut text = String::new();
             sanitise(message, &mut text);
-            // journald takes each line for an entry of its own.
+            // journald treats each line as a separate entry, so each needs the priority.
             line.push_str(&text.replace('\n', &format!("\n<{priority}>")));
         }
     }
@@ -301,7 +300,7 @@ fn format_line(style: LogStyle, time: Timestamp, level: Level, facility: &str, m
     line
 }
 
-/// What is known of a message that may be repeating itself.
+/// The repeat count of a recent message.
 struct RepeatState {
     since: Instant,
     written: u32,
@@ -317,7 +316,7 @@ struct RepeatFilter {
     swept: Option<Instant>,
 }
 
-/// A line that is due: a message, or the note on those left out.
+/// A line to write: a message, or a count of suppressed repeats.
 type PendingLine = (Level, &'static str, String);
 
 impl RepeatFilter {
@@ -351,7 +350,8 @@ impl RepeatFilter {
         due
     }
 
-    /// Forgets what is past its window (all, when the memory is full), saying how much was left out.
+    /// Forgets messages whose window has passed, or all of them if the table is full, and reports their
+    /// suppressed repeats.
     fn sweep(&mut self, now: Instant, due: &mut Vec<PendingLine>) {
         self.swept = Some(now);
         let full = self.seen.len() >= REPEAT_MEMORY;
@@ -393,7 +393,7 @@ impl Log for Logger {
         let time = Timestamp::now();
         for (level, facility, message) in due {
             recent::keep(time, level, facility, &message);
-            // One write for a line, so that lines of several threads do not mix. Nobody can be told of an error.
+            // One write per line, so that threads do not interleave. There is nowhere to report an error.
             let _ = std::io::stderr()
                 .write_all(format_line(self.style, time, level, facility, &message).as_bytes());
         }
@@ -491,7 +491,7 @@ mod tests {
         let mut named = BTreeMap::new();
         look(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &mut named);
         assert!(named.len() > 10, "{named:?}");
-        // What has none is taken for a library's, and its warnings are lost.
+        // A target without a facility would be treated as a library, and its warnings lost.
         named.retain(|target, _| !facilities().any(|known| known == target));
         assert!(named.is_empty(), "not in FACILITIES: {named:?}");
     }
@@ -569,7 +569,8 @@ mod tests {
         assert_eq!(repeats.admit(later, Level::Warn, "net", "cannot reach peer").len(), 1, "a new window");
     }
 
-    /// Runs one of the ignored tests below in a process of its own, as logger and panic hook are the process's.
+    /// Runs one of the ignored tests below in a process of its own, because the logger and the panic hook are
+    /// global.
     fn in_child(test: &str) -> (std::process::ExitStatus, String) {
         let program = std::env::current_exe().expect("own path");
         let name = format!("log::tests::{test}");

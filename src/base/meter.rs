@@ -1,7 +1,7 @@
-//! What is counted and timed from the start of the process on: written where it happens, read by who scrapes.
+//! Process-wide counters and histograms for the metrics endpoint.
 //!
-//! One process is one peer, so these are statics: a counter needs no way through the crates. A write costs an addition or
-//! two, and nothing ever decides anything by what is here.
+//! A process runs one peer, so these are statics and need not be passed through the crates. An update costs
+//! one or two atomic additions. No behaviour depends on their values.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -9,10 +9,10 @@ use std::time::Duration;
 /// Pins that the IPFS node was asked for.
 pub static PINS: Counter = Counter::new();
 pub static PIN_ERRORS: Counter = Counter::new();
-/// Times that blocks were given to the IPFS node.
+/// Calls that store blocks in the IPFS node.
 pub static BLOCK_PUTS: Counter = Counter::new();
 pub static BLOCK_ERRORS: Counter = Counter::new();
-/// Blocks that were stored so.
+/// Blocks stored by those calls.
 pub static BLOCKS: Counter = Counter::new();
 pub static BLOCK_BYTES: Counter = Counter::new();
 /// From the moment that a change is proposed here until it is committed and applied.
@@ -37,14 +37,15 @@ impl Counter {
     }
 }
 
-/// How long something takes, in classes.
+/// A histogram of durations.
 pub struct Histogram {
     classes: [Counter; Histogram::LIMITS.len() + 1],
     nanos: Counter,
 }
 
 impl Histogram {
-    /// Upper limits of the classes but the last, in milliseconds: a flush of an NVMe disk takes one, of a worn card hundreds.
+    /// Upper bounds of all buckets but the last, in milliseconds. A flush takes about one on an NVMe disk,
+    /// and hundreds on a worn SD card.
     pub const LIMITS: [u64; 12] = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000];
 
     const fn new() -> Self {
@@ -58,7 +59,7 @@ impl Histogram {
         self.nanos.add(nanos);
     }
 
-    /// How many took at most as long as each of [`Histogram::LIMITS`] says, and how many there were in all.
+    /// The cumulative count for each of [`Histogram::LIMITS`], and the total count.
     pub fn up_to(&self) -> ([u64; Histogram::LIMITS.len()], u64) {
         let (mut counts, mut sum) = ([0; Histogram::LIMITS.len()], 0);
         for (count, class) in counts.iter_mut().zip(&self.classes) {
@@ -68,7 +69,7 @@ impl Histogram {
         (counts, sum + self.classes[Histogram::LIMITS.len()].get())
     }
 
-    /// Seconds in all.
+    /// The sum of all durations, in seconds.
     pub fn seconds(&self) -> f64 {
         Duration::from_nanos(self.nanos.get()).as_secs_f64()
     }

@@ -1,12 +1,12 @@
-//! Passwords as they stand in service.json: plain, as ipfs-cluster has them, or hashed.
+//! Passwords in service.json: plain text, as in ipfs-cluster, or hashed.
 //!
-//! A hashed one describes itself: `$pbkdf2-sha256$i=600000$<salt>$<hash>`, salt and hash in Base64 without padding, so
-//! that the number of rounds can grow without a new key in the configuration. Nothing in it is a comma or a colon,
-//! which separate users in the environment variable. Text that begins like a hash and is none is an error, never a
-//! plain password: nobody means that, and a cut-off hash must not become a guessable password.
+//! A hash is self-describing, so the number of rounds can grow without a new configuration key:
+//! `$pbkdf2-sha256$i=600000$<salt>$<hash>`, with salt and hash in unpadded Base64. It contains no comma or
+//! colon, which are separators in the environment variable. A malformed hash is an error, never a plain
+//! password, so that a truncated hash cannot become a guessable password.
 //!
-//! Checking a hashed password is slow on purpose; who lets strangers ask for it limits how often
-//! (`api::auth`). Nothing here may print or log a password or a hash.
+//! Checking a hashed password is slow on purpose; callers must rate-limit unauthenticated attempts
+//! (`api/http/auth`). Nothing here may print or log a password or a hash.
 
 use crate::error::{Error, Result};
 use crate::random;
@@ -29,10 +29,9 @@ const SALT: usize = 16;
 const SALTS: std::ops::RangeInclusive<usize> = 8..=64;
 /// Length of SHA-256.
 const HASH: usize = 32;
-/// Longest password that is taken, bytes: what fits into a request's head.
+/// Maximum password length in bytes, small enough for a request header.
 pub const MAX_PASSWORD: usize = 1024;
 
-/// A password that somebody must prove to know.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Password {
     Plain(String),
@@ -50,9 +49,9 @@ impl Password {
     /// Reads the text of the configuration.
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] for a damaged hash; the text itself is not in the sentence.
+    /// [`crate::Kind::Invalid`] for a damaged hash. The message does not quote it.
     pub fn parse(text: &str) -> Result<Password> {
-        // Any `$pbkdf2…` is meant as a hash, also one of another kind.
+        // Anything starting with `$pbkdf2` is meant as a hash, even if its variant is unsupported.
         if text.starts_with("$pbkdf2") {
             return PasswordHash::parse(text).map(Password::Hashed);
         }

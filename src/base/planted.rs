@@ -1,17 +1,16 @@
-//! Bugs on purpose: each is a mistake that a program like this could make, and that a check must find.
+//! Deliberate, realistic bugs that the tests must find.
 //!
-//! A check that has never found anything may be one that cannot. So the code asks, at the places where a mistake would
-//! cost a pin, whether just that mistake is to be made ([`is`]). In the program that ships the answer is the
-//! constant *no* and the compiler leaves nothing of the question; with the feature `planted`, which only the tests
-//! set and which no optimised release can have (see the end of this page), the answer is what `with` says for the
-//! present thread. `tests/planted.rs` plants one after the other, lets the simulator and the other random tests run
-//! on them, and prints after how many seeds each was found. One that is not found fails the build: it is a hole in
-//! the checks.
+//! A test that has never failed may be unable to fail. So wherever a mistake could lose a pin, the code asks
+//! [`is`] whether to make that mistake. In normal builds the answer is a constant `false`, and the compiler
+//! removes the hook. With the feature `planted`, which only tests enable and release builds reject, it
+//! depends on the bug that `with` has set for the current thread. `tests/planted.rs` plants each bug in turn,
+//! runs the simulator and the other randomised tests, and prints how many seeds it took to find. An
+//! undetected bug is a gap in the tests, and fails the build.
 //!
-//! Rules: a hook is one line, at the very place that the bug would be at, and does what an author who had not thought
-//! of it would have written; it never helps the check along. Nothing but tests may plant.
+//! A hook is a single line, exactly where the real bug would be, and does what a careless author would have
+//! written. It must never help the test. Only tests may plant bugs.
 
-/// Makes the list of bugs, with their sentences at hand for the table.
+/// Defines `Bug`, and makes each variant's doc comment available for the report.
 macro_rules! bugs {
     ($($(#[doc = $line:literal])+ $name:ident,)+) => {
         /// One mistake. The sentence says what the code then does.
@@ -147,20 +146,20 @@ bugs! {
     UnpinTakesFiles,
 }
 
-/// Whether this bug is to be made here.
+/// Whether this bug is planted.
 #[cfg(not(feature = "planted"))]
 #[inline(always)]
 pub const fn is(_: Bug) -> bool {
     false
 }
 
-/// The clock of whoever is at work, for [`Bug::ExpiryByLocalClock`]; without the feature nobody asks.
+/// The clock of the running simulated peer, for [`Bug::ExpiryByLocalClock`]. Unused without the feature.
 #[cfg(not(feature = "planted"))]
 pub const fn now() -> crate::clock::Timestamp {
     crate::clock::Timestamp::ZERO
 }
 
-/// The simulator says whose turn it is, by the seconds on that peer's clock.
+/// Called by the simulator with the clock of the peer that runs next, in seconds.
 #[cfg(not(feature = "planted"))]
 pub const fn set_clock(_: i64) {}
 
@@ -171,28 +170,28 @@ mod planting {
     use std::cell::Cell;
 
     thread_local! {
-        /// The bug of this thread: a simulation is one thread, so that several can run at a time.
+        /// The planted bug. Each simulation runs on one thread, so several can run in parallel.
         static HERE: Cell<Option<Bug>> = const { Cell::new(None) };
-        /// The clock of the simulated peer that is at work on this thread.
+        /// The clock of the simulated peer that is running on this thread.
         static CLOCK: Cell<i64> = const { Cell::new(0) };
     }
 
-    /// The clock of whoever is at work.
+    /// The clock of the running simulated peer.
     pub fn now() -> Timestamp {
         Timestamp::from_secs(CLOCK.get())
     }
 
-    /// The simulator says whose turn it is, by the seconds on that peer's clock.
+    /// Called by the simulator with the clock of the peer that runs next, in seconds.
     pub fn set_clock(secs: i64) {
         CLOCK.set(secs);
     }
 
-    /// Whether this bug is to be made here.
+    /// Whether this bug is planted on this thread.
     pub fn is(bug: Bug) -> bool {
         HERE.get() == Some(bug)
     }
 
-    /// Does something with a bug planted, or with none.
+    /// Runs `work` with the given bug planted, if any.
     pub fn with<T>(bug: Option<Bug>, work: impl FnOnce() -> T) -> T {
         struct Pull;
         impl Drop for Pull {

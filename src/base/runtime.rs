@@ -56,7 +56,7 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     smol::future::block_on(future)
 }
 
-/// Waits for `duration`; see [`Timer::after`] for how exactly.
+/// Waits for `duration`; see [`Timer::after`] for the precision.
 pub async fn sleep(duration: Duration) {
     Timer::after(duration).await;
 }
@@ -75,7 +75,7 @@ pub async fn timeout<T>(limit: Duration, what: &str, future: impl Future<Output 
     .await
 }
 
-/// The items of an iterator that blocks, read on the blocking pool some at a time.
+/// Turns a blocking iterator into a stream, reading it in batches on the blocking pool.
 pub fn unblocked<T: Send + 'static>(
     items: impl Iterator<Item = T> + Send + 'static,
 ) -> BoxStream<'static, T> {

@@ -1,4 +1,4 @@
-//! Asking web servers that are not ours: what is added from a URL, and whom notices go to.
+//! The HTTP client for third-party servers, used to add from URLs and to deliver alerts.
 
 use crate::tls;
 use std::time::Duration;
@@ -6,15 +6,15 @@ use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, TcpConnector};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest silence while something is sent.
+/// How long a write may stall.
 const WRITE_SILENCE: Duration = Duration::from_secs(24 * 3600);
 const READ_SILENCE: Duration = Duration::from_secs(120);
 /// Read and write buffer of a connection.
 const BUFFER: usize = 16 << 10;
-/// Largest header block of an answer.
+/// Largest header block of a response.
 const MAX_HEADERS: usize = 64 << 10;
 
-/// A client that trusts whom this machine trusts, and goes through the environment's proxy if it names one. It blocks.
+/// A blocking client that uses the system's trusted certificates and the environment's proxy, if any.
 pub fn agent() -> ureq::Agent {
     let config = config().build();
     let connector = ConnectProxyConnector::default().chain(TcpConnector::default());

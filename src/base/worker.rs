@@ -27,7 +27,8 @@ pub trait Worker: Send + 'static {
     /// Returns when the next round is due. `last` is `None` before the first.
     async fn wait(&mut self, last: Option<Round>);
 
-    /// Does one round. An error is recorded, and ends nothing. It is not logged: only the worker knows whether it is news.
+    /// Does one round. An error is recorded and does not stop the worker. It is not logged, because only the
+    /// worker knows whether it is worth reporting.
     async fn work(&mut self) -> Result<()>;
 }
 
@@ -41,7 +42,7 @@ impl Workers {
         runtime::spawn(self.enlist(worker))
     }
 
-    /// The same as a future, for a worker that shares its task with other work.
+    /// Like `start`, but returns a future, for a worker that shares its task with other work.
     pub fn enlist(&self, worker: impl Worker) -> impl Future<Output = ()> + Send + 'static {
         let status = Arc::new(Mutex::new(WorkerStatus { name: worker.name(), ..WorkerStatus::default() }));
         let mut all = self.0.lock();

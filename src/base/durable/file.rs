@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A draft that nobody has touched for so long was left by a writer that was cut off.
+/// A temporary file that has been untouched for this long was left by an interrupted writer.
 const FORGOTTEN: Duration = Duration::from_secs(24 * 3_600);
 
-/// Replaces a file as a whole, durably, readable by the owner only. A symbolic link stays one: the file it points to is
-/// replaced.
+/// Replaces a file atomically and durably, readable by the owner only. If `path` is a symbolic link, its
+/// target is replaced.
 ///
 /// # Errors
-/// Names the file and what the system said; the file is then as it was.
+/// The error names the file and the system's reason. The file is never left partly written.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
     write_private_with(path, |file| file.write_all(bytes).context(format!("writing {}", path.display())))
 }
 
-/// The same with what `content` writes, which may be more than fits into memory.
+/// Like [`write_private`], but streams the content, which need not fit in memory.
 pub fn write_private_with(path: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<()> {
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let draft = PendingFile::write(&target, content)?;
@@ -33,7 +33,7 @@ pub fn write_private_with(path: &Path, content: impl FnOnce(&mut dyn Write) -> R
 /// Like [`write_private`], for a file that must not be there yet.
 ///
 /// # Errors
-/// [`crate::Kind::Conflict`] when it is.
+/// [`crate::Kind::Conflict`] if the file exists.
 pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
     let exists = || {
         Error::conflict(format!(
@@ -46,10 +46,10 @@ pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
     }
     let write = |file: &mut dyn Write| file.write_all(bytes).context(format!("writing {}", path.display()));
     let draft = PendingFile::write(path, write)?;
-    // A hard link is the one way to give a name only if it is free that every kernel knows.
+    // A hard link is the only atomic no-replace operation that every kernel supports.
     match std::fs::hard_link(&draft.path, path) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => return Err(exists()),
-        // FAT and some network filesystems have no hard links; the check above must do.
+        // FAT and some network filesystems have no hard links; the check above has to suffice.
         Err(_) => std::fs::rename(&draft.path, path).context(format!("writing {}", path.display()))?,
         Ok(()) => {}
     }
@@ -57,14 +57,14 @@ pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
     sync_folder(folder_of(path))
 }
 
-/// A flushed neighbour of the file that it is to become; what is left of it goes with this.
+/// A flushed temporary file beside its destination. Removed on drop.
 struct PendingFile {
     path: PathBuf,
 }
 
 impl Drop for PendingFile {
     fn drop(&mut self) {
-        // Renamed, as a rule.
+        // Usually fails, because the file has been renamed.
         let _ = std::fs::remove_file(&self.path);
     }
 }
@@ -79,18 +79,18 @@ impl PendingFile {
         let mut prefix = name.to_os_string();
         prefix.push(".tmp.");
         remove_forgotten(folder_of(of), &prefix);
-        // Two writers never share one.
+        // The process id and counter give every writer its own file.
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         prefix.push(format!("{}.{number}", std::process::id()));
         let draft = PendingFile { path: of.with_file_name(prefix) };
-        // A leftover of a process with the same number that was cut off is in nobody's way.
+        // Remove any leftover of an earlier process with the same id.
         match std::fs::remove_file(&draft.path) {
             Err(e) if e.kind() != ErrorKind::NotFound => return Err(Error::from_io(doing(), &e)),
             _ => {}
         }
         let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft.path);
         let file = opened.context(doing())?;
-        // A mask or an ACL may have made it something else.
+        // The umask or an ACL may have changed the mode.
         file.set_permissions(Permissions::from_mode(0o600)).context(doing())?;
         keep_owner(of, &file).context(doing())?;
         let mut file = BufWriter::new(file);
@@ -101,7 +101,7 @@ impl PendingFile {
     }
 }
 
-/// Removes the drafts of writers that were cut off: some of them are large.
+/// Removes the temporary files of interrupted writers, which can be large.
 fn remove_forgotten(folder: &Path, prefix: &OsStr) {
     let is_forgotten = |name: OsString| {
         let path = folder.join(&name);
@@ -116,8 +116,8 @@ fn remove_forgotten(folder: &Path, prefix: &OsStr) {
     }
 }
 
-/// Gives what root writes to the one whose file it replaces, or whose folder it is in: whoever runs the peer must be
-/// able to read it.
+/// When running as root, gives the new file the owner of the old one, or else of its folder, so that the
+/// peer's user can still read it.
 fn keep_owner(path: &Path, file: &File) -> std::io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
@@ -168,7 +168,7 @@ mod tests {
         let path = dir.path().join("f");
         write_private(&path, b"{}").expect("write");
         assert_eq!(mode(&path), 0o600);
-        // A file that was open to others is closed when it is written.
+        // Rewriting a world-readable file makes it private.
         std::fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("chmod");
         write_private(&path, b"{ }").expect("write");
         assert_eq!(mode(&path), 0o600);

@@ -1,8 +1,8 @@
-//! Folders and files that outlast a power cut: what every room that keeps files needs, and no room owns.
+//! Files and folders that survive a power cut.
 //!
-//! A new name lives in the folder above it, and is only certain once *that* is flushed, level by level: a power cut may
-//! otherwise take a whole tree away whose files were all flushed. It must never leave out a level because somebody else
-//! made it a moment ago: that somebody may have been killed before the flush.
+//! A new name is durable only once its parent folder is flushed, at every level. Otherwise a power cut can
+//! lose a whole tree whose files were all flushed. A level must not be skipped just because it exists: its
+//! creator may have been killed before flushing it.
 
 mod file;
 mod lock;
@@ -19,7 +19,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-/// The folder above; `None` for the root.
+/// The parent folder, or `None` for the root.
 pub fn above(path: &Path) -> Option<&Path> {
     let above = path.parent()?;
     Some(if above.as_os_str().is_empty() { Path::new(".") } else { above })
@@ -34,7 +34,7 @@ pub fn sync_folder(folder: &Path) -> Result<()> {
     File::open(folder).and_then(|f| f.sync_all()).context(format!("flushing the folder {}", folder.display()))
 }
 
-/// Makes a folder, for this user only, with those above it, if it is not there; its name is durable when this returns.
+/// Creates a folder and any missing ancestors, for this user only. Its name is durable when this returns.
 pub fn make_folder(folder: &Path) -> Result<()> {
     let missing: Vec<&Path> =
         folder.ancestors().take_while(|p| !p.as_os_str().is_empty() && !p.exists()).collect();
@@ -45,8 +45,8 @@ pub fn make_folder(folder: &Path) -> Result<()> {
             sync_folder(above)?;
         }
     }
-    // It was there: made by us, perhaps, a moment before we were killed. A folder above that is not ours to open was
-    // made by somebody else.
+    // If the folder existed, an earlier run may have created it and been killed before the flush. If we may
+    // not open its parent, someone else created it.
     match above(folder).filter(|_| missing.is_empty()).map(|above| (above, File::open(above))) {
         None => Ok(()),
         Some((_, Err(error))) if error.kind() == ErrorKind::PermissionDenied => Ok(()),

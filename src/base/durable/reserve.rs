@@ -1,8 +1,9 @@
-//! Room set aside for a database, so that it can still be written on a disk that others have filled.
+//! Disk space reserved for a database, so that it can still be written when the disk is full.
 //!
-//! The room lies behind the end of the database's own file. Deleting some other file would not do: ext4 keeps its last
-//! twentieth for root, and gives what is freed there to nobody else. Where even overwriting takes new room (btrfs), the
-//! room goes back to the file system, once a commit has run into the end of the disk ([`ReservedSpace::give_up`]).
+//! The space is preallocated past the end of the database's own file. Deleting a separate ballast file would
+//! not work: ext4 reserves its last 5% for root, and gives space freed there to nobody else. Where even
+//! overwriting needs new space (btrfs), the reserve is returned to the file system once a commit finds the
+//! disk full ([`ReservedSpace::give_up`]).
 
 use rustix::fs::FallocateFlags;
 use std::fs::File;
@@ -10,19 +11,19 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Blocks in the answers of stat(2).
+/// The unit of `st_blocks` in stat(2).
 const STAT_BLOCK: u64 = 512;
 
-/// The room behind the end of one file.
+/// Space preallocated past the end of one file.
 pub struct ReservedSpace {
-    /// `None` where the file cannot be opened: then nothing is set aside.
+    /// `None` if the file cannot be opened, in which case nothing is reserved.
     file: Option<File>,
-    /// Up to where it was set aside last.
+    /// The end offset of the last preallocation.
     until: AtomicU64,
 }
 
 impl ReservedSpace {
-    /// For the file at this path, which exists.
+    /// The file must exist.
     pub fn of(path: &Path) -> ReservedSpace {
         ReservedSpace::behind(File::options().read(true).write(true).open(path).ok())
     }
@@ -31,8 +32,8 @@ impl ReservedSpace {
         ReservedSpace { file, until: AtomicU64::new(0) }
     }
 
-    /// Sets so many bytes aside, or what has been used of them. To be called while there is plenty of room; a file system
-    /// that cannot do it without writing them has none.
+    /// Reserves `bytes`, or tops the reserve up once half is used. Call this while there is plenty of space.
+    /// A file system without `fallocate` gets no reserve.
     pub fn load(&self, bytes: u64) {
         let Some((file, length)) = self.file() else { return };
         if length + bytes / 2 <= self.until.load(Ordering::Relaxed) {
@@ -44,13 +45,14 @@ impl ReservedSpace {
         }
     }
 
-    /// How much of it is left.
+    /// Reserved bytes that are still unused.
     pub fn left(&self) -> u64 {
         let meta = self.file.as_ref().and_then(|file| file.metadata().ok());
         meta.map_or(0, |meta| (meta.blocks() * STAT_BLOCK).saturating_sub(meta.len()))
     }
 
-    /// Gives it back to the file system; whether there was any. Nobody may make the file longer meanwhile.
+    /// Returns the reserve to the file system, and reports whether there was any. The file must not grow
+    /// during the call.
     pub fn give_up(&self) -> bool {
         let before = self.left();
         self.until.store(0, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! What a Kubo with `API.Authorizations` wants to hear, in the forms that its own `--api-auth` takes.
+//! Credentials for a Kubo with `API.Authorizations`, in the forms that its own `--api-auth` accepts.
 
 use crate::error::{Error, Result};
 use data_encoding::BASE64;
@@ -8,7 +8,7 @@ use hyper::header::HeaderValue;
 /// `None` without a secret.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`] when the secret cannot stand in a header; it is not shown.
+/// [`crate::Kind::Invalid`] if the secret is not a valid header value. The message omits the secret.
 pub fn authorization(secret: &str) -> Result<Option<HeaderValue>> {
     let secret = secret.trim();
     if secret.is_empty() {

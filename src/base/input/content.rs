@@ -1,8 +1,9 @@
 //! CIDs and paths to content, in whatever form they were copied.
 //!
-//! People bring them out of chats, browsers, tables and other programs' output: with blanks and quotes around them, as
-//! `ipfs://…`, as the address of a gateway, with letters in another case, with a name behind. A CID in any of those is the
-//! CID. Only what the form settles is undone: in a web address `%20` is a blank, in a path it is a part of the name.
+//! People paste them from chats, browsers, tables and other programs' output: with surrounding whitespace or
+//! quotes, as `ipfs://…` or a gateway URL, in the wrong case, or followed by a name. All of these are
+//! accepted. Escapes are decoded only where the form is unambiguous: `%20` is a space in a URL, but part of
+//! the name in a path.
 
 use super::{percent, raw};
 use crate::advice::here;
@@ -11,15 +12,15 @@ use bstr::{BStr, BString};
 use cid::{multibase, Cid};
 use std::fmt;
 
-/// Longest CID, characters: the longest that there can be, in base 2.
+/// Maximum length of a CID as text, enough for the longest CID in base 2.
 const MAX_TEXT: usize = 1_200;
 /// Longest path, bytes.
 const MAX_PATH: usize = 4_096;
 /// Most names in one path.
 const MAX_NAMES: usize = 256;
-/// Multicodec of a key: what a CID with it names is an IPNS name or a peer.
+/// Multicodec of a public key. Such a CID identifies an IPNS name or a peer.
 pub const LIBP2P_KEY: u64 = 0x72;
-/// What may stand around a CID that was copied.
+/// Delimiters that may surround a pasted CID.
 const QUOTES: [(char, char); 8] = [
     ('"', '"'),
     ('\'', '\''),
@@ -42,22 +43,22 @@ pub enum ContentRoot {
     Ipns(String),
 }
 
-/// A way to content: a root, and the names below it.
+/// A path to content: a root, and the names below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContentPath {
     pub root: ContentRoot,
-    /// Names of folders' entries, which need not be text.
+    /// Path components, which need not be valid UTF-8.
     pub names: Vec<BString>,
 }
 
-/// Why something is no way to content. Each API puts its own words in front.
+/// Why a text is not a content path. Each API adds its own prefix to the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathError {
-    /// No root, or none that is a CID.
+    /// The root is missing.
     Short,
     /// `/something/…`
     Namespace(String),
-    /// The root is no CID, and why.
+    /// Why the root is not a valid CID.
     Cid(String),
     /// `.` or `..`
     Name(String),
@@ -131,7 +132,7 @@ impl ContentPath {
         }
     }
 
-    /// The same, but for the CID of a key: that is an IPNS name, and what it stands for must be looked up.
+    /// Treats a key's CID as an IPNS name, which must be resolved. Other paths are unchanged.
     #[must_use]
     pub fn as_pinned(self) -> ContentPath {
         match self.root {
@@ -142,7 +143,7 @@ impl ContentPath {
         }
     }
 
-    /// The last part of it: what a download is called.
+    /// The last component, used as the name of a download.
     pub fn last(&self) -> BString {
         self.names.last().cloned().unwrap_or_else(|| match &self.root {
             ContentRoot::Ipfs(cid) | ContentRoot::Ipld(cid) => cid.to_string().into(),
@@ -150,7 +151,7 @@ impl ContentPath {
         })
     }
 
-    /// As a part of a URL.
+    /// The path, percent-encoded for a URL.
     pub fn escaped(&self) -> String {
         let escape = |name: &BString| format!("/{}", percent::encode(name));
         self.root_text() + &self.names.iter().map(escape).collect::<String>()
@@ -175,7 +176,7 @@ impl fmt::Display for ContentPath {
 /// A CID alone, in any form that [`ContentPath::parse`] takes.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`], `invalid cid: …` as Go says it.
+/// [`crate::Kind::Invalid`], with Go's wording: `invalid cid: …`.
 pub fn cid(text: &str) -> Result<Cid> {
     let plain = loose_cid(unwrapped(text));
     if plain.is_ok() {
@@ -190,7 +191,7 @@ pub fn cid(text: &str) -> Result<Cid> {
     }
 }
 
-/// Whether a CID is that of a key: an IPNS name or a peer, and no content.
+/// Whether a CID identifies a key (an IPNS name or a peer) instead of content.
 pub fn is_key(cid: &Cid) -> bool {
     cid.codec() == LIBP2P_KEY
 }
@@ -206,7 +207,7 @@ pub fn must_be_content(cid: &Cid) -> Result<()> {
     }
 }
 
-/// A CID and what is written behind it, as lists of pins have it: `Qm… recursive`, `bafy… holiday photos`.
+/// Splits a CID from the text that follows it in a pin list: `Qm… recursive`, `bafy… holiday photos`.
 pub fn split_name(text: &str) -> (&str, &str) {
     match text.split_once(|c: char| c.is_whitespace()) {
         Some((first, rest)) if !first.contains('/') => (first, rest.trim()),
@@ -214,7 +215,7 @@ pub fn split_name(text: &str) -> (&str, &str) {
     }
 }
 
-/// The names of a path, one below the other: doubled slashes and `.` say nothing, `..` leads back.
+/// The components of a path, skipping empty ones and `.`, and resolving `..`.
 pub fn names(path: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for name in path.split('/') {
@@ -227,10 +228,10 @@ pub fn names(path: &str) -> Vec<&str> {
     names
 }
 
-/// A CID as the specification writes it, and nothing else.
+/// Parses a CID strictly, as the specification defines it.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`], `invalid cid: …` as Go says it.
+/// [`crate::Kind::Invalid`], with Go's wording: `invalid cid: …`.
 pub fn exact_cid(text: &str) -> Result<Cid> {
     /// First letters of the bases that a CID can be written in.
     const BASES: &str = "\u{0}079bBcCfFhkKmMtTuUvVzZ\u{1F680}";
@@ -246,7 +247,7 @@ pub fn exact_cid(text: &str) -> Result<Cid> {
             }
             cid
         }
-        // `Qm…`, and what is no CID.
+        // Either a CIDv0 (`Qm…`), which has no multibase prefix, or not a CID.
         Err(_) => text.parse(),
     };
     parsed.map_err(|error| {
@@ -260,19 +261,19 @@ pub fn exact_cid(text: &str) -> Result<Cid> {
     })
 }
 
-/// The CID that a text is, whatever the case of its letters, where that makes no difference.
+/// Parses a CID, tolerating trailing punctuation and, where the base allows, the wrong case.
 fn loose_cid(text: &str) -> Result<Cid> {
     let exact = exact_cid(text);
     if exact.is_ok() {
         return exact;
     }
-    // Bases without capitals (32, 36, 16): a keyboard has made the first letter, or all, into one.
+    // Bases 32, 36 and 16 are case-insensitive, so undo any automatic capitalisation.
     if text.starts_with(['b', 'B', 'k', 'K', 'f', 'F']) {
         if let Ok(cid) = exact_cid(&text.to_ascii_lowercase()) {
             return Ok(cid);
         }
     }
-    // The end of a sentence or of a cell.
+    // Punctuation from the end of a sentence or cell.
     if let Some(Ok(cid)) = text.strip_suffix([',', ';', '.']).map(exact_cid) {
         return Ok(cid);
     }
@@ -285,9 +286,9 @@ fn loose_cid(text: &str) -> Result<Cid> {
     exact
 }
 
-/// Without what surrounds a copied text: blanks that are seen or not, and quotes.
+/// Strips whitespace, invisible characters and quotes from around a pasted text.
 fn unwrapped(text: &str) -> &str {
-    // Of no width, and brought along by browsers and editors.
+    // Browsers and editors add zero-width characters.
     let blank = |c: char| c.is_whitespace() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
     let mut bare = text.trim_matches(blank);
     while let Some(inner) =
@@ -337,7 +338,8 @@ fn is_space(word: &str) -> bool {
     ["ipfs", "ipns"].contains(&word)
 }
 
-/// A name as the label of a host: `en-wikipedia--on--ipfs-org` is `en.wikipedia-on-ipfs.org`.
+/// Decodes a name from a subdomain gateway's DNS label: `en-wikipedia--on--ipfs-org` is
+/// `en.wikipedia-on-ipfs.org`.
 pub fn from_label(text: &str, space: &str) -> String {
     if space == "ipfs" || text.parse::<Cid>().is_ok() {
         return text.to_owned();

@@ -1,5 +1,5 @@
-//! JSON as people write it: comments and commas at the end of a list are read over. A key that stands twice is refused, for
-//! one of the two would be gone in silence.
+//! Hand-written JSON: comments and trailing commas are allowed. Duplicate keys are rejected, because one
+//! value would be silently lost.
 
 use jsonc_parser::ast;
 use jsonc_parser::common::Ranged;
@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use std::collections::HashMap;
 use std::fmt;
 
-/// Comments and last commas; the rest as the standard has it, which other programs will want to read.
+/// Allows only comments and trailing commas, since other programs may need to read the same file.
 const OPTIONS: ParseOptions = ParseOptions {
     allow_comments: true,
     allow_trailing_commas: true,
@@ -27,11 +27,11 @@ const OPTIONS: ParseOptions = ParseOptions {
 /// What is wrong with a text, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
-    /// From 1.
+    /// 1-based.
     pub column: usize,
-    /// Half a sentence, which never repeats a value.
+    /// A sentence fragment. It never quotes a value.
     pub why: String,
 }
 
@@ -51,7 +51,7 @@ pub fn parse(text: &str) -> Result<Value, SyntaxError> {
     }
 }
 
-/// The library's sentences begin with a capital.
+/// Lowercases the first letter of the parser's message.
 fn lower(words: &str) -> String {
     let mut letters = words.chars();
     letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
@@ -98,7 +98,7 @@ fn fault(text: &str, at: usize, why: String) -> SyntaxError {
     }
 }
 
-/// The object of one entry in a long list: plain JSON, in which no key of its own stands twice.
+/// One entry of a long list: a strict JSON object without duplicate top-level keys.
 #[derive(Debug)]
 pub struct ListObject(pub Map<String, Value>);
 
@@ -157,7 +157,7 @@ mod tests {
             let fault = parse(text).expect_err(text);
             assert_eq!((fault.line, fault.column), (line, column), "{text}: {}", fault.why);
         }
-        // As deep as anybody writes, and no deeper than the stack.
+        // Deep nesting must give an error, not overflow the stack.
         parse(&"[".repeat(100_000)).expect_err("too deep");
     }
 }

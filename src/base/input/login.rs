@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use icu_normalizer::ComposingNormalizerBorrowed;
 use std::borrow::Cow;
 
-/// What the name of a token begins with if `pinfold login` has made it.
+/// The name prefix of tokens created by `pinfold login`.
 pub const LOGIN_TOKEN_PREFIX: &str = "login-";
 
 /// Longest name, characters.
@@ -24,7 +24,7 @@ pub fn fold(name: &str) -> String {
     composed(&name.trim().to_lowercase()).into_owned()
 }
 
-/// The name of a new user or token, as it is shown.
+/// Validates and normalises the name of a new user or token.
 pub fn name(given: &str) -> Result<String> {
     let name = composed(given.trim());
     let problem = if name.chars().count() > MAX_NAME {
@@ -58,7 +58,7 @@ fn is_invisible(c: char) -> bool {
     is_ignorable || crate::log::steers(c) || c.is_whitespace() && c != ' '
 }
 
-/// A new password, as it is hashed.
+/// Validates a new password and normalises it for hashing.
 pub fn password(given: &str) -> Result<String> {
     let password = composed(given);
     if password.chars().count() < MIN_PASSWORD {

@@ -1,30 +1,30 @@
-//! What was probably meant by a word that nobody knows.
+//! "Did you mean" suggestions for an unknown word.
 
-/// Longer words are not compared: that takes time in proportion to the square of their length.
+/// Longer words are not compared, because the cost is quadratic in their length.
 const MAX_COMPARED: usize = 64;
-/// Words that differ by more than this share of their length are not called near.
+/// Words are near if their distance is at most 1, or less than their length divided by this.
 const NEAR_SHARE: usize = 2;
 
-/// The nearest of `known`, if it is near enough to be meant.
+/// The closest word in `known`, if it is close enough to be a likely typo.
 pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     if word.chars().count() > MAX_COMPARED {
         return None;
     }
     known
         .map(|k| (distance(word, k), k))
-        // Of equally near ones the one that begins alike: letters are lost at the end more than elsewhere.
+        // Break ties by the longest common prefix, since letters are most often dropped at the end.
         .min_by_key(|(d, k)| (*d, std::cmp::Reverse(common_start(word, k))))
         .filter(|(d, k)| *d <= 1 || *d * NEAR_SHARE < k.chars().count().max(word.chars().count()))
         .filter(|(d, k)| *d < k.chars().count())
         .map(|(_, k)| k)
 }
 
-/// How many letters two words begin with in common.
+/// The length of the common prefix, in characters.
 fn common_start(a: &str, b: &str) -> usize {
     a.chars().zip(b.chars()).take_while(|(a, b)| a == b).count()
 }
 
-/// Edits from one word to another: insert, remove, replace a letter, or swap two neighbours.
+/// Edit distance, counting insertions, deletions, substitutions and adjacent transpositions.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let first: Vec<usize> = (0..=b.len()).collect();

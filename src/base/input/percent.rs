@@ -1,8 +1,8 @@
-//! The escapes of URLs: `%2F` for a slash.
+//! Percent-encoding for URLs.
 
 use data_encoding::HEXUPPER;
 
-/// Undoes the escapes; `plus_is_space` in query strings and forms. `None` when one is malformed.
+/// Set `plus_is_space` for query strings and forms. Returns `None` if an escape is malformed.
 pub fn decode(text: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.iter().copied();

@@ -1,11 +1,12 @@
-//! Words that are not text: names from old disks, in Latin-1 or worse.
+//! Names that are not valid UTF-8, such as Latin-1 names from old disks.
 //!
-//! Command lines and URLs may hold any bytes, and what reads them works on text. So each byte that is no UTF-8 travels as a
-//! character of its own, out of the last ones of the last private plane, until the name that it belongs to is looked at.
+//! Command lines and URLs may hold any bytes, but their parsers work on strings. Each invalid byte is
+//! therefore mapped to a stand-in character at the end of the last private use plane, and mapped back when
+//! the name is used.
 
 use bstr::{BString, ByteSlice};
 
-/// The character of byte 0; only bytes from 0x80 on are ever written so.
+/// A byte's stand-in is this plus its value. Only bytes from 0x80 up are ever mapped.
 const BASE: u32 = 0x10_ff00;
 
 fn is_stand_in(c: char) -> bool {
@@ -46,12 +47,12 @@ pub fn bytes(text: &str) -> BString {
     bytes.into()
 }
 
-/// Whether a text holds bytes that are no text.
+/// Whether a text contains stand-ins for invalid bytes.
 pub fn is_raw(text: &str) -> bool {
     text.contains(is_stand_in)
 }
 
-/// The text for people, who cannot read the bytes.
+/// The text for display, with replacement characters for invalid bytes.
 pub fn shown(text: &str) -> String {
     bytes(text).to_str_lossy().into_owned()
 }

@@ -72,7 +72,7 @@ impl SearchTerm {
     }
 }
 
-/// Only the last `*` is ever tried again, so no pattern takes more than the square of the text's length.
+/// Backtracks only to the last `*`, so matching is at most quadratic in the text's length.
 fn is_match(pattern: &[char], text: &str) -> bool {
     let (mut next, mut rest) = (0, text.chars());
     let mut last_star = None;

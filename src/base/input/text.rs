@@ -1,13 +1,13 @@
-//! Text as it was saved: UTF-8 with a byte-order mark or without one, UTF-16 as Windows writes it.
+//! Decodes text files: UTF-8 with or without a byte-order mark, and UTF-16 as Windows writes it.
 //!
-//! A piece at a time, so that a list of any length is read as it comes; UTF-8 passes without being copied. Old code pages
-//! cannot be told from one another: text in one of them is refused with what would help, and never guessed.
+//! Decoding is incremental, so lists of any length can be streamed, and UTF-8 is not copied. Legacy code
+//! pages cannot be told apart, so they are rejected with advice instead of being guessed.
 
 use crate::error::{Error, Result};
 use bstr::ByteSlice;
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Bytes that tell how a text was saved.
+/// Bytes needed to detect the encoding.
 const LOOK: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -17,21 +17,21 @@ enum TextEncoding {
     Utf16(fn([u8; 2]) -> u16),
 }
 
-/// Turns the pieces of a file into pieces of UTF-8. Whether they are UTF-8 is looked at by who reads the lines.
+/// Converts the chunks of a file to UTF-8. Validating UTF-8 input is left to the caller.
 #[derive(Debug, Default)]
 pub struct TextDecoder {
     form: Option<TextEncoding>,
-    /// What came and is no whole character yet.
+    /// Input that does not form a complete character yet.
     rest: BytesMut,
     /// The last character was a carriage return.
     returned: bool,
 }
 
 impl TextDecoder {
-    /// The next piece.
+    /// Decodes the next chunk.
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] for what is no text: an archive, a table in a spreadsheet's own format.
+    /// [`crate::Kind::Invalid`] for binary input, such as an archive or a spreadsheet's native format.
     pub fn decode(&mut self, piece: Bytes) -> Result<Bytes> {
         if matches!(self.form, Some(TextEncoding::Utf8)) && self.rest.is_empty() {
             return Ok(self.with_line_ends(piece));
@@ -43,7 +43,7 @@ impl TextDecoder {
         }
     }
 
-    /// Some spreadsheets end a line with a carriage return alone: it gets its line feed.
+    /// Adds a line feed after each lone carriage return, which some spreadsheets use to end lines.
     fn with_line_ends(&mut self, text: Bytes) -> Bytes {
         let Some(last) = text.last() else { return text };
         let before = std::mem::replace(&mut self.returned, *last == b'\r');
@@ -87,7 +87,7 @@ impl TextDecoder {
         }
         let Some(TextEncoding::Utf16(unit)) = self.form else { return Ok(self.rest.split().freeze()) };
         let mut units: Vec<u16> = self.rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        // The second half of a character may still be on its way.
+        // The second half of a surrogate pair may be in the next chunk.
         if units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
             units.pop();
         }
@@ -101,7 +101,7 @@ impl TextDecoder {
     }
 }
 
-/// How a text was saved, by its first bytes, and how many of them only say so.
+/// Detects the encoding from the first bytes. Also returns the length of the byte-order mark.
 fn form_of(start: &[u8]) -> Result<(TextEncoding, usize)> {
     let no_text = |what: &str| Err(Error::invalid(format!("it is not text but {what}")));
     match start {
@@ -110,7 +110,7 @@ fn form_of(start: &[u8]) -> Result<(TextEncoding, usize)> {
         [0xfe, 0xff, ..] => Ok((TextEncoding::Utf16(u16::from_be_bytes), 2)),
         [0x1f, 0x8b, ..] => no_text("compressed: unpack it with gunzip first"),
         [b'P', b'K', 3, 4, ..] => no_text("an archive or a spreadsheet: unpack it, or save the table as CSV"),
-        // Without a mark: text begins with a character that is in ASCII.
+        // Without a byte-order mark, assume that the first character is ASCII.
         [first, 0, ..] if is_text(*first) => Ok((TextEncoding::Utf16(u16::from_le_bytes), 0)),
         [0, second, ..] if is_text(*second) => Ok((TextEncoding::Utf16(u16::from_be_bytes), 0)),
         _ => Ok((TextEncoding::Utf8, 0)),

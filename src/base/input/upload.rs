@@ -1,7 +1,8 @@
 //! File names of an upload, cleaned as Kubo and ipfs-cluster clean them.
 //!
-//! A name is the path of a file within the upload, escaped like a form's value. One whose escapes make no sense was not
-//! escaped (`50% off.jpg`). Slashes in front, `.` and `..` are resolved within the upload, so that no name leads out of it.
+//! A name is a file's path within the upload, form-encoded. A name with invalid escapes is taken literally
+//! (`50% off.jpg`). Leading slashes, `.` and `..` are resolved within the upload, so that no name can escape
+//! it.
 
 use super::percent;
 use crate::error::{Error, Result};
@@ -12,7 +13,7 @@ pub const MAX_PATH: usize = 4_096;
 /// Longest component of that path, bytes; more does not fit a directory of any common file system.
 pub const MAX_NAME: usize = 255;
 
-/// Reads the name of a part. The empty one is a file without a name.
+/// Reads the name of a part. An empty result means an unnamed file.
 ///
 /// # Errors
 /// [`crate::Kind::Invalid`] for what no file system can hold.

@@ -1,7 +1,7 @@
 //! Values as people and their programs spell them: booleans, durations, sizes, dates, lists and maps.
 //!
-//! What could mean two things is refused with both, or, where an earlier release has read it in one way, read in that way
-//! with a doubt that a person is asked about (`config set`) or told of (a file that has worked so far).
+//! An ambiguous value is rejected with both readings. If earlier releases accept it, it keeps their reading,
+//! and the user is asked about it (`config set`) or warned (an existing file).
 
 use super::json;
 use crate::clock::Timestamp;
@@ -19,20 +19,20 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// A number with a fraction, exactly.
+/// An exact decimal number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Decimal {
     whole: u128,
-    /// Digits behind the point, as a number, and how many they are.
+    /// The digits after the point as an integer, and their count.
     fraction: (u128, u32),
 }
 
 impl Decimal {
-    /// Its digits; `None` when there are none, or more than any value has.
+    /// Returns `None` if there are no digits, or too many.
     fn new(whole: &str, fraction: &str) -> Option<Decimal> {
         let number = |digits: &str| match digits.len() {
             0 => Some(0),
-            // As many as `u64::MAX` has.
+            // `u64::MAX` has 20 digits.
             1..=20 => digits.parse().ok(),
             _ => None,
         };
@@ -47,7 +47,7 @@ impl Decimal {
     }
 }
 
-/// A number, and what else it could be: `1.500` is one and a half or fifteen hundred, by where it was written.
+/// Parses a number and its alternative reading, if any: `1.500` is 1.5 or 1500, depending on the locale.
 fn number(text: &str) -> Option<(Decimal, Option<Decimal>)> {
     let separators: Vec<char> = text.chars().filter(|c| !c.is_ascii_digit()).collect();
     let groups: Vec<&str> = text.split(['.', ',']).collect();
@@ -58,7 +58,7 @@ fn number(text: &str) -> Option<(Decimal, Option<Decimal>)> {
     match separators.as_slice() {
         [] => Some((Decimal::new(text, "")?, None)),
         ['.' | ','] => Some((Decimal::new(groups[0], groups[1])?, thousands().filter(|_| groups[0] != "0"))),
-        // More than one: they can only part thousands, and be all the same.
+        // Several separators can only be thousands separators, and must all be the same.
         [first @ ('.' | ','), rest @ ..] if rest.iter().all(|c| c == first) => Some((thousands()?, None)),
         _ => None,
     }
@@ -109,7 +109,7 @@ pub fn duration(text: &str) -> Result<Duration> {
     while !rest.is_empty() {
         let (digits, unit, tail) = part(rest);
         let Some((value, other)) = number(digits) else { return bad() };
-        // Go reads a point as the beginning of a fraction, and so do the files of ipfs-cluster.
+        // Only a comma is ambiguous: Go and ipfs-cluster's files always read a point as a decimal point.
         if other.is_some() && digits.contains(',') {
             return refuse(&format!(
                 "is ambiguous: write {} or {}",
@@ -160,7 +160,7 @@ pub const SIZES: [(&str, u64); 11] = [
 /// A size in bytes: `10GB` (decimal), `512 MiB` (binary), `10g`, or a number.
 ///
 /// # Errors
-/// Half a sentence with what is right.
+/// A sentence fragment that describes the expected form.
 pub fn size(text: &str) -> std::result::Result<u64, String> {
     let bad = || "it must be a size like \"10GB\", \"512MiB\" or a number of bytes".to_owned();
     let (digits, unit, rest) = part(text.trim());
@@ -216,7 +216,8 @@ pub fn date(text: &str) -> Option<ParsedDate> {
         .or_else(|| completed("T00:00:00Z").map(ParsedDate::Day))
 }
 
-/// How else a size could have been meant that [`size`] reads: `1.000 GB` is a thousand gigabytes where many people live.
+/// A warning if a size that [`size`] accepts is ambiguous: in many locales, `1.000 GB` is a thousand
+/// gigabytes.
 pub fn size_doubt(text: &str) -> Option<String> {
     let (digits, unit, _) = part(text.trim());
     let (_, other) = number(digits)?;
@@ -227,17 +228,17 @@ fn two_sizes(digits: &str, unit: &str) -> String {
     let (whole, fraction) = digits.split_once(['.', ',']).unwrap_or((digits, ""));
     let small = match fraction.trim_end_matches('0') {
         "" => whole.to_owned(),
-        // Three digits could be thousands again.
+        // Pad three digits, or the suggestion would be ambiguous too.
         rest if rest.len() == 3 => format!("{whole}.{rest}0"),
         rest => format!("{whole}.{rest}"),
     };
     format!("it is ambiguous: write \"{small}{unit}\" or \"{whole}{fraction}{unit}\"")
 }
 
-/// A text without quotes around it. A shell removes them, but `docker run --env-file` passes them on.
+/// Rejects a value with quotes around it. A shell removes them, but `docker run --env-file` passes them on.
 ///
 /// # Errors
-/// Half a sentence, without the value: it may be a secret.
+/// A sentence fragment that omits the value, which may be a secret.
 pub fn unquoted(text: &str) -> std::result::Result<&str, String> {
     let bare = text.trim();
     let is_within = |quote: char| bare.len() > 1 && bare.starts_with(quote) && bare.ends_with(quote);
@@ -250,7 +251,7 @@ pub fn unquoted(text: &str) -> std::result::Result<&str, String> {
 /// A list in one text: its elements separated by commas or lines, or a JSON array.
 ///
 /// # Errors
-/// Half a sentence with the form.
+/// A sentence fragment that describes the expected form.
 pub fn list(text: &str) -> std::result::Result<Vec<String>, String> {
     if text.trim_start().starts_with('[') {
         let form = "it looks like a JSON array but is not one: write [\"a\", \"b\"], or a,b";
@@ -265,11 +266,11 @@ pub fn list(text: &str) -> std::result::Result<Vec<String>, String> {
     elements.map(|element| unquoted(element).map(str::to_owned)).collect()
 }
 
-/// A map in one text: `name:value,name2:value2`, the same with a pair on each line, or a JSON object. Its values may be
-/// secrets, so that no message repeats any of it.
+/// A map in one text: `name:value,name2:value2`, the same with a pair on each line, or a JSON object. Its
+/// values may be secrets, so errors never quote them.
 ///
 /// # Errors
-/// Half a sentence with the form.
+/// A sentence fragment that describes the expected form.
 pub fn map(text: &str) -> std::result::Result<Map<String, Value>, String> {
     let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']);
     if text.trim_start().starts_with('{') {
@@ -289,7 +290,7 @@ pub fn map(text: &str) -> std::result::Result<Map<String, Value>, String> {
         let Some((name, value)) = unquoted(pair.trim_end_matches('\r'))?.split_once(':') else {
             return Err("it must be pairs separated by commas, like \"name:value,name2:value2\"".into());
         };
-        // A value may need them, as some HTTP headers do.
+        // Only the name is checked for quotes. A value may need them, as some HTTP headers do.
         let name = unquoted(name)?;
         if map.insert(name.trim().to_owned(), Value::String(value.to_owned())).is_some() {
             return Err(format!("the name \"{}\" appears twice", name.trim()));

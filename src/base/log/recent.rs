@@ -5,7 +5,7 @@ use crate::clock::Timestamp;
 use ::log::Level;
 use parking_lot::Mutex;
 
-/// When the lines take more bytes than this, the older half goes.
+/// When the lines take more bytes than this, the older half is dropped.
 const LIMIT: usize = 128 << 10;
 
 static RECENT: Mutex<String> = Mutex::new(String::new());

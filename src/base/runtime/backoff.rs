@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Doubles from the first to the longest.
+/// Exponential backoff: the pause doubles from `first` up to `longest`.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -20,12 +20,12 @@ impl Backoff {
         self.pause
     }
 
-    /// It failed again: the next pause is twice as long.
+    /// Doubles the pause after a failure.
     pub fn failed(&mut self) {
         self.pause = (self.pause * 2).min(self.longest);
     }
 
-    /// It went well: begins anew.
+    /// Returns to the first pause after a success.
     pub fn reset(&mut self) {
         self.pause = self.first;
     }

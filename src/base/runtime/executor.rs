@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// Threads that are free for tasks, however many are blocked [`in_place`].
 const THREADS: usize = 2;
-/// How long a thread runs tasks before it looks after sockets and timers, and asks for help.
+/// How long a thread runs tasks before it polls sockets and timers and wakes another thread.
 const SLICE: Duration = Duration::from_millis(3);
 /// Events that are taken from the kernel at once.
 const EVENTS: usize = 64;
@@ -32,7 +32,7 @@ struct RunQueue {
     asleep: usize,
     /// Threads that are inside [`in_place`].
     blocked: usize,
-    /// A sleeping thread has been called, and none has woken since.
+    /// A wake-up has been sent, and no thread has woken since.
     called: bool,
 }
 
@@ -42,7 +42,7 @@ static QUEUE: Mutex<RunQueue> =
 thread_local! {
     /// When this thread's slice began; `None` if it does not belong to the event loop.
     static SLICE_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// Whether it has spent part of the slice waiting, which is no reason to call for help.
+    /// Whether this thread spent part of its slice blocked. An overrun then does not wake another thread.
     static HAS_WAITED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -59,8 +59,9 @@ pub(super) fn spawn<T: Send + 'static>(future: BoxFuture<'static, T>) -> smol::T
     task
 }
 
-/// Runs code that may block on this very thread, which saves the two thread switches of [`unblock`](super::unblock). Each
-/// concurrent caller costs a thread for good, so this is for single long-lived tasks, never for requests.
+/// Runs code that may block on the current thread, which saves the two thread switches of
+/// [`unblock`](super::unblock). Each concurrent caller permanently adds a thread, so this is for single
+/// long-lived tasks, never for requests.
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     struct Blocked;
 
@@ -144,7 +145,7 @@ fn run() {
             }
             if nobody_listens {
                 POLLER.check(&mut events);
-                // That may have taken a call that was meant for a thread that has fallen asleep since.
+                // The check may have consumed a wake-up meant for a thread that has since gone to sleep.
                 QUEUE.lock().called = false;
                 socket::dispatch(&mut events);
             }

@@ -14,7 +14,7 @@ use std::ptr::{self, NonNull};
 
 /// Blocks are aligned as `malloc` aligns them.
 const ALIGN: usize = 2 * size_of::<usize>();
-/// Sizes are 8, 24, 40 and so on, which the allocator's header fills up to a multiple of this.
+/// Sizes are 8, 24, 40 and so on, which the allocator's header pads to a multiple of this.
 const STEP: usize = 16;
 const SMALLEST: usize = 8;
 const CLASSES: usize = 65;
@@ -55,7 +55,7 @@ pub(super) fn with_cache(work: impl FnOnce()) {
     }
 }
 
-/// A size of blocks. Every thread rounds up to it, since a block may be freed by another thread than its maker.
+/// A block size. Even threads without a cache round up to it, since another thread may free the block.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct SizeClass(usize);
 
@@ -100,7 +100,8 @@ impl SizeClass {
     }
 }
 
-/// The allocator `A` behind the caches. They do not know allocators apart, so it must be the global one.
+/// Wraps the allocator `A` with the caches. They do not distinguish allocators, so this must be the global
+/// one.
 pub struct CachingAllocator<A>(pub A);
 
 // SAFETY: a small block is always allocated from and returned to `A` with the layout of its class, which covers the layout
@@ -162,7 +163,7 @@ mod tests {
     use std::collections::HashMap;
     use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-    /// Knows its living blocks, and insists that each comes back with its own layout.
+    /// Tracks live blocks, and asserts that each is freed with its original layout.
     #[derive(Default)]
     struct Strict {
         living: Mutex<HashMap<usize, Layout>>,

@@ -1,4 +1,4 @@
-//! Our streams, as hyper wants them.
+//! Adapts our streams to hyper's I/O traits.
 
 use futures::{AsyncRead, AsyncWrite};
 use hyper::rt::{Read, ReadBufCursor, Write};

@@ -21,7 +21,7 @@ impl Notify {
     pub async fn wait(&self) {
         while !self.pending.swap(false, Ordering::AcqRel) {
             let waiting = self.waiting.listen();
-            // One may have come in between.
+            // A notification may have arrived before the listener was registered.
             if self.pending.swap(false, Ordering::AcqRel) {
                 return;
             }

@@ -42,7 +42,7 @@ fn schedule(job: Runnable) {
     if pool.jobs.len() > pool.idle && pool.threads < *LIMIT {
         match std::thread::Builder::new().name("pinfold-pool".to_owned()).spawn(|| heap::with_cache(run)) {
             Ok(_) => pool.threads += 1,
-            // The job waits for one of the others, or for the next attempt.
+            // The job waits for an existing thread, or for the next attempt to start one.
             Err(error) => log::warn!("cannot start a thread: {error}"),
         }
     }

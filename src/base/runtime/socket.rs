@@ -40,7 +40,7 @@ struct Direction(Mutex<Readiness>);
 struct Readiness {
     /// Events that the kernel has reported.
     events: u64,
-    /// Their number when an attempt last found that it would have to wait.
+    /// The value of `events` when an attempt last found that the socket would block.
     exhausted_at: Option<u64>,
     /// A short read no longer proves that another would have to wait: the stream has ended or failed, or has urgent data,
     /// at which the kernel cuts reads short. No further event will say so.
@@ -71,8 +71,8 @@ impl Direction {
         Poll::Pending
     }
 
-    /// Makes the attempt whenever it is worthwhile. If it moves fewer than `wanted` bytes, the next one would only find
-    /// that it has to wait.
+    /// Calls `attempt` if the socket may be ready. A transfer of fewer than `wanted` bytes marks it as not
+    /// ready, since the next call would block.
     fn poll(
         &self,
         cx: &mut Context<'_>,
@@ -170,7 +170,8 @@ impl AsyncRead for Socket {
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let send = || net::send(&self.descriptor, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
-        // A short write proves nothing: the kernel promises an event only after it has refused one.
+        // A short write must not mark the socket as not ready: the kernel guarantees an event only after
+        // `EAGAIN`.
         self.ways.writing.poll(cx, 0, send)
     }
 
@@ -257,7 +258,7 @@ mod tests {
         net::send(&from, b"!", SendFlags::OOB).unwrap();
         from.write_all(b", after").unwrap();
         let mut to = Socket::new(to).unwrap();
-        // The one event for all of it comes first, so that none follows the short read.
+        // Wait for the single event that covers all the data, so that none follows the short read.
         let deadline = Instant::now() + LIMIT;
         while to.ways.reading.0.lock().events == 0 {
             testkit::assert_in_time!(Instant::now() < deadline, "the bytes are reported");

@@ -1,8 +1,9 @@
 //! Timers: cheap to start and to drop, and sharing their wake-ups.
 //!
-//! A timer may end anywhere within a window. The kernel's one alarm is set to where the first window closes, and whenever
-//! the event loop is awake for any reason, it ends all timers whose window is open. So limits that are dropped unused cost
-//! no system call, and an idle peer does its periodic jobs when a heartbeat wakes it anyway.
+//! A timer may end anywhere within a window. The kernel's one alarm is set to where the first window closes,
+//! and whenever the event loop is awake for any reason, it ends all timers whose window is open. So timeouts
+//! that are dropped unused cost no system call, and an idle peer does its periodic jobs when a heartbeat
+//! wakes it anyway.
 
 use super::poller::POLLER;
 use parking_lot::Mutex;
@@ -24,7 +25,7 @@ const WATCHDOG: Duration = Duration::from_millis(100);
 type TimerKey = (Instant, u64);
 
 struct TimerTable {
-    /// When each window closes, and who waits.
+    /// When each window closes, and the task to wake.
     waits: BTreeMap<TimerKey, (Instant, Waker)>,
     next: u64,
     alarm: Option<Instant>,
@@ -98,7 +99,7 @@ pub(super) fn fire() -> Instant {
 /// A time to wait for.
 #[derive(Debug)]
 pub struct Timer {
-    /// When it may end, and when it must; `None` beyond the end of the clock.
+    /// The earliest and latest end, or `None` if that overflows `Instant`.
     window: Option<(Instant, Instant)>,
     /// Its number, once it is in the table.
     number: Option<u64>,
@@ -116,7 +117,7 @@ impl Timer {
         Timer { window: Some((at, at.checked_add(late).unwrap_or(at))), number: None }
     }
 
-    /// Ends at `at`, however far away that is.
+    /// Ends at `at` with no slack, even after a long wait.
     pub fn exactly(at: Instant) -> Timer {
         Timer { window: Some((at, at)), number: None }
     }

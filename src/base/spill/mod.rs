@@ -30,7 +30,7 @@ impl Default for Allowance {
 }
 
 impl Allowance {
-    /// Whether so many bytes may stay in memory.
+    /// Whether this many bytes may stay in memory.
     fn allows(&mut self, bytes: usize) -> bool {
         bytes <= self.0.bytes().max(MIN_MEMORY)
             || bytes <= MAX_MEMORY && self.0.try_resize(Priority::Batching, bytes.next_power_of_two())

@@ -44,7 +44,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Writes about so many bytes to the file of another run, or to a new one.
+    /// Appends a run of about `bytes` bytes to the file of `after`, or to a new file.
     pub(super) fn write(
         after: Option<&Run>,
         bytes: u64,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Bytes of a fingerprint in memory, with its share of the hash table.
 const IN_MEMORY: usize = 19;
 
-/// Remembers values by keyed 64-bit hashes: nobody can construct two that are taken for one.
+/// Stores values as keyed 64-bit hashes, so that nobody can construct a collision.
 ///
 /// Without room on the disk it stays in memory, because a full board must still export its content.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub struct FingerprintSet {
     files: Vec<Arc<SortedFile>>,
     count: usize,
     memory: Allowance,
-    /// After the disk has refused: the bytes in memory at which to try again.
+    /// After a failed spill, the size in memory at which to try again.
     retry_at: usize,
 }
 
@@ -59,7 +59,7 @@ impl FingerprintSet {
             if let Err(error) = self.spill().await {
                 log::debug!("a set of {bytes} bytes stays in memory: {error}");
                 self.retry_at = bytes + bytes / 4;
-                // Counting more would stop all other requests.
+                // Capped, because charging more to the budget would block all other requests.
                 self.memory.0.cover(self.retry_at.min(MAX_RESERVATION));
             }
         }

@@ -1,33 +1,36 @@
-//! When a certificate is good: its validity, read from the DER, and said in words.
+//! Reads a certificate's validity period from its DER, and describes any problem with it.
 //!
-//! rustls serves an expired certificate without a word (only clients look), so this is looked at here. Of the
-//! certificate only the two times are read, and what it may be used for, by a reader that knows just enough of DER for the
-//! way there: `Certificate { tbsCertificate { [0] version?, serialNumber, signature, issuer, validity { notBefore,
-//! notAfter }, subject, subjectPublicKeyInfo, …, [3] extensions? } }`.
+//! rustls silently serves an expired certificate, since only clients check, so we check it here. A minimal
+//! DER reader extracts just the validity period and the extended key usage:
+//!
+//! ```text
+//! Certificate { tbsCertificate { [0] version?, serialNumber, signature, issuer,
+//!     validity { notBefore, notAfter }, subject, subjectPublicKeyInfo, …, [3] extensions? } }
+//! ```
 
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use std::time::Duration;
 use time::{Date, Month, PrimitiveDateTime, Time};
 
-/// A certificate that ends within this time is worth a warning: renewing takes a person a few days.
+/// A certificate that expires within this time is worth a warning: renewing takes a person a few days.
 pub const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
-/// Between which times a certificate is good.
+/// A certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
     pub not_before: Timestamp,
     pub not_after: Timestamp,
 }
 
-/// How a certificate stands at some moment.
+/// A certificate's state at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateState {
-    /// It is good for longer than [`SOON`].
+    /// Valid for longer than [`SOON`].
     Good,
     EndsSoon,
     Expired,
-    /// Its time has not come, or the clock is wrong.
+    /// Not valid yet, or the clock is wrong.
     NotYet,
 }
 
@@ -49,7 +52,7 @@ impl Validity {
         }
     }
 
-    /// What is worth a word at `now`, as the second half of a sentence about the certificate.
+    /// Any problem at `now`, worded to complete a sentence that starts with "the certificate".
     pub fn complaint(&self, now: Timestamp) -> Option<String> {
         let (from, to) = (self.not_before.plain(), self.not_after.plain());
         let days = |secs: i64| match secs / 86_400 {
@@ -90,13 +93,13 @@ const USAGE: &[u8] = &[0x55, 0x1d, 0x25];
 /// 1.3.6.1.5.5.7.3.1, authentication of a server.
 const SERVER: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
 
-/// Whether a certificate may be a server's, as far as it says for what it is. One that cannot be read may not.
+/// Whether a certificate's extended key usage allows server authentication. False if it cannot be parsed.
 pub(super) fn is_for_servers(der: &[u8]) -> bool {
     usages(der).is_some_and(|usages| usages.is_none_or(|usages| usages.contains(&SERVER)))
 }
 
-/// The purposes that a certificate names; `Some(None)` when it is for any.
-#[allow(clippy::option_option)] // what cannot be read is not what says nothing
+/// A certificate's extended key usages. `Some(None)` means unrestricted, and `None` malformed.
+#[allow(clippy::option_option)] // Malformed and unrestricted are different results.
 fn usages(der: &[u8]) -> Option<Option<Vec<&[u8]>>> {
     let (certificate, _) = inside(der, SEQUENCE)?;
     let (mut at, _) = inside(certificate, SEQUENCE)?;
@@ -114,7 +117,7 @@ fn usages(der: &[u8]) -> Option<Option<Vec<&[u8]>>> {
             if id != USAGE {
                 continue;
             }
-            // Before the value it may say that it is critical.
+            // Skip the optional `critical` flag.
             if value.first() != Some(&OCTETS) {
                 value = element(value)?.2;
             }

@@ -1,4 +1,4 @@
-//! HTTPS for ureq with the trust of this module. ureq's own connector takes roots, but no verifier.
+//! HTTPS for ureq with our own certificate verification. ureq's connector accepts roots, but not a verifier.
 
 use futures_rustls::rustls::pki_types::ServerName;
 use futures_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -9,12 +9,12 @@ use ureq::unversioned::transport::{
 };
 use ureq::Error;
 
-/// Goes behind what connects; passes connections of plain HTTP on as they are.
+/// Chained after the TCP connector. Plain HTTP connections pass through unchanged.
 #[derive(Debug)]
 pub struct TlsConnector(Arc<ClientConfig>);
 
 impl TlsConnector {
-    /// Trusts whom this machine trusts; `None` where it keeps no certificates.
+    /// Uses the system's trusted certificates. Returns `None` if there are none.
     pub fn new() -> Option<TlsConnector> {
         super::config(&super::ServerTrust::System).ok().map(|config| TlsConnector(Arc::new(config)))
     }

@@ -1,10 +1,10 @@
-//! Trust for HTTPS as a client (the command line, a daemon behind TLS): the machine's own certificates, or none asked for.
+//! Certificate verification for HTTPS clients: the command line, and connections to a daemon behind TLS.
 //!
-//! A board's certificate is often signed by a home-made authority that was added to the machine's
-//! bundle, so that bundle decides. `$SSL_CERT_FILE` names another.
+//! A board's certificate is often signed by a home-made authority that was added to the machine's bundle, so
+//! that bundle is used. `$SSL_CERT_FILE` overrides it.
 //!
-//! A certificate that `openssl req -x509` made calls itself an authority, and rustls takes no authority for a server. Where
-//! that very certificate is among the trusted ones it is the server's, as curl and browsers see it: see [`TrustVerifier`].
+//! A certificate from `openssl req -x509` is marked as a CA, and rustls rejects a CA certificate from a
+//! server. Like curl and browsers, we accept it if that exact certificate is trusted: see [`TrustVerifier`].
 
 mod certificate;
 mod ciphers;
@@ -31,7 +31,7 @@ use ring::digest::{digest, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use std::error::Error;
 use std::sync::Arc;
 
-/// Where systems keep the certificates they trust; the first that exists counts.
+/// Where systems keep the certificates they trust; the first that exists is used.
 const BUNDLES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -55,7 +55,7 @@ pub fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
 pub enum ServerTrust {
     /// Those that this machine trusts.
     System,
-    /// Those of this authority.
+    /// Those signed by this authority.
     Authority(Vec<u8>),
     /// The one with exactly this certificate.
     Certificate(Vec<u8>),
@@ -106,14 +106,15 @@ pub fn config(trust: &ServerTrust) -> Result<ClientConfig, String> {
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
-/// Verifies as rustls does, and takes a trusted certificate for a server's although it calls itself an authority.
+/// Verifies as rustls does, but also accepts a trusted CA certificate as the server's own.
 #[derive(Debug)]
 struct TrustVerifier {
     usual: Arc<WebPkiServerVerifier>,
     certificates: Vec<CertificateDer<'static>>,
 }
 
-/// How webpki calls what [`TrustVerifier`] makes an exception of. It looks at the time of the certificate before.
+/// webpki's name for the error that [`TrustVerifier`] overrides. webpki has checked the validity period by
+/// then.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
 impl ServerCertVerifier for TrustVerifier {
@@ -133,7 +134,7 @@ impl ServerCertVerifier for TrustVerifier {
         if !self.certificates.iter().any(|trusted| trusted.as_ref() == certificate.as_ref()) {
             return Err(CertificateError::UnknownIssuer.into());
         }
-        // What would have come after it.
+        // Make the checks that webpki skipped after that error.
         if !is_for_servers(certificate) {
             return Err(CertificateError::InvalidPurpose.into());
         }
@@ -164,7 +165,7 @@ impl ServerCertVerifier for TrustVerifier {
     }
 }
 
-/// What is wrong with the server's certificate, if that is what went wrong.
+/// Explains an error that was caused by the server's certificate.
 pub fn trouble(error: &(dyn Error + 'static)) -> Option<String> {
     let rustls::Error::InvalidCertificate(why) = tls_error(error)? else { return None };
     let at = |time: &UnixTime| {
@@ -203,17 +204,17 @@ pub fn trouble(error: &(dyn Error + 'static)) -> Option<String> {
     })
 }
 
-/// `DnsName("attic")` as people write it.
+/// Turns `DnsName("attic")` into `attic`.
 fn bare(name: &str) -> &str {
     name.split_once('(').map_or(name, |(_, name)| name.trim_end_matches(')').trim_matches('"'))
 }
 
-/// rustls's own error inside what ureq and the system wrap around it.
+/// Finds the rustls error inside ureq and I/O error wrappers.
 fn tls_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e rustls::Error> {
     if let Some(found) = error.downcast_ref::<rustls::Error>() {
         return Some(found);
     }
-    // An input/output error passes over its content when asked for its source.
+    // `io::Error::source` skips the wrapped error itself, so use `get_ref`.
     let content = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
     if let Some(found) = content.and_then(|content| tls_error(content as &(dyn Error + 'static))) {
         return Some(found);
@@ -332,7 +333,7 @@ jFM4eTH70lsNpuXx0A==\n\
         CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate")
     }
 
-    /// What becomes of `shown` where `trusted` is trusted.
+    /// Verifies the certificate `shown` with `trusted` as the only root.
     fn shown(trusted: &str, shown: &str, name: &str, now: UnixTime) -> Result<(), rustls::Error> {
         let (trusted, mut roots) = (certificate(trusted), RootCertStore::empty());
         roots.add(trusted.clone()).expect("a root");

@@ -44,7 +44,7 @@ impl Role {
         matches!(self, Role::Member | Role::Guest)
     }
 
-    /// What is left of it for a token that may be read-only.
+    /// The read-only counterpart of this role, if `read_only` is set.
     #[must_use]
     pub fn lowered(self, read_only: bool) -> Role {
         match self {
@@ -83,7 +83,7 @@ pub struct UserInfo {
     pub used: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<u64>,
-    /// How many of the open share links they have made.
+    /// The number of open share links that they created.
     #[serde(default)]
     pub links: u64,
 }
@@ -92,7 +92,7 @@ pub struct UserInfo {
 pub struct TokenInfo {
     pub name: String,
     pub read_only: bool,
-    /// The user it ends with.
+    /// The user that the token belongs to. Removing the user revokes it.
     pub user: Option<String>,
     pub created: Timestamp,
     pub expires: Option<Timestamp>,
@@ -111,16 +111,16 @@ pub struct TokenInfo {
     /// Who created it, if they had logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// The token itself; only in the answer that creates it.
+    /// The token itself; only in the response that creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
 }
 
-/// Failed logins in a row at one board.
+/// Consecutive failed logins on one board.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedLogins {
     pub count: u64,
-    /// Whom the last one was for: `user "ann"` or `a token`.
+    /// The account of the last attempt: `user "ann"` or `a token`.
     pub who: String,
     /// Where the last one came from.
     pub address: String,
@@ -137,7 +137,7 @@ impl fmt::Display for FailedLogins {
 pub struct OpenListener {
     /// Its section of service.json.
     pub section: String,
-    /// Its URL under the cluster's name, which stays when this board fails. Only the page has one.
+    /// Its URL under the cluster's name, which keeps working when this board fails. Only the page has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_cluster_name: Option<String>,
     /// Its URL at the cluster's floating address. Only the page has one.
@@ -154,12 +154,12 @@ impl OpenListener {
         self.by_name.iter().chain(&self.by_address).cloned().collect()
     }
 
-    /// Those that stay when this board fails.
+    /// The URLs that keep working when this board fails.
     pub fn shared_urls(&self) -> Vec<String> {
         self.by_cluster_name.iter().chain(&self.by_floating_address).cloned().collect()
     }
 
-    /// All of them, the shared ones first.
+    /// All URLs, the shared ones first.
     pub fn urls_for_people(&self) -> Vec<String> {
         [self.shared_urls(), self.urls()].concat()
     }
@@ -172,7 +172,7 @@ impl OpenListener {
 /// `GET /addresses`: where the page is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PageAddresses {
-    /// Its URL under the cluster's name, if this board takes part in answering that.
+    /// Its URL under the cluster's name, if this board helps serve that name.
     pub cluster: Option<String>,
     /// Its URL at this board's address, while it is open.
     pub own: Option<String>,
@@ -200,14 +200,15 @@ pub struct BoardPage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CertificateFingerprints {
     pub board: String,
-    /// Of the one that all boards show at the cluster's name and floating address. Without it, each shows its own there.
+    /// The certificate that all boards present at the cluster's name and floating address. If absent, each
+    /// presents its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
     pub authority: String,
-    /// Its SHA-1, for Windows. Earlier releases do not give it.
+    /// The authority's SHA-1, for Windows. Earlier releases do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority_sha1: Option<String>,
-    /// The authority has no intermediate, and every board is ready for one that has.
+    /// The authority lacks an intermediate certificate, although every board supports one.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub outdated: bool,
 }

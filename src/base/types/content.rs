@@ -1,4 +1,4 @@
-//! What comes of adding content and of collecting garbage.
+//! The results of adding content.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,12 +24,13 @@ pub struct AddedOutput {
     /// On the line of a root. ipfs-cluster has no such field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortfall: Option<Shortfall>,
-    /// On the line of a root: what in it got a number in the file tree. ipfs-cluster has no such field.
+    /// On the line of a root: the entries that got a numbered name in the file tree. ipfs-cluster has no such
+    /// field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub renamed: Vec<RenamedPath>,
 }
 
-/// The path that was taken, and the one that was used instead.
+/// A path that was already in use, and the one used instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenamedPath {
     pub from: String,
@@ -37,11 +38,11 @@ pub struct RenamedPath {
 }
 
 impl RenamedPath {
-    /// Most that are reported for one root.
+    /// Maximum renames reported per root.
     pub const MAX: usize = 1_000;
 }
 
-/// Fewer boards could take an upload than are to keep it.
+/// An upload reached fewer boards than its number of copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortfall {
     pub boards: usize,
@@ -54,7 +55,7 @@ impl Shortfall {
 }
 
 impl std::fmt::Display for Shortfall {
-    /// As the header has it.
+    /// Formats the header's value.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.boards, self.wanted)
     }

@@ -39,13 +39,13 @@ pub struct FolderAccess {
 }
 
 impl FolderAccess {
-    /// The owner of what a removed user has left. No user's name has a colon.
+    /// The owner of a removed user's folders. No user name can contain a colon.
     pub const NOBODY: &str = ":removed";
 
-    /// What the names of tokens begin with among `users`.
+    /// The prefix of token names in `users`.
     pub const TOKEN: &str = "token:";
 
-    /// Whether its owner was removed, so that the admins decide about it.
+    /// Whether its owner was removed, which leaves it to the admins.
     pub fn is_ownerless(&self) -> bool {
         self.owner.as_deref() == Some(FolderAccess::NOBODY)
     }
@@ -58,7 +58,7 @@ pub struct FileInfo {
     pub name: String,
     /// Empty for a folder whose CID would have to be computed.
     pub cid: String,
-    /// Of a folder, the bytes of all files in it.
+    /// For a folder, the total size of its files.
     pub size: u64,
     /// `file`, `directory` or `symlink`.
     pub kind: String,
@@ -83,7 +83,7 @@ pub struct FileStat {
     #[serde(flatten)]
     pub info: FileInfo,
     pub path: String,
-    /// Its own number or the inherited one; -1 is one on every board.
+    /// Its own or inherited number of copies; -1 means every board.
     pub copies: i32,
     /// How many boards an upload to it waits for, if that is set on it or above it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,16 +96,16 @@ pub struct FileStat {
     pub history: Option<u64>,
     /// Whether the folder's permissions let the caller change it.
     pub writable: bool,
-    /// Of a folder, about how many bytes still fit into it.
+    /// For a folder, about how many bytes still fit into it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free: Option<u64>,
     /// Whether it is marked public, or in a folder that is.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub public: bool,
-    /// With `copies=true`, how many boards have it, and how many are to.
+    /// With `copies=true`, the actual and the wanted number of copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored: Option<(u16, u16)>,
-    /// What else a change of settings has done, in sentences.
+    /// Messages about the side effects of a change of settings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
@@ -125,10 +125,10 @@ pub struct RemovedFile {
     /// Whether it was unpinned, and so can be restored only until garbage is collected.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub unpinned: bool,
-    /// Whether it is a copy of something that was moved out of people's sight, or into a shorter time in Removed.
+    /// Whether it is a copy left by a move that hid the original from some users or shortened its retention.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub moved: bool,
-    /// Who has moved it, if they had logged in.
+    /// Who moved it, if they had logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// With `can=true`, what the caller may do with it.
@@ -136,7 +136,7 @@ pub struct RemovedFile {
     pub can: Option<Vec<FileAction>>,
 }
 
-/// What an unpin has ended of a CID that files have too: the field `unpinned` of its answer.
+/// The effect of unpinning a CID that files also use: the `unpinned` field of the response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnpinOutcome {
     /// Whether a plain pin ended.
@@ -147,12 +147,12 @@ pub struct UnpinOutcome {
     pub files: Vec<String>,
     /// The paths of entries that are in Removed with their content.
     pub removed: Vec<String>,
-    /// Whether the CID is still on the pin list for the sake of files.
+    /// Whether the CID is still on the pin list because of files.
     pub still_kept: bool,
-    /// The ids of the share links among those.
+    /// The ids of the share links that keep it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<String>,
-    /// Whether nothing else keeps it.
+    /// Whether only those links keep it.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub only_links: bool,
 }
@@ -161,7 +161,7 @@ pub struct UnpinOutcome {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RemovedPage {
     pub count: u64,
-    /// Bytes of all of them, in one copy.
+    /// Total size in bytes, counting one copy of each.
     pub size: u64,
     /// The most recent ones, newest first.
     pub results: Vec<RemovedFile>,
@@ -177,10 +177,10 @@ pub struct RewindReport {
     /// In a dry run, the first of those changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<RewindStep>,
-    /// The first of the things that cannot be taken back.
+    /// The first of the paths that cannot be rewound.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<SkippedPath>,
-    /// How many of both are not listed.
+    /// The number of steps and skipped paths that are not listed.
     #[serde(default)]
     pub unlisted: u64,
 }

@@ -1,20 +1,20 @@
 //! JSON as Go writes it: compact, a newline at the end, and `<`, `>`, `&` escaped.
 //!
-//! Scripts compare answers byte for byte, so ours look like ipfs-cluster's: whole floats without `.0`, and the
-//! two line separators that JavaScript trips over escaped too.
+//! Scripts compare responses byte for byte, so ours look like ipfs-cluster's: whole floats without `.0`, and
+//! the two line separators that JavaScript trips over escaped too.
 
 use crate::error::{Error, Result};
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter};
 use std::io::{self, Write};
 
-/// Room for a pin, the most frequent answer.
+/// Initial buffer size, enough for a pin, which is the most common response.
 const USUAL: usize = 512;
 
 /// Appends a value and a newline.
 ///
 /// # Errors
-/// Only when the value cannot be JSON at all (a defect).
+/// Only if the value cannot be represented as JSON, which is a bug.
 pub fn append<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<()> {
     let mut serializer = serde_json::Serializer::with_formatter(&mut *out, GoFormatter);
     value
@@ -27,14 +27,15 @@ pub fn append<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<()>
 /// A value and a newline.
 ///
 /// # Errors
-/// Only when the value cannot be JSON at all (a defect).
+/// Only if the value cannot be represented as JSON, which is a bug.
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(USUAL);
     append(&mut out, value)?;
     Ok(out)
 }
 
-/// Bytes at which a character begins that Go escapes: `<`, `>`, `&`, U+2028 and U+2029 (others begin with 0xE2, too).
+/// The first bytes of the characters that Go escapes: `<`, `>`, `&`, U+2028 and U+2029. Other characters also
+/// start with 0xE2.
 const MAY_BE_ESCAPED: [bool; 256] = {
     let mut table = [false; 256];
     table[b'<' as usize] = true;
@@ -44,8 +45,8 @@ const MAY_BE_ESCAPED: [bool; 256] = {
     table
 };
 
-/// Where the first character stands that Go escapes. All text of a listing comes by here, and `str::find` with these
-/// characters, one after the other, was the dearest part of it in an executable that is compiled for size.
+/// The offset of the first character that Go escapes. All text of a listing passes through here, and
+/// `str::find` would dominate its cost in a build optimised for size.
 fn next_escaped(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     let mut at = 0;
@@ -58,7 +59,7 @@ fn next_escaped(text: &str) -> Option<usize> {
     }
 }
 
-/// Bytes without which a text is written as it is.
+/// Bytes that may need escaping.
 const NOT_PLAIN: [bool; 256] = {
     let mut table = MAY_BE_ESCAPED;
     let mut control = 0;
@@ -73,7 +74,7 @@ const NOT_PLAIN: [bool; 256] = {
 
 /// Appends a text in quotes, as [`append`] would.
 pub fn append_text(out: &mut Vec<u8>, text: &str) -> Result<()> {
-    // Without a way out in between, so that several bytes are looked at together.
+    // No early exit, so that the compiler can process several bytes at once.
     if text.bytes().fold(false, |odd, byte| odd | NOT_PLAIN[usize::from(byte)]) {
         append(out, text)?;
         out.pop();

@@ -1,21 +1,21 @@
-//! Content by its names: what `GET /names` answers. ipfs-cluster has no such call.
+//! Responses of `GET /names`, which lists content by name. ipfs-cluster has no such call.
 
 use crate::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Something that is kept, under one of its names.
+/// Stored content under one of its names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NamedContent {
     /// Free text; may be empty.
     pub name: String,
     pub cid: String,
-    /// Bytes of it, as its first block says; `null` when nobody in reach has that.
+    /// Size in bytes according to the root block, or `null` if no reachable board has that block.
     pub size: Option<u64>,
-    /// Since when it is kept.
+    /// When it was added.
     pub created: Timestamp,
-    /// Boards in reach that have it.
+    /// Reachable boards that have it.
     pub copies: u16,
-    /// Boards that are to have it.
+    /// Boards that should have it.
     pub wanted: u16,
     /// `queued`, `pinning`, `pinned` or `failed`.
     pub status: String,
@@ -24,7 +24,7 @@ pub struct NamedContent {
 /// `GET /names`
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NamedPage {
-    /// How many there are from here on.
+    /// The number of results on this and all later pages.
     pub count: usize,
     /// Newest first.
     pub results: Vec<NamedContent>,
@@ -33,20 +33,20 @@ pub struct NamedPage {
 /// One of the answers to `GET /names/WORD`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameMatch {
-    /// The name; it may be the beginning of the word only, and what follows a path inside.
+    /// The matching name. If it is only a prefix of the word, the rest is a path inside the content.
     pub name: String,
     pub cid: String,
-    /// Since when it is kept.
+    /// When it was added.
     pub created: Timestamp,
 }
 
-/// What has a name, or had it.
+/// The current or an earlier version of a name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ContentVersion {
     pub cid: String,
-    /// Since when it was kept.
+    /// When it was added.
     pub created: Timestamp,
-    /// Since when another one has the name; `null` for the one that has it.
+    /// When it was replaced, or `null` for the current version.
     pub replaced: Option<Timestamp>,
     /// As in [`NamedContent`].
     pub size: Option<u64>,
@@ -56,20 +56,20 @@ pub struct ContentVersion {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkInfo {
-    /// By which it is taken back.
+    /// The id used to revoke the link.
     pub id: String,
-    /// Where it is, at the address of any board.
+    /// The link's URL path, valid on any board.
     pub path: String,
     /// Where other machines can open it; absent while they cannot reach the board that answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     pub cid: String,
-    /// Which part of that; empty for all of it.
+    /// The shared path below `cid`, or empty for all of it.
     pub inside: String,
     pub name: String,
     pub made: Timestamp,
     pub until: Timestamp,
-    /// Whether it shows the present content, and not one version.
+    /// Whether the link shows the current content instead of a fixed version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
     /// Who created it, if they had logged in.
@@ -78,7 +78,7 @@ pub struct LinkInfo {
     /// Whether it asks for a password.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub password: bool,
-    /// Of an upload link, the bytes that it still accepts.
+    /// For an upload link, the bytes that it still accepts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Peers: who they are, what they tell of themselves, who is connected to whom.
+//! Peers: their identities, metrics, health and connections.
 
 use super::FailedLogins;
 use crate::clock::Timestamp;
@@ -77,7 +77,7 @@ pub struct Alert {
 /// `GET /health/graph`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ConnectGraph {
-    /// Who answers.
+    /// The responding peer.
     pub cluster_id: String,
     pub id_to_peername: BTreeMap<String, String>,
     /// IPFS node → IPFS nodes it is connected to.
@@ -115,7 +115,7 @@ pub struct MemberHealth {
     pub raft_id: String,
     /// `voter`, `learner` or `witness`.
     pub role: String,
-    /// Whether it votes by now; a witness begins as one that does not, like everybody.
+    /// Whether it votes yet. Every member, including a witness, starts without a vote.
     #[serde(default)]
     pub votes: bool,
     /// Whether it was told not to vote.
@@ -126,25 +126,26 @@ pub struct MemberHealth {
     pub zone: String,
     /// Whether it answers this peer.
     pub connected: bool,
-    /// When it last did; not there while it does, or when it never did since this peer started.
+    /// When it last answered. Absent while it is connected, or if it has not answered since this peer
+    /// started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_since: Option<Timestamp>,
     /// The version of its pinfold; empty while the cluster version is 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// When a certificate of its HTTP APIs ends; only there when that is soon, or was.
+    /// When a certificate of its HTTP APIs expires. Present only if that is soon or in the past.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<Timestamp>,
-    /// Why its last alert did not reach people in some way; empty when it did.
+    /// Why a delivery of its last alert failed; empty if none did.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
     /// Absent for a private board.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public: Option<super::PublicBoard>,
-    /// Failed logins there, while they are enough for an alert.
+    /// Its failed logins, if there are enough to raise an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_logins: Option<FailedLogins>,
-    /// Whether it is drained: it takes no new pins but those that are kept on every peer.
+    /// Whether it is drained: it takes no new pins except those that are kept on every peer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,
     /// How many copies it is verifying so that others can be dropped; absent for none.
@@ -153,7 +154,7 @@ pub struct MemberHealth {
 }
 
 impl MemberHealth {
-    /// What people call it: its name, or its id where it has none.
+    /// Its display name: the peer name, or else the id.
     pub fn label(&self) -> &str {
         if self.peername.is_empty() {
             &self.peer
@@ -163,7 +164,7 @@ impl MemberHealth {
     }
 }
 
-/// `GET /health/consensus` (pinfold's own): what Raft thinks on this peer.
+/// `GET /health/consensus` (pinfold's own): the Raft state on this peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConsensusHealth {
     /// Random id of the cluster, hexadecimal.
@@ -175,7 +176,7 @@ pub struct ConsensusHealth {
     pub committed: u64,
     /// Index of the last applied entry.
     pub applied: u64,
-    /// What the log may say: raised when every member runs a pinfold that understands more.
+    /// Determines which commands the log may contain. It is raised once every member supports a newer one.
     #[serde(default)]
     pub cluster_version: u16,
     /// All members, sorted by peer id.
@@ -183,7 +184,7 @@ pub struct ConsensusHealth {
     /// Whether a witness knows the key to the content, as it joined while the cluster ran a release before 0.6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness_has_key: bool,
-    /// Other clusters in reach that have this one's secret.
+    /// Other reachable clusters with the same secret.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub splits: Vec<ClusterSplit>,
 }
@@ -197,7 +198,7 @@ pub struct ClusterSplit {
     pub peer: String,
     /// Describes it, and says why the two stay separate.
     pub what: String,
-    /// How to make them one, with all pins kept.
+    /// How to merge the two without losing pins.
     pub remedy: String,
 }
 
@@ -210,24 +211,24 @@ pub struct InvitationInfo {
     pub cluster: String,
     pub made: Timestamp,
     pub until: Timestamp,
-    /// How many boards may come with it.
+    /// How many boards may join with it.
     pub boards: u32,
-    /// Whether more may come.
+    /// Whether more boards may still join.
     pub open: bool,
-    /// Whether they may be witnesses only.
+    /// Whether they may join only as witnesses.
     pub witness: bool,
     pub guests: Vec<InvitedPeer>,
-    /// Tells whoever has the cluster's secret that it is the one that this invitation is made of.
+    /// Lets a holder of the cluster's secret verify that the invitation was derived from that secret.
     pub check: String,
     /// Who created it, if they had logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// The zone of the boards that come; empty for `home`.
+    /// The zone of the boards that join; empty for `home`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_vote: bool,
-    /// When it is made: what these boards will mean for the majority.
+    /// Set on creation: how these boards will affect the majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

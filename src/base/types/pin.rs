@@ -1,4 +1,4 @@
-//! A pin: the words in it, and how the API and a file write it.
+//! Pin modes and types, and the JSON form of a pin in the API and in files.
 
 use crate::clock::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ pub fn type_name(kind: PinType) -> &'static str {
 /// A pin as JSON. `Option`s that are `None` print `null`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PinJson {
-    /// Fewest copies, -1 everywhere.
+    /// Minimum number of copies; -1 means everywhere.
     #[serde(default)]
     pub replication_factor_min: i32,
     #[serde(default)]
@@ -61,13 +61,13 @@ pub struct PinJson {
     /// Expiry; zero time for never.
     #[serde(default = "zero_time")]
     pub expire_at: Timestamp,
-    /// `{}` in the answer of a POST, `null` from the state when empty.
+    /// `{}` in the response to a POST, `null` from the state when empty.
     #[serde(default)]
     pub metadata: Option<BTreeMap<String, String>>,
     /// CID of the pin this one replaced.
     #[serde(default)]
     pub pin_update: Option<String>,
-    /// `null` in the answer of a POST, `[]` from the state.
+    /// `null` in the response to a POST, `[]` from the state.
     #[serde(default)]
     pub origins: Option<Vec<String>>,
     pub cid: String,
@@ -85,31 +85,31 @@ pub struct PinJson {
     pub reference: Option<String>,
     #[serde(default = "zero_time")]
     pub timestamp: Timestamp,
-    /// Who asked for it by the pinning service API. ipfs-cluster has no such field.
+    /// Its pinning-service requests. ipfs-cluster has no such field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub requests: Vec<PinRequestJson>,
-    /// Whether nobody else pinned it.
+    /// Whether the CID has no plain pin.
     #[serde(default, skip_serializing_if = "is_false")]
     pub only_requested: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PinRequestJson {
-    /// As `GET /pins` of the pinning service API has it.
+    /// The id that the pinning service API lists in `GET /pins`.
     pub requestid: String,
     #[serde(default)]
     pub name: String,
-    /// Free key-values.
+    /// Arbitrary key-value pairs.
     #[serde(default)]
     pub metadata: BTreeMap<String, String>,
-    /// When it was made, with all its nanoseconds.
+    /// Creation time, with nanosecond precision.
     pub created: Timestamp,
-    /// Since when it is an older version of its name.
+    /// When a newer version took over its name.
     #[serde(default = "zero_time", skip_serializing_if = "is_never")]
     pub replaced: Timestamp,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes it so
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
 fn is_false(value: &bool) -> bool {
     !value
 }

@@ -24,7 +24,7 @@ pub struct PublicBoard {
     pub scope: PublicScope,
     /// Whether it can be reached from outside, in a sentence.
     pub reach: String,
-    /// Where, with its public peer id; empty if nowhere.
+    /// Its public addresses, with its public peer id; empty if it is unreachable.
     pub addresses: Vec<String>,
 }
 

@@ -117,7 +117,7 @@ impl StatusFilter {
 /// State of a pin on one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PinInfo {
-    /// The peer's name. This and what its IPFS node is are the same in each line of a listing.
+    /// The peer's name. It and the IPFS fields are shared between all lines of a listing.
     pub peername: Arc<str>,
     /// Its IPFS node, once known.
     #[serde(default, skip_serializing_if = "str::is_empty")]
@@ -126,7 +126,7 @@ pub struct PinInfo {
     #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
     pub ipfs_peer_addresses: Arc<[String]>,
     pub status: TrackerStatus,
-    /// Since when.
+    /// When it entered this status.
     pub timestamp: Timestamp,
     pub error: String,
     pub attempt_count: u32,

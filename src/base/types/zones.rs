@@ -12,9 +12,9 @@ const MINUTES_PER_DAY: u16 = 24 * 60;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ZoneLimit {
-    /// Of content, into a zone and out of it.
+    /// The limit on content transferred into and out of a zone.
     pub bytes_per_second: Option<u64>,
-    /// From when until when it does not apply, in minutes after midnight UTC.
+    /// Start and end of the daily period without a limit, in minutes after midnight UTC.
     pub except: Option<(u16, u16)>,
 }
 

@@ -9,8 +9,9 @@
 //! | the same with `|` | Markdown |
 //! | JSON: objects, one a line or spread over many, lists, maps by CID | exports of every age, pinning services |
 //!
-//! No line is skipped in silence. It is a pin, or several; or it is a heading, a comment or blank; or it is refused with its
-//! number. Lines above the first pin that hold nothing like a CID are a title, which is told.
+//! No line is skipped silently. Each is one or more pins, a heading, a comment or blank, or else is rejected
+//! with its line number. Lines before the first pin with nothing resembling a CID are treated as a title, and
+//! reported in a note.
 
 mod row;
 mod splitter;
@@ -32,7 +33,7 @@ use table::CsvTable;
 const MAX_HEADING: usize = 16;
 /// Lines that one row of a table can have.
 const MAX_ROW_LINES: usize = 100;
-/// The most characters of a wrong entry that are shown.
+/// Maximum characters of an invalid entry to quote in a message.
 const SHOWN: usize = 64;
 
 /// A pin as a line describes it.
@@ -40,7 +41,7 @@ const SHOWN: usize = 64;
 pub struct ListedPin {
     pub what: ContentPath,
     pub name: Option<String>,
-    /// Whether it is pinned without what is below it.
+    /// Whether the pin is direct instead of recursive.
     pub direct: Option<bool>,
     pub replication_min: Option<i32>,
     pub replication_max: Option<i32>,
@@ -62,30 +63,30 @@ impl From<ContentPath> for ListedPin {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListEntry {
-    /// A JSON object, and the key that it stood under.
+    /// A JSON object, with its key if it was in a map.
     Object {
-        /// The line it begins in, from 1.
+        /// Its first line, 1-based.
         line: u64,
         /// Its key, in a map: a CID, if it is a pin.
         key: Option<String>,
-        /// From brace to brace.
+        /// The object's text, including the braces.
         bytes: Bytes,
     },
     Pin {
-        /// From 1.
+        /// 1-based.
         line: u64,
         pin: ListedPin,
     },
-    /// A line that is neither a pin nor wrong, or a part of one that is not used: somebody may have meant it otherwise.
+    /// A line or column that was ignored. This is not an error, but the user may have meant it to count.
     Note {
-        /// From 1.
+        /// 1-based.
         line: u64,
         text: String,
     },
     Bad {
-        /// From 1.
+        /// 1-based.
         line: u64,
-        /// What is wrong with it, half a sentence.
+        /// The reason, as a sentence fragment.
         why: String,
         /// Whether nothing after it can be read.
         fatal: bool,
@@ -106,41 +107,41 @@ impl ListEntry {
 /// The number of a line, and its text.
 type NumberedLine = (u64, Bytes);
 
-/// Reads a list that comes piece by piece.
+/// Reads a list that arrives in chunks.
 #[derive(Debug, Default)]
 pub struct PinListReader {
     cutter: ListSplitter,
-    /// What the cutter found behind a row that is open.
+    /// An item that the splitter returned while a row was still open.
     behind: Option<ListItem>,
     table: Option<CsvTable>,
     /// Lines before the first pin, with what is wrong with them. Those without a fault are a title if a pin follows.
     above: Vec<(NumberedLine, Option<String>)>,
-    /// Whether a pin was found, or too much else.
+    /// Whether the title is over: a pin was found, or too many other lines.
     begun: bool,
-    /// The lines of a row with a quote that is open.
+    /// The lines of a row with an unclosed quote.
     open: Vec<NumberedLine>,
-    /// Lines that are read once more, each by itself.
+    /// Lines to parse again, after the row that they seemed to continue was rejected.
     again: VecDeque<NumberedLine>,
     ready: VecDeque<ListEntry>,
 }
 
 impl PinListReader {
-    /// More of the list.
+    /// Feeds the next chunk.
     pub fn push(&mut self, piece: Bytes) -> Result<()> {
         self.cutter.push(piece)
     }
 
-    /// The end of the list.
+    /// Signals the end of the input.
     pub fn end(&mut self) -> Result<()> {
         self.cutter.end()
     }
 
-    /// Whether the list says by itself that it is one, even if it is empty: `[]`. An empty file does not.
+    /// Whether the input has a JSON array or map, which distinguishes `[]` from an empty file.
     pub fn is_wrapped(&self) -> bool {
         self.cutter.is_wrapped()
     }
 
-    /// The next entry; `None` when more is needed first, or at the end.
+    /// The next entry, or `None` if more input is needed or the list has ended.
     pub fn next_entry(&mut self) -> Option<ListEntry> {
         loop {
             if let Some(entry) = self.ready.pop_front() {
@@ -229,7 +230,7 @@ impl PinListReader {
         }
     }
 
-    /// Gives up waiting for the end of a quote: its line is refused, and those behind it stand for themselves.
+    /// Gives up on an unclosed quote: rejects its line and parses the following lines again.
     fn close(&mut self) {
         let mut open = std::mem::take(&mut self.open).into_iter();
         if let Some(first) = open.next() {
@@ -238,7 +239,7 @@ impl PinListReader {
         }
     }
 
-    /// Takes note of a line that is no pin, and why; `None` for one that may be a title.
+    /// Records a line that is not a pin. `why` is `None` if the line may be a title.
     fn refuse(&mut self, line: NumberedLine, why: Option<String>) {
         self.above.push((line, why));
         if self.begun || self.above.len() > MAX_HEADING {
@@ -246,14 +247,14 @@ impl PinListReader {
         }
     }
 
-    /// The first pin was found, or there will be none.
+    /// Ends the title, because the first pin was found or there will be none.
     fn begin(&mut self, with_pin: bool) {
         if !self.begun {
             self.tell(with_pin);
         }
     }
 
-    /// Tells what the lines so far are that are no pins.
+    /// Emits the recorded lines that are not pins, as titles or as errors.
     fn tell(&mut self, are_titles: bool) {
         self.begun = true;
         for ((line, text), why) in std::mem::take(&mut self.above) {
@@ -392,7 +393,7 @@ mod tests {
         ] {
             assert_eq!(pins(table), ["QmR:photos:", "baf:a, \"b\":"], "{table}");
         }
-        // Whatever else there is in a column, it is told.
+        // Unused columns are reported.
         assert_eq!(
             both("My pins\n\nname\tcid\tsize\nphotos\t{A}\t12 MB\n\t{B}\t13 MB\n"),
             [
@@ -432,7 +433,7 @@ mod tests {
             ["2:QmR:photos:", "2~the column \"note\" is not used", "6:baf:b:"]
         );
         assert_eq!(both("{A},\"my\nphotos\"\n"), ["1:QmR:my photos:"]);
-        // A quote without an end, or inches, swallow nothing.
+        // Neither an unclosed quote nor an inch mark swallows later lines.
         let found = both("{A},photos\n{C},\"lost\n{B},5\" disk\n");
         assert_eq!((&*found[0], &*found[2]), ("1:QmR:photos:", "3:baf:5\" disk:"));
         assert!(found[1].ends_with("is not a pin: a quote in it has no end"), "{found:?}");
@@ -444,7 +445,7 @@ mod tests {
     fn what_is_no_pin_is_told_by_its_line() {
         assert_eq!(both("hello\nworld\n"), ["1!\"hello\" is not a CID", "2!\"world\" is not a CID"]);
         assert_eq!(both("{A}\nhello\n{B}"), ["1:QmR::", "2!\"hello\" is not a CID", "3:baf::"]);
-        // A CID that has lost its end is no title.
+        // A truncated CID is not mistaken for a title.
         for length in [12, 45] {
             let cut = read(&format!("pins\n{}\n{A}\n", &A[..length]));
             assert_eq!(cut[0], "1~\"pins\" is taken for a title");

@@ -1,16 +1,16 @@
-//! One line that is neither JSON nor the row of a table: CIDs, and what stands beside them.
+//! Parses a line that is neither JSON nor a table row: CIDs and the text around them.
 
 use super::ListedPin;
 use crate::clock::Timestamp;
 use crate::input::content::{exact_cid, split_name, ContentPath};
 
-/// What was meant to be a CID begins so, or is as long as a word never is; the shortest have 46 letters.
+/// A word is probably meant as a CID if it has one of these prefixes, or is longer than any real word. Common
+/// CIDs have at least 46 characters.
 const BEGINNINGS: [&str; 6] = ["Qm", "bafy", "bafk", "bafz", "k51q", "k2k4"];
 const SHORT: usize = 8;
 const LONG: usize = 32;
-/// What parts CIDs in one line.
+/// Separators between CIDs on one line.
 const BETWEEN: [char; 4] = [',', ';', '|', '\t'];
-/// What stands in front of the entries of a list.
 const BULLETS: [&str; 10] = ["- ", "* ", "+ ", "• ", "· ", "– ", "— ", "[ ] ", "[x] ", "[X] "];
 const COMMENTS: [&str; 3] = ["#", "//", "```"];
 
@@ -19,11 +19,11 @@ pub(super) enum ParsedRow {
     Pins(Vec<ListedPin>),
     /// A comment, or what belongs to the line before.
     Nothing,
-    /// Nothing in it was meant to be a CID: a title, if it stands above the first pin.
+    /// Text with nothing resembling a CID. Before the first pin, it is a title.
     Text,
-    /// A quoted cell goes on in the next line.
+    /// A quoted cell continues on the next line.
     Open,
-    /// Why it is no pin, half a sentence.
+    /// Why the line is not a pin, as a sentence fragment.
     Bad(String),
 }
 
@@ -63,7 +63,7 @@ pub(super) fn read(line: &str) -> ParsedRow {
     }
 }
 
-/// Without what e-mail and lists put in front, and whether it was quoted in an e-mail.
+/// Strips e-mail quoting, bullets and numbering. Also returns whether the line was quoted.
 fn undecorated(line: &str) -> (&str, bool) {
     let mut text = line.trim_start_matches(['>', ' ', '\t']);
     let is_quoted = text.len() < line.len();
@@ -80,14 +80,14 @@ fn undecorated(line: &str) -> (&str, bool) {
     }
 }
 
-/// Whether it is how a pin stands on one peer, as `status` prints it below the pin: `> attic : PINNED | …`.
+/// Whether this is a per-peer line of `status` output: `> attic : PINNED | …`.
 fn is_status(text: &str) -> bool {
     let status = text.split_once(" : ").and_then(|(_, status)| status.split([' ', ':']).next());
     status
         .is_some_and(|status| status.len() > 1 && status.chars().all(|c| c.is_ascii_uppercase() || c == '_'))
 }
 
-/// A CID, and behind it a name or what a program says of it.
+/// Parses a CID followed by a name or by a program's output.
 fn beside(text: &str) -> Option<ParsedRow> {
     if let Some((name, path)) =
         text.strip_prefix('[').and_then(|link| link.strip_suffix(')')?.split_once("]("))
@@ -100,7 +100,7 @@ fn beside(text: &str) -> Option<ParsedRow> {
         Some((first, rest)) if !first.contains('/') || is_web(first) || ContentPath::parse(text).is_err() => {
             (first, rest.trim())
         }
-        // A name below a CID may have blanks.
+        // A path below a CID may contain spaces.
         _ => (text, ""),
     };
     let pin = ListedPin::from(reference(first.trim_end_matches(':'))?);
@@ -122,7 +122,8 @@ fn beside(text: &str) -> Option<ParsedRow> {
     })
 }
 
-/// What `pin ls` and `status` print behind a CID: `name | PIN | Repl. Factor: 2--3 | … | Exp: 2030-01-02 03:04:05 | …`.
+/// Parses what `pin ls` and `status` print after a CID:
+/// `name | PIN | Repl. Factor: 2--3 | … | Exp: 2030-01-02 03:04:05 | …`.
 fn printed(pin: ListedPin, cells: &str) -> Result<ParsedRow, String> {
     let cells: Vec<&str> = cells.split(" | ").map(str::trim).collect();
     let Some(kind) =
@@ -156,12 +157,12 @@ fn printed(pin: ListedPin, cells: &str) -> Result<ParsedRow, String> {
     }]))
 }
 
-/// How a pin stands in `ipfs pin ls`.
+/// A pin's type in the output of `ipfs pin ls`.
 pub(super) enum ListedMode {
     Pinned {
         direct: bool,
     },
-    /// Held by another pin: nobody's own.
+    /// Kept only as part of another pin.
     Indirect,
 }
 
@@ -180,7 +181,7 @@ fn some(name: &str) -> Option<String> {
     Some(name.trim()).filter(|name| !name.is_empty()).map(str::to_owned)
 }
 
-/// What a word or a cell names, in any form that `pin add` takes, if it says nothing else.
+/// Parses a word or cell that contains only a CID or path, in any form that `pin add` accepts.
 pub(super) fn reference(text: &str) -> Option<ContentPath> {
     let path = ContentPath::parse(text).ok()?;
     let says_more =
@@ -188,14 +189,14 @@ pub(super) fn reference(text: &str) -> Option<ContentPath> {
     (!says_more).then(|| path.as_pinned())
 }
 
-/// Whether it is a web address, which has no blanks.
+/// Whether this is a URL, which cannot contain spaces.
 fn is_web(text: &str) -> bool {
     text.contains("://")
 }
 
-/// Whether a word was meant to be a CID, or a path below one, even if it has lost its end.
+/// Whether a word was meant to be a CID, or a path below one, even if it is truncated.
 pub(super) fn is_meant_as_cid(word: &str) -> bool {
-    // `Qmail` is none, nor is a long word of any language.
+    // Require a digit or capital, to exclude `Qmail` and long ordinary words.
     let is_random = |text: &str| text.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase());
     word.split('/').any(|part| {
         let begins = BEGINNINGS.iter().filter_map(|start| part.strip_prefix(start)).any(is_random);
@@ -208,7 +209,7 @@ pub(super) fn is_meant_as_cid(word: &str) -> bool {
 /// A time as programs and spreadsheets write it, in UTC; `None` for never.
 ///
 /// # Errors
-/// Half a sentence.
+/// The reason, as a sentence fragment.
 pub(super) fn time(text: &str) -> Result<Option<Timestamp>, String> {
     if ["", "∞", "never"].contains(&text) {
         return Ok(None);

@@ -1,13 +1,13 @@
-//! Cuts a list of pins into its entries, whatever else is in it.
+//! Splits a list of pins into entries.
 //!
-//! What people and programs write differs in the wrapping: a CID on each line, objects one after the other (each on a line,
-//! or spread over many), one list of either, or one object whose keys are the CIDs, perhaps inside another with a version
-//! beside it. The cutter knows lines, braces, brackets and texts, and nothing of pins.
+//! Lists come in many shapes: one CID per line, consecutive objects (on one line each or spread over many),
+//! an array of either, or a map keyed by CID, possibly in an envelope with a version. The splitter
+//! understands lines, braces, brackets and strings, but knows nothing about pins.
 //!
-//! It is given the list piece by piece, as it comes from a file or a connection, and looks at each byte once. Between
-//! entries it can go on after rubbish, from the next line. Inside a list or a map it cannot: where one element ends and
-//! the next begins is lost, so that the rest is given up. It must never hold more than one entry and one piece, take an
-//! endless entry for one that will end, or panic.
+//! Input arrives in chunks from a file or connection, and each byte is scanned once. After invalid input at
+//! the top level, the splitter resumes at the next line. Inside an array or map it cannot find the next
+//! element, so it abandons the rest. It must never hold more than one entry and one chunk, wait indefinitely
+//! for an entry to end, or panic.
 
 use crate::error::Result;
 use crate::input::text::TextDecoder;
@@ -16,37 +16,37 @@ use bytes::{Bytes, BytesMut};
 
 /// Longest entry, bytes: a pin at every limit, written with escapes, is shorter.
 pub const MAX_ENTRY: usize = 1 << 20;
-/// Rubbish without a line's end that is read over before the rest is given up.
+/// Bytes skipped in search of a newline before the rest of the input is abandoned.
 const MAX_RUBBISH: u64 = 64 << 20;
-/// Lists and maps inside one another: a version and its pins, and one to spare.
+/// Maximum nesting of arrays and maps: an envelope, its pins, and one level to spare.
 const MAX_DEPTH: usize = 3;
-/// Keys whose value holds the pins. They are compared as Go's reader does, without case and underscores.
+/// Keys whose value holds the pins. They are compared in their [`folded`] form.
 const ENVELOPES: [&str; 6] = ["pinmap", "pins", "state", "keys", "pinlslist", "results"];
-/// Keys of numbers that may stand before the pins; a pin has none of them.
+/// Envelope keys that may precede the pins. No pin has these keys.
 const BEFORE: [&str; 2] = ["version", "count"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListItem {
-    /// A JSON object, and the key that it stood under.
+    /// A JSON object, with its key if it was in a map.
     Object {
-        /// The line it begins in, from 1.
+        /// Its first line, 1-based.
         line: u64,
         /// Its key, in a map.
         key: Option<String>,
-        /// From brace to brace.
+        /// The object's text, including the braces.
         bytes: Bytes,
     },
-    /// A line that is no JSON, or a text in a JSON list.
+    /// A line that is not JSON, or a string in a JSON array.
     Plain {
-        /// From 1.
+        /// 1-based.
         line: u64,
-        /// Without its end.
+        /// Without the newline.
         text: Bytes,
     },
     Bad {
-        /// The line it begins in, from 1.
+        /// Its first line, 1-based.
         line: u64,
-        /// What is wrong with it, half a sentence.
+        /// The reason, as a sentence fragment.
         why: String,
         /// Whether nothing after it can be read.
         fatal: bool,
@@ -59,14 +59,14 @@ enum Container {
     Map,
 }
 
-/// How far the end of an object was looked for.
+/// The progress of the search for an object's end.
 #[derive(Clone, Copy, Debug, Default)]
 struct ObjectScan {
     at: usize,
     depth: usize,
     in_text: bool,
     escaped: bool,
-    /// The last byte was the end of a line, outside of a text.
+    /// The last byte was a newline outside a string.
     new_line: bool,
 }
 
@@ -75,22 +75,22 @@ enum ObjectEnd {
     At(usize),
     /// Another entry begins here, at the beginning of a line.
     Another(usize),
-    /// A text in it runs over the end of a line, which is here.
+    /// A string is still open at the newline at this offset.
     InText(usize),
     TooLong,
     Open,
 }
 
-/// What stands where a key may.
+/// The result of parsing a map key.
 enum KeyToken {
     /// Its name, and where its value begins.
     Named(String, usize),
     No,
-    /// More is needed to tell.
+    /// More input is needed.
     Open,
 }
 
-/// What one look at the buffer gives.
+/// The result of one step of the splitter.
 enum SplitStep {
     Found(ListItem),
     Again,
@@ -101,16 +101,16 @@ enum SplitStep {
 pub struct ListSplitter {
     decoder: TextDecoder,
     buffer: BytesMut,
-    /// Lines that lie behind.
+    /// Lines consumed so far.
     lines: u64,
     ended: bool,
-    /// What follows is not looked at.
+    /// Whether all further input is ignored.
     over: bool,
     containers: Vec<(Container, u64)>,
     search: ObjectScan,
-    /// The number of a line of which nothing is kept, and its bytes so far.
+    /// The line being skipped: its number, its length so far, and the reason.
     skipping: Option<(u64, u64, Option<String>)>,
-    /// Whether there was a list or a map: one that is empty was meant to be.
+    /// Whether an array or map was seen, which shows that an empty list is intentional.
     wrapped: bool,
 }
 
@@ -119,14 +119,14 @@ fn bad(line: u64, why: impl Into<String>) -> SplitStep {
 }
 
 impl ListSplitter {
-    /// More of the list.
+    /// Feeds the next chunk.
     pub fn push(&mut self, piece: Bytes) -> Result<()> {
         let text = self.decoder.decode(piece)?;
         self.buffer.extend_from_slice(&text);
         Ok(())
     }
 
-    /// The end of the list.
+    /// Signals the end of the input.
     pub fn end(&mut self) -> Result<()> {
         let text = self.decoder.end()?;
         self.buffer.extend_from_slice(&text);
@@ -134,7 +134,7 @@ impl ListSplitter {
         Ok(())
     }
 
-    /// Whether the end of the list was given.
+    /// Whether `end` was called.
     pub fn has_ended(&self) -> bool {
         self.ended
     }
@@ -144,7 +144,7 @@ impl ListSplitter {
         self.wrapped
     }
 
-    /// The next entry; `None` when more is needed first, or at the end.
+    /// The next entry, or `None` if more input is needed or the list has ended.
     pub fn next(&mut self) -> Option<ListItem> {
         while !self.over {
             match self.step() {
@@ -242,7 +242,7 @@ impl ListSplitter {
         SplitStep::Again
     }
 
-    /// Inside of something that needs more.
+    /// Asks for more input, or reports truncation if there is none.
     fn more_or_cut(&mut self) -> SplitStep {
         match self.ended {
             true => self.give_up("it has no end: the file was cut off"),
@@ -250,7 +250,7 @@ impl ListSplitter {
         }
     }
 
-    /// A line that is no JSON.
+    /// Reads a line that is not JSON.
     fn plain(&mut self) -> SplitStep {
         let Some(end) = self.buffer[self.search.at..].find_byte(b'\n') else {
             if self.buffer.len() > MAX_ENTRY {
@@ -274,7 +274,7 @@ impl ListSplitter {
         SplitStep::Found(ListItem::Plain { line, text: text.slice(..end) })
     }
 
-    /// Goes on with the next line, keeping nothing of this one.
+    /// Discards the rest of the current line.
     fn skip(&mut self) -> SplitStep {
         let Some((line, before, why)) = self.skipping.take() else { return SplitStep::Again };
         let end = self.buffer.find_byte(b'\n');
@@ -295,7 +295,7 @@ impl ListSplitter {
         }
     }
 
-    /// The text that begins at an offset, behind blanks, and where it ends. `None`: more is needed.
+    /// Parses the JSON string at an offset, and returns it with its end. `None` if more input is needed.
     fn text_at(&self, from: usize) -> Option<std::result::Result<(String, usize), &'static str>> {
         let mut escaped = false;
         for (at, byte) in self.buffer.iter().enumerate().skip(from + 1) {
@@ -313,12 +313,12 @@ impl ListSplitter {
         (self.buffer.len() > MAX_ENTRY).then_some(Err("a string in it has no end"))
     }
 
-    /// Where the next byte that is not blank lies.
+    /// The offset of the next byte that is not whitespace.
     fn black(&self, from: usize) -> Option<usize> {
         self.buffer[from..].iter().position(|b| !b.is_ascii_whitespace()).map(|at| from + at)
     }
 
-    /// The key behind an offset and blanks.
+    /// Parses the key at an offset, skipping whitespace.
     fn key(&self, from: usize) -> KeyToken {
         let next = |from| self.black(from).map(|at| (at, self.buffer[at]));
         let (name, end) = match next(from) {
@@ -339,7 +339,7 @@ impl ListSplitter {
         }
     }
 
-    /// An object outside of all others: a pin, or a map of pins. Its first key tells.
+    /// Reads a top-level object. Its first key shows whether it is a pin or a map of pins.
     fn outermost(&mut self) -> SplitStep {
         if self.search.at == 0 {
             let is_map = match self.key(1) {
@@ -358,7 +358,7 @@ impl ListSplitter {
         self.object(None, 0)
     }
 
-    /// An entry of a map: a pin under its CID, the envelope of the pins, or something beside them.
+    /// An entry of a map: a pin under its CID, the envelope of the pins, or an unrelated field.
     fn entry(&mut self) -> SplitStep {
         let (key, value) = match self.key(0) {
             KeyToken::Named(key, value) => (key, value),
@@ -382,7 +382,7 @@ impl ListSplitter {
                 Some(Err(why)) => self.give_up(why),
                 None => self.more_or_cut(),
             },
-            // A number, a word: up to what ends it. The version of the state, for one.
+            // Skip a number or literal, such as the state's version.
             _ => match self.buffer[value..].iter().position(|b| matches!(b, b',' | b'}' | b']' | b'\n')) {
                 Some(end) => {
                     self.take(value + end);
@@ -420,7 +420,7 @@ impl ListSplitter {
         }
     }
 
-    /// Goes on looking for the end of the object that the search is in.
+    /// Resumes the search for the end of the current object.
     fn object_end(&mut self, lines: bool) -> ObjectEnd {
         let ObjectScan { mut at, mut depth, mut in_text, mut escaped, mut new_line } = self.search;
         let found = loop {
@@ -434,7 +434,8 @@ impl ListSplitter {
                     _ => {}
                 }
             } else {
-                // What goes on in a new line is JSON, and no brace stands at its very beginning.
+                // A line that starts with `{`, or with a byte that cannot continue JSON, begins another
+                // entry.
                 if new_line && lines && !b" \t\r\n\"}[],:-0123456789tfn".contains(byte) {
                     break ObjectEnd::Another(at);
                 }
@@ -457,7 +458,8 @@ impl ListSplitter {
     }
 }
 
-/// A key without case and underscores: how Go's reader compares, and what fields were called before they had names.
+/// Lowercases a key and drops its underscores. Go matches keys case-insensitively, and old exports use Go's
+/// field names.
 pub fn folded(key: &str) -> String {
     key.chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
 }
@@ -503,7 +505,7 @@ mod tests {
         }
     }
 
-    /// It must not matter how the list arrives.
+    /// Checks that the result does not depend on the chunk size.
     fn cut(text: &[u8]) -> Vec<String> {
         let whole = cut_in(text, text.len().max(1));
         if text.len() < 1_000 {
@@ -563,7 +565,7 @@ mod tests {
                 "4:{\"d\":4}"
             ]
         );
-        // Nor does a line without an end swallow the CIDs behind it.
+        // An unclosed object does not swallow the CIDs after it either.
         assert_eq!(cut(b"{\"a\":\nQmX\nQmY"), ["1!it has no end: line 2 starts another", "2~QmX", "3~QmY"]);
     }
 

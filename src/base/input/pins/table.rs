@@ -3,9 +3,9 @@
 //! A table has one separator, and its columns mean the same in each row. Both come from the heading, if that has a column for
 //! CIDs, else from the first row with a CID.
 //!
-//! RFC 4180 is csv-core's business, the parser inside of the `csv` crate. That crate itself reads from a file or the like and waits for
-//! more when a quote is open; a list comes in pieces from a connection, and a quote that never ends must not swallow the
-//! pins behind it.
+//! RFC 4180 parsing is left to csv-core. The `csv` crate on top of it does not fit: it reads from a blocking
+//! source and keeps reading while a quote is open. Our input arrives in chunks, and an unclosed quote must
+//! not swallow the pins after it.
 
 use super::row::{is_meant_as_cid, reference, time, ListedMode, ParsedRow};
 use super::ListedPin;
@@ -13,9 +13,9 @@ use crate::input::content::ContentPath;
 use crate::input::value::size;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
-/// What parts the cells of a row; the last one does in Markdown.
+/// Cell separators. The last one is for Markdown.
 const SEPARATORS: [u8; 4] = [b'\t', b';', b',', b'|'];
-/// Headings of the columns that are read, without case, blanks and underscores.
+/// Recognised column headings, ignoring case, spaces and underscores.
 const CID: [&str; 6] = ["cid", "hash", "ipfshash", "ipfscid", "multihash", "root"];
 const NAME: [&str; 6] = ["name", "title", "label", "file", "filename", "pinname"];
 const MODE: [&str; 2] = ["mode", "type"];
@@ -24,7 +24,7 @@ const FEWEST: [&str; 2] = ["replicationfactormin", "replicationmin"];
 const MOST: [&str; 2] = ["replicationfactormax", "replicationmax"];
 const EXPIRY: [&str; 4] = ["expireat", "expiresat", "expires", "expiry"];
 
-/// Which cell of a row is what.
+/// The column index of each field.
 #[derive(Debug, Default)]
 struct ColumnMap {
     cid: usize,
@@ -66,7 +66,7 @@ impl CsvParser {
             _ => row,
         };
         let cells = self.cut(row)?;
-        // People put a blank in front of a quote, where it is no quote any more.
+        // People put a space before the opening quote, which CSV then treats as a literal character.
         match cells.iter().any(|cell| cell.starts_with('"')) {
             true => Some(self.cut(&self.without_blanks(row)).unwrap_or(cells)),
             false => Some(cells),
@@ -78,7 +78,7 @@ impl CsvParser {
         let separator = char::from(self.separator);
         let parts = row.split('"').enumerate().map(|(at, part)| {
             let bare = part.trim_end_matches(' ');
-            // Every other part stands inside of quotes.
+            // Odd-numbered parts are inside quotes.
             if at % 2 == 0 && bare.ends_with(separator) {
                 bare
             } else {
@@ -102,7 +102,7 @@ impl CsvParser {
 }
 
 impl CsvTable {
-    /// The table that a line is the heading of, if it is one.
+    /// Starts a table if the line is a heading.
     pub(super) fn of_heading(line: &str) -> Option<CsvTable> {
         separators(line).find_map(|separator| {
             let mut parser = CsvParser::new(separator);
@@ -115,16 +115,16 @@ impl CsvTable {
         })
     }
 
-    /// The table that a line with a CID is the first row of, if it is one. `above` is the line above it, which may be a heading
+    /// Starts a table if the line is a row with a CID. `above` is the previous line, which may be a heading
     /// in another language.
     pub(super) fn of_row(line: &str, above: Option<&str>) -> Option<CsvTable> {
         separators(line).find_map(|separator| {
             let mut parser = CsvParser::new(separator);
-            // A quoted cell may go on in the next line.
+            // A quoted cell may continue on the next line.
             let cells = parser.cells(line).or_else(|| parser.cells(&format!("{line}\"")))?;
             let cid = cells.iter().position(|cell| reference(cell).is_some())?;
             if cells.iter().all(|cell| cell.is_empty() || reference(cell).is_some()) {
-                // CIDs in one line.
+                // Only CIDs, so this is not a table.
                 return None;
             }
             let heading = above.and_then(|above| parser.cells(above)).filter(|cells| cells.len() > 1);
@@ -139,7 +139,7 @@ impl CsvTable {
         self.is_headed
     }
 
-    /// Reads a row. A quoted cell may go on in the next line: [`ParsedRow::Open`].
+    /// Reads a row. Returns [`ParsedRow::Open`] if a quoted cell continues on the next line.
     pub(super) fn read(&mut self, line: &str) -> ParsedRow {
         let Some(cells) = self.parser.cells(line) else { return ParsedRow::Open };
         if line.contains('\n') && !self.closes_its_quotes(line) {
@@ -151,7 +151,7 @@ impl CsvTable {
         let Some(what) = cells.get(self.columns.cid).and_then(|cell| reference(cell)) else {
             return self.without_cid(line, &cells);
         };
-        // `#1 beach,Qm…` has a number, `#beach,Qm…` may be a row that somebody took out.
+        // `#1 beach,Qm…` starts with a number, but `#beach,Qm…` may be a commented-out row.
         let is_comment = |rest: &str| !rest.starts_with(|c: char| c.is_ascii_digit());
         if self.columns.cid > 0 && line.trim_start().strip_prefix('#').is_some_and(is_comment) {
             return ParsedRow::Bad(
@@ -172,10 +172,10 @@ impl CsvTable {
         self.columns.pin(what, &cells).unwrap_or_else(ParsedRow::Bad)
     }
 
-    /// What a row is that has no CID where the others have it.
+    /// Classifies a row that has no CID in the CID column.
     fn without_cid(&mut self, line: &str, cells: &[String]) -> ParsedRow {
         if find(cells, &CID).is_some() {
-            // Two tables, one behind the other.
+            // The heading of a second table.
             return ParsedRow::Nothing;
         }
         if cells.len() == 1 || self.columns.cid == 0 || line.trim_start().starts_with('#') {
@@ -184,8 +184,8 @@ impl CsvTable {
         ParsedRow::Bad(format!("there is no CID in its column {}", self.columns.cid + 1))
     }
 
-    /// Whether each quote that a row of several lines opens is closed where a cell ends. One that only seems so is a single
-    /// quote, as for inches, and the next one belongs to another row.
+    /// Whether every quote in a multi-line row closes at the end of a cell. If not, the opening quote was a
+    /// stray one, such as an inch mark, and the next quote belongs to another row.
     fn closes_its_quotes(&self, row: &str) -> bool {
         let row = row.replace("\"\"", "");
         let ends = |c: char| c == char::from(self.parser.separator) || c == '\n' || c == '\r';
@@ -198,7 +198,7 @@ impl CsvTable {
         true
     }
 
-    /// The headings of the columns that are not read; told once, when the first row has been.
+    /// The headings of the unused columns. They are returned only once, after the first row.
     pub(super) fn unread(&mut self) -> Vec<String> {
         if !self.begun {
             return Vec::new();
@@ -213,7 +213,7 @@ impl CsvTable {
 }
 
 impl ColumnMap {
-    /// Those that have a heading; the one of the CIDs is not looked for.
+    /// Finds the columns by their headings, except for the CID column.
     fn read(heading: &[String]) -> ColumnMap {
         ColumnMap {
             cid: 0,
@@ -231,7 +231,8 @@ impl ColumnMap {
         at == self.cid || others.contains(&Some(at))
     }
 
-    /// The first column that may hold names, as its first cell looks: text before nothing, and neither numbers nor times.
+    /// Guesses the name column from the first row: the first unused cell with text other than a number or
+    /// time, or else the first empty one.
     fn first_text(&self, cells: &[String]) -> Option<usize> {
         let free = || cells.iter().enumerate().filter(move |(at, _)| !self.is_read(*at));
         let is_text = |cell: &str| {
@@ -250,7 +251,7 @@ impl ColumnMap {
             |at: Option<usize>| at.and_then(|at| cells.get(at)).map(String::as_str).filter(|c| !c.is_empty());
         let number = |at: Option<usize>| {
             let number = cell(at).map(|text| {
-                // So spreadsheets and data frames write whole numbers in a column with empty cells.
+                // Spreadsheets and data frames write integers as `2.0` in a column with empty cells.
                 let whole = [".0", ",0"].iter().find_map(|zero| text.strip_suffix(zero)).unwrap_or(text);
                 whole.parse::<i32>().map_err(|_| format!("\"{text}\" is not a number of copies"))
             });
@@ -273,7 +274,7 @@ impl ColumnMap {
     }
 }
 
-/// The separators that may part a line.
+/// The candidate separators in a line.
 fn separators(line: &str) -> impl Iterator<Item = u8> + '_ {
     let is_markdown = line.trim_start().starts_with('|');
     SEPARATORS.into_iter().filter(move |c| line.as_bytes().contains(c) && (*c == b'|') == is_markdown)
