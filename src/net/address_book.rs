@@ -1,8 +1,8 @@
 //! Which addresses belong to which peer.
 //!
 //! Two sources are kept apart: what we were *told* (configuration, membership: replaced as a whole, trusted)
-//! and what was *learned* (identify, mDNS: from the peer itself or from the LAN). Both are bounded; of the
-//! learned ones the peer heard of longest ago makes room.
+//! and what was *learned* (identify, mDNS: from the peer itself or from the LAN). Both are bounded. Learned
+//! addresses are evicted starting with the least recently updated peer.
 
 use super::{transport, websocket};
 use libp2p::{Multiaddr, PeerId};
@@ -17,7 +17,7 @@ const LEARNED_PEERS: usize = 1024;
 struct PeerAddresses {
     told: Vec<Multiaddr>,
     learned: Vec<Multiaddr>,
-    /// When the peer was last heard of, as a count of lessons.
+    /// A logical timestamp of the last update to `learned`.
     heard: u64,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn clean(addresses: impl IntoIterator<Item = Multiaddr>) -> Vec<Multi
     select(addresses, transport::is_dialable)
 }
 
-/// The same for the public network: WebSocket addresses follow the plain ones, which cost less.
+/// Like `clean`, for the public network: WebSocket addresses follow the plain ones, which cost less.
 pub(super) fn clean_public(addresses: Vec<Multiaddr>) -> Vec<Multiaddr> {
     let plain = clean(addresses.iter().cloned());
     [plain, select(addresses, |address| websocket::WebSocketTarget::at(address).is_some())].concat()
@@ -56,7 +56,7 @@ fn select(
 }
 
 impl AddressBook {
-    /// Replaces what we were told of a peer. True if that changed something.
+    /// Replaces a peer's configured addresses. Returns whether they changed.
     pub(super) fn tell(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) -> bool {
         let addresses = clean(addresses);
         let entry = self.entries.entry(peer).or_default();
@@ -68,7 +68,7 @@ impl AddressBook {
         changed
     }
 
-    /// Replaces what we learned of a peer. True if an address is new.
+    /// Replaces a peer's learned addresses. Returns whether any is new.
     pub(super) fn learn(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) -> bool {
         let addresses = clean(addresses);
         if addresses.is_empty() {
@@ -84,7 +84,7 @@ impl AddressBook {
         new
     }
 
-    /// Everything known, told first.
+    /// All known addresses of a peer, configured ones first.
     pub(super) fn of(&self, peer: &PeerId) -> Vec<Multiaddr> {
         let Some(entry) = self.entries.get(peer) else { return Vec::new() };
         let mut all = entry.told.clone();

@@ -9,29 +9,30 @@ use libp2p::swarm::NetworkBehaviour;
 use libp2p::{identify, ping};
 use std::time::Duration;
 
-/// Connections per peer. Two come from dialling each other at the same moment, one more may be what a
-/// peer that lost power has left behind. Members may have as many again for content.
+/// Connections per peer: two from dialling each other simultaneously, plus a stale one left by a power loss.
+/// Private hosts allow twice as many, for the bulk connections.
 const CONNECTIONS_PER_PEER: u32 = 3;
 /// Incoming connections that are still in their handshake.
 const PENDING_INCOMING: u32 = 64;
-/// How often a connection is tried, so that a peer without power is noticed.
+/// How often a connection is pinged, so that a peer without power is noticed.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// A peer that lives has answered one within this.
+/// A live peer answers a ping at least this often.
 pub(super) const QUIET: Duration = Duration::from_secs(8);
-/// How long one try may take. Bulk data on a slow line delays it, hence more than the interval.
+/// Longer than the interval, because bulk data on a slow line delays pings.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Tries that may fail in a row; then the connection is closed.
+/// A connection is closed after this many consecutive failed pings.
 pub(super) const PING_FAILURES: u8 = 2;
-/// How often identify repeats itself unasked; changes are pushed at once.
+/// The interval of periodic identify requests. Changes are pushed immediately.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(300);
-/// An unused connection for content is closed after this. Not a whole minute, so that no cron job meets it as it closes.
+/// Idle timeout of a bulk connection. Not a whole number of minutes, so that cron jobs do not race with the
+/// close.
 const BULK_IDLE: Duration = Duration::from_secs(110);
-// Each end's identify counts as use.
+// Each end's identify request resets the idle timer, so the timeout must fit between them.
 const _: () = assert!(2 * BULK_IDLE.as_secs() < IDENTIFY_INTERVAL.as_secs());
 /// An unused connection to a stranger is closed after this.
 const PUBLIC_IDLE: Duration = Duration::from_secs(600);
 
-/// Ping and identify among strangers, where they would be most of the idle traffic.
+/// Longer ping and identify intervals for the public network, where they would be most of the idle traffic.
 const PUBLIC_INTERVALS: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(24 * 3_600));
 
 #[derive(NetworkBehaviour)]
@@ -52,7 +53,7 @@ impl Behaviour {
     ) -> Behaviour {
         let (ping_interval, identify_interval) =
             if strangers.is_some() { PUBLIC_INTERVALS } else { (PING_INTERVAL, IDENTIFY_INTERVAL) };
-        // With announced addresses those are told (as external ones) and the real ones are kept back.
+        // If announce addresses are configured, advertise those as external addresses and hide the real ones.
         let identify = identify::Config::new(config.protocol_version.clone(), config.keypair.public())
             .with_agent_version(config.agent.clone())
             .with_interval(identify_interval)
@@ -70,7 +71,7 @@ impl Behaviour {
         }
     }
 
-    /// Leaves to incoming connections what the outgoing ones do not use.
+    /// Limits incoming connections to the slots that outgoing ones do not use.
     pub(super) fn set_outgoing(&mut self, max_connections: usize, outgoing: usize) {
         *self.limits.limits_mut() = limits(max_connections, outgoing, self.dht.is_enabled());
     }

@@ -40,7 +40,7 @@ impl Host {
         Ok(())
     }
 
-    /// Gives the connection for content a moment to come up, if there is none.
+    /// Dials the bulk connection if there is none, and waits briefly for it.
     pub(super) async fn connect_bulk(&self, peer: PeerId) {
         if !self.inner.shared.speaks(&peer, PROTOCOL) {
             return;
@@ -60,7 +60,7 @@ impl Host {
         smol::future::or(async { ended.recv().await.unwrap_or(()) }, runtime::sleep(patience)).await;
     }
 
-    /// Dials by the `route` of the first connection, as far as that is known.
+    /// Dials the bulk connection, preferring the `route` of the first one.
     async fn dial_bulk(&self, peer: PeerId, route: ConnectedPoint) -> Result<()> {
         let remote = route.get_remote_address();
         let mut addresses = if route.is_dialer() { vec![remote.clone()] } else { self.addresses_of(&peer) };
@@ -68,7 +68,7 @@ impl Host {
         let options = DialOpts::peer_id(peer)
             .condition(PeerCondition::Always)
             .addresses(addresses)
-            // The peer would use the losers of a race until it sees them close.
+            // Dial one address at a time: the peer would use the losers of a race until it sees them close.
             .override_dial_concurrency_factor(NonZeroU8::MIN)
             .allocate_new_port()
             .build();

@@ -1,13 +1,13 @@
 //! Finding peers on the local network by multicast DNS.
 //!
-//! Each host announces a service [`SERVICE`] whose TXT record carries a tag of its network, its peer id and its
-//! addresses, and looks for others with the same tag. The tag is a hash of the service name and the secret, so
-//! neighbours' clusters are passed over without being dialled, and it gives nothing of the secret away. Being
-//! found lets nobody in: only the secret does.
+//! Each host announces a service [`SERVICE`] whose TXT record carries a tag of its network, its peer id and
+//! its addresses, and looks for others with the same tag. The tag is a hash of the service name and the
+//! secret, so neighbours' clusters are skipped without being dialled, and it does not reveal the secret.
+//! Discovery grants no access: only the secret does.
 //!
-//! The `mdns-sd` crate does the protocol on one thread of its own. Nothing here may ever be fatal: a network
-//! without multicast is a log line. What comes from the LAN is untrusted: bounded, parsed, and only a hint where
-//! to dial.
+//! The `mdns-sd` crate runs the protocol on its own thread. No failure here may be fatal: a network without
+//! multicast only causes a warning. Input from the LAN is untrusted, so it is bounded, validated, and used
+//! only as a hint for dialling.
 
 use super::address_book;
 use super::transport;
@@ -24,7 +24,7 @@ const TAG_BYTES: usize = 8;
 /// Addresses announced. A record must fit into one packet of a LAN.
 const ADDRESSES: usize = 8;
 
-/// A peer and where it says it is.
+/// A peer and its advertised addresses.
 pub(super) type Announcement = (PeerId, Vec<Multiaddr>);
 
 /// A running search and announcement; ends when dropped.
@@ -36,7 +36,7 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    /// Starts searching; `None`, with a line in the log, where that is impossible.
+    /// Starts browsing. Logs a warning and returns `None` if that is impossible.
     pub(super) fn start(
         name: &str,
         psk: Option<&[u8; 32]>,
@@ -45,7 +45,7 @@ impl Discovery {
     ) -> Option<Discovery> {
         let start = || -> mdns_sd::Result<Discovery> {
             let daemon = ServiceDaemon::new()?;
-            // How often the machine's interfaces are looked at; the questions on the wire follow the standard.
+            // This only sets how often interfaces are rescanned. Query timing follows the standard.
             daemon.set_ip_check_interval(u32::try_from(interval.as_secs()).unwrap_or(u32::MAX).max(1))?;
             let events = daemon.browse(SERVICE)?;
             Ok(Discovery { daemon, events, peer, tag: tag(name, psk) })
@@ -74,7 +74,7 @@ impl Discovery {
         }
     }
 
-    /// The next find; never, once the search has broken.
+    /// The next discovered peer. Never resolves if browsing has failed.
     pub(super) async fn next(&self) -> Announcement {
         loop {
             match self.events.recv_async().await {
@@ -97,12 +97,12 @@ impl Discovery {
 
 impl Drop for Discovery {
     fn drop(&mut self) {
-        // Says goodbye on the wire and ends the thread.
+        // Sends the mDNS goodbye and stops the thread.
         let _ = self.daemon.shutdown();
     }
 }
 
-/// What peers of one network have in common and others cannot guess.
+/// A tag that the peers of one network share and outsiders cannot guess.
 fn tag(name: &str, psk: Option<&[u8; 32]>) -> String {
     let mut hash = Sha256::new();
     hash.update(b"pinfold multicast DNS tag\0");

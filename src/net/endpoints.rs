@@ -1,5 +1,5 @@
-//! Which connections have lost an end because a machine has changed its address. Nothing closes those: without this, they would
-//! be used until two pings have failed.
+//! Detects connections that died because one end changed its IP address. Nothing else closes them, so they
+//! would stay in use until two pings have failed.
 
 use libp2p::swarm::ConnectionId;
 use libp2p::PeerId;
@@ -27,7 +27,8 @@ impl Endpoints {
         self.0.remove(&id);
     }
 
-    /// Takes what a peer says on one connection, and returns its others that lead to an address which it no longer has.
+    /// Records a peer's identify message. Returns its other connections whose remote address it no longer
+    /// has.
     pub(super) fn identified(
         &mut self,
         id: ConnectionId,
@@ -45,7 +46,7 @@ impl Endpoints {
         dead
     }
 
-    /// The connections that leave from an address of this machine.
+    /// The connections that use this local address.
     pub(super) fn from(&self, local: IpAddr) -> Vec<ConnectionId> {
         self.0.iter().filter(|(_, ends)| ends.local == Some(local)).map(|(id, _)| *id).collect()
     }

@@ -1,4 +1,4 @@
-//! Failures of the network as sentences for a person.
+//! Turns network failures into messages for users.
 //!
 //! Each names the address and the likely cause, and what to do. Kinds: [`Kind::Timeout`] and
 //! [`Kind::Unavailable`] may go away by themselves; [`Kind::Conflict`] (other secret, other peer) and
@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind};
 use std::io;
 
-/// Addresses of one failed dial that are told one by one; the rest is counted.
+/// Addresses of a failed dial that are listed individually. The rest are counted.
 const ADDRESSES_TOLD: usize = 4;
 
 /// The cause of a failed connection, without the address.
@@ -95,12 +95,12 @@ pub(super) fn secrets_differ(error: &DialError) -> bool {
     })
 }
 
-/// Our own failure inside what the boxed transport reports.
+/// Extracts our own error from the boxed transport's.
 fn inner(error: &io::Error) -> Option<&HandshakeError> {
     error.get_ref()?.downcast_ref::<HandshakeError>()
 }
 
-/// Who is being dialled, for the beginning of a sentence.
+/// Names the dialled peer for a message.
 fn whom(peer: Option<PeerId>) -> String {
     peer.map_or_else(|| "the peer".to_owned(), |peer| format!("peer {peer}"))
 }
@@ -135,7 +135,7 @@ pub(super) fn unreached(peer: PeerId, at: &Multiaddr, found: &HandshakeError) ->
     Error::new(kind(found), format!("cannot reach {} at {at}: {}", whom(Some(peer)), failure(found)))
 }
 
-/// Nothing is known about where the peer is.
+/// The error for a peer without known addresses.
 pub(super) fn no_addresses(peer: Option<PeerId>) -> Error {
     Error::unavailable(format!(
         "cannot reach {}: no address is known; give one that ends in /p2p/<peer id>",
@@ -144,7 +144,7 @@ pub(super) fn no_addresses(peer: Option<PeerId>) -> Error {
 }
 
 fn attempts_failed(whom: &str, attempts: &[(Multiaddr, TransportError<io::Error>)]) -> Error {
-    // The most telling failure decides the kind: one that waiting does not cure.
+    // The most informative failure decides the kind. Permanent failures rank highest.
     let mut worst = None;
     let mut told = Vec::new();
     for (address, error) in attempts {
@@ -181,12 +181,12 @@ fn attempts_failed(whom: &str, attempts: &[(Multiaddr, TransportError<io::Error>
     )
 }
 
-/// The address without a closing `/p2p/…`, which the sentence names already.
+/// Strips a trailing `/p2p/…`, since the message already names the peer.
 fn without_peer(address: &Multiaddr) -> Multiaddr {
     super::split_p2p(address).map_or_else(|_| address.clone(), |(_, rest)| rest)
 }
 
-/// A failed incoming connection: the sentence, and whether a person should see it (a wrong secret).
+/// Describes a failed incoming connection, and says whether it deserves a warning (a wrong secret).
 pub(super) fn incoming(from: &Multiaddr, error: &ListenError) -> (String, bool) {
     match error {
         ListenError::Transport(TransportError::Other(error)) => match inner(error) {
@@ -242,8 +242,7 @@ pub(super) fn unsupported(peer: PeerId, protocol: &str) -> Error {
     ))
 }
 
-/// A failure on a stream that is open. With lazy negotiation this is also where it shows that the far side does
-/// not know the protocol.
+/// An error on an open stream. With lazy negotiation, an unsupported protocol also surfaces here.
 pub(super) fn stream(peer: PeerId, protocol: &str, doing: &str, error: &io::Error) -> Error {
     let refused = error.get_ref().and_then(|e| e.downcast_ref::<NegotiationError>());
     if matches!(refused, Some(NegotiationError::Failed)) {

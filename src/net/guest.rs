@@ -1,8 +1,8 @@
-//! What a guest may do: ask one question.
+//! Guest connections, which carry a single request from an invited peer.
 //!
-//! Whoever is invited has the key of that invitation and nothing else. With it a connection is sealed like any other, but
-//! it never becomes one of the host's: the guest says one thing, the [`AdmissionPolicy`] answers, and that was all. So no call and
-//! no protocol of the cluster is within its reach.
+//! An invited peer has only the invitation's key. Its connection is encrypted like any other, but is never
+//! handed to the swarm: the guest sends one request, the [`AdmissionPolicy`] responds, and the connection
+//! closes. A guest therefore cannot reach any of the cluster's calls or protocols.
 
 use super::handshake::HandshakeError;
 use super::hello::{self, NegotiatedMode};
@@ -20,18 +20,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest question and longest answer.
+/// Maximum size of the request and of the response, in bytes.
 const MAX_WORDS: usize = 64 << 10;
-/// How long the whole conversation may take: the admission policy asks the cluster.
+/// Time limit for the whole exchange, during which the admission policy consults the cluster.
 const LIMIT: Duration = Duration::from_secs(30);
 /// How long the other machine may take to accept the connection.
 const DIAL: Duration = Duration::from_secs(10);
 
-/// Somebody who came with an invitation's key.
+/// A peer that connected with an invitation's key.
 pub(super) struct Guest {
     pub(super) peer: PeerId,
     pub(super) invitation: u64,
-    /// The present secret of the network.
+    /// The network's current secret.
     pub(super) secret: Key,
     pub(super) io: NoiseStream<CountingSocket>,
 }
@@ -56,13 +56,13 @@ async fn hear<S: AsyncRead + Unpin>(io: &mut S) -> io::Result<Vec<u8>> {
 }
 
 impl Guest {
-    /// Hears the question, has it answered, and closes the connection.
+    /// Reads the request, sends the policy's response, and closes the connection.
     pub(super) async fn serve(mut self, admission: Option<Arc<dyn AdmissionPolicy>>) {
         let work = async {
             let question = hear(&mut self.io).await?;
             let answer = match admission {
                 Some(admission) => admission.receive(self.peer, self.invitation, self.secret, question).await,
-                // Nobody can say anything yet.
+                // There is no policy yet. An empty response means "still starting".
                 None => Vec::new(),
             };
             say(&mut self.io, &answer).await?;
@@ -78,10 +78,10 @@ impl Guest {
     }
 }
 
-/// Asks a question with an invitation's key, at an address that ends in `/p2p/<peer id>`.
+/// Sends a request with an invitation's key to an address that ends in `/p2p/<peer id>`.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Forbidden`] when the invitation is not known there; otherwise as a dial.
+/// [`pinfold_base::Kind::Forbidden`] if the peer does not know the invitation, or any error of a dial.
 pub async fn ask(address: &Multiaddr, identity: &Keypair, key: &Key, question: &[u8]) -> Result<Vec<u8>> {
     let (peer, at) = split_p2p(address)?;
     let unreached = |failure: HandshakeError| errors::unreached(peer, &at, &failure);

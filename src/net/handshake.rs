@@ -1,11 +1,11 @@
 //! From a TCP connection to an authenticated, multiplexed one.
 //!
-//! Two pinfolds with a key in common seal their connection with it ([`sealed`]) and go on with yamux. With everybody else
-//! the steps are libp2p's (pre-shared key, noise, yamux), so that Kubo and older pinfolds can take part. They are driven
-//! here by hand, because then each failure is known by its step: [`HandshakeError`] is what [`super::errors`] turns into words.
-//! Two peers with different secrets see each other's bytes as noise; a naive multistream reader would wait for
-//! a message of a random length until the timeout. [`GreetingCheck`] looks at the very first bytes instead and
-//! gives up at once when they are not multistream's greeting.
+//! Two pinfold peers that share a key encrypt the connection with it ([`sealed`]) and then run yamux. All
+//! other connections use libp2p's steps (pre-shared key, noise, yamux), for compatibility with Kubo and older
+//! releases. The steps are driven by hand so that a [`HandshakeError`] can name the one that failed;
+//! [`super::errors`] turns it into a message. Peers with different secrets see each other's bytes as random
+//! data, and a naive multistream reader would wait for a message of random length until the timeout.
+//! [`GreetingCheck`] instead fails as soon as the first bytes differ from the multistream header.
 //!
 //! Nothing here may log or keep the key.
 
@@ -32,22 +32,22 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Outgoing bytes gathered before a write to the socket: what is above hands them out in small pieces.
+/// Write buffer size. The layers above write in small pieces.
 const WRITE_BUFFER: usize = 64 << 10;
 /// Bytes read from the socket at once.
 const READ_BUFFER: usize = 64 << 10;
-/// Both, for strangers: there are many of them, on slower lines.
+/// The size of both buffers on the public network, which has more and slower connections.
 const PUBLIC_BUFFER: usize = 8 << 10;
 /// Streams that may be open on one connection.
 const MAX_STREAMS: usize = 1024;
-/// What every multistream conversation begins with: its length, its name, a line feed.
+/// The multistream-select header: a length, the protocol name and a line feed.
 const GREETING: &[u8; 20] = b"\x13/multistream/1.0.0\n";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HandshakeStep {
     /// Exchanging the hellos of a private network.
     Secret,
-    /// Proving who one is, under the key that both have.
+    /// Authenticating under the shared key.
     Seal,
     Noise,
     Yamux,
@@ -83,19 +83,19 @@ pub(super) enum HandshakeError {
         step: HandshakeStep,
         limit: Duration,
     },
-    /// Somebody else answers there.
+    /// A different peer answered at that address.
     WrongPeer {
         expected: PeerId,
         obtained: PeerId,
     },
     Ourselves,
-    /// It has a former secret, and is no member any more.
+    /// The remote peer has a former secret and is no longer a member.
     Former(PeerId),
-    /// The same, as who is not let in hears it.
+    /// The rejected dialer's side of `Former`.
     NotLetIn,
-    /// It came with an invitation and got its answer: a connection was never wanted.
+    /// A guest's request was served. Guests never get a lasting connection.
     Guest(PeerId),
-    /// Anything else, in the libraries' words.
+    /// Any other failure, with the library's message.
     Broken {
         step: HandshakeStep,
         reason: String,
@@ -126,12 +126,12 @@ enum RemoteParty {
     Guest(Box<Guest>),
 }
 
-/// A byte stream of any make; boxed so that noise and yamux are compiled once.
+/// Any byte stream. Boxed, so that noise and yamux are compiled once.
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Handshake {
-    /// Handshakes of this identity; each must be over within `limit`.
+    /// Each handshake must finish within `limit`.
     pub(super) fn new(
         keypair: &libp2p::identity::Keypair,
         keys: HostKeys,
@@ -267,7 +267,7 @@ impl Handshake {
         Ok(RemoteParty::Peer(peer, StreamMuxerBox::new(muxer)))
     }
 
-    /// Goes on with who has a key of ours and is pinfold.
+    /// Completes the handshake with a pinfold peer that has one of our keys.
     async fn seal(
         &self,
         socket: CountingSocket,
@@ -309,8 +309,8 @@ impl Handshake {
         muxer.map(|muxer| RemoteParty::Peer(peer, StreamMuxerBox::new(muxer))).map_err(judge)
     }
 
-    /// Why this is not whom we wanted. Judged here and not only by the swarm: there a wrong answer at one address ends the
-    /// whole dial, here the other addresses still get their chance.
+    /// Returns an error if this is not the expected peer. The swarm checks that too, but would abort the
+    /// whole dial, whereas failing here lets it try the other addresses.
     fn mistaken(&self, peer: PeerId, point: &ConnectedPoint) -> Option<HandshakeError> {
         if peer == self.local {
             return Some(HandshakeError::Ourselves);
@@ -331,7 +331,7 @@ fn streams() -> yamux::Config {
     config
 }
 
-/// Sorts an input/output error of a step: hung up, or something rarer.
+/// Classifies a step's I/O error as a hang-up or another failure.
 fn broken(step: HandshakeStep, private: bool, error: io::Error) -> HandshakeError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof
@@ -344,7 +344,7 @@ fn broken(step: HandshakeStep, private: bool, error: io::Error) -> HandshakeErro
     }
 }
 
-/// A dialer that hears nothing at all before the end is told by multistream that "negotiation failed".
+/// multistream reports a connection that closed before any reply as "negotiation failed".
 fn hung_up_unheard(error: &io::Error) -> bool {
     let negotiation = error.get_ref().and_then(|e| e.downcast_ref::<NegotiationError>());
     matches!(negotiation, Some(NegotiationError::Failed))
@@ -352,9 +352,9 @@ fn hung_up_unheard(error: &io::Error) -> bool {
 
 #[derive(Default)]
 struct FirstBytes {
-    /// Multistream's greeting has come, whole.
+    /// The complete multistream header was received.
     greeted: AtomicBool,
-    /// Something else has come.
+    /// Something else was received.
     foreign: AtomicBool,
 }
 
@@ -412,7 +412,7 @@ mod tests {
         }
     }
 
-    /// The last step of each end, and whom it has found.
+    /// Runs a handshake. Returns each end's last step and the peer that it authenticated.
     async fn meet(keys: [Option<[u8; 32]>; 2]) -> Result<[(HandshakeStep, PeerId); 2], HandshakeError> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let stream = TcpStream::connect(listener.local_addr().expect("address")).expect("connected");

@@ -1,5 +1,5 @@
-//! Handshakes that are under way, counted by where they come from: one address alone cannot take all places and so keep
-//! the others out.
+//! Limits pending handshakes per source address, so that one address cannot take all slots and lock others
+//! out.
 
 use libp2p::core::transport::PortUse;
 use libp2p::core::Endpoint;
@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::net::{IpAddr, Ipv6Addr};
 use std::task::{Context, Poll};
 
-/// Most handshakes of one address at a time. Boards behind one router share theirs.
+/// Maximum concurrent handshakes per address. Boards behind one router share this limit.
 const PENDING_PER_ADDRESS: usize = 16;
 
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ fn source(address: &Multiaddr) -> Option<IpAddr> {
     super::public::ip_of(address).filter(|ip| !ip.to_canonical().is_loopback()).map(network_of)
 }
 
-/// An IPv4 address, or the network of an IPv6 address, all of which one machine may have.
+/// An IPv4 address, or the /64 of an IPv6 address, since one machine may control a whole /64.
 pub(super) fn network_of(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) >> 64 << 64).into(),

@@ -1,13 +1,14 @@
-//! The first words between two ends of a connection in a private network.
+//! The first message in each direction of a private-network connection.
 //!
-//! Each begins with a *hello* of 24 bytes: what it offers, chance, and a tag that only a holder of the same key can make. To
-//! a program that knows no tags (pinfold 0.4 and older, Kubo with a `swarm.key`) a hello is the nonce of libp2p's private
-//! networks, and the conversation goes on as that ([`psk`](super::psk)). Two pinfolds recognise each other by the tag
-//! and go on [`sealed`](super::sealed).
+//! Each end sends a 24-byte *hello*: flags, random bytes, and a tag that only a holder of the key can
+//! compute. A program that does not know tags (pinfold 0.4 and older, Kubo with a `swarm.key`) reads it as
+//! the nonce of libp2p's private-network protocol, and the connection continues with that
+//! ([`psk`](super::psk)). Two pinfold peers recognise each other's tags and switch to
+//! [`sealed`](super::sealed).
 //!
-//! A listener hears the dialer's hello before it says its own, so that it can tell by the tag with which of its keys
-//! ([`keys`](super::keys)) it is called.
-//! The first byte is for offers: a bit that one of the two does not know is zero in its hello, and then it does not count.
+//! The listener reads the dialer's hello before sending its own, so that the tag shows which of its
+//! [`keys`](super::keys) the dialer uses. The first byte holds the flags. A peer leaves unknown bits at zero,
+//! and an offer applies only if both ends make it.
 
 use super::keys::{Key, KeyScope, Keyring};
 use super::transport::CountingSocket;
@@ -16,30 +17,29 @@ use pinfold_base::tls::has_aes;
 use ring::hmac;
 use std::io;
 
-/// Length of a hello: that of the nonce which it is to others.
+/// A hello is as long as libp2p's nonce.
 const LENGTH: usize = 24;
-/// Where its tag begins.
+/// Offset of the tag.
 const TAG: usize = 16;
 /// Offer: the sender's processor has instructions for AES.
 const OFFERS_AES: u8 = 1;
-/// Said by a listener who is called by a key that does not open to everybody: once he knows who calls, he says whether that
-/// one may come in.
+/// Set by a listener that is dialled with a members-only key. After authenticating the dialer, it sends one
+/// byte that admits or rejects it.
 const JUDGES: u8 = 2;
 
-/// The first words of one end.
 pub(super) type Hello = [u8; LENGTH];
 
-/// What both ends have found out.
+/// The outcome of exchanging hellos.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NegotiatedMode {
     /// Both are pinfold and have this key.
     Sealed {
         key: Key,
-        /// To whom it opens at the listener.
+        /// Whom the listener admits with this key.
         pass: KeyScope,
         /// Whether both have instructions for AES.
         aes: bool,
-        /// Whether the listener says if the dialer may come in.
+        /// Whether the listener will send an admission verdict.
         judged: bool,
         /// The hello of the dialer, then that of the listener.
         hellos: [Hello; 2],
@@ -48,7 +48,7 @@ pub(super) enum NegotiatedMode {
     Masked { key: Key, ours: Hello, theirs: Hello },
 }
 
-/// Calls a listener with this key.
+/// Exchanges hellos as the dialer.
 pub(super) async fn call(socket: &mut CountingSocket, key: &Key) -> io::Result<NegotiatedMode> {
     let (ours, mut theirs) = (hello(key, 0, None)?, [0; LENGTH]);
     say(socket, &ours).await?;
@@ -56,7 +56,8 @@ pub(super) async fn call(socket: &mut CountingSocket, key: &Key) -> io::Result<N
     Ok(answered(key, ours, theirs))
 }
 
-/// Answers a dialer, who has one of these keys or is taken for a stranger with the present one.
+/// Exchanges hellos as the listener. If no key matches the tag, falls back to libp2p's protocol with the
+/// current key.
 pub(super) async fn answer(
     socket: &mut CountingSocket,
     present: &Key,
@@ -74,7 +75,7 @@ async fn say(socket: &mut CountingSocket, hello: &Hello) -> io::Result<()> {
     socket.flush().await
 }
 
-/// What a dialer makes of the answer.
+/// The mode that the dialer derives from the listener's hello.
 fn answered(key: &Key, ours: Hello, theirs: Hello) -> NegotiatedMode {
     match theirs[TAG..] == tag(key, &theirs, Some(&ours)) {
         true => sealed(key, KeyScope::Anyone, [ours, theirs]),
@@ -82,7 +83,7 @@ fn answered(key: &Key, ours: Hello, theirs: Hello) -> NegotiatedMode {
     }
 }
 
-/// What a listener says to a hello, and how it goes on.
+/// The listener's reply to a hello, and the resulting mode.
 fn answer_to(theirs: Hello, present: &Key, ring: &Keyring) -> io::Result<(Hello, NegotiatedMode)> {
     let mut keys =
         std::iter::once((present, KeyScope::Anyone)).chain(ring.others.iter().map(|(k, p)| (k, *p)));
@@ -113,12 +114,12 @@ fn hello(key: &Key, says: u8, answers: Option<&Hello>) -> io::Result<Hello> {
     Ok(hello)
 }
 
-/// Nobody gets anywhere by guessing it: whoever is taken for a holder of the key must then use it.
+/// A short tag is enough: guessing it gains nothing, because the handshake that follows requires the key.
 fn tag(key: &Key, hello: &Hello, answers: Option<&Hello>) -> [u8; LENGTH - TAG] {
     let mut context = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
     context.update(b"pinfold: a hello\0");
     context.update(&hello[..TAG]);
-    // An answer belongs to what it answers: nobody is answered with his own words.
+    // Bind a reply to the hello that it answers, to prevent reflection.
     context.update(answers.map_or(&[][..], |hello| &hello[..]));
     let signed = context.sign();
     std::array::from_fn(|n| signed.as_ref()[n])
@@ -128,7 +129,7 @@ fn tag(key: &Key, hello: &Hello, answers: Option<&Hello>) -> [u8; LENGTH - TAG] 
 mod tests {
     use super::*;
 
-    /// What a dialer with this key and a listener with those make of each other.
+    /// The modes that a dialer and a listener with these keys arrive at.
     fn meet(dialer: Key, listener: &Keyring) -> (NegotiatedMode, NegotiatedMode) {
         let call = hello(&dialer, 0, None).expect("chance");
         let present = listener.present.expect("a private network");

@@ -1,8 +1,8 @@
 //! The addresses of this machine, as they come and go.
 //!
-//! The kernel tells of every change on a netlink socket (rtnetlink(7)). What it tells is not read: after any word all
-//! addresses are listed again (getifaddrs(3)), and the difference is what has happened. So a word that was lost when the
-//! socket was full costs nothing, and nobody can make us parse anything.
+//! The kernel reports every change on a netlink socket (rtnetlink(7)). The messages are not parsed: any
+//! message causes all addresses to be listed again (getifaddrs(3)) and compared with the previous list.
+//! Messages lost to a full socket are therefore harmless, and there is no parser to attack.
 
 use async_io::Async;
 use if_addrs::get_if_addrs;
@@ -16,8 +16,8 @@ use std::task::{Context, Poll};
 
 /// Changes of IPv4 and of IPv6 addresses (`RTMGRP_IPV4_IFADDR`, `RTMGRP_IPV6_IFADDR` of linux/rtnetlink.h).
 const GROUPS: u32 = 0x10 | 0x100;
-/// Words of the kernel taken in one go before the addresses are listed: a machine that starts many containers at once
-/// has them listed once.
+/// Netlink messages drained before the addresses are listed, so that a burst of new containers causes only
+/// one listing.
 const AT_ONCE: usize = 256;
 
 /// What has happened to an address of this machine.
@@ -32,30 +32,30 @@ pub(super) enum InterfaceChange {
 pub(super) struct InterfaceWatcher {
     socket: Async<OwnedFd>,
     known: BTreeSet<IpAddr>,
-    /// The kernel has spoken since `known` was listed.
+    /// A netlink message has arrived since `known` was listed.
     stale: bool,
     changes: VecDeque<InterfaceChange>,
 }
 
 impl InterfaceWatcher {
-    /// Begins; the first changes are the addresses that are there.
+    /// Starts watching. The existing addresses are reported as the first changes.
     ///
     /// # Errors
-    /// A sandbox without netlink; no file descriptor left.
+    /// Fails in a sandbox without netlink, or when out of file descriptors.
     pub(super) fn new() -> io::Result<InterfaceWatcher> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        // No protocol is protocol 0, NETLINK_ROUTE.
+        // `None` means protocol 0, NETLINK_ROUTE.
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
         bind(&socket, &SocketAddrNetlink::new(0, GROUPS))?;
         let socket = Async::new_nonblocking(socket)?;
         let mut interfaces =
             InterfaceWatcher { socket, known: BTreeSet::new(), stale: true, changes: VecDeque::new() };
-        // After the socket listens: nothing falls between.
+        // List only after subscribing, so that no change is missed.
         interfaces.look()?;
         Ok(interfaces)
     }
 
-    /// The next change. An error is one that passes: to be asked again after a while.
+    /// The next change. Errors are transient: poll again after a pause.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<InterfaceChange>> {
         loop {
             if let Some(change) = self.changes.pop_front() {
@@ -72,12 +72,12 @@ impl InterfaceWatcher {
         }
     }
 
-    /// Whether the kernel has said anything.
+    /// Drains the socket and returns whether it had any messages.
     fn heard(&self) -> io::Result<bool> {
         for word in 0..AT_ONCE {
-            // Cut off by the kernel: one byte stands for the word.
+            // A one-byte buffer is enough, since the kernel discards the rest of the message.
             match recv(self.socket.get_ref(), &mut [0u8; 1], RecvFlags::DONTWAIT) {
-                // Words were lost, which is a word, too.
+                // `NOBUFS` means that messages were lost, which also indicates a change.
                 Ok(_) | Err(rustix::io::Errno::NOBUFS | rustix::io::Errno::INTR) => {}
                 Err(rustix::io::Errno::WOULDBLOCK) => return Ok(word > 0),
                 Err(error) => return Err(error.into()),
@@ -121,7 +121,7 @@ mod tests {
     fn what_goes_and_what_comes_is_the_difference() {
         let mut interfaces = InterfaceWatcher::new().expect("netlink");
         let first: Vec<InterfaceChange> = interfaces.changes.drain(..).collect();
-        // As if the last look had shown another machine.
+        // Pretend that the last listing had different addresses.
         let other = IpAddr::from([192, 0, 2, 77]);
         interfaces.known = BTreeSet::from([other]);
         interfaces.look().expect("a look");

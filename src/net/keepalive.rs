@@ -1,4 +1,4 @@
-//! When to dial a peer that must stay connected: a plan, without I/O.
+//! Schedules redials of the peers that must stay connected. No I/O.
 //!
 //! Each lost peer is dialled again after a pause that doubles from [`FIRST_PAUSE`] to [`LONGEST_PAUSE`], with
 //! jitter, so that peers which lost each other at the same moment do not dial in step for ever. Anything that
@@ -18,7 +18,7 @@ struct RedialTarget {
     due: Option<Instant>,
     /// Before the next dial, once one has failed.
     pause: Backoff,
-    /// What the last failure said, so that only news is logged.
+    /// The last failure's message, so that repeats are not logged.
     last_logged: Option<String>,
 }
 
@@ -85,7 +85,7 @@ impl Redialer {
         }
     }
 
-    /// A dial failed. Returns the sentence if it is news.
+    /// Records a failed dial. Returns the message if it differs from the previous one.
     pub(super) fn failed(
         &mut self,
         peer: &PeerId,

@@ -1,13 +1,14 @@
-//! With which keys a host is called, and to whom each of them opens.
+//! The keys that a host accepts, and whom each one admits.
 //!
-//! The present secret of a network opens to whoever knows it. A former one opens to members alone: a board that was off
-//! while the secret was changed comes in with the one it knows, proves who it is, and learns the new one; whoever was
-//! removed in between gets no further. The key of an invitation opens for one question ([`guest`](super::guest)).
+//! The network's current secret admits anyone who knows it. A former secret admits only members: a board that
+//! was off while the secret changed connects with the old one, proves its identity and learns the new one,
+//! while a board that was removed meanwhile is rejected. An invitation's key allows a single request
+//! ([`guest`](super::guest)).
 //!
-//! A board that was off may have missed a change. Its keys are *unconfirmed* until a majority has brought it up to date, and
-//! it serves no content on their strength.
+//! A board that was off may have missed a change. Its keys are *unconfirmed* until a majority has brought it
+//! up to date, and it serves no content on the basis of unconfirmed keys.
 //!
-//! A key appears in no message and no `Debug`.
+//! Keys must never appear in messages or `Debug` output.
 
 use super::swarm::Shared;
 use async_trait::async_trait;
@@ -26,23 +27,23 @@ const CLOSING: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mi
 /// A pre-shared key.
 pub type Key = [u8; 32];
 
-/// To whom a key opens.
+/// Whom a key admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyScope {
-    /// To whoever knows it.
+    /// Anyone who knows it.
     Anyone,
-    /// To members: a former secret.
+    /// Members only. Used for former secrets.
     Members,
-    /// To who was invited with it, for one question; with the invitation's id.
+    /// A guest of the invitation with this id, for one request.
     Guest(u64),
 }
 
 /// The keys of a network, as one of its hosts knows them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keyring {
-    /// With which others are called. It opens to anyone who knows it; `None` is an open network.
+    /// The current key, used for dialling. It admits anyone who knows it. `None` means an open network.
     pub present: Option<Key>,
-    /// With which others may call besides.
+    /// Further keys accepted from dialers.
     pub others: Vec<(Key, KeyScope)>,
 }
 
@@ -56,9 +57,9 @@ impl fmt::Debug for Keyring {
 /// Knows the members, and answers guests.
 #[async_trait]
 pub trait AdmissionPolicy: Send + Sync + 'static {
-    /// Whether this peer, who has proven who it is, is a member.
+    /// Whether this authenticated peer is a member.
     fn is_member(&self, peer: &PeerId) -> bool;
-    /// The answer to a guest's question. `secret` is the present one, which the guest may learn from it.
+    /// Responds to a guest's request. `secret` is the current secret, which the response may disclose.
     async fn receive(&self, guest: PeerId, invitation: u64, secret: Key, question: Vec<u8>) -> Vec<u8>;
 }
 
@@ -101,12 +102,12 @@ impl fmt::Debug for HostKeys {
 }
 
 impl HostKeys {
-    /// As they are now.
+    /// The current keys.
     pub fn ring(&self) -> Arc<Keyring> {
         self.inner.ring.read().clone()
     }
 
-    /// From now on these. When the present one is another than before, whoever is connected and no member has to go.
+    /// Replaces the keys. If the current key changes, all non-members are disconnected.
     pub fn change(&self, ring: Keyring) {
         let present = ring.present;
         let before = std::mem::replace(&mut *self.inner.ring.write(), Arc::new(ring));
@@ -160,14 +161,14 @@ impl HostKeys {
         }
     }
 
-    /// Tells this host of changes, too.
+    /// Registers a host to be notified of key changes.
     pub(super) fn tell(&self, host: &Arc<Shared>) {
         let mut hosts = self.inner.hosts.write();
         hosts.retain(|known| known.strong_count() > 0);
         hosts.push(Arc::downgrade(host));
     }
 
-    /// Who is asked about members and guests. Without one there are neither.
+    /// Sets the policy for members and guests. Until then, no peer counts as either.
     pub fn set_admission(&self, admission: Arc<dyn AdmissionPolicy>) {
         *self.inner.admission.write() = Some(admission);
     }
@@ -191,7 +192,7 @@ impl HostKeys {
         !self.inner.is_restricted.load(Ordering::Relaxed) || self.lets_in(peer, KeyScope::Members)
     }
 
-    /// Whether a peer may come in with a key that opens so far.
+    /// Whether a key with this scope admits the peer.
     pub(super) fn lets_in(&self, peer: &PeerId, pass: KeyScope) -> bool {
         match pass {
             KeyScope::Anyone => true,

@@ -15,7 +15,7 @@ pub type MdnsService = (&'static str, &'static str);
 pub const PAGE: MdnsService = ("_https._tcp.local.", "/");
 pub const DRIVE: MdnsService = ("_webdavs._tcp.local.", "/dav");
 
-/// The first label of a host name, or what comes closest to it for any other name.
+/// The first label of a name, sanitised for DNS.
 pub fn label(name: &str) -> String {
     let first = name.split('.').next().unwrap_or_default().chars().take(MAX_LABEL);
     let label: String =
@@ -23,7 +23,7 @@ pub fn label(name: &str) -> String {
     Some(label.trim_matches('-')).filter(|label| !label.is_empty()).unwrap_or("pinfold").to_owned()
 }
 
-/// A second label for a machine whose own one belongs to Avahi, or to its cluster.
+/// An alternative label for a machine whose own is taken by Avahi or by its cluster.
 pub fn alias(label: &str) -> String {
     format!("{label}-files")
 }
@@ -89,7 +89,8 @@ impl MdnsResponder {
         Ok(responder)
     }
 
-    /// A service at `LABEL.local`. That has IPv4 addresses only, because the page need not listen on others.
+    /// A service at `LABEL.local`. The name has IPv4 addresses only, because the page need not listen on
+    /// others.
     pub(crate) fn service(
         kind: &str,
         instance: &str,
@@ -102,7 +103,7 @@ impl MdnsResponder {
         Ok(service.enable_addr_auto())
     }
 
-    /// Announces `LABEL.local` with these services, or repeats that.
+    /// Announces or re-announces `LABEL.local` with these services.
     pub fn announce(
         &self,
         services: &[MdnsService],
@@ -139,7 +140,7 @@ pub struct LocalName {
 }
 
 impl LocalName {
-    /// Announces the name, and the page on this port; `None`, with a line in the log, where that is impossible.
+    /// Announces the name and the page on this port. Logs a warning and returns `None` if that is impossible.
     pub fn announce(label: &str, port: u16) -> Option<LocalName> {
         // Avahi would see a second claim to its name as a conflict, and rename the machine. The page then uses the alias.
         let host = if belongs_to_avahi(label) { alias(label) } else { label.to_owned() };

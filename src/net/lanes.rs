@@ -1,6 +1,6 @@
 //! Which of the connections to one peer a new stream takes. No I/O.
 //!
-//! The newest that fits is used, because an older one may be the dead end that the peer's reboot left behind.
+//! The newest suitable connection is used, because an older one may be stale after the peer's reboot.
 //!
 //! Invariant: as long as there is a connection, one is in the [`Lane::Control`].
 
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// How long content waits for a connection of its own. An upload gives a holder twice as long to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Between two attempts to dial one.
+/// Minimum interval between attempts to dial a bulk connection.
 const RETRY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ struct DialAttempt {
 
 /// A dial for the [`Lane::Bulk`], to be waited for.
 pub(super) struct BulkDial {
-    /// Given to the one caller who is to dial: the route, and what to drop when that has ended.
+    /// Set only for the caller that should dial: the route, and a sender to drop when the dial ends.
     pub(super) start: Option<(ConnectedPoint, Sender<()>)>,
     pub(super) ended: Receiver<()>,
     pub(super) patience: Duration,
@@ -47,7 +47,7 @@ pub(super) struct BulkDial {
 pub(super) struct PeerConnections<T> {
     /// Oldest first.
     all: Vec<Connection<T>>,
-    /// The last one, unless it succeeded.
+    /// The last bulk dial, unless it succeeded.
     attempt: Option<DialAttempt>,
 }
 

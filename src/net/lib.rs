@@ -57,11 +57,11 @@ use swarm::{Shared, SwarmCommand};
 
 /// How long a starting host waits for its wildcard listeners to learn the machine's addresses.
 const LISTEN_WAIT: Duration = Duration::from_secs(2);
-/// What a caller grants the swarm beyond the dial limit before it gives up on an answer.
+/// Extra time beyond the dial limits that a caller waits for the swarm's reply.
 const ANSWER_SLACK: Duration = Duration::from_secs(2);
 /// Streams that one connection may be negotiating at once; more wait in the multiplexer.
 const NEGOTIATING_STREAMS: usize = 256;
-/// Findings of a query that may wait for their reader.
+/// DHT results buffered per query.
 const FINDINGS: usize = 64;
 
 /// A raw bidirectional byte stream to a peer (futures-io `AsyncRead + AsyncWrite`).
@@ -75,7 +75,7 @@ pub struct HostConfig {
     pub listen: Vec<Multiaddr>,
     /// Where they are configured, for error messages.
     pub listen_key: &'static str,
-    /// Addresses to tell others instead of what the interfaces say; empty: what we listen on.
+    /// Addresses to advertise. If empty, the listen addresses are advertised.
     pub announce: Vec<Multiaddr>,
     /// Identify's agent string, `pinfold/0.1.0`.
     pub agent: String,
@@ -85,18 +85,18 @@ pub struct HostConfig {
     pub dial_timeout: Duration,
     /// Find peers with the same service name by multicast DNS every so often; `None` is off.
     pub mdns: Option<(String, Duration)>,
-    /// Most established connections; beyond it new incoming ones are refused.
+    /// Maximum established connections. Further incoming ones are refused.
     pub max_connections: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerInfo {
-    /// Where it is connected, without `/p2p/…`.
+    /// The remote address, without `/p2p/…`.
     pub address: Option<Multiaddr>,
     pub outgoing: bool,
     /// Our address as it reports it.
     pub sees_us_at: Option<std::net::IpAddr>,
-    /// What it calls itself; empty before identify.
+    /// Its agent string; empty before identify.
     pub agent: String,
     /// Protocols it speaks, sorted; empty before identify.
     pub protocols: Vec<String>,
@@ -126,12 +126,12 @@ pub enum HostEvent {
     /// Identify told us about a peer.
     Identified {
         peer: PeerId,
-        /// Where it says it listens.
+        /// Its advertised listen addresses.
         addresses: Vec<Multiaddr>,
         agent: String,
         protocols: Vec<String>,
     },
-    /// mDNS found a peer (only the secret lets it in).
+    /// mDNS found a peer, which still needs the secret to connect.
     Discovered(PeerId, Vec<Multiaddr>),
     /// Our own addresses changed.
     AddressesChanged,
@@ -156,14 +156,14 @@ struct Inner {
 }
 
 impl Host {
-    /// Starts the swarm and waits until every listen address is bound (or fails with the sentence:
-    /// which address, why, what to do). Listen addresses that are not TCP are passed over with a warning
-    /// (ipfs-cluster's default has a QUIC one) as long as one is TCP.
+    /// Starts the swarm and waits until every listen address is bound. An error names the address, the cause
+    /// and the fix. Non-TCP addresses, such as the QUIC one in ipfs-cluster's defaults, are skipped with a
+    /// warning if there is at least one TCP address.
     pub async fn start(config: HostConfig) -> Result<Host> {
         Host::start_among(config, None).await
     }
 
-    /// The same; with `strangers`, as a host of the public network.
+    /// Like [`Host::start`]. With `strangers`, the host joins the public network.
     pub async fn start_among(config: HostConfig, strangers: Option<&PublicHostState>) -> Result<Host> {
         let (limiter, backlog) = strangers.map(|all| (all.limiter.clone(), all.backlog.clone())).unzip();
         let peer = config.keypair.public().to_peer_id();
@@ -181,7 +181,7 @@ impl Host {
         let mut settings = libp2p::swarm::Config::with_executor(|task| runtime::spawn(task).detach())
             .with_idle_connection_timeout(behaviour::idle_timeout(strangers.is_some()))
             .with_max_negotiating_inbound_streams(NEGOTIATING_STREAMS)
-            // Saves a round trip per stream; see `Host::open` for what follows from it.
+            // Saves a round trip per stream; see `Host::open` for the consequences.
             .with_substream_upgrade_protocol_override(Version::V1Lazy);
         if strangers.is_some() {
             // A stranger may name any number of addresses, and each attempt takes an entry in the router's table.
@@ -267,7 +267,8 @@ impl Host {
         self.inner.shared.tell(peer, addresses);
     }
 
-    /// Adds what somebody else knows of a peer's addresses; if it is to stay connected, it is dialled there at once.
+    /// Records a peer's addresses as reported by a third party. A peer that must stay connected is redialled
+    /// immediately.
     pub fn learn_addresses(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
         self.inner.shared.learn(peer, addresses);
     }
@@ -282,14 +283,14 @@ impl Host {
         self.inner.shared.keep(peers);
     }
 
-    /// Connects now, if not connected. Errors are plain sentences: wrong secret, wrong peer id,
-    /// refused, timeout, version mismatch, no addresses. Wrong secret and wrong peer id are
-    /// [`pinfold_base::Kind::Conflict`]: waiting does not cure them.
+    /// Connects now, if not connected. Errors are plain sentences: wrong secret, wrong peer id, refused,
+    /// timeout, version mismatch, no addresses. Wrong secret and wrong peer id are
+    /// [`pinfold_base::Kind::Conflict`]: retrying does not help.
     pub async fn connect(&self, peer: PeerId, extra: Vec<Multiaddr>) -> Result<()> {
         self.try_connect(peer, extra).await.map_err(|failure| failure.error)
     }
 
-    /// Like [`Host::connect`], for callers that give advice by the cause.
+    /// Like [`Host::connect`], for callers that need the cause to give advice.
     pub async fn try_connect(&self, peer: PeerId, extra: Vec<Multiaddr>) -> Result<(), DialFailure> {
         if peer == self.inner.peer {
             return Err(Error::invalid(format!("cannot connect to {peer}: that is this peer itself")).into());
@@ -310,7 +311,7 @@ impl Host {
         self.dial(Some(peer), addresses).await.map(drop)
     }
 
-    /// Connects to `…/p2p/<id>` and returns who answered. Without `/p2p/…` whoever answers is welcome.
+    /// Connects to `…/p2p/<id>` and returns the peer's id. Without `/p2p/…`, any peer is accepted.
     pub async fn connect_addr(&self, address: Multiaddr) -> Result<PeerId> {
         let peer = split_p2p(&address).ok().map(|(peer, _)| peer);
         if peer == Some(self.inner.peer) {
@@ -335,7 +336,7 @@ impl Host {
         let gone = |_| Error::unavailable("the network of this peer is shut down");
         let (reply, answer) = oneshot::channel();
         let command = SwarmCommand::Connect { peer, addresses, reply };
-        // The swarm's own limits end every dial; this one is for a swarm that does not get to run.
+        // The swarm times out every dial itself. This limit only guards against a stalled swarm.
         let limit = self.inner.dial_timeout * 2 + ANSWER_SLACK;
         runtime::timeout(limit, "connecting", async {
             self.inner.commands.send(command).await.map_err(|e| gone(e.to_string()))?;
@@ -357,19 +358,19 @@ impl Host {
         self.inner.shared.is_connected(peer)
     }
 
-    /// When the peer last gave a sign of life: a new connection, the answer to one of the pings that go over each of
-    /// them, or what [`Host::hear`] was told of. `None`: never, or it is gone and nobody asked to keep it.
+    /// When the peer was last seen alive: a new connection, a ping reply, or a call to [`Host::hear`]. `None`
+    /// if never, or if it has disconnected and is not being kept.
     pub fn last_heard(&self, peer: &PeerId) -> Option<Instant> {
         self.inner.shared.last_heard(peer)
     }
 
-    /// Notes that a connected peer has just given a sign of life: on a slow line its answers to pings come late.
+    /// Records activity from a connected peer, because ping replies can be late on a slow line.
     pub fn hear(&self, peer: &PeerId) {
         self.inner.shared.hear(peer);
     }
 
-    /// Whether a connection is up and the peer answers on it. The connection of one whose cable was pulled stays for
-    /// some time.
+    /// Whether the peer is connected and responsive. A connection lingers for a while after its cable is
+    /// pulled.
     pub fn answers(&self, peer: &PeerId) -> bool {
         self.is_connected(peer) && self.last_heard(peer).is_some_and(|at| at.elapsed() < behaviour::QUIET)
     }
@@ -380,9 +381,9 @@ impl Host {
 
     /// Opens a stream (connecting first if need be).
     ///
-    /// The stream is ready without waiting for the far side's consent (that saves a round trip), so a peer
-    /// that does not speak the protocol is noticed here only when identify has told us before; otherwise the
-    /// first read fails. [`stream_error`] turns such an error into its sentence.
+    /// The stream is returned before the remote peer confirms the protocol, which saves a round trip. An
+    /// unsupported protocol is therefore detected here only if identify has already run; otherwise the first
+    /// read fails. [`stream_error`] turns that error into a message.
     pub async fn open(&self, peer: PeerId, protocol: &'static str, limit: Duration) -> Result<Stream> {
         self.open_in(Lane::Control, peer, protocol, limit).await
     }
@@ -401,7 +402,7 @@ impl Host {
         }
         let what = format!("opening a stream of {protocol} to peer {peer}");
         runtime::timeout(limit, &what, async {
-            // A connection may end between the look and the order; then one more dial is worth it.
+            // The connection may close between connecting and opening, so retry once.
             for last in [false, true] {
                 self.connect(peer, Vec::new()).await?;
                 if let Some(error) = self.inner.shared.mismatch(peer, protocol) {
@@ -429,7 +430,7 @@ impl Host {
         .await
     }
 
-    /// Incoming streams of a protocol. One taker per protocol.
+    /// Incoming streams of a protocol. Each protocol can have only one receiver.
     pub fn accept(&self, protocol: &'static str) -> Result<async_channel::Receiver<(PeerId, Stream)>> {
         self.inner
             .registry
@@ -479,15 +480,15 @@ impl Host {
     }
 }
 
-/// An address of another kind than ours.
+/// The error for an unsupported kind of address.
 fn not_dialable(address: &Multiaddr) -> Error {
     Error::invalid(format!(
         "cannot connect to {address}: only /ip4, /ip6, /dns, /dns4 and /dns6 with /tcp/<port> can be dialled"
     ))
 }
 
-/// The sentence for an error on a stream that [`Host::open`] or [`Host::accept`] gave; `doing` reads like
-/// `"asking"` before `"peer <id>"`.
+/// Describes an error on a stream from [`Host::open`] or [`Host::accept`]. `doing` is a verb such as
+/// `"asking"`, which precedes `"peer <id>"` in the message.
 pub fn stream_error(peer: PeerId, protocol: &str, doing: &str, error: &std::io::Error) -> Error {
     errors::stream(peer, protocol, doing, error)
 }

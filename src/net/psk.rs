@@ -1,5 +1,6 @@
-//! A connection under the key of a private network, as libp2p specifies it (Private-Networks-PSK-V1): both directions are
-//! masked by XSalsa20, each under the nonce that its sender began with. It hides and does not prove; noise above it does.
+//! libp2p's private-network protocol (Private-Networks-PSK-V1): each direction is encrypted with XSalsa20,
+//! under the pre-shared key and its sender's nonce. This layer does not authenticate; Noise on top of it
+//! does.
 
 use futures::{AsyncRead, AsyncWrite};
 use salsa20::cipher::{KeyIvInit, StreamCipher};
@@ -8,14 +9,14 @@ use std::io;
 use std::pin::Pin;
 use std::task::{ready, Context, Poll};
 
-/// Bytes that are masked at once.
+/// Maximum bytes encrypted per write.
 const CHUNK: usize = 16 << 10;
 
 pub(super) struct PskStream<S> {
     socket: S,
     incoming: XSalsa20,
     outgoing: XSalsa20,
-    /// Masked and not sent yet, from `sent` on.
+    /// Encrypted output. The bytes from `sent` on are still unsent.
     waiting: Vec<u8>,
     sent: usize,
 }
@@ -58,7 +59,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PskStream<S> {
         let taken = bytes.len().min(CHUNK);
         this.waiting.extend_from_slice(&bytes[..taken]);
         this.outgoing.apply_keystream(&mut this.waiting);
-        // What cannot go now goes with the next write or flush.
+        // Anything left over is sent by the next write or flush.
         if let Poll::Ready(Err(error)) = this.poll_send(cx) {
             return Poll::Ready(Err(error));
         }

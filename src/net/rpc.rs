@@ -6,7 +6,7 @@
 //! handed to a handler: [`MethodAccess::Members`] calls are refused to anyone who is not in the member list.
 //! Dropping either end cancels the call.
 //!
-//! A call to ourselves takes the same way through the same code, over a pipe in memory.
+//! A call to ourselves runs through the same code, over an in-memory pipe.
 
 mod call;
 mod frame;
@@ -37,17 +37,17 @@ use std::time::Duration;
 pub const PROTOCOL: &str = "/pinfold/rpc/1";
 /// Largest frame, bytes (a block of 2 MiB plus its envelope fits).
 pub const MAX_FRAME: usize = 4 << 20;
-/// A call on which nothing moves for this long ends, unless [`Call::set_idle`] says otherwise.
+/// A call that makes no progress for this long fails, unless [`Call::set_idle`] changes the limit.
 pub const IDLE_LIMIT: Duration = Duration::from_secs(30);
 /// How long a caller may take to say which method it calls.
 const METHOD_LIMIT: Duration = Duration::from_secs(10);
-/// Calls that may be told at once that there are too many; even more are dropped without a word.
+/// Maximum calls being refused with an error at one time. Further calls are dropped silently.
 const REFUSALS: usize = 64;
 
 /// Who may call a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MethodAccess {
-    /// Whoever got through the secret.
+    /// Any peer that knows the secret.
     Open,
     Members,
     /// Members other than witnesses.
@@ -62,7 +62,7 @@ pub trait Membership: Send + Sync + 'static {
     fn is_witness(&self, _peer: &PeerId) -> bool {
         false
     }
-    /// Whether this peer is still starting, so that calls it does not know yet may come to be known.
+    /// Whether this peer is still starting, so that an unknown method may yet be registered.
     fn is_starting(&self) -> bool {
         false
     }
@@ -158,7 +158,7 @@ impl Drop for CallPermit {
 }
 
 impl Rpc {
-    /// Starts serving on the host. Limits: calls per peer, calls in all ([`CallLimits::default`]).
+    /// Starts serving on the host, with [`CallLimits::default`].
     pub fn start(host: Host, members: Arc<dyn Membership>) -> Result<Rpc> {
         Rpc::start_with(host, members, CallLimits::default())
     }
@@ -182,14 +182,14 @@ impl Rpc {
         &self.inner.host
     }
 
-    /// A second registration of a name is a defect (panics in debug).
+    /// Registering a name twice is a bug, and panics in debug builds.
     fn register(&self, method: &'static str, access: MethodAccess, handler: Arc<dyn Handler>) {
         let mut methods = self.inner.methods.write();
         let before = methods.insert(method, RegisteredMethod { access, handler });
         debug_assert!(before.is_none(), "the method {method} is registered twice");
     }
 
-    /// Opens a call. `limit` is for opening; afterwards the idle limit counts.
+    /// Opens a call. `limit` is for opening; afterwards the idle limit applies.
     async fn begin(&self, peer: PeerId, method: &'static str, lane: Lane, limit: Duration) -> Result<Call> {
         let wire = if peer == self.inner.host.peer_id() {
             let (ours, theirs) = pipe::pipe();
@@ -212,7 +212,7 @@ impl Rpc {
 }
 
 impl Inner {
-    /// Serves a stream, or says why not.
+    /// Serves a stream, or refuses it if there are too many calls.
     fn admit(inner: &Arc<Inner>, peer: PeerId, stream: Stream) {
         let wire = FrameTransport::Net(Box::new(stream));
         match CallPermit::take(inner, peer) {
@@ -250,7 +250,7 @@ impl Inner {
                 "peer {ourselves} does not know the call \"{method}\"; it runs another version of pinfold: update the older one"
             )));
         };
-        // What we ask of ourselves is never a stranger's wish.
+        // Calls to ourselves skip the membership check.
         if found.access != MethodAccess::Open && peer != ourselves && !self.members.is_member(&peer) {
             return Err(Error::forbidden(format!(
                 "peer {peer} is not a member of the cluster, so peer {ourselves} refuses the call \"{method}\"; join first"
@@ -282,7 +282,7 @@ async fn serve(permit: CallPermit, wire: FrameTransport) {
         .await;
     let method = match method {
         Some(Ok(method)) => method,
-        // Gave up, or talks nonsense: nobody is there to read a reason.
+        // The caller hung up or sent garbage, so there is no point in replying.
         Some(Err(error)) => {
             return log::debug!("peer {peer} started a call without naming a method: {error:?}")
         }
@@ -307,6 +307,6 @@ async fn serve(permit: CallPermit, wire: FrameTransport) {
         log::debug!("the call \"{}\" of peer {peer} failed: {error}", call.method());
     }
     let _ = call.end(&result).await;
-    // Dropping the stream unclosed resets it behind the end mark. That frees a caller which is still sending
-    // and would otherwise wait for a reader that is gone; what was sent before stays readable for it.
+    // Dropping the stream without closing it sends a reset after the end mark. That unblocks a caller that is
+    // still sending, and it can still read what we sent before.
 }

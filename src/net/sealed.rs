@@ -1,11 +1,11 @@
 //! The channel between two pinfold peers: Noise with the secret mixed into it, and one cipher.
 //!
-//! `Noise_XXpsk0_25519_AESGCM_SHA256`, or with ChaChaPoly where one of the two has no instructions for AES. The hellos
-//! that led here are its prologue, so that nobody in between can change what was agreed on. Each end proves its libp2p
-//! identity by a signature over the static key of this run, as libp2p's own noise does.
+//! The protocol is `Noise_XXpsk0_25519_AESGCM_SHA256`, or its ChaChaPoly variant if either end lacks AES
+//! instructions. The hellos are the prologue, so a man in the middle cannot alter the negotiation. As in
+//! libp2p's noise, each end proves its identity by signing its static key, which is new in every run.
 //!
-//! A frame is its length (2 bytes, big endian) and that many sealed bytes. Frames that are written are short enough to
-//! keep the buffers small; any length is read.
+//! A frame is a 2-byte big-endian length followed by that many bytes of ciphertext. We write short frames to
+//! keep buffers small, but accept any length.
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::identity::{Keypair, PublicKey};
@@ -18,27 +18,28 @@ use std::io;
 use std::pin::Pin;
 use std::task::{ready, Context, Poll};
 
-/// Longest frame that Noise knows.
+/// Maximum length of a Noise message.
 const MAX_FRAME: usize = 65_535;
-/// Bytes of a frame's length.
+/// Size of a frame's length prefix.
 const HEAD: usize = 2;
-/// Bytes by which a sealed text is longer.
+/// Size of the authentication tag.
 const SEAL: usize = 16;
-/// The most text in one frame. It is what yamux writes at once, so content is encrypted without being buffered.
+/// Maximum plaintext per frame. It is what yamux writes at once, so content is encrypted without being
+/// buffered.
 const TEXT: usize = 16 << 10;
-/// So much is sealed before it is sent.
+/// Ciphertext buffered before it is sent without a flush.
 const GATHERED: usize = 64 << 10;
-/// What the signature of an identity is over, before the key.
+/// The domain-separation prefix of the signed static key.
 const DOMAIN: &[u8] = b"pinfold-noise-static-key:";
 
-/// What proves who we are: a Noise key of this run, and the identity's word for it.
+/// This run's static Noise key, and our identity's signature over it.
 #[derive(Clone)]
 pub(super) struct NoiseCredentials {
     private: Vec<u8>,
     proof: Vec<u8>,
 }
 
-/// What both ends know before they begin.
+/// The handshake's inputs, as negotiated by the hellos.
 pub(super) struct NoiseParameters<'a> {
     pub(super) key: &'a [u8; 32],
     pub(super) prologue: &'a [u8],
@@ -56,7 +57,7 @@ fn builder<'a>(aes: bool) -> io::Result<Builder<'a>> {
     Ok(Builder::with_resolver(params, Box::new(NoiseResolver)))
 }
 
-/// Everything by ring, but for the curve, which it gives to nobody.
+/// Uses ring for everything except X25519, for which ring does not support static keys.
 struct NoiseResolver;
 
 impl CryptoResolver for NoiseResolver {
@@ -87,7 +88,7 @@ impl NoiseCredentials {
     }
 }
 
-/// Who proves so that this Noise key is his.
+/// Verifies a signature over a Noise key, and returns the signer.
 fn prover(proof: &[u8], key: &[u8]) -> io::Result<PeerId> {
     let malformed = || broken("the other side's proof of identity is malformed");
     let (length, rest) = proof.split_first_chunk().ok_or_else(malformed)?;
@@ -123,7 +124,7 @@ async fn hear<S: AsyncRead + Unpin>(socket: &mut S, noise: &mut HandshakeState) 
     Ok(words)
 }
 
-/// Agrees on the keys of this connection; who is at its other end.
+/// Runs the Noise handshake. Returns the remote peer and the encrypted stream.
 pub(super) async fn seal<S: AsyncRead + AsyncWrite + Unpin>(
     mut socket: S,
     us: &NoiseCredentials,
@@ -159,15 +160,15 @@ pub(super) async fn seal<S: AsyncRead + AsyncWrite + Unpin>(
 pub(super) struct NoiseStream<S> {
     socket: S,
     noise: TransportState,
-    /// Frames as they came, from `opened` to `came`.
+    /// Received frames. `opened..came` is not decrypted yet.
     incoming: Vec<u8>,
     opened: usize,
     came: usize,
-    /// The text of the last one, from `read` to `decrypted`.
+    /// Plaintext of the last frame. `read..decrypted` is unread.
     text: Vec<u8>,
     read: usize,
     decrypted: usize,
-    /// Text that fills no frame yet.
+    /// Plaintext that does not fill a frame yet.
     written: Vec<u8>,
     outgoing: OutgoingFrames,
     /// Whether anything was written since the last attempt to flush.
@@ -191,7 +192,7 @@ impl<S> NoiseStream<S> {
         }
     }
 
-    /// Opens the next frame that is here as a whole; whether there was one.
+    /// Decrypts the next complete frame, and returns whether there was one.
     fn open(&mut self) -> io::Result<bool> {
         let here = &self.incoming[self.opened..self.came];
         let Some((length, rest)) = here.split_first_chunk() else { return Ok(false) };
@@ -244,7 +245,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for NoiseStream<S> {
             if this.open()? {
                 continue;
             }
-            // What is left of a frame moves to the front; the rest of the buffer takes what comes.
+            // Move the partial frame to the front, and read into the rest of the buffer.
             this.incoming.resize(HEAD + MAX_FRAME, 0);
             this.incoming.copy_within(this.opened..this.came, 0);
             (this.opened, this.came) = (0, this.came - this.opened);

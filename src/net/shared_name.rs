@@ -1,8 +1,9 @@
 //! A name under `.local` that one of several machines answers at a time.
 //!
-//! Every machine that could answer it publishes an [`Advert`], and all watch each other's. The one whose turn it is takes a
-//! [`NameLease`], which probes first (RFC 6762, section 8) and so never takes a name from a machine that still answers. Anyone on
-//! the network can publish an advert: it decides who answers, and lets nobody in.
+//! Every machine that could answer it publishes an [`Advert`], and all watch each other's. The one whose turn
+//! it is takes a [`NameLease`], which probes first (RFC 6762, section 8) and so never takes a name from a
+//! machine that still answers. Anyone on the network can publish an advert: it decides who answers, but
+//! grants no access.
 
 use crate::lan::{MdnsResponder, MdnsService};
 use libp2p::PeerId;
@@ -15,21 +16,21 @@ use std::time::{Duration, Instant};
 pub const DEFAULT_LABEL: &str = "pinfold";
 /// How long the others' adverts may take to arrive after a start.
 pub const LISTEN: Duration = Duration::from_secs(2);
-/// Between two looks at whose turn it is.
+/// How often to check which machine should answer the name.
 pub const LOOK: Duration = Duration::from_secs(1);
 
 const ADVERTS: &str = "_pinfold-name._tcp.local.";
 /// Most adverts that are remembered.
 const MAX_ADVERTS: usize = 256;
-/// Shortest time between two calls for all adverts. A responder repeats a record at most once a second.
+/// Shortest time between two queries for all adverts. A responder repeats a record at most once a second.
 const REFRESH: Duration = Duration::from_millis(1_800);
 /// An advert that was heard within this time is from a machine that is running.
 const FRESH: Duration = Duration::from_secs(4);
-/// An advert that answers no call for this long is forgotten.
+/// An advert that answers no query for this long is forgotten.
 const FORGET: Duration = Duration::from_secs(10);
 /// Conflicts in a row that a hand-over can explain.
 const HAND_OVER_CONFLICTS: u32 = 3;
-/// Before a name that another device answers is tried again. That may be a board which is about to give it up.
+/// Delay before retrying a name that another device answers. That device may be a board about to give it up.
 const RETRY: Duration = Duration::from_secs(10);
 /// Seconds between the announcements of a name. Each is sent twice, which makes the eight that RFC 6762, section 8.3, allows.
 const ANNOUNCE_AFTER: [u64; 3] = [4, 8, 16];
@@ -40,7 +41,7 @@ pub struct Advert {
     pub peer: PeerId,
     pub cluster: u64,
     pub label: String,
-    /// Since when the cluster has this name, in Unix nanoseconds.
+    /// When the cluster took this name, in Unix nanoseconds.
     pub since: i64,
     /// Whether the board can take uploads. Releases before 0.15 do not say.
     pub is_ready: Option<bool>,
@@ -53,7 +54,7 @@ impl Advert {
             ("cluster", self.cluster.to_string()),
             ("name", self.label.clone()),
             ("since", self.since.to_string()),
-            // Releases before 0.15 ask those with a lower value before they answer the name.
+            // Before answering the name, releases before 0.15 ask the boards with a lower value here.
             ("offered", i64::MIN.to_string()),
         ];
         fields.into_iter().chain(self.is_ready.map(|is_ready| ("ready", is_ready.to_string()))).collect()
@@ -77,7 +78,7 @@ fn failed(error: mdns_sd::Error) -> Error {
 struct HeardAdvert {
     advert: Advert,
     at: Instant,
-    /// The first call that it has not answered.
+    /// When the first unanswered query was sent.
     called: Option<Instant>,
 }
 
@@ -106,14 +107,14 @@ impl Adverts {
         let label = format!("page-{}", id[id.len().saturating_sub(16)..].to_lowercase());
         let mut service =
             MdnsResponder::service(ADVERTS, &id, &label, port, &advert.record()).map_err(failed)?;
-        // A peer id is unique, and a probe would take the previous advert for a rival's.
+        // Skip probing: peer ids are unique, and a probe would mistake our previous advert for a conflict.
         service.set_requires_probe(false);
         self.responder.0.register(service).map_err(failed)?;
         self.own = Some(advert.clone());
         Ok(())
     }
 
-    /// Has every machine repeat its advert; whether it was time for that.
+    /// Asks every machine to repeat its advert. Returns false if the last query was too recent.
     pub fn refresh(&mut self) -> Result<bool> {
         if self.refreshed.elapsed() < REFRESH {
             return Ok(false);

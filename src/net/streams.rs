@@ -1,12 +1,12 @@
 //! Raw streams by protocol name, as a libp2p behaviour.
 //!
-//! A stream is opened by handing an order straight to the task of one connection (never through the swarm's
-//! task, which stays free for connections), and any number of opens may be under way at once. Incoming streams
-//! go to the one taker of their protocol through a queue of [`ACCEPT_QUEUE`]; a stream that does not fit is
-//! reset, which its opener sees as a closed connection, so nobody waits for a taker that does not keep up.
+//! A stream is opened by sending a command directly to one connection's task, which keeps the swarm's task
+//! free, and many opens may be pending at once. Incoming streams go to their protocol's single acceptor
+//! through a queue of [`ACCEPT_QUEUE`]. If that is full, the stream is reset and its opener sees a closed
+//! connection, so nobody waits for a slow acceptor.
 //!
-//! Invariant: an order is always answered: with a stream, an error, or by dropping its reply when the
-//! connection ends.
+//! Invariant: every open request is answered, with a stream, with an error, or by dropping its reply channel
+//! when the connection ends.
 
 use super::bulk;
 use super::lanes::{Lane, PeerConnections};
@@ -34,9 +34,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Streams of one protocol that wait for its taker; more are reset.
+/// Streams of one protocol that wait for its acceptor; more are reset.
 pub(super) const ACCEPT_QUEUE: usize = 256;
-/// Orders that wait for one connection's task; beyond it opening fails at once.
+/// Commands queued per connection. When the queue is full, opening fails immediately.
 const ORDER_QUEUE: usize = 512;
 
 /// Why a stream did not open.
@@ -47,14 +47,15 @@ pub(super) enum OpenError {
     Busy,
     /// The far side does not know the protocol.
     Unsupported,
-    /// The connection ended, or anything else below.
+    /// The connection closed, or a lower layer failed.
     Io(io::Error),
 }
 
-/// An order to the task of a connection.
+/// A command for a connection's task.
 pub(super) enum ConnectionCommand {
     Open(OpenRequest),
-    /// The set of accepted protocols, or of kept peers, has changed: look again (and tell the peer).
+    /// Wakes the task after the accepted protocols or kept peers have changed, so that it re-reads them and
+    /// tells the peer.
     Refresh,
 }
 
@@ -80,7 +81,7 @@ struct Inner {
     kept: HashSet<PeerId>,
 }
 
-/// The meeting point of hosts, connections and takers. Clone is cheap.
+/// State shared by the host, its connections and the acceptors. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct StreamRegistry(Arc<Mutex<Inner>>);
 
@@ -124,7 +125,7 @@ impl StreamRegistry {
         answer.await.unwrap_or_else(|_| Err(OpenError::Io(io::ErrorKind::NotConnected.into())))
     }
 
-    /// Becomes the taker of a protocol; `None` when there is one already.
+    /// Registers the acceptor of a protocol. Returns `None` if it already has one.
     pub(super) fn accept(&self, protocol: &'static str) -> Option<async_channel::Receiver<(PeerId, Stream)>> {
         let (sender, receiver) = async_channel::bounded(ACCEPT_QUEUE);
         let mut inner = self.0.lock();
@@ -139,14 +140,14 @@ impl StreamRegistry {
         Some(receiver)
     }
 
-    /// Says whose connections stay open although nothing uses them.
+    /// Sets the peers whose connections stay open while idle.
     pub(super) fn keep(&self, peers: &[PeerId]) {
         let mut inner = self.0.lock();
         inner.kept = peers.iter().copied().collect();
         inner.refresh();
     }
 
-    /// Ends every queue to takers, so that they learn that the host is gone.
+    /// Closes the acceptors' queues, so that they learn that the host is gone.
     pub(super) fn close(&self) {
         let mut inner = self.0.lock();
         inner.takers.clear();
@@ -154,7 +155,7 @@ impl StreamRegistry {
         inner.unconfirmed.clear();
     }
 
-    /// The protocols that have a taker.
+    /// The protocols that have an acceptor.
     pub(super) fn protocols(&self) -> Arc<[StreamProtocol]> {
         self.0.lock().protocols.clone()
     }
@@ -188,7 +189,6 @@ pub(super) struct Behaviour {
 }
 
 impl Behaviour {
-    /// A behaviour whose streams go through this registry.
     pub(super) fn new(registry: StreamRegistry, is_public: bool) -> Behaviour {
         Behaviour { registry, is_public }
     }
@@ -268,7 +268,7 @@ impl NetworkBehaviour for Behaviour {
     }
 }
 
-/// One connection's end: opens what it is ordered to, hands on what comes in.
+/// The per-connection handler: opens requested streams and delivers incoming ones.
 pub(super) struct Handler {
     peer: PeerId,
     connection: ConnectionId,
@@ -299,7 +299,7 @@ impl ConnectionHandler for Handler {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<ProtocolOffer, Self::OutboundOpenInfo, Infallible>> {
-        // A refresh needs nothing but this very poll: the caller compares the protocols afterwards.
+        // `Refresh` only needs to trigger this poll: libp2p compares the protocols afterwards.
         while let Poll::Ready(Some(order)) = self.orders.poll_next_unpin(cx) {
             let ConnectionCommand::Open(open) = order else { continue };
             if open.reply.is_canceled() {
@@ -325,7 +325,7 @@ impl ConnectionHandler for Handler {
                 protocol: (stream, protocol),
                 ..
             }) => self.registry.deliver(self.peer, self.connection, &protocol, stream),
-            // A reply nobody waits for any more drops the stream, which resets it.
+            // If the requester is gone, the stream is dropped, which resets it.
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol: (stream, _),
                 info,
@@ -349,7 +349,8 @@ pub(super) struct ProtocolOffer {
     protocols: Arc<[StreamProtocol]>,
 }
 
-/// The names of an [`ProtocolOffer`], without copying the list (it is asked for at every turn of a connection).
+/// Iterates over a [`ProtocolOffer`] without copying the list, which libp2p requests on every poll of a
+/// connection.
 pub(super) struct ProtocolNames {
     protocols: Arc<[StreamProtocol]>,
     next: usize,

@@ -1,11 +1,11 @@
 //! The task that owns the libp2p swarm.
 //!
-//! Hosts talk to it through a bounded command channel (dial, close) and through [`Shared`], the state that
-//! both sides see under one short lock: what is wanted (peers to keep, peers to drop) is written there and the
-//! task is woken, so that setting a wish never waits and never gets lost; what is (connections, addresses,
-//! protocols) is read there without asking the task.
+//! Hosts talk to it through a bounded command channel (dial, close) and through [`Shared`], which both sides
+//! access under a briefly held lock. Hosts write the desired state there (peers to keep or drop) and wake the
+//! task, so such an update never waits and is never lost. They read the actual state (connections, addresses,
+//! protocols) there without involving the task.
 //!
-//! Invariants: every dial order is answered; a peer counts as connected from its first connection to its
+//! Invariants: every dial command is answered; a peer counts as connected from its first connection to its
 //! last; a slow subscriber of events loses the oldest ones and holds nobody up.
 
 use super::address_book::AddressBook;
@@ -33,7 +33,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Orders that wait for the swarm's task.
+/// Commands queued for the swarm's task.
 pub(super) const COMMAND_QUEUE: usize = 256;
 /// Events that wait for one subscriber; beyond it the oldest is lost.
 const EVENT_QUEUE: usize = 256;
@@ -41,13 +41,13 @@ const EVENT_QUEUE: usize = 256;
 const PROTOCOLS_PER_PEER: usize = 128;
 /// Characters of a peer's agent string that are remembered.
 const AGENT_CHARS: usize = 128;
-/// How long a closing host waits for its connections to say goodbye.
+/// How long a closing host waits for its connections to close.
 const FAREWELL: Duration = Duration::from_millis(500);
-/// How often the same kind of trouble (a listener out of file descriptors, strangers with another secret) is
-/// logged at most.
+/// Minimum interval between warnings of one kind, such as a listener out of file descriptors or dialers with
+/// another secret.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What the task is asked to do, with an answer.
+/// A request to the swarm's task.
 pub(super) enum SwarmCommand {
     /// Dial these addresses of the peer (or of whoever answers).
     Connect {
@@ -55,7 +55,7 @@ pub(super) enum SwarmCommand {
         addresses: Vec<Multiaddr>,
         reply: oneshot::Sender<Result<PeerId, DialFailure>>,
     },
-    /// Dial a peer that is connected, for content.
+    /// Dial a bulk connection to a connected peer.
     DialBulk {
         options: DialOpts,
         reply: oneshot::Sender<Result<PeerId, DialFailure>>,
@@ -70,11 +70,11 @@ pub(super) enum SwarmCommand {
 #[derive(Default)]
 struct ConnectedPeer {
     connections: usize,
-    /// What it said of itself; `None` before identify.
+    /// Its agent and protocols; `None` before identify.
     spoken: Option<AnnouncedVersion>,
-    /// Where it is connected, of its first connection.
+    /// The remote address of its first connection.
     address: Option<Multiaddr>,
-    /// Whether we dialled that.
+    /// Whether we dialled that connection.
     outgoing: bool,
     sees_us_at: Option<IpAddr>,
 }
@@ -85,13 +85,13 @@ pub(super) struct SwarmState {
     pub(super) book: AddressBook,
     pub(super) listening: Vec<Multiaddr>,
     peers: HashMap<PeerId, ConnectedPeer>,
-    /// When they last gave a sign of life, also of kept ones that are gone.
+    /// When each peer was last seen alive, including kept peers that are disconnected.
     heard: HashMap<PeerId, Instant>,
-    /// The wish: peers to keep connected. `None` when the task has seen it.
+    /// A new set of peers to keep connected. `None` once the task has taken it.
     keep: Option<Vec<PeerId>>,
     nudged: HashSet<PeerId>,
     dropped: HashSet<PeerId>,
-    /// The network has another secret, by which its hosts find each other.
+    /// The secret has changed, so discovery must restart with a new tag.
     renewed: bool,
     subscribers: Vec<async_channel::Sender<HostEvent>>,
     closed: bool,
@@ -110,7 +110,7 @@ impl Shared {
         (Arc::new(Shared { state: Mutex::default(), wakeups }), woken)
     }
 
-    /// The state. The lock is held for moments and never across an await.
+    /// The lock must be held only briefly, and never across an await.
     pub(super) fn lock(&self) -> MutexGuard<'_, SwarmState> {
         self.state.lock()
     }
@@ -130,7 +130,7 @@ impl Shared {
         }
     }
 
-    /// Replaces what others say of a peer's addresses.
+    /// Replaces a peer's learned addresses.
     pub(super) fn learn(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
         let mut state = self.lock();
         if state.book.learn(peer, addresses) {
@@ -152,7 +152,7 @@ impl Shared {
         self.notify();
     }
 
-    /// Asks for the search on the local network to begin anew.
+    /// Asks the task to restart mDNS discovery.
     pub(super) fn renew_discovery(&self) {
         self.lock().renewed = true;
         self.notify();
@@ -169,12 +169,12 @@ impl Shared {
         self.lock().peers.contains_key(peer)
     }
 
-    /// When the peer last gave a sign of life.
+    /// When the peer was last seen alive.
     pub(super) fn last_heard(&self, peer: &PeerId) -> Option<Instant> {
         self.lock().heard.get(peer).copied()
     }
 
-    /// A connected peer has given one now.
+    /// Records activity from a connected peer.
     pub(super) fn hear(&self, peer: &PeerId) {
         if let Some(at) = self.lock().heard.get_mut(peer) {
             *at = Instant::now();
@@ -202,7 +202,7 @@ impl Shared {
         spoken.is_some_and(|spoken| spoken.protocols.iter().any(|name| name == protocol))
     }
 
-    /// What to say when the peer said what it speaks, and the protocol was not among it.
+    /// An error if the peer has announced its protocols and this one is not among them.
     pub(super) fn mismatch(&self, peer: PeerId, protocol: &str) -> Option<Error> {
         let state = self.lock();
         version::mismatch(peer, protocol, state.peers.get(&peer)?.spoken.as_ref()?)
@@ -245,19 +245,19 @@ pub(super) struct SwarmTask {
     pub(super) shared: Arc<Shared>,
     pub(super) registry: StreamRegistry,
     pub(super) discovery: Option<Discovery>,
-    /// Service name and interval of discovery, where it is on.
+    /// Service name and interval of discovery, if enabled.
     pub(super) mdns: Option<(String, Duration)>,
     pub(super) keys: HostKeys,
-    /// Addresses to tell instead of those we listen on.
+    /// Addresses to advertise instead of those we listen on.
     pub(super) announce: Vec<Multiaddr>,
     pub(super) max_connections: usize,
     pub(super) dials: DialState,
-    /// These two only on the public network.
+    /// This and `backlog` are set only on the public network.
     pub(super) dht: Option<Dht>,
     pub(super) backlog: Option<Arc<Backlog>>,
 }
 
-/// What the task remembers between turns besides the swarm.
+/// The task's own bookkeeping of dials and connections.
 #[derive(Default)]
 pub(super) struct DialState {
     under_way: HashMap<ConnectionId, PendingDial>,
@@ -269,7 +269,7 @@ pub(super) struct DialState {
 }
 
 impl SwarmTask {
-    /// Waits until every listener told its first address, or nothing more comes.
+    /// Waits until every listener has reported an address, or `limit` has passed.
     pub(super) async fn await_listeners(&mut self, listeners: &[ListenerId], limit: Duration) {
         let mut silent: HashSet<ListenerId> = listeners.iter().copied().collect();
         let deadline = Instant::now() + limit;
@@ -475,7 +475,7 @@ impl SwarmTask {
         let secrets_differ = errors::secrets_differ(error);
         let error = errors::dial(dial.peer, error);
         if let Some(peer) = dial.peer {
-            // Another connection may have come up meanwhile (both dialled at once): then all is well.
+            // Another connection may have come up meanwhile because both sides dialled at once.
             if self.swarm.is_connected(&peer) {
                 dial.waiting.into_iter().for_each(|reply| drop(reply.send(Ok(peer))));
                 return;
@@ -560,17 +560,17 @@ impl SwarmTask {
         }
     }
 
-    /// Looks for the hosts of this network nearby, if that is on, and tells them of us.
+    /// Starts or restarts mDNS discovery, if it is enabled.
     pub(super) fn discover(&mut self) {
         let Some((name, interval)) = &self.mdns else { return };
-        // The one before says goodbye first: both have the same name.
+        // Stop the old instance first, because both use the same name.
         self.discovery = None;
         let (present, peer) = (self.keys.ring().present, *self.swarm.local_peer_id());
         self.discovery = Discovery::start(name, present.as_ref(), peer, *interval);
         self.on_own_addresses();
     }
 
-    /// Tells the local network and the subscribers where we are now.
+    /// Announces our current addresses by mDNS and notifies the subscribers.
     pub(super) fn on_own_addresses(&mut self) {
         if let Some(discovery) = &self.discovery {
             let listening = self.shared.lock().listening.clone();
@@ -603,7 +603,7 @@ impl SwarmTask {
         if let Some(dial) = self.dials.under_way.remove(&id) {
             dial.waiting.into_iter().for_each(|reply| drop(reply.send(Ok(peer))));
         }
-        // Whoever waits for another dial to the same peer has what it wants.
+        // This connection also satisfies any other pending dials to the peer.
         for dial in self.dials.under_way.values_mut().filter(|dial| dial.peer == Some(peer)) {
             dial.waiting.drain(..).for_each(|reply| drop(reply.send(Ok(peer))));
         }
@@ -701,7 +701,7 @@ impl SwarmTask {
         }
     }
 
-    /// Says goodbye to everyone, for at most [`FAREWELL`].
+    /// Closes all connections, waiting at most [`FAREWELL`].
     async fn close(&mut self) {
         self.commands.close();
         let gone = || Error::unavailable("the network of this peer is shutting down");
@@ -745,7 +745,7 @@ fn without_p2p(address: &Multiaddr) -> Multiaddr {
     super::split_p2p(address).map_or_else(|_| address.clone(), |(_, rest)| rest)
 }
 
-/// A number in 0..1. Only spreads load, so when the system has no randomness the middle will do.
+/// A random number in 0..=1. It only spreads load, so 0.5 will do if the system has no randomness.
 fn jitter() -> f64 {
     getrandom::u32().map_or(0.5, |n| f64::from(n) / f64::from(u32::MAX))
 }

@@ -33,7 +33,7 @@ use std::time::Instant;
 
 /// Connections the kernel holds for us until we accept them.
 const BACKLOG: i32 = 1024;
-/// How long a listener rests after the system refused to accept (out of file descriptors, out of memory).
+/// How long a listener pauses after `accept` fails (out of file descriptors, out of memory).
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 /// Addresses of one name that a dial tries, in the resolver's order.
 const RESOLVED_MAX: usize = 8;
@@ -177,7 +177,7 @@ pub(super) fn is_loopback(address: &Multiaddr) -> bool {
     }
 }
 
-/// IPv6 link-local addresses mean nothing without an interface, which a multiaddress cannot say.
+/// IPv6 link-local addresses mean nothing without an interface, which a multiaddress cannot express.
 fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
@@ -227,8 +227,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(TcpListener::from(socket))
 }
 
-/// Why a name that other programs on this machine know has no address here: static executables are linked to musl, which
-/// reads `/etc/hosts` and asks DNS, but nobody who answers for the names of a home network.
+/// A hint for a `.local` name that other programs can resolve but we cannot. Static executables use musl,
+/// which consults `/etc/hosts` and DNS, but not mDNS.
 fn not_asked(name: &str) -> &'static str {
     let home = name.trim_end_matches('.').to_ascii_lowercase().ends_with(".local");
     match cfg!(target_env = "musl") && home {
@@ -246,7 +246,7 @@ async fn connect(target: SocketTarget, limit: Duration, traffic: Arc<Traffic>) -
             SocketTarget::Name { name, port, family } => {
                 let asked = name.clone();
                 let resolved = runtime::unblock(move || (asked.as_str(), port).to_socket_addrs()).await;
-                // The system's words name neither the name nor what to do, and their kind is none of its own.
+                // The system's error names neither the host nor a fix, and has no specific kind.
                 let resolved = resolved.map_err(|error| {
                     let words = format!("the name {name} has no address ({error}){}", not_asked(&name));
                     io::Error::new(io::ErrorKind::NotFound, words)
@@ -444,7 +444,7 @@ impl Listener {
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         let listener_id = self.id;
         loop {
-            // The plain accept plus readiness needs no future that borrows the socket.
+            // A non-blocking accept with a readiness poll avoids a future that borrows the socket.
             match self.socket.get_ref().accept() {
                 Ok((_, remote))
                     if self
@@ -453,7 +453,7 @@ impl Listener {
                         .as_ref()
                         .is_some_and(|limiter| !limiter.accept(remote.ip(), Instant::now())) =>
                 {
-                    // A flood must not keep the executor's thread.
+                    // Yield, so that a flood cannot monopolise the executor's thread.
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
@@ -543,7 +543,7 @@ impl Stream for Listener {
     }
 }
 
-/// Loopback, and the address that a packet to the outside would leave from, if there is a way out.
+/// Loopback, and the address that a packet to the outside would leave from, if there is a route.
 fn addresses_without_netlink(v4: bool) -> Vec<IpAddr> {
     // Addresses reserved for documentation: nothing is ever sent there, only the route is looked up.
     let (loopback, any, outside): (IpAddr, IpAddr, IpAddr) = if v4 {
@@ -626,7 +626,7 @@ mod tests {
     #[test]
     fn a_dial_to_nowhere_ends_within_its_limit() {
         pinfold_base::runtime::block_on(async {
-            // A listener whose backlog is full swallows further connections in silence.
+            // A listener whose backlog is full silently drops further connections.
             let socket =
                 rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)
                     .expect("socket");

@@ -1,11 +1,11 @@
-//! Peers of another kind: told apart by the protocol names that they announce, in words.
+//! Detects incompatible peers by the protocols that they announce, and explains the mismatch.
 //!
-//! The name of a protocol ends in its major version (`/pinfold/rpc/1`). Two peers that share a name understand each
-//! other; what is new within a major version is new calls, which an older peer refuses by name, and new commands in the
-//! log, which nobody proposes before all can read them (`pinfold_state::version`). A peer that announces the
-//! same protocol under another number cannot be talked to, and whoever runs it should know which of the two to update.
+//! A protocol's name ends in its major version (`/pinfold/rpc/1`), and peers that share a name are
+//! compatible. A major version only gains new calls, which an older peer refuses by name, and new log
+//! commands, which are not proposed until every peer can read them (`pinfold_state::version`). A peer that
+//! announces a different major version is incompatible, and the error says which of the two to update.
 //!
-//! What a peer says of itself is untrusted: it is cut, and only what can be printed is shown.
+//! A peer's self-description is untrusted, so it is truncated and stripped of unprintable characters.
 
 use libp2p::PeerId;
 use pinfold_base::advice::elsewhere;
@@ -14,10 +14,10 @@ use pinfold_base::error::Error;
 /// What the protocols of ipfs-cluster's peers begin with.
 const IPFS_CLUSTER: &str = "/ipfscluster/";
 
-/// Characters of a peer's own name for its software that are shown.
+/// Maximum characters of a peer's agent string to show.
 const MAX_SHOWN: usize = 64;
 
-/// What a peer said of itself when it connected.
+/// A peer's identify information.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AnnouncedVersion {
     /// Its software: `pinfold/0.2.0`, `kubo/0.42.0`.
@@ -31,12 +31,12 @@ fn split(protocol: &str) -> Option<(&str, u32)> {
     Some((name, version.parse().ok()?))
 }
 
-/// What can be shown of a peer's own words.
+/// Sanitises a peer's text for display.
 fn shown(text: &str) -> String {
     text.chars().filter(|c| c.is_ascii_graphic() || *c == ' ').take(MAX_SHOWN).collect()
 }
 
-/// The sentence for a peer that does not take `protocol`, if it is known what it takes and that is not among it.
+/// An error if `protocol` is not among those that the peer announced.
 pub(super) fn mismatch(peer: PeerId, protocol: &str, spoken: &AnnouncedVersion) -> Option<Error> {
     if spoken.protocols.iter().any(|p| p == protocol) {
         return None;
@@ -83,8 +83,8 @@ fn speaks_ipfs_cluster(spoken: &AnnouncedVersion) -> bool {
     spoken.protocols.iter().any(|protocol| protocol.starts_with(IPFS_CLUSTER))
 }
 
-/// The same, seen from the side that is not asking: a peer that announces one of our protocols under other numbers only, or
-/// is one of ipfs-cluster.
+/// Like `mismatch`, for a newly identified peer: an error if it announces only other versions of our
+/// protocols, or runs ipfs-cluster.
 pub(super) fn stranger<'a>(
     peer: PeerId,
     ours: impl IntoIterator<Item = &'a str>,
@@ -145,7 +145,7 @@ mod tests {
         let error = mismatch(peer, "/pinfold/rpc/1", &other).expect("it is another program");
         assert!(error.message().contains("stop all ipfs-cluster peers first"), "{error}");
         assert_eq!(stranger(peer, ["/ipfs/bitswap/1.2.0", "/pinfold/rpc/1"], &other), Some(error));
-        // The node inside of a pinfold that only exchanges content has nothing to do with it.
+        // The embedded IPFS node only exchanges content, so it sees no mismatch.
         assert_eq!(stranger(peer, ["/ipfs/bitswap/1.2.0"], &other), None);
     }
 

@@ -50,7 +50,7 @@ impl WebSocketTarget {
             (_, Protocol::Ip6(ip)) => ip.to_string(),
             _ => return None,
         };
-        // Both go into a request as they are.
+        // The name and path go into the HTTP request unescaped.
         let is_plain =
             path.starts_with('/') && name.bytes().chain(path.bytes()).all(|byte| byte.is_ascii_graphic());
         let tcp = Multiaddr::from_iter([host.clone(), Protocol::Tcp(*port)]);
@@ -118,7 +118,7 @@ type Outgoing = Pin<Box<dyn Sink<Vec<u8>, Error = io::Error> + Send>>;
 /// Sends each write as a message, and reads across the boundaries of those that arrive.
 struct MessageStream {
     incoming: Box<dyn AsyncRead + Send + Unpin>,
-    /// Gone after its first error, because a sink that has failed must not be used again.
+    /// `None` after its first error, because a sink that has failed must not be used again.
     outgoing: Option<Outgoing>,
 }
 

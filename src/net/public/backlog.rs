@@ -51,7 +51,7 @@ impl Backlog {
         self.bytes.lock().remove(peer);
     }
 
-    /// False if this peer is the one that has to go.
+    /// Returns false if this peer was dropped to enforce the limit.
     fn add(&self, peer: &PeerId, bytes: usize) -> bool {
         let mut all = self.bytes.lock();
         all.entry(*peer).and_modify(|held| *held += bytes);

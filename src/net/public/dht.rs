@@ -28,7 +28,7 @@ const REFRESH: Duration = Duration::from_secs(3_600);
 const TICK: Duration = Duration::from_millis(500);
 /// This many requests within this time are a flood.
 const FLOOD: (u32, Duration) = (1_200, Duration::from_secs(60));
-/// How long an overrun server is only a client.
+/// How long an overloaded server stays in client mode.
 const RETREAT: Duration = Duration::from_secs(3_600);
 
 pub(crate) type Kademlia = kad::Behaviour<DhtRecords>;
@@ -70,7 +70,7 @@ pub enum DhtResult {
 pub enum DhtCommand {
     /// The channel closes when the query ends; closing it ends the query.
     Query(DhtQuery, Sender<DhtResult>),
-    /// Tells others these addresses, and serves the DHT on them unless `serves` is false.
+    /// Advertises these addresses, and serves the DHT on them unless `serves` is false.
     Present { addresses: Vec<Multiaddr>, serves: bool },
     /// Lists the servers in the routing table, with their addresses.
     RoutingTable(oneshot::Sender<Vec<(PeerId, Vec<Multiaddr>)>>),
@@ -183,7 +183,7 @@ impl Dht {
             kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
                 let Some(found) = self.running.get(&id) else { return };
                 for finding in findings(kad, result) {
-                    // Whoever lags this far behind has enough to try.
+                    // Drop the result if the queue is full: the reader already has enough to try.
                     let _ = found.try_send(finding);
                 }
                 if step.last {

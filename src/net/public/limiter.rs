@@ -95,7 +95,7 @@ impl ConnectionLimiter {
         self.per_minute - self.state.lock().outgoing.count(Instant::now())
     }
 
-    /// Whether background work may dial. Half is kept for what people wait for.
+    /// Whether background work may dial. Half of the limit is reserved for interactive requests.
     pub fn is_calm(&self) -> bool {
         self.dials_left() * 2 > self.per_minute
     }

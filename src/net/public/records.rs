@@ -1,4 +1,4 @@
-//! What this board stores for others as a DHT server: in memory, bounded, and the oldest goes first.
+//! What this board stores for others as a DHT server: in memory, bounded, and the oldest is evicted first.
 //!
 //! kad's own store refuses everything once it is full, and accepts any value.
 
@@ -14,7 +14,7 @@ const MAX_PROVIDERS: usize = 4_096;
 /// So that one busy provider does not push out all others.
 const MAX_PER_PROVIDER: usize = 256;
 const MAX_ADDRESSES: usize = 3;
-/// Of a key, and of an address.
+/// Maximum length of a key or an address.
 const MAX_BYTES: usize = 80;
 
 /// Whether a value is valid under its key, and at least as recent as the stored one.

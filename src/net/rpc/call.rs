@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Gathered output that is sent without waiting for a flush.
+/// Buffered output is flushed automatically at this size.
 const FLUSH_AT: usize = 64 << 10;
-/// How long a failed sender looks for the reason that the far end may have sent.
+/// After a failed send, how long to wait for an error that the remote end may have sent.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,15 +26,15 @@ pub(super) enum CallSide {
     Callee,
 }
 
-/// The channel under its lock. Only one task uses it, so the lock is never waited for; it exists because the
-/// handler and the watcher of its stream both look at the channel.
+/// Only one task uses the channel, so the lock is never contended. It lets the handler and the cancellation
+/// watcher share the channel.
 pub(super) type SharedChannel = Arc<Mutex<FrameChannel>>;
 
 /// One call, seen from either end.
 ///
-/// Sent values are gathered and leave when 64 KiB have come together, when this end receives or finishes, when
-/// the handler returns, or on [`Call::flush`]. A caller that drops its call cancels it: it must receive until the
-/// end (`None`) if it cares about the outcome. A handler's future is dropped at its next await when the caller
+/// Sent values are buffered, and flushed at 64 KiB, when this end receives or finishes, when the handler
+/// returns, or on [`Call::flush`]. A caller that drops its call cancels it: it must receive until the end
+/// (`None`) if it cares about the outcome. A handler's future is dropped at its next await when the caller
 /// gives up.
 pub struct Call {
     peer: PeerId,
@@ -95,7 +95,8 @@ impl Call {
         }
     }
 
-    /// Receives the next value; `None` after the other end finished well; its error if it failed.
+    /// Receives the next value. Returns `None` if the other end finished successfully, or its error if it
+    /// failed.
     pub async fn recv<T: DeserializeOwned>(&mut self) -> Result<Option<T>> {
         let Some(bytes) = self.recv_bytes().await? else { return Ok(None) };
         let value = postcard::from_bytes(&bytes).map_err(|_| {
@@ -213,7 +214,7 @@ impl Call {
         })
     }
 
-    /// Why sending failed: the far end may have said so before it hung up.
+    /// Explains a failed send, using the error that the remote end sent before it hung up, if any.
     async fn reason(&mut self, error: WireError) -> Error {
         if self.end == CallSide::Callee || self.outcome.is_some() || !matches!(error, WireError::Gone) {
             return self.sentence(error);

@@ -1,4 +1,4 @@
-//! Frames on one stream: reading, writing, and what may not be on the wire.
+//! Reads, writes and validates the frames of one stream.
 //!
 //! ```text
 //! caller:  u8 length of the method's name | name | frame …
@@ -7,10 +7,10 @@
 //! kind:    0 data   1 the end, all is well (empty body)   2 the end, with a postcard `Error`
 //! ```
 //!
-//! [`FrameChannel`] is polled, never awaited, so that a call and the watcher of its stream can both look at it
-//! from one task. Outgoing frames are gathered until somebody flushes; a large body is written from where it
-//! lies. Incoming bodies are read straight into the memory they are handed out in; memory for a body grows with
-//! what has arrived, so a length alone costs its sender's victim nothing.
+//! [`FrameChannel`] is polled, never awaited, so that a call and its cancellation watcher can share it within
+//! one task. Outgoing frames are buffered until a flush, and large bodies are written without copying.
+//! Incoming bodies are read directly into the buffer that is returned. That buffer grows as data arrives, so
+//! a forged length cannot force a large allocation.
 
 use super::pipe::Pipe;
 use super::MAX_FRAME;
@@ -28,9 +28,9 @@ const HEADER: usize = 5;
 const READ_BUFFER: usize = 16 << 10;
 /// What the watcher reads ahead while the handler is busy.
 const READ_AHEAD: usize = 64 << 10;
-/// Bodies up to this size are copied to the gathered output; larger ones are written from where they are.
+/// Bodies up to this size are copied into the output buffer. Larger ones are written directly.
 const COPIED_BODY: usize = 16 << 10;
-/// First piece of memory for a body; it doubles as the body arrives.
+/// Initial buffer size for a body. It doubles as the body arrives.
 const FIRST_PIECE: usize = 256 << 10;
 /// Longest name of a method.
 pub(super) const METHOD_MAX: usize = 64;
@@ -72,7 +72,6 @@ impl From<io::Error> for WireError {
     }
 }
 
-/// Where frames travel.
 pub(super) enum FrameTransport {
     Net(Box<libp2p::Stream>),
     Local(Pipe),
@@ -110,15 +109,15 @@ struct FrameBody {
 
 pub(super) struct FrameChannel {
     wire: FrameTransport,
-    /// Bytes read and not yet used, from `at` to `filled`; behind them is room, made once and not for every read, since
-    /// most reads find nothing.
+    /// Unconsumed input is `at..filled`. The space after it is zeroed once and reused, since most reads
+    /// return nothing.
     input: Vec<u8>,
     at: usize,
     filled: usize,
     body: Option<FrameBody>,
     /// The stream has ended.
     gone: bool,
-    /// Who waits for a frame; woken when somebody else reads for it.
+    /// The task waiting for a frame. Woken when the watcher reads ahead.
     reader: Option<Waker>,
     /// Frames not yet written, from `written` on, then `tail`.
     output: Vec<u8>,
@@ -164,7 +163,7 @@ impl FrameChannel {
         Ok(())
     }
 
-    /// Gathers a value as one frame.
+    /// Buffers a value as one frame.
     pub(super) fn push_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), WireError> {
         let start = self.output.len();
         self.output.extend_from_slice(&[0, 0, 0, 0, DATA]);
@@ -182,7 +181,7 @@ impl FrameChannel {
         Err(WireError::Value(failure))
     }
 
-    /// Gathers raw bytes as one frame.
+    /// Buffers raw bytes as one frame.
     pub(super) fn push_bytes(&mut self, bytes: Bytes) -> Result<(), WireError> {
         if bytes.len() > MAX_FRAME {
             return Err(WireError::Value(too_large(bytes.len())));
@@ -219,7 +218,7 @@ impl FrameChannel {
         self.output[start..start + 4].copy_from_slice(&length.to_be_bytes());
     }
 
-    /// Writes everything that was gathered.
+    /// Writes all buffered output.
     pub(super) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), WireError>> {
         while self.written < self.output.len() {
             match ready!(self.wire.poll_write(cx, &self.output[self.written..]))? {

@@ -1,9 +1,9 @@
-//! What a call between peers is: declared once, and both ends go by the declaration.
+//! Typed RPC methods. Caller and callee share one declaration.
 //!
 //! ```text
 //! const CLOCK: Method<(), i64> = Method::of_members("cluster.clock", Duration::from_secs(2));
-//! rpc.answers(cluster).one(&CLOCK, |cluster, caller, ()| …);      // here
-//! let theirs = rpc.ask(peer, &CLOCK, &()).await?;                 // there
+//! rpc.answers(cluster).one(&CLOCK, |cluster, caller, ()| …);      // callee
+//! let theirs = rpc.ask(peer, &CLOCK, &()).await?;                 // caller
 //! ```
 
 use super::{Call, Handler, MethodAccess, Rpc, PROTOCOL};
@@ -22,8 +22,8 @@ use std::time::Duration;
 /// How long a call that is kept for the next request may stay unused.
 const KEPT: Duration = Duration::from_secs(120);
 
-/// A call: its name, who may make it, how long it may take, and what is said in it. `Q` is the request; `A` is the answer,
-/// [`StreamOf`] of many, or [`Bidirectional`].
+/// An RPC method: its name, access rule, time limits and message types. `Q` is the request. `A` is a single
+/// response, a [`StreamOf`] responses, or [`Bidirectional`].
 pub struct Method<Q, A> {
     pub(super) name: &'static str,
     access: MethodAccess,
@@ -33,10 +33,10 @@ pub struct Method<Q, A> {
     types: PhantomData<fn(Q) -> A>,
 }
 
-/// Any number of these, until the end. A request of `()` is not sent.
+/// A stream of responses. A request of `()` is not sent.
 pub struct StreamOf<I>(PhantomData<I>);
 
-/// Both ends say what they like, in any order.
+/// Both ends send any messages, in any order.
 pub struct Bidirectional;
 
 impl<Q, A> Clone for Method<Q, A> {
@@ -48,8 +48,8 @@ impl<Q, A> Clone for Method<Q, A> {
 impl<Q, A> Copy for Method<Q, A> {}
 
 impl<Q, A> Method<Q, A> {
-    /// A call that members make. The whole of it may take `limit`; of one with many answers it is the opening, and each
-    /// pause.
+    /// A method for members. `limit` covers a whole unary call; for a streaming call, it applies to opening
+    /// and to each pause.
     pub const fn of_members(name: &'static str, limit: Duration) -> Self {
         Method {
             name,
@@ -66,7 +66,7 @@ impl<Q, A> Method<Q, A> {
         Method { access: MethodAccess::Holders, ..Self::of_members(name, limit) }
     }
 
-    /// A call that whoever got through the secret may make.
+    /// A method that any peer with the secret may call.
     pub const fn open(name: &'static str, limit: Duration) -> Self {
         Method { access: MethodAccess::Open, ..Self::of_members(name, limit) }
     }
@@ -76,13 +76,13 @@ impl<Q, A> Method<Q, A> {
         Method { limit, idle: limit, ..self }
     }
 
-    /// The same, of which nothing may be heard for so long.
+    /// Sets a separate idle limit.
     #[must_use]
     pub const fn silent_for(self, idle: Duration) -> Self {
         Method { idle, ..self }
     }
 
-    /// The same, on the connection for content, where it holds up no other call.
+    /// Uses the bulk connection, so that the call does not delay others.
     #[must_use]
     pub const fn bulk(self) -> Self {
         Method { lane: Lane::Bulk, ..self }
@@ -99,19 +99,19 @@ impl<Q, A> Method<Q, A> {
     }
 }
 
-/// What comes back, one after the other.
+/// The responses of a streaming call.
 pub struct ResponseStream<I> {
     call: Call,
     types: PhantomData<fn() -> I>,
 }
 
 impl<I: DeserializeOwned> ResponseStream<I> {
-    /// The next one; `None` after the other end finished well; its error if it failed.
+    /// The next response. Returns `None` if the callee finished successfully, or its error if it failed.
     pub async fn next(&mut self) -> Result<Option<I>> {
         self.call.recv().await
     }
 
-    /// The same as a stream, which an error ends.
+    /// Converts to a stream that ends after the first error.
     pub fn stream(self) -> BoxStream<'static, Result<I>>
     where
         I: Send + 'static,
@@ -127,7 +127,7 @@ impl<I: DeserializeOwned> ResponseStream<I> {
     }
 }
 
-/// Where the many answers to one request go.
+/// Sends the responses of a streaming call.
 pub struct ResponseSink<'a, I> {
     call: &'a mut Call,
     types: PhantomData<fn(I)>,
@@ -138,17 +138,17 @@ impl<I: Serialize + Sync> ResponseSink<'_, I> {
         self.call.peer()
     }
 
-    /// Lets the other end take its time between two answers.
+    /// Sets how long the caller may take to accept a response.
     pub fn set_idle(&mut self, limit: Duration) {
         self.call.set_idle(limit);
     }
 
-    /// Sends one, with others that follow soon.
+    /// Buffers a response, to be sent with those that follow.
     pub async fn send(&mut self, item: &I) -> Result<()> {
         self.call.send(item).await
     }
 
-    /// Sends one at once.
+    /// Sends a response immediately.
     pub async fn send_now(&mut self, item: &I) -> Result<()> {
         self.call.send(item).await?;
         self.call.flush().await
@@ -156,8 +156,8 @@ impl<I: Serialize + Sync> ResponseSink<'_, I> {
 }
 
 impl Rpc {
-    /// One request, one answer. A call to ourselves works too, without the network. The call has succeeded when the
-    /// other end has: an answer followed by an error is that error.
+    /// One request, one answer. A call to ourselves works too, without the network. If the callee fails after
+    /// sending its answer, the call returns that error.
     pub async fn ask<Q, A>(&self, peer: PeerId, method: &Method<Q, A>, request: &Q) -> Result<A>
     where
         Q: Serialize + Sync,
@@ -173,15 +173,15 @@ impl Rpc {
             Ok(answer)
         })
         .await
-        // What the other side is may have become known only while it was being asked.
+        // Identify may have revealed the peer's version during the call, which gives a better message.
         .map_err(|error| match error.kind() {
             Kind::Version => self.host().inner.shared.mismatch(peer, PROTOCOL).unwrap_or(error),
             _ => error,
         })
     }
 
-    /// Like [`Rpc::ask`], but on the call that is `kept` from the last time, which saves opening a stream. For requests that
-    /// may arrive twice: one that fails on a kept call is sent again on a new one.
+    /// Like [`Rpc::ask`], but reuses the call in `kept`, which saves opening a stream. Only for idempotent
+    /// requests: one that fails on a kept call is sent again on a new one.
     pub async fn ask_again<Q, A>(
         &self,
         peer: PeerId,
@@ -230,20 +230,20 @@ impl Rpc {
         Ok(ResponseStream { call, types: PhantomData })
     }
 
-    /// Opens a call in which both ends talk as they like. The far side hears of it with the first flush.
+    /// Opens a bidirectional call. The callee learns of it at the first flush.
     pub async fn open<Q, A>(&self, peer: PeerId, method: &Method<Q, A>) -> Result<Call> {
         let mut call = self.begin(peer, method.name, method.lane, method.limit).await?;
         call.set_idle(method.idle);
         Ok(call)
     }
 
-    /// Answers calls with something at hand, as the cluster.
+    /// Returns a registry whose handlers all receive `with` as their context.
     pub fn answers<C: Clone + Send + Sync + 'static>(&self, with: C) -> HandlerRegistry<'_, C> {
         HandlerRegistry { rpc: self, with }
     }
 }
 
-/// Where it is said what this peer answers.
+/// Registers this peer's handlers.
 pub struct HandlerRegistry<'r, C> {
     rpc: &'r Rpc,
     with: C,
@@ -254,7 +254,7 @@ type StreamingHandler<C, Q, I> = for<'c> fn(&'c C, Q, ResponseSink<'c, I>) -> Bo
 type BidirectionalHandler<C> = for<'c> fn(&'c C, &'c mut Call) -> BoxFuture<'c, Result<()>>;
 
 impl<C: Clone + Send + Sync + 'static> HandlerRegistry<'_, C> {
-    /// What comes with the call: who makes it, and the request.
+    /// Registers a unary handler, which receives the context, the caller and the request.
     pub fn one<Q, A>(&self, method: &Method<Q, A>, answer: UnaryHandler<C, Q, A>)
     where
         Q: DeserializeOwned + Send + 'static,
@@ -263,7 +263,7 @@ impl<C: Clone + Send + Sync + 'static> HandlerRegistry<'_, C> {
         self.serve(method, AnswerOne(self.with.clone(), answer));
     }
 
-    /// The same for any number of requests on one call: see [`Rpc::ask_again`].
+    /// Like `one`, for any number of requests on one call: see [`Rpc::ask_again`].
     pub fn repeatedly<Q, A>(&self, method: &Method<Q, A>, answer: UnaryHandler<C, Q, A>)
     where
         Q: DeserializeOwned + Send + 'static,

@@ -1,8 +1,8 @@
 //! A byte stream in memory: what a call to ourselves runs over instead of the network.
 //!
 //! Two ends, each a reader and a writer with [`CAPACITY`] bytes in between, so that a local call has the
-//! back-pressure of a remote one. Dropping an end is what a reset is on the network: the other end still reads
-//! what is in the pipe, then meets the end; its writes fail.
+//! back-pressure of a remote one. Dropping an end acts like a stream reset: the other end reads the buffered
+//! bytes and then EOF, and its writes fail.
 
 use futures::{AsyncRead, AsyncWrite};
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// Bytes on the way in each direction.
+/// Bytes buffered in each direction.
 const CAPACITY: usize = 256 << 10;
 
 #[derive(Default)]
