@@ -12,9 +12,10 @@ pub(super) struct SegmentUsage {
     /// Bytes of live records.
     pub(super) bytes: u64,
     pub(super) blocks: u64,
-    /// Bytes of dead records that were given back to the file system.
+    /// Bytes of dead records that were freed by punching holes.
     pub(super) hollow: u64,
-    /// Bytes of all dead records when that was last done. Partial pages cannot be given back, and are not tried again.
+    /// Total bytes of dead records when holes were last punched. Partial pages cannot be freed, and this
+    /// keeps them from being retried.
     pub(super) dead_when_hollowed: u64,
     first_id: BlockId,
     end_id: BlockId,
@@ -26,7 +27,7 @@ impl SegmentUsage {
         self.first_id..self.end_id
     }
 
-    /// Extends that range to a new entry.
+    /// Extends [`Self::ids`] to include a new entry.
     pub(super) fn cover(&mut self, id: BlockId) {
         if self.ids().is_empty() {
             self.first_id = id;

@@ -1,10 +1,10 @@
-//! How far the running garbage collection has come.
+//! Progress of the running garbage collection.
 
 use super::BlockStore;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CollectionStep {
-    /// Counts blocks, and ends early by as many as are garbage.
+    /// Counts live blocks, so it stops short of the total if there is garbage.
     Marking,
     /// Counts blocks.
     Sweeping,

@@ -1,12 +1,14 @@
-//! Giving space back: dead records become holes, and what lives in a mostly dead segment is copied to the end of the log.
+//! Compaction: punches holes over dead records, and copies the live records of mostly dead segments to the
+//! end of the log.
 //!
-//! Reading and choosing happens beside the writer; the writer appends a few MiB at a time, only blocks that are still
-//! where they were, so that puts wait for milliseconds. The order on disk is: copies flushed, index pointing to them,
-//! segment forgotten in the index, file deleted. Whenever the power goes, every block is whole in one place at least.
+//! Segments are selected and read outside the writer thread. The writer appends a few MiB at a time, so puts
+//! wait only milliseconds, and skips blocks that have been moved or removed since. The order on disk is:
+//! flush the copies, point the index at them, drop the segment from the index, delete its file. A power cut
+//! at any point leaves at least one intact copy of every block.
 //!
-//! Each step frees room, and copies need some before they do. So the segments in which least is alive come first, and one
-//! whose copies would not fit, or in which most is alive, is emptied in place. Only what is smaller than the file system's pages
-//! keeps its room then, and waits until there is enough for copies.
+//! Copying needs space before it frees any, so the segments with the least live data come first. A segment
+//! that is mostly live, or whose copies would not fit, has holes punched instead. Gaps smaller than a file
+//! system page then stay allocated until the segment can be copied.
 //!
 //! Damage must not spread: holes are made only if the entries of a segment add up to its account, and a segment from which a
 //! lost block may yet be read is left alone.
@@ -25,10 +27,10 @@ use pinfold_base::runtime;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Bytes that are copied at once: writers wait no longer than that takes.
+/// Bytes copied in one writer operation, which bounds how long puts wait.
 const MOVE_BYTES: u64 = 4 << 20;
-/// Holes that the writer makes at once.
-const HOLES: usize = 256;
+/// Holes punched in one writer operation.
+const HOLES_PER_OP: usize = 256;
 const START: u64 = FILE_HEADER as u64;
 
 /// How readily live blocks are copied to free the dead ones beside them.
@@ -76,7 +78,8 @@ impl SparseSegment {
 }
 
 impl BlockStore {
-    /// Gives back the space of dead blocks; how much of it could not be, for want of room to copy what lives beside them.
+    /// Reclaims the space of dead blocks. Returns the dead bytes that remain because there was no space to
+    /// copy the live blocks around them.
     pub(crate) async fn compact(&self) -> Result<u64> {
         let store = self.clone();
         let policy = runtime::unblock(move || store.copy_policy()).await;
@@ -110,11 +113,11 @@ impl BlockStore {
         }
     }
 
-    /// Returns the dead bytes that were worth a copy for which there was no room.
+    /// Compacts one segment. Returns its dead bytes if it should have been copied but space was lacking.
     async fn reclaim(&self, mut victim: SparseSegment, is_sealed: bool, policy: CopyPolicy) -> Result<u64> {
-        let goes_at_once = victim.is_mostly_dead()
+        let skip_punching = victim.is_mostly_dead()
             || policy == CopyPolicy::NoHoles && policy.is_worth_copying(&victim.account, victim.length);
-        if !(is_sealed && goes_at_once && self.has_room_for(&victim, WritePurpose::Blocks).await) {
+        if !(is_sealed && skip_punching && self.has_room_for(&victim, WritePurpose::Blocks).await) {
             if victim.has_new_garbage() {
                 victim.account.hollow += self.hollow(victim.number).await?;
             }
@@ -126,7 +129,7 @@ impl BlockStore {
             }
         }
         match self.move_out(&victim).await {
-            // Somebody else took the room. What was copied is dead here.
+            // Something else used up the space. The originals of the blocks copied so far can still be freed.
             Err(error) if error.kind() == Kind::Full => {
                 self.commit().await?;
                 victim.account.hollow += self.hollow(victim.number).await?;
@@ -136,24 +139,24 @@ impl BlockStore {
         }
     }
 
-    async fn has_room_for(&self, victim: &SparseSegment, what: WritePurpose) -> bool {
-        let (shared, living) = (self.shared.clone(), victim.account.bytes);
-        living == 0 || runtime::unblock(move || shared.check_room(living, what).is_ok()).await
+    async fn has_room_for(&self, victim: &SparseSegment, purpose: WritePurpose) -> bool {
+        let (shared, live_bytes) = (self.shared.clone(), victim.account.bytes);
+        live_bytes == 0 || runtime::unblock(move || shared.check_room(live_bytes, purpose).is_ok()).await
     }
 
-    /// Makes holes of the dead blocks in a segment; how much room that gave back.
+    /// Punches holes over the dead records of a segment. Returns the bytes freed.
     pub(super) async fn hollow(&self, segment: u32) -> Result<u64> {
         let shared = self.shared.clone();
         let gaps = runtime::unblock(move || gaps_in(&shared, segment)).await?;
         let (mut freed, mut dead) = (0, 0);
-        for gaps in gaps.chunks(HOLES).map(<[_]>::to_vec) {
+        for gaps in gaps.chunks(HOLES_PER_OP).map(<[_]>::to_vec) {
             dead += gaps.iter().map(|gap| gap.end - gap.start).sum::<u64>();
             freed += self.ask(|reply| WriterOp::Hollow { segment, gaps, dead, reply }).await?;
         }
         Ok(freed)
     }
 
-    /// Copies what lives in a segment, and deletes it. What cannot be read stays, and keeps its segment.
+    /// Copies a segment's live blocks and deletes the segment. It is kept if any of them is unreadable.
     async fn move_out(&self, victim: &SparseSegment) -> Result<()> {
         let mut batches = Listing::of_file(&self.shared, victim.number, &victim.account).into_stream();
         while let Some(mut entries) = batches.try_next().await? {
@@ -167,7 +170,8 @@ impl BlockStore {
     }
 }
 
-/// The ranges between the live records of a segment, as far as it is committed. None if those do not match its account.
+/// The gaps between live records in the committed part of a segment. Empty if the records do not add up to
+/// the segment's account.
 fn gaps_in(shared: &Arc<Shared>, number: u32) -> Result<Vec<Range<u64>>> {
     let txn = shared.tables.read()?;
     let (account, mark) = (shared.account_in(&txn, number)?, mark_in(shared, &txn)?);
@@ -200,7 +204,7 @@ fn gaps_in(shared: &Arc<Shared>, number: u32) -> Result<Vec<Range<u64>>> {
 }
 
 impl Shared {
-    /// Segments in which room can be freed, those in which least is alive first.
+    /// Segments with reclaimable space, in ascending order of live bytes.
     fn victims(&self, policy: CopyPolicy) -> Result<Vec<SparseSegment>> {
         let mut victims = Vec::new();
         let spared = self.segments_with_losses()?;

@@ -1,7 +1,8 @@
 //! A checksum over all of `data.mdb`. LMDB has none, and a changed key would make a stored block look like garbage.
 //!
-//! It is a sum over the rows, so a transaction updates it for the rows that it changes. It is kept behind the mark, in the
-//! same row: releases before 0.14 overwrite that row without it, which leaves an index unchecked, not damaged.
+//! It is a sum over the rows, so a transaction can update it incrementally. It is stored after the mark, in
+//! the same row. Releases before 0.14 overwrite that row without the sum, so their index counts as unchecked
+//! rather than damaged.
 
 use super::env::{Table, Tables, PINS};
 use super::index::rows::{bit_of, bitmap_key, Bitmap, Header, HEADER};
@@ -85,7 +86,7 @@ pub struct SummedTxn<'a, 'env> {
 }
 
 impl SummedTxn<'_, '_> {
-    /// Writes a row, or with `None` deletes it; whether there was one.
+    /// Writes a row, or deletes it if `value` is `None`. Returns whether the row existed.
     pub(super) fn set(
         &mut self,
         covered: DigestedTable,
@@ -137,7 +138,7 @@ impl SummedTxn<'_, '_> {
         }
     }
 
-    /// Writes the mark; the new sum.
+    /// Writes the mark and returns the new sum.
     pub(super) fn finish(self, (segment, end): (u32, u64)) -> heed::Result<u64> {
         let mark = [&segment.to_le_bytes()[..], &end.to_le_bytes()].concat();
         let total = self.sum.wrapping_add(DigestedTable::Meta.checksum(MARK, &mark));
@@ -146,7 +147,7 @@ impl SummedTxn<'_, '_> {
     }
 }
 
-/// Takes all rows of an index, in any order.
+/// Verifies an index. It must be given every row, in any order.
 #[derive(Default)]
 pub(super) struct IndexCheck {
     others_sum: u64,

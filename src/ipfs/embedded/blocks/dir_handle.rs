@@ -1,9 +1,9 @@
-//! The folder of the blocks, held by a handle: files are opened in *this* folder, not at its path.
+//! A handle to the block folder. Files are opened relative to the handle, not by path.
 //!
-//! The path of a folder on an external disk leads somewhere else as soon as the disk is unmounted: to the empty folder
-//! on the SD card that it was mounted over. A block written there would be acknowledged and then hidden, or lost, when
-//! the disk comes back. So the folder is opened once; every segment is opened, made and removed relative to that
-//! handle, which belongs to the disk however it is mounted. [`DirHandle::is_still_there`] tells whether the path leads to it.
+//! Once an external disk is unmounted, its path leads to the empty mount point on the SD card. A block
+//! written there would be acknowledged, and then hidden or lost when the disk comes back. So the folder is
+//! opened once, and segments are opened, created and removed through that handle, which stays tied to the
+//! disk. [`DirHandle::is_still_there`] checks whether the path still leads to it.
 
 use pinfold_base::error::{Context, Result};
 use rustix::fs::{AtFlags, Mode, OFlags};
@@ -11,10 +11,9 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Only the owner may read content, whoever can enter the folder.
+/// Only the owner may read content, even if others can enter the folder.
 const MODE: Mode = Mode::from_raw_mode(0o600);
 
-/// A folder, open.
 pub struct DirHandle {
     path: PathBuf,
     dir: File,
@@ -39,7 +38,7 @@ impl DirHandle {
     /// Whether its path still leads to it.
     ///
     /// # Errors
-    /// When nothing can be said of what the path leads to.
+    /// If `stat` fails for any reason other than a missing path.
     pub(super) fn is_still_there(&self) -> std::io::Result<bool> {
         match self.path.metadata() {
             Ok(meta) => Ok((meta.dev(), meta.ino()) == self.identity),
@@ -52,7 +51,7 @@ impl DirHandle {
         self.identity.0
     }
 
-    /// The path of a file in it, for people.
+    /// The full path of a file in the folder, mainly for messages.
     pub(super) fn shown(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
@@ -61,7 +60,7 @@ impl DirHandle {
         Ok(rustix::fs::openat(&self.dir, name, flags | OFlags::CLOEXEC, MODE)?.into())
     }
 
-    /// Closes a file to other users, if the file system has permissions.
+    /// Restricts a file to its owner, if the file system supports permissions.
     pub(super) fn make_private(&self, name: &str) {
         if rustix::fs::statat(&self.dir, name, AtFlags::empty()).is_ok_and(|stat| stat.st_mode & 0o077 != 0) {
             if let Err(error) = rustix::fs::chmodat(&self.dir, name, MODE, AtFlags::empty()) {
@@ -70,7 +69,7 @@ impl DirHandle {
         }
     }
 
-    /// Whether a file is in it, and how long it is.
+    /// The length of a file, or `None` if it is missing or inaccessible.
     pub(super) fn size_of(&self, name: &str) -> Option<u64> {
         let stat = rustix::fs::statat(&self.dir, name, AtFlags::empty()).ok()?;
         u64::try_from(stat.st_size).ok()
@@ -94,12 +93,12 @@ impl DirHandle {
         rustix::fs::fstatfs(&self.dir).is_ok_and(|stat| i128::from(stat.f_type) as u32 == BTRFS)
     }
 
-    /// Errors are left to the flushes of the files that they concern.
+    /// Ignores errors: flushing the affected files reports them.
     pub(super) fn sync_file_system(&self) {
         let _ = rustix::fs::syncfs(&self.dir);
     }
 
-    /// Makes the names in it durable.
+    /// Makes the directory entries durable.
     pub(super) fn sync(&self) -> std::io::Result<()> {
         self.dir.sync_all()
     }
@@ -108,7 +107,7 @@ impl DirHandle {
         rustix::fs::fstatvfs(&self.dir).ok().map(|stat| stat.f_blocks.saturating_mul(stat.f_frsize))
     }
 
-    /// Free bytes of the file system that it lies on; `None` when the system does not say.
+    /// Free bytes on the folder's file system, if known.
     pub(super) fn free(&self) -> Option<u64> {
         rustix::fs::fstatvfs(&self.dir).ok().map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
     }

@@ -1,7 +1,7 @@
 //! The LMDB environment of the embedded node: pins, segment accounts, and the changing [part](super::index::rows) of the index.
 //!
-//! LMDB's default flags, so that a commit is durable when it returns. The map is reserved once, large, and never
-//! resized: it is address space, not memory or disk, and a fixed map needs no moment without readers.
+//! It uses LMDB's default flags, so a commit is durable when it returns. The map is large and never resized:
+//! it costs only address space, and resizing would require stopping all readers.
 
 use super::digest::DigestedTable;
 use super::dir_handle::DirHandle;
@@ -15,20 +15,19 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Address space for the environment; what a 32-bit process can spare. Pins may take half of it: three million there.
+/// Size of the memory map. Pins may use half of it, which is three million pins on a 32-bit system.
 pub(super) const MAP_SIZE: u64 = if cfg!(target_pointer_width = "64") { 16 << 30 } else { 512 << 20 };
-/// The least that is tried when the system grants no more.
+/// The smallest map to fall back to when address space is short.
 const MIN_MAP_SIZE: u64 = 64 << 20;
-/// Read transactions at once: all blocking threads, and as many again for the tests' own.
+/// Concurrent read transactions: one per blocking thread, doubled for the threads of tests.
 const MAX_READERS: u32 = 126;
 
-/// Room that is set aside for it: a commit on a full disk copies some hundred pages at most.
-const SPARE: u64 = 2 << 20;
-/// It is set aside while so much is free.
-pub(super) const PLENTY: u64 = SPARE * 16;
-/// With less than this free, a write that was cut short is a full disk's.
-const FULL: u64 = 64 << 10;
-/// Its file.
+/// Disk space reserved for the database. A commit on a full disk copies at most a few hundred pages.
+const RESERVED_BYTES: u64 = 2 << 20;
+/// The reservation is made only while more than this many bytes are free.
+pub(super) const PLENTY: u64 = RESERVED_BYTES * 16;
+/// With fewer free bytes than this, an I/O error is attributed to a full disk.
+const DISK_FULL_BELOW: u64 = 64 << 10;
 pub(super) const FILE: &str = "data.mdb";
 pub(super) const PINS: &str = "pins";
 
@@ -38,10 +37,10 @@ pub(crate) type Table = Database<'static, Bytes, Bytes>;
 pub(crate) struct Tables {
     readers: Arc<ReaderPool>,
     env: Env<WithoutTls>,
-    held: Arc<DirHandle>,
-    /// So that content can still be removed when others have filled the disk.
+    dir: Arc<DirHandle>,
+    /// Reserved space that lets deletions commit on a full disk.
     spare: Arc<ReservedSpace>,
-    /// Why LMDB lets nobody at the environment until it is opened again.
+    /// The fatal error after which LMDB refuses all transactions until the environment is reopened.
     refused: Arc<OnceLock<Error>>,
     /// Bytes that the pins may take.
     pin_limit: u64,
@@ -52,7 +51,7 @@ pub(crate) struct Tables {
     pub(super) recent: Table,
     pub(super) removed: Table,
     pub(super) leaves: Table,
-    /// Segment number → what in it is alive.
+    /// Segment number → its [account](super::accounts).
     pub(super) segments: Table,
     /// Small named records.
     pub(super) meta: Table,
@@ -77,11 +76,11 @@ pub(crate) fn lmdb(doing: &str) -> impl Fn(heed::Error) -> Error + '_ {
 
 impl Tables {
     /// Opens or makes the environment in a folder. LMDB trusts its file, so that is [verified](super::rebuild) first.
-    pub(super) fn open(held: &Arc<DirHandle>, map_size: u64) -> Result<Tables> {
-        let folder = held.path();
-        // Programs up to pinfold 0.7 set room aside in a file of its own.
-        let _ = held.remove("ballast");
-        let (mut size, length) = (map_size, held.size_of(FILE).unwrap_or(0));
+    pub(super) fn open(dir: &Arc<DirHandle>, map_size: u64) -> Result<Tables> {
+        let folder = dir.path();
+        // Releases up to 0.7 reserve space in this separate file.
+        let _ = dir.remove("ballast");
+        let (mut size, length) = (map_size, dir.size_of(FILE).unwrap_or(0));
         let opening = format!("opening {}", folder.display());
         let env = loop {
             // A file that has filled its map still gets room to delete and to migrate.
@@ -104,8 +103,8 @@ impl Tables {
         Ok(Tables {
             readers: Arc::default(),
             env,
-            spare: Arc::new(ReservedSpace::behind(held.file(FILE, OFlags::RDWR).ok())),
-            held: held.clone(),
+            spare: Arc::new(ReservedSpace::behind(dir.file(FILE, OFlags::RDWR).ok())),
+            dir: dir.clone(),
             refused: Arc::default(),
             pin_limit: size / 2,
             is_nearly_full: Arc::default(),
@@ -139,19 +138,20 @@ impl Tables {
         self.is_nearly_full.store(pins > self.pin_limit || all + self.pin_limit / 2 > map, Ordering::Relaxed);
     }
 
-    /// A read transaction; short ones only.
+    /// Begins a read transaction, which must be kept short.
     pub(crate) fn read(&self) -> Result<Reader<'_>> {
         self.readers.take(&self.env).map_err(|e| self.note("reading the index", e))
     }
 
-    /// Changes the tables, durably, or not at all; one at a time, others wait. `work` runs again when room was made.
+    /// Runs `work` in a durable write transaction, waiting for any other writer. If the disk is full,
+    /// releases the reserved space and runs `work` again.
     pub(crate) fn change(
         &self,
         doing: &str,
         mut work: impl FnMut(&Tables, &mut RwTxn<'_>) -> heed::Result<()>,
     ) -> Result<()> {
-        if self.held.free().is_some_and(|free| free > PLENTY) {
-            self.spare.load(SPARE);
+        if self.dir.free().is_some_and(|free| free > PLENTY) {
+            self.spare.load(RESERVED_BYTES);
         }
         loop {
             let mut txn = self.env.write_txn().map_err(|e| self.note("writing the index", e))?;
@@ -165,18 +165,19 @@ impl Tables {
                 return Ok(());
             };
             let mut error = lmdb(doing)(error);
-            if error.kind() == Kind::Io && self.held.free().is_some_and(|free| free < FULL) {
+            if error.kind() == Kind::Io && self.dir.free().is_some_and(|free| free < DISK_FULL_BELOW) {
                 error = Error::full(format!("{error} (the disk is full)"));
             }
-            // A write transaction keeps others from making the file longer.
-            let alone = self.env.write_txn();
-            if error.kind() != Kind::Full || alone.is_err() || !self.spare.give_up() {
+            // Holding a write transaction keeps the file from growing while the reserve is released.
+            let write_lock = self.env.write_txn();
+            if error.kind() != Kind::Full || write_lock.is_err() || !self.spare.give_up() {
                 return Err(error);
             }
         }
     }
 
-    /// A commit that failed at its very end, whoever made it, closes the environment to all who come later.
+    /// Converts an LMDB error, and records it if it is fatal: after a commit fails in its last step, LMDB
+    /// refuses every further transaction.
     fn note(&self, doing: &str, error: heed::Error) -> Error {
         let closed = matches!(error, heed::Error::Mdb(MdbError::Panic));
         let error = lmdb(doing)(error);
@@ -233,11 +234,11 @@ mod tests {
     #[test]
     fn an_index_that_a_failed_commit_has_closed_says_so_until_it_is_opened_again() {
         let folder = tempfile::tempdir().expect("a folder");
-        let held = Arc::new(DirHandle::open(folder.path()).expect("held"));
-        let tables = Tables::open(&held, MAP_SIZE).expect("an index");
+        let dir = Arc::new(DirHandle::open(folder.path()).expect("held"));
+        let tables = Tables::open(&dir, MAP_SIZE).expect("an index");
         tables.note("reading", heed::Error::Mdb(MdbError::ReadersFull));
         assert_eq!(tables.refused(), None);
-        // Whoever meets it, all who share the index know.
+        // An error that one clone runs into is visible to all of them.
         let error = tables.clone().note("reading", heed::Error::Mdb(MdbError::Panic));
         assert_eq!((error.kind(), tables.refused()), (Kind::Io, Some(error)));
     }

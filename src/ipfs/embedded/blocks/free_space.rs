@@ -1,24 +1,25 @@
-//! How far blocks may fill the disk that they lie on, and how a full one is emptied.
+//! Limits on how far blocks may fill the disk.
 //!
-//! Blocks stop while [`StoreConfig::reserve`](super::StoreConfig::reserve) bytes are free: the log and the state of the
-//! cluster lie on the same card as a rule, and without room for them not even a pin could be removed. Copies that a
-//! compaction makes may go on to a quarter of it, since they give back more than they take, and leave enough for new
-//! pins. Where others have taken that too, the bytes of dead blocks are given back in place ([`super::compact`]).
+//! New blocks must leave [`StoreConfig::reserve`](super::StoreConfig::reserve) bytes free. The cluster's log
+//! and state are usually on the same card, and without space for them not even a pin could be removed.
+//! Compaction frees more than it writes, so its copies need only leave a quarter of the reserve, which is
+//! still enough for new pins. If other programs have used that space too, compaction punches holes instead
+//! ([`super::compact`]).
 
 use super::{Shared, StoreConfig};
 use pinfold_base::error::{Error, Result};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-/// Of a small file system blocks leave at least this part free.
-const SMALLEST_PART: u64 = 4;
-/// Copies may use all but this part of the reserve.
+/// The reserve is at most the file system's size divided by this.
+const RESERVE_DIVISOR: u64 = 4;
+/// Compaction leaves the reserve divided by this free.
 pub(super) const COPIES_LEAVE: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WritePurpose {
     Blocks,
-    /// Copies of living ones, so that the dead among them can go.
+    /// Writes that lead to space being freed: compaction's copies of live blocks, and the migrated index.
     Copies,
 }
 
@@ -26,7 +27,7 @@ impl StoreConfig {
     /// The reserve of a store in this folder, which exists: [`StoreConfig::RESERVE`], or less on a small disk.
     pub(crate) fn reserve_in(folder: &Path) -> u64 {
         rustix::fs::statvfs(folder).map_or(Self::RESERVE, |stat| {
-            Self::RESERVE.min(stat.f_blocks.saturating_mul(stat.f_frsize) / SMALLEST_PART)
+            Self::RESERVE.min(stat.f_blocks.saturating_mul(stat.f_frsize) / RESERVE_DIVISOR)
         })
     }
 }
@@ -48,7 +49,7 @@ impl Shared {
         }
     }
 
-    /// Refuses new blocks and pins while removing pins is still sure to work.
+    /// Refuses new blocks and pins early enough that the database still has space to remove pins.
     pub(super) fn check_database_room(&self) -> Result<()> {
         if self.tables.is_nearly_full() {
             return Err(Error::full(format!(
@@ -61,9 +62,9 @@ impl Shared {
     }
 
     /// Refuses to write into the reserve.
-    pub(super) fn check_room(&self, needed: u64, what: WritePurpose) -> Result<()> {
+    pub(super) fn check_room(&self, needed: u64, purpose: WritePurpose) -> Result<()> {
         let (Some(free), reserve) = (self.folder.free(), self.config.reserve) else { return Ok(()) };
-        let kept = if what == WritePurpose::Copies { reserve / COPIES_LEAVE } else { reserve };
+        let kept = if purpose == WritePurpose::Copies { reserve / COPIES_LEAVE } else { reserve };
         if free >= kept.saturating_add(needed) {
             return Ok(());
         }

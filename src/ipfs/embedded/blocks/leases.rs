@@ -1,32 +1,33 @@
-//! What a collection must not touch although no pin reaches it yet: the blocks of whoever is at work.
+//! Leases protect blocks that are in use, but not pinned yet, from garbage collection.
 //!
-//! An upload and a running pin each hold a *lease*. What is put under a lease, or found by it, stays until the lease
-//! ends, and not a moment longer: what an upload that broke off has left is garbage at once, and a pin that is durable
-//! needs no other protection. No clock decides. A block that is put without a lease may go with the next collection, as
-//! in Kubo; who will pin what others put holds a lease on all such blocks meanwhile.
+//! Each upload and each running pin holds a *lease*. Blocks stored or visited under it are protected exactly
+//! until it ends; there is no timeout. So the blocks of an aborted upload are garbage immediately, and those
+//! of a finished pin are protected by the pin. As in Kubo, a block that is put without a lease may be removed
+//! by the next collection. A caller that intends to pin such blocks holds an *open* lease, which covers all
+//! of them.
 //!
-//! A collection looks at the pins once, at its beginning. So what anybody touches while it runs stays until it is over,
-//! and so does what a lease held that ends meanwhile: its pin may have come too late to be seen.
+//! A collection lists the pins only once, when it starts. It must therefore spare every block that is touched
+//! while it runs, and the blocks of leases that end meanwhile, whose pins it may have missed.
 //!
-//! Hashes are kept as keyed 44-bit fingerprints; should two ever collide, a block is kept that could go, never the
-//! other way.
+//! Hashes are stored as keyed 44-bit fingerprints. A collision can keep a dead block, but never removes a
+//! live one.
 
 use cid::Hash;
 use pinfold_base::error::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
-/// Most blocks that are remembered for all leases together: half a tebibyte of ordinary chunks, in 9 MiB. The lease that
-/// goes beyond keeps everything, and with it all collections away, until it ends.
-const MAX_REMEMBERED: usize = 1 << 21;
+/// Limit on the blocks tracked across all leases: half a tebibyte of ordinary chunks, in 9 MiB of memory. A
+/// lease that exceeds it protects every block, so no collection can start until it ends.
+const MAX_TRACKED: usize = 1 << 21;
 
-/// Whoever is at work; 0 is nobody.
+/// 0 means no lease.
 pub(crate) type LeaseId = u64;
 
 /// A set that takes little more than four bytes for each member, and never needs a second copy of itself to grow.
 #[derive(Default)]
 struct Fingerprints {
-    /// The lowest 32 bits, sorted, by the highest 12.
+    /// Maps the top 12 bits of a fingerprint to a sorted list of the low 32 bits.
     buckets: BTreeMap<u16, Vec<u32>>,
     count: usize,
 }
@@ -68,11 +69,11 @@ impl LeasedKeys {
         }
     }
 
-    fn add(&mut self, fingerprint: u64, remembered: &mut usize, most: usize) {
+    fn add(&mut self, fingerprint: u64, tracked: &mut usize, limit: usize) {
         let LeasedKeys::These(blocks) = self else { return };
-        *remembered += usize::from(blocks.insert(fingerprint));
-        if *remembered > most {
-            *remembered -= blocks.count;
+        *tracked += usize::from(blocks.insert(fingerprint));
+        if *tracked > limit {
+            *tracked -= blocks.count;
             *self = LeasedKeys::Everything;
         }
     }
@@ -89,13 +90,13 @@ pub(super) struct Leases {
     keys: RandomState,
     last: LeaseId,
     running: HashMap<LeaseId, LeasedKeys>,
-    /// Those that hold what is put without a lease, too.
+    /// The leases that also cover blocks put without a lease.
     open: BTreeSet<LeaseId>,
-    /// While a collection runs: what was touched since it began, and then what leases held that have ended since.
+    /// During a collection: the blocks touched since it began, and those of the leases that have ended since.
     collecting: Option<(LeasedKeys, Vec<LeasedKeys>)>,
-    /// Fingerprints in all of these.
-    remembered: usize,
-    most: usize,
+    /// Total number of fingerprints in `running` and `collecting`.
+    tracked: usize,
+    limit: usize,
     /// Something may have become garbage since the last collection began.
     litter: bool,
 }
@@ -108,8 +109,8 @@ impl Leases {
             running: HashMap::new(),
             open: BTreeSet::new(),
             collecting: None,
-            remembered: 0,
-            most: MAX_REMEMBERED,
+            tracked: 0,
+            limit: MAX_TRACKED,
             litter: true,
         }
     }
@@ -120,7 +121,7 @@ impl Leases {
         self.last
     }
 
-    /// A lease on whatever is put without one.
+    /// Starts a lease that covers every block put without a lease of its own.
     pub(super) fn begin_open(&mut self) -> LeaseId {
         let lease = self.begin();
         self.open.insert(lease);
@@ -133,33 +134,33 @@ impl Leases {
         let Some(kept) = self.running.remove(&lease) else { return };
         match &mut self.collecting {
             Some((_, ended)) => ended.push(kept),
-            None => self.remembered -= kept.len(),
+            None => self.tracked -= kept.len(),
         }
     }
 
-    /// A block is put or come across, on behalf of a lease or of nobody.
+    /// Records that a block was stored or visited under `lease`, which may be 0.
     pub(super) fn touch(&mut self, hash: &Hash, lease: LeaseId) {
         let fingerprint = self.keys.hash_one(hash);
         if let Some((since, _)) = &mut self.collecting {
-            since.add(fingerprint, &mut self.remembered, self.most);
+            since.add(fingerprint, &mut self.tracked, self.limit);
         }
         if let Some(kept) = self.running.get_mut(&lease) {
-            kept.add(fingerprint, &mut self.remembered, self.most);
+            kept.add(fingerprint, &mut self.tracked, self.limit);
         }
         if lease == 0 {
             for open in &self.open {
                 let Some(kept) = self.running.get_mut(open) else { continue };
-                kept.add(fingerprint, &mut self.remembered, self.most);
+                kept.add(fingerprint, &mut self.tracked, self.limit);
             }
         }
     }
 
-    /// A collection begins; refused while nobody knows what is in use.
+    /// Starts a collection. Fails while a lease has too many blocks to track.
     pub(super) fn begin_collection(&mut self) -> Result<()> {
         if self.running.values().any(|kept| matches!(kept, LeasedKeys::Everything)) {
             return Err(Error::unavailable(format!(
                 "an upload or a pin of more than {} blocks is running: collect garbage afterwards",
-                self.most
+                self.limit
             )));
         }
         self.collecting = Some((LeasedKeys::These(Fingerprints::default()), Vec::new()));
@@ -169,10 +170,10 @@ impl Leases {
 
     pub(super) fn end_collection(&mut self) {
         let Some((since, ended)) = self.collecting.take() else { return };
-        self.remembered -= since.len() + ended.iter().map(LeasedKeys::len).sum::<usize>();
+        self.tracked -= since.len() + ended.iter().map(LeasedKeys::len).sum::<usize>();
     }
 
-    /// A pin was removed.
+    /// Records that a pin was removed, so there may be new garbage.
     pub(super) fn litter(&mut self) {
         self.litter = true;
     }
@@ -222,7 +223,7 @@ mod tests {
         assert!(!leases.protects(&hash));
         leases.touch(&hash, lease);
         assert!(!leases.protects(&hash), "what comes after its end is nobody's");
-        assert_eq!(leases.remembered, 0);
+        assert_eq!(leases.tracked, 0);
     }
 
     #[test]
@@ -261,7 +262,7 @@ mod tests {
         assert!(leases.protects(&before) && leases.protects(&after));
         leases.end_collection();
         assert!(!leases.protects(&before) && !leases.protects(&after));
-        assert_eq!(leases.remembered, 0);
+        assert_eq!(leases.tracked, 0);
     }
 
     #[test]
@@ -276,7 +277,7 @@ mod tests {
 
     #[test]
     fn too_many_blocks_to_remember_keep_everything_until_that_lease_ends() {
-        let (other, mut leases) = (sha256(b"other"), Leases { most: 1_000, ..Leases::new() });
+        let (other, mut leases) = (sha256(b"other"), Leases { limit: 1_000, ..Leases::new() });
         let (small, large) = (leases.begin(), leases.begin());
         leases.touch(&other, small);
         for n in 0..2_000u64 {
@@ -287,6 +288,6 @@ mod tests {
         leases.end(large);
         leases.begin_collection().unwrap();
         assert!(leases.protects(&other) && !leases.protects(&sha256(b"anything")));
-        assert_eq!(leases.remembered, 1);
+        assert_eq!(leases.tracked, 1);
     }
 }

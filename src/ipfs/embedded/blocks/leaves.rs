@@ -23,7 +23,8 @@ impl Shared {
         Ok(row.and_then(|bitmap| bitmap.get(byte)).is_some_and(|bits| bits & mask != 0))
     }
 
-    /// They can take megabytes, so on a full disk they wait, and leave the spare room to deletions.
+    /// The new leaf bits to commit. They can take megabytes, so on a nearly full disk they are held back to
+    /// leave the reserved space for deletions.
     pub(super) fn leaves_to_commit(&self) -> RoaringTreemap {
         let leaves = self.new_leaves.lock().clone();
         if leaves.is_empty() || self.folder.free().is_some_and(|free| free < PLENTY) {
@@ -32,7 +33,8 @@ impl Shared {
         leaves
     }
 
-    /// Takes the verified bytes of a block. What they show is written with the next commit, so reading causes no writes.
+    /// Records whether a block is a leaf, given its verified bytes. This is saved with the next commit, so
+    /// reading causes no writes.
     pub(super) fn note_content(&self, entry: &Entry, data: &[u8]) {
         if !entry.record.is_leaf && entry.id < legacy::FIRST_ID && is_bare_data(data, data.len()) {
             self.new_leaves.lock().insert(entry.id);

@@ -10,7 +10,7 @@ use crate::unixfs::node::MAX_BLOCK;
 use pinfold_base::error::{Error, Result};
 use std::ops::Bound;
 
-/// Its entries have ids from here on, and all others have lower ones.
+/// The lowest id of a legacy entry. All other entries have lower ids.
 pub(super) const FIRST_ID: BlockId = 1 << 42;
 /// Rows that are read in one transaction.
 const BATCH: usize = 2_048;

@@ -13,12 +13,12 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Record heads that are looked up for one batch.
-const HEADS: usize = 256;
+const HEADERS_PER_BATCH: usize = 256;
 
 enum Source {
     Index(Range<BlockId>),
-    /// The legacy rows that the record heads of a file lead to, which spares reading all rows unless a head is damaged.
+    /// Looks up legacy rows by the hashes in a file's record headers. This avoids scanning all rows, unless a
+    /// header is damaged.
     LegacyHeads {
         file: u32,
         offset: u64,
@@ -65,7 +65,7 @@ impl Listing {
         Listing { shared: shared.clone(), sources, file }
     }
 
-    /// A batch can be empty before the end. Blocks.
+    /// Blocking. An empty batch does not mean the end; `None` does.
     pub(super) fn next_batch(&mut self) -> Result<Option<Vec<Entry>>> {
         let Shared { index, tables, .. } = &*self.shared;
         let is_complete = self.file.as_ref().is_some_and(|file| file.listed.len() >= file.expected);
@@ -99,7 +99,7 @@ impl Listing {
 
 fn rows_of_heads(shared: &Shared, file: u32, offset: &mut u64) -> Result<Option<Vec<Entry>>> {
     let Ok(Some(segment)) = Segment::open(&shared.folder, file) else { return Ok(None) };
-    let hashes = segment.hashes_in_heads(offset, HEADS)?;
+    let hashes = segment.hashes_in_heads(offset, HEADERS_PER_BATCH)?;
     let rows = hashes.iter().filter_map(|hash| legacy::find(&shared.tables, hash).transpose());
     (!hashes.is_empty()).then(|| rows.collect()).transpose()
 }

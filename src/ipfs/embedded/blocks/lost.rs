@@ -1,7 +1,7 @@
 //! The durable list of blocks that this store should have and does not.
 //!
-//! A block enters the list in the transaction that removes it from the index, or when a walk finds it missing below a
-//! pin. It leaves in the transaction that indexes it again. The rows share the table of small records.
+//! A block enters the list in the transaction that removes it from the index, or when a walk finds it missing
+//! below a pin. It leaves in the transaction that indexes it again. The rows are in the `meta` table.
 
 use super::env::{lmdb, Tables};
 use super::notes::{DAMAGED, UNREAD};
@@ -29,7 +29,8 @@ const FORMAT: u8 = 1;
 pub(super) struct LossRecord {
     /// Its entry, or what remained of its bytes, showed a dag-pb node without links.
     leaf: bool,
-    /// Where it lies, if the disk refused to read it or its file is damaged. That may pass, and it may be the only copy.
+    /// The block's location, if the read failed or its file is damaged. The failure may be temporary, and
+    /// this may be the only copy.
     unread: Option<[u8; 12]>,
 }
 
@@ -56,14 +57,14 @@ pub(super) fn key_of(multihash: &[u8]) -> Vec<u8> {
     [PREFIX, multihash].concat()
 }
 
-/// The list's counters, and the bells of those who work on it.
+/// Counters and notifications for the list of lost blocks.
 #[derive(Default)]
 pub(crate) struct LossTracker {
     listed: AtomicU64,
     generation: AtomicU64,
     found: AtomicU64,
     repaired: AtomicU64,
-    /// Blocks may be missing that the list does not have.
+    /// Set when blocks may be missing that are not on the list.
     search_is_due: AtomicBool,
     /// Notified whenever the list changes.
     pub(crate) changed: Notify,
@@ -111,7 +112,7 @@ impl LossTracker {
         self.changed.notify();
     }
 
-    /// Takes in a committed change of the list.
+    /// Updates the counters after a change to the list has been committed.
     pub(super) fn note(&self, added: u64, repaired: u64) {
         self.repaired.fetch_add(repaired, SeqCst);
         self.listed.fetch_add(added, SeqCst);
@@ -176,7 +177,7 @@ impl BlockStore {
         Ok(self.shared.loss_of(cid.hash())?.is_some())
     }
 
-    /// Whether other blocks may hang below this lost one.
+    /// Whether this lost block may link to other blocks.
     pub(crate) fn may_hide_blocks(&self, cid: &Cid) -> Result<bool> {
         let is_leaf =
             cid.codec() == hash::DAG_PB && self.shared.loss_of(cid.hash())?.is_some_and(|loss| loss.leaf);
@@ -186,12 +187,12 @@ impl BlockStore {
     /// A block that the disk refused to read earlier, if it can be read now.
     pub(crate) fn read_again(&self, hash: &Hash) -> Option<Bytes> {
         let at = BlockLocation::from_bytes(&self.shared.loss_of(hash).ok()??.unread?).ok()?;
-        // By its name: the file may have been replaced.
+        // Bypass the cache of open segments: the file may have been replaced.
         let data = Segment::open(&self.shared.folder, at.segment).ok()??.read(hash, at).ok()?;
         hash::matches(hash, &data).ok()?.then_some(data)
     }
 
-    /// Lists those of these blocks that are neither stored nor listed.
+    /// Lists the given blocks as lost, unless they are stored or already listed.
     pub(crate) async fn record_missing(&self, cids: &[Cid]) -> Result<()> {
         let hashes = cids.iter().map(|cid| *cid.hash()).collect();
         self.ask(|reply| WriterOp::Missing { hashes, reply }).await

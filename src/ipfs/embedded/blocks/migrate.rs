@@ -22,14 +22,14 @@ use std::time::Duration;
 
 /// Bytes that a block takes in the new index. The temporary file and merged maps need as much again.
 const BYTES_PER_BLOCK: u64 = 64;
-/// Each table gets this many times the least number of entries, since every table costs a commit.
+/// Migration writes tables of this many times the usual size, since every table costs a commit.
 const TABLE_FACTOR: usize = 4;
 /// The rows are divided into at most so many parts, each of which is sorted in memory.
 const MAX_PARTS: u64 = 128;
 /// Bytes that a part collects before they are written.
 const CHUNK: usize = 64 << 10;
 const TEMPORARY: &str = "migration.tmp";
-const RETRY: Duration = Duration::from_secs(3_600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(3_600);
 
 struct Chunk {
     offset: u64,
@@ -56,9 +56,10 @@ struct LocationSort {
     ranks: BTreeMap<u32, FileRank>,
     part_size: u64,
     parts: BTreeMap<u64, Part>,
-    /// The part that is being taken. It is reused, since each blocking thread would keep the memory of one that it had freed.
+    /// The part being drained. The buffer is reused, because the allocator would retain a freed one for each
+    /// blocking thread.
     current: Vec<u8>,
-    /// Where its remaining records start, the last first.
+    /// Offsets of the remaining records in `current`, in reverse disk order.
     starts: Vec<(BlockLocation, u32)>,
 }
 
@@ -182,7 +183,7 @@ impl BlockStore {
         while let Err(error) = self.migrate().await {
             let cause = if error.kind() == Kind::Full { "needs more room" } else { "has failed" };
             log::warn!("migrating the block index {cause}, and will be tried again: {error}");
-            smol::future::or(self.shared.compacted.wait(), runtime::doze(RETRY)).await;
+            smol::future::or(self.shared.compacted.wait(), runtime::doze(RETRY_INTERVAL)).await;
         }
     }
 

@@ -7,18 +7,22 @@
 //! get ──> index ─> pread from the segment ─> hash checked ─> bytes
 //! ```
 //!
-//! * Blocks are keyed by multihash: CIDv0, CIDv1 and every codec share one copy. Identity CIDs need no storage.
-//! * The segments are the truth. The index lags: after a crash the tail of the last segments is read again from the
-//!   index's mark, each record is checked by its hash, and a torn end is cut off.
-//! * One thread writes. Whoever waits while it flushes is served by the next flush together.
-//! * Removing is forgetting in the index; the space comes back when the segments are [compacted](compact).
-//! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored again.
-//! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`repair`], [`rebuild`]).
-//! * What is on disk never exceeds `storage_max`, and the file system keeps its reserve ([`free_space`]).
+//! * Blocks are keyed by multihash: CIDv0, CIDv1 and every codec share one copy. Identity CIDs need no
+//!   storage.
+//! * The segments (block files) are authoritative, and the index lags behind them. Its *mark* is the position
+//!   up to which it is complete. After a crash, the records past the mark are verified and indexed, and a
+//!   torn tail is truncated.
+//! * There is one writer thread. Puts that arrive during a flush share the next one.
+//! * Removing a block only deletes its index entry; [compaction](compact) reclaims the space.
+//! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored
+//!   again.
+//! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`repair`],
+//!   [`rebuild`]).
+//! * Puts never take disk usage beyond `storage_max`, or into the file system's reserve ([`free_space`]).
 //!
-//! The store must never: acknowledge a durable put before the flush; serve bytes that do not have their hash; remove
-//! a block that [`leases`] protects; write after a failed flush (what the disk then holds is unknown until a restart
-//! has read it again).
+//! The store must never: acknowledge a durable put before the flush; serve bytes that do not match their
+//! hash; remove a block that [`leases`] protects; write after a failed flush (the disk's contents are then
+//! unknown until recovery has read them).
 
 mod accounts;
 mod collection_progress;
@@ -83,22 +87,22 @@ use writer::{BlockWriter, WriterOp};
 
 pub(crate) use cid::Hash;
 
-/// Requests that may wait for the writer; more put the callers to sleep.
-const QUEUE: usize = 256;
+/// Requests that can be queued for the writer before callers have to wait.
+const QUEUE_CAPACITY: usize = 256;
 /// Segment files kept open for reading.
 const OPEN_SEGMENTS: usize = 64;
-/// How often a read looks again when the block moved to another segment meanwhile.
-const MOVES: usize = 4;
+/// Reads are retried, because compaction may move a block between the lookup and the read.
+const READ_ATTEMPTS: usize = 4;
 /// Bytes that hold the tag and the length of a dag-pb node's data field.
 const LEAF_HEAD: usize = 8;
 
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// Its folder; made when it is not there.
+    /// Created if it does not exist.
     pub folder: PathBuf,
-    /// Hard limit for what is on disk, bytes; `None`: only the reserve is one.
+    /// Hard limit on disk usage, in bytes. With `None`, only the reserve limits the store.
     pub storage_max: Option<u64>,
-    /// Free bytes that the file system keeps, for the rest of the board.
+    /// Bytes to leave free on the file system for the rest of the board.
     pub reserve: u64,
     /// Size at which a new segment is begun; less than 4 GiB.
     pub segment_size: u64,
@@ -110,8 +114,8 @@ pub struct StoreConfig {
 impl StoreConfig {
     /// Default of [`StoreConfig::segment_size`]: a segment is copied within seconds even on an SD card.
     pub const SEGMENT: u64 = 256 << 20;
-    /// Default of [`StoreConfig::reserve`]: eight times what the cluster's databases keep for themselves, so that they
-    /// and a system upgrade still find room on a card that blocks have filled.
+    /// Default of [`StoreConfig::reserve`]: eight times the reserve of the cluster's databases, so that they
+    /// and a system upgrade still have space on a card that is full of blocks.
     pub const RESERVE: u64 = 512 << 20;
 
     pub fn new(folder: impl Into<PathBuf>, storage_max: impl Into<Option<u64>>) -> Self {
@@ -147,14 +151,14 @@ pub struct Usage {
     pub blocks: u64,
 }
 
-/// The store. Clones share it. Calls block (short reads from the page cache at best) unless they are `async`.
+/// A handle to the store; clones share it. Methods that are not `async` may block on disk reads.
 #[derive(Clone)]
 pub struct BlockStore {
     shared: Arc<Shared>,
     writer: Arc<WriterHandle>,
 }
 
-/// The way to the writer thread, which ends with the last clone of the store.
+/// Owns the writer thread, and stops it when the last clone of the store is dropped.
 struct WriterHandle {
     ops: async_channel::Sender<WriterOp>,
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
@@ -169,8 +173,8 @@ impl Drop for WriterHandle {
     }
 }
 
-/// Somebody at work, an upload or a running pin: what is put under this lease, or found by it, no collection touches
-/// until it is dropped. It does not keep the store open.
+/// Protects the blocks of an upload or a running pin. Blocks that are stored or visited under the lease are
+/// safe from garbage collection until it is dropped. It does not keep the store open.
 #[derive(Debug)]
 pub struct Lease {
     shared: Weak<Shared>,
@@ -178,7 +182,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Whether its store is closed, and nothing left to hold.
+    /// Whether the store has been dropped, so that the lease no longer protects anything.
     pub fn is_over(&self) -> bool {
         self.shared.strong_count() == 0
     }
@@ -196,11 +200,11 @@ impl Drop for Lease {
     }
 }
 
-/// What readers and the writer thread share.
+/// State shared between readers and the writer thread.
 struct Shared {
     config: StoreConfig,
     folder: Arc<DirHandle>,
-    /// The first write that the disk refused for another reason than room.
+    /// The first write error other than a full disk.
     trouble: Mutex<Option<Error>>,
     collection: Mutex<Option<CollectionProgress>>,
     /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it every minute, which
@@ -230,7 +234,7 @@ struct Shared {
 struct OpenSegments(Vec<Arc<Segment>>);
 
 impl BlockStore {
-    /// Opens or makes the store, reading again what the index does not know yet.
+    /// Opens or creates the store, and indexes any records that the index does not cover yet.
     ///
     /// # Errors
     /// When the folder cannot be used, another process uses it, or it has a newer format.
@@ -241,22 +245,23 @@ impl BlockStore {
     fn open_verifying(config: StoreConfig, is_suspect: bool) -> Result<BlockStore> {
         let folder = config.folder.clone();
         pinfold_base::durable::make_folder(&folder)?;
-        let held = Arc::new(DirHandle::open(&folder)?);
-        let lock = lock_folder(&held)?;
-        let is_suspect = rebuild::note_opened(&held) || is_suspect;
-        let (tables, index_fault) = rebuild::open_index(&held, &config, is_suspect)?;
-        // LMDB flushes its file, not the name; whoever made it may have been killed before this.
-        held.sync().context(format!("flushing the folder {}", folder.display()))?;
-        // The index was opened at the path, everything else in the folder that is held.
-        if !held.is_still_there().context(format!("looking at {}", folder.display()))? {
+        let dir = Arc::new(DirHandle::open(&folder)?);
+        let lock = lock_folder(&dir)?;
+        let is_suspect = rebuild::note_opened(&dir) || is_suspect;
+        let (tables, index_fault) = rebuild::open_index(&dir, &config, is_suspect)?;
+        // LMDB flushes its file but not the directory entry, and the process that created the file may have
+        // been killed before it got here.
+        dir.sync().context(format!("flushing the folder {}", folder.display()))?;
+        // LMDB opens its file by path, while everything else uses the handle. Both must be the same folder.
+        if !dir.is_still_there().context(format!("looking at {}", folder.display()))? {
             return Err(Error::unavailable(format!("{} was just unmounted", folder.display())));
         }
-        recover::claim_format(&tables, &held)?;
-        let (index, faults) = Index::open(held.clone(), IndexRows::read(&tables)?)?;
+        recover::claim_format(&tables, &dir)?;
+        let (index, faults) = Index::open(dir.clone(), IndexRows::read(&tables)?)?;
         let shared = Arc::new(Shared {
             losses: LossTracker::load(&tables)?,
             tables,
-            folder: held,
+            folder: dir,
             trouble: Mutex::default(),
             collection: Mutex::default(),
             incident: OnceLock::new(),
@@ -281,14 +286,14 @@ impl BlockStore {
             return BlockStore::open_verifying(config, true);
         }
         let writer = recovered?;
-        let (ops, queue) = async_channel::bounded(QUEUE);
+        let (ops, queue) = async_channel::bounded(QUEUE_CAPACITY);
         let thread =
             std::thread::Builder::new().name("pinfold-blocks".into()).spawn(move || writer.run(&queue));
         let thread = thread.context("starting the block writer")?;
         Ok(BlockStore { shared, writer: Arc::new(WriterHandle { ops, thread: Mutex::new(Some(thread)) }) })
     }
 
-    /// Stores blocks whose hashes the caller has checked. All or none of them.
+    /// Stores all of the blocks or none. The caller must have verified their hashes.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::TooLarge`] for an oversized block, [`pinfold_base::Kind::Full`] at a limit, [`pinfold_base::Kind::Io`].
@@ -296,7 +301,7 @@ impl BlockStore {
         self.put_under(0, blocks, durability).await
     }
 
-    /// As [`BlockStore::put`], on behalf of somebody who holds a lease.
+    /// Like [`BlockStore::put`], but adds the blocks to `lease`.
     pub(crate) async fn put_under(
         &self,
         lease: LeaseId,
@@ -336,11 +341,11 @@ impl BlockStore {
         receiver.await.map_err(|_| closed())?
     }
 
-    /// One block, its hash checked.
+    /// Reads a block and verifies its hash.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Corrupt`] when the disk gave back other bytes or none; the block is then listed as lost, so that it
-    /// can be put or fetched again.
+    /// [`pinfold_base::Kind::Corrupt`] if the block is damaged or unreadable. It is then listed as lost, so
+    /// that it can be put or fetched again.
     pub fn get(&self, cid: &Cid) -> Result<Option<Bytes>> {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Some(Bytes::copy_from_slice(content)));
@@ -366,15 +371,16 @@ impl BlockStore {
             at.segment,
             at.offset
         );
-        // Whatever the caller asks of the writer next finds the block gone. A closed store leaves it to the next reader.
+        // The queue is ordered, so the block is gone before the writer sees this caller's next request. If
+        // the store is closed, a later read finds the damage again.
         let _ = self.writer.ops.send_blocking(WriterOp::Forget { record, loss });
         Err(Error::corrupt(format!(
             "block {cid} is damaged on disk: it is being fetched again from another board, so try again in a moment"
         )))
     }
 
-    /// One block, as it was written: by its checksum, which costs a tenth of its hash. For who checks the hash himself, and
-    /// for a walk over everything that is here.
+    /// Reads a block and verifies only its checksum, which costs a tenth as much as hashing. Use it when the
+    /// recipient verifies the hash, or to walk the whole store.
     pub fn get_as_written(&self, cid: &Cid) -> Result<Option<Bytes>> {
         if hash::inline_content(cid).is_none() {
             let Some(entry) = self.find(cid)? else { return Ok(None) };
@@ -395,7 +401,8 @@ impl BlockStore {
         block
     }
 
-    /// Makes way for a new copy of a block, if the stored one is damaged: a put skips what is in the index.
+    /// Drops the stored copy of a block if it is damaged. Otherwise a put would skip the good copy as a
+    /// duplicate.
     pub(crate) fn discard_if_damaged(&self, cid: &Cid) -> Result<()> {
         match self.get_as_written(cid) {
             Err(error) if error.kind() != pinfold_base::Kind::Corrupt => Err(error),
@@ -420,7 +427,7 @@ impl BlockStore {
         Usage { bytes: self.shared.used(), blocks: self.shared.blocks.load(Ordering::Relaxed) }
     }
 
-    /// The total and the free bytes of its file system, which the kernel knows without the disk.
+    /// Total and free bytes of the store's file system. Does not wake the disk.
     pub fn disk_space(&self) -> Option<(u64, u64)> {
         self.shared.folder.size().zip(self.shared.folder.free())
     }
@@ -429,22 +436,23 @@ impl BlockStore {
         &self.shared.config.folder
     }
 
-    /// Whether the path of the folder still leads to the store, and not to what its disk was mounted over.
+    /// Whether the folder's path still leads to the store. After an unmount it leads to the bare mount point.
     pub fn is_still_there(&self) -> std::io::Result<bool> {
         self.shared.folder.is_still_there()
     }
 
-    /// Number of the device that the store lies on.
+    /// Number of the device that holds the store.
     pub fn device(&self) -> u64 {
         self.shared.folder.device()
     }
 
-    /// Why the disk refused a write, other than for want of room, or how the index is damaged. The store must be opened again.
+    /// An error that requires reopening the store: a damaged index, or a write failure other than a full
+    /// disk.
     pub fn trouble(&self) -> Option<Error> {
         self.shared.trouble().or_else(|| self.shared.tables.refused())
     }
 
-    /// How much may be on disk; without a limit, as much as the disk has room for today.
+    /// The configured limit, or else the size to which the store could grow with the current free space.
     pub fn storage_max(&self) -> u64 {
         if self.shared.tables.is_nearly_full() {
             return self.usage().bytes;
@@ -465,27 +473,27 @@ impl BlockStore {
         }
     }
 
-    // What follows is for pins and the collection.
+    // Support for pinning and garbage collection.
 
-    /// Somebody begins to put or to look for blocks that belong together.
+    /// Starts a lease for an upload or a pin.
     pub(crate) fn lease(&self) -> Lease {
         Lease { shared: Arc::downgrade(&self.shared), id: self.shared.leases.lock().begin() }
     }
 
-    /// The same, unless it would have to wait for a collection.
+    /// Like [`BlockStore::lease`], but returns `None` instead of blocking while a collection holds the lock.
     pub(crate) fn try_lease(&self) -> Option<Lease> {
         Some(Lease { shared: Arc::downgrade(&self.shared), id: self.shared.leases.try_lock()?.begin() })
     }
 
-    /// A lease on everything that is put without one.
+    /// Starts a lease that covers every block put without a lease of its own.
     pub(crate) fn open_lease(&self) -> Lease {
         Lease { shared: Arc::downgrade(&self.shared), id: self.shared.leases.lock().begin_open() }
     }
 
-    /// The number of a lease, if it is one of this store.
+    /// The id of a lease that this store issued.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Unavailable`] for one from before the store was opened again.
+    /// [`pinfold_base::Kind::Unavailable`] if the store has been reopened since the lease began.
     pub(crate) fn number_of(&self, lease: &Lease) -> Result<LeaseId> {
         if std::ptr::eq(lease.shared.as_ptr(), Arc::as_ptr(&self.shared)) {
             return Ok(lease.id);
@@ -495,15 +503,16 @@ impl BlockStore {
         ))
     }
 
-    /// Somebody came across a block: it stays, whoever collects.
+    /// Adds a block to `lease`, and protects it from the running collection, if there is one.
     pub(crate) fn touch(&self, lease: LeaseId, hash: &Hash) {
         self.shared.leases.lock().touch(hash, lease);
     }
 
-    /// A collection begins: what is put from now on stays.
+    /// Starts a collection. Blocks that are put from now on are protected from it.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Unavailable`] when an upload or a pin is running that is too large to be told from garbage.
+    /// [`pinfold_base::Kind::Unavailable`] if a running upload or pin has too many blocks for its lease to
+    /// track.
     pub(crate) fn begin_collection(&self) -> Result<()> {
         self.shared.leases.lock().begin_collection()?;
         *self.shared.collection.lock() =
@@ -520,7 +529,7 @@ impl BlockStore {
         self.shared.leases.lock().is_any_running()
     }
 
-    /// A pin was removed: what it reached may be garbage.
+    /// Records that a pin was removed, so there may be new garbage.
     pub(crate) fn litter(&self) {
         self.shared.leases.lock().litter();
     }
@@ -553,7 +562,7 @@ impl BlockStore {
         self.shared.index.load_page(page)
     }
 
-    /// Forgets those of these blocks that nothing protects; returns them.
+    /// Removes the given blocks unless they are protected. Returns the removed ones.
     pub(crate) async fn remove(&self, hashes: Vec<Hash>) -> Result<Vec<Hash>> {
         let shared = self.shared.clone();
         let find =
@@ -561,7 +570,7 @@ impl BlockStore {
         self.remove_entries(runtime::unblock(find).await?).await
     }
 
-    /// The same without a lookup for each.
+    /// Like [`BlockStore::remove`], for entries that have already been looked up.
     pub(crate) async fn remove_entries(&self, entries: Vec<Entry>) -> Result<Vec<Hash>> {
         self.ask(|reply| WriterOp::Remove { entries, reply }).await
     }
@@ -583,7 +592,7 @@ fn is_bad_medium(error: &std::io::Error) -> bool {
         || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
 }
 
-/// Takes the folder for this process.
+/// Locks the folder against other processes.
 fn lock_folder(folder: &DirHandle) -> Result<FileLock> {
     let doing = format!("opening {}", folder.shown("lock").display());
     let file = folder.file("lock", OFlags::CREATE | OFlags::WRONLY).context(&doing)?;
@@ -597,8 +606,8 @@ fn lock_folder(folder: &DirHandle) -> Result<FileLock> {
 }
 
 impl Shared {
-    /// Remembers that the disk refused a write; the lack of room is none of its faults.
-    fn is_in_trouble(&self, error: &Error) {
+    /// Records the first I/O error. A full disk does not count.
+    fn record_write_error(&self, error: &Error) {
         if error.kind() == pinfold_base::Kind::Io {
             self.trouble.lock().get_or_insert_with(|| error.clone());
         }
@@ -623,7 +632,7 @@ impl Shared {
     /// A block's entry and its unchecked bytes; no bytes when the disk keeps failing to return them.
     fn read(&self, hash: &Hash) -> Result<Option<(Entry, Option<Bytes>)>> {
         let mut last = Err(Error::io("a block moves about"));
-        for _ in 0..MOVES {
+        for _ in 0..READ_ATTEMPTS {
             let Some(entry) = self.find(hash)? else { return Ok(None) };
             let at = entry.record.at;
             last = match self.segment(at.segment).map(|segment| segment.read(hash, at)) {
@@ -653,7 +662,7 @@ impl Shared {
             && is_bare_data(head, at.len as usize)
     }
 
-    /// What is left of an indexed block, unless it reads back with its hash.
+    /// Verifies an indexed block. Returns a loss record if it is unreadable or fails its hash.
     fn loss_at(&self, entry: &Entry) -> Result<Option<LossRecord>> {
         let record = &entry.record;
         let data = self.read(&record.hash)?.and_then(|(_, data)| data);

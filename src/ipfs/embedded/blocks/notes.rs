@@ -1,4 +1,4 @@
-//! What the store remembers about damage, in the table of small records.
+//! Records of damage, stored in the `meta` table.
 
 use super::accounts::segment_of;
 use super::env::lmdb;
@@ -8,18 +8,20 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use std::collections::BTreeMap;
 
-/// By segment: the [`shape`] of a damaged block file when it was last read through. It is read again when that changes.
+/// Key prefix, followed by a segment number. The value is the [`shape`] of a damaged block file at its last
+/// scan. The file is scanned again when its shape changes.
 pub(super) const DAMAGED: &[u8] = b"damaged/";
-/// By segment: the length of a block file that was deleted, in case a power cut undoes that.
+/// Key prefix, followed by a segment number. The value is the length of a deleted block file, so that the
+/// file is recognised if a power cut undoes the deletion.
 pub(super) const DELETED: &[u8] = b"deleted/";
-/// In place of a length: it is yet to be read through.
+/// Stored instead of a shape while the file still needs a full scan.
 pub(super) const UNREAD: u64 = u64::MAX;
 /// Set by any damage, until a collection has found all wanted content whole.
 pub(super) const AFTER_DAMAGE: &[u8] = b"after-damage";
 /// The time and a description of the last damage to a whole file.
 const INCIDENT: &[u8] = b"incident";
-/// How long people are told of that, seconds.
-const TOLD: u64 = 24 * 3_600;
+/// How long an incident keeps being reported.
+const INCIDENT_REPORT_SECS: u64 = 24 * 3_600;
 
 /// A row to write, or to delete.
 pub(super) type MetaWrite = (Vec<u8>, Option<Vec<u8>>);
@@ -68,17 +70,18 @@ impl BlockStore {
                 self.shared.incident.get_or_init(|| stored)
             }
         };
-        let is_recent = |at: &[u8; 8]| Timestamp::now().secs.abs_diff(i64::from_le_bytes(*at)) < TOLD;
+        let is_recent =
+            |at: &[u8; 8]| Timestamp::now().secs.abs_diff(i64::from_le_bytes(*at)) < INCIDENT_REPORT_SECS;
         let recent = row.split_first_chunk().filter(|(at, _)| is_recent(at));
         Ok(recent.map(|(_, what)| String::from_utf8_lossy(what).into_owned()))
     }
 
-    /// Whether content that is here only in part may be what damage has left of it.
+    /// Whether incomplete content may be the result of damage.
     pub(crate) fn is_after_damage(&self) -> Result<bool> {
         Ok(self.shared.note(AFTER_DAMAGE)?.is_some())
     }
 
-    /// Ends that, unless blocks are lost.
+    /// Clears [`BlockStore::is_after_damage`], unless blocks are still lost.
     pub(crate) async fn note_recovered(&self) -> Result<()> {
         self.ask(|reply| WriterOp::Recovered { reply }).await
     }

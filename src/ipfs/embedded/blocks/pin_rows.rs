@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-/// The step of the writer that makes a change safe, by its number.
+/// The sequence number of the flush or commit that makes a change safe.
 #[derive(Clone, Copy)]
 pub(super) enum Barrier {
     Flush(u64),
     Commit(u64),
 }
 
-/// Only the writer changes it.
+/// Uncommitted changes to the pin table. Only the writer thread modifies them.
 #[derive(Default)]
 pub(super) struct PendingPins {
-    /// `None` removes.
+    /// A row of `None` is a removal.
     pub(super) rows: Mutex<BTreeMap<Vec<u8>, (Option<Vec<u8>>, Barrier)>>,
     pub(super) flushes: AtomicU64,
     pub(super) commits: AtomicU64,
@@ -46,7 +46,7 @@ pub struct PendingWrite {
 }
 
 impl PendingWrite {
-    /// Makes it durable, along with all others of its kind.
+    /// Performs the flush or commit that this write needs, which also covers all others waiting for it.
     pub async fn flush(self) -> Result<()> {
         match self.barrier {
             barrier if self.store.shared.pins.has_passed(barrier) => Ok(()),
@@ -63,7 +63,7 @@ impl PendingWrite {
 
 impl Shared {
     pub(super) fn pin_row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        // In this order: a row leaves memory only after the table has it.
+        // Check memory first: a row leaves it only after the table has the row.
         if let Some((row, _)) = self.pins.rows.lock().get(key) {
             return Ok(row.clone());
         }
@@ -81,7 +81,7 @@ impl BlockStore {
         self.ask(|reply| WriterOp::Pin { key, row, reply }).await
     }
 
-    /// For the latest change of a row, unless that is safe already.
+    /// The pending write for the latest change to a row, or `None` if that change is already safe.
     pub(crate) fn pin_receipt(&self, key: &[u8]) -> Option<PendingWrite> {
         let barrier = self.shared.pins.rows.lock().get(key)?.1;
         (!self.shared.pins.has_passed(barrier)).then(|| PendingWrite { store: self.clone(), barrier })

@@ -1,4 +1,4 @@
-//! How far opening a store has come.
+//! Progress reporting while a store opens.
 
 use parking_lot::Mutex;
 use std::fmt;

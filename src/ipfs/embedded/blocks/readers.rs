@@ -36,7 +36,7 @@ impl ReaderPool {
         Ok(Reader { pool: self, generation, txn: Some(txn) })
     }
 
-    /// Must follow every commit, before anyone is told of it.
+    /// Must be called after every commit, before the commit is acknowledged.
     pub(super) fn invalidate(&self) {
         let mut idle = self.0.lock();
         idle.generation += 1;

@@ -1,5 +1,5 @@
-//! Verifying `data.mdb`, and replacing one that is damaged. The block files have all that it says about blocks; of its pins,
-//! those whose checksums hold are carried over, and the tracker makes the others again.
+//! Verifying `data.mdb`, and replacing it if it is damaged. Everything about blocks can be rebuilt from the
+//! block files. Pins with valid checksums are carried over, and the tracker recreates the others.
 
 use super::digest::{DigestedTable, IndexCheck};
 use super::dir_handle::DirHandle;
@@ -36,8 +36,8 @@ pub(super) fn note_closed(folder: &DirHandle, had_trouble: bool) {
     let _ = if had_trouble { write_running(folder, SUSPECT) } else { folder.remove(RUNNING) };
 }
 
-/// Notes that the store is open; whether the index is suspect. A damaged index can crash the process, but then it does so again, so
-/// a single crash or kill is no reason. A full disk must not stop the opening.
+/// Records that the store is open, and returns whether the index needs verifying. A damaged index would crash
+/// the process repeatedly, so a single crash or kill does not count. A full disk must not prevent opening.
 pub(super) fn note_opened(folder: &DirHandle) -> bool {
     let mut noted = String::new();
     let read = folder.file(RUNNING, OFlags::RDONLY).and_then(|file| file.take(64).read_to_string(&mut noted));
@@ -51,7 +51,8 @@ pub(super) fn note_opened(folder: &DirHandle) -> bool {
     }
 }
 
-/// Opens the index, or an empty one in place of one that is damaged; then also what was wrong with that.
+/// Opens the index. If it is damaged, replaces it with an empty one and also returns a description of the
+/// damage.
 ///
 /// A large index takes minutes to read on a hard disk, so it is verified only where there is a reason.
 pub(super) fn open_index(
@@ -65,7 +66,7 @@ pub(super) fn open_index(
         return Ok((Tables::open(folder, config.map_size)?, None));
     }
     let path = folder.shown(FILE);
-    // Missing permissions are no damage.
+    // Fail here on a permission error, so that it is not mistaken for damage.
     let file = folder.file(FILE, OFlags::RDWR).context(format!("opening {}", path.display()))?;
     if size <= pages::VERIFIED {
         prefetch(&file, size);
@@ -150,15 +151,16 @@ pub(super) fn check(tables: &Tables, with_legacy: bool, progress: &OpeningProgre
 }
 
 impl BlockStore {
-    /// Verifies `data.mdb` before anything is concluded from what it lacks. Damage becomes the store's
-    /// [trouble](BlockStore::trouble), so that it is opened again.
+    /// Verifies `data.mdb`; call this before relying on the absence of a row. Damage is reported through
+    /// [`BlockStore::trouble`], which gets the store reopened.
     pub(crate) fn verify_index(&self) -> Result<()> {
         let index = &self.shared.index;
         let check = check(&self.shared.tables, index.is_migrating(), &OpeningProgress::default());
         check.and_then(|check| check.verdict()).map_err(|fault| index.report(fault))
     }
 
-    /// The same for the tables and maps, of which a lookup verifies only what it reads.
+    /// Like [`BlockStore::verify_index`], for the table and map files. Lookups verify only the parts they
+    /// read.
     pub(crate) fn verify_index_files(&self) -> Result<()> {
         let fault = self.shared.index.verify_files(&|| ())?.errors().next().cloned();
         fault.map_or(Ok(()), |fault| Err(self.shared.index.report(fault)))

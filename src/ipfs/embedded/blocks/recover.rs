@@ -1,13 +1,13 @@
-//! Opening: what a crash, a power cut or damage has left, and what of it is whole.
+//! Recovery from a crash, a power cut or damage when the store opens.
 //!
-//! The index covers everything up to its mark. Behind the mark the segments are read record by record, each checked by
-//! its hash; whole records are written once more and flushed (reading them does not prove that they are on the disk)
-//! and enter the index, damage between them is skipped and reported, a torn end is cut off. What was acknowledged was
-//! flushed, so it is among the whole ones.
+//! The index covers everything up to its mark. Past the mark, each record is verified against its hash.
+//! Intact records are rewritten and flushed (reading them does not prove that they are on the disk), and then
+//! indexed. Damage between them is skipped and reported, and a torn tail is truncated. Every acknowledged
+//! block was flushed, so it is among the intact records.
 //!
-//! A block file that is missing, too short or without its header is *damaged*. It is read through, the blocks that fail
-//! their hash are listed as lost, and nothing more is written to it. A file that the index does not know is read too, and
-//! never deleted unless the store itself has deleted it before.
+//! A block file that is missing, too short or without its header is *damaged*. It is scanned in full, the
+//! blocks that fail their hash are listed as lost, and nothing more is written to it. A file that the index
+//! does not know is scanned too, and is deleted only if the store has deleted it before.
 
 use super::accounts::SegmentUsage;
 use super::digest;
@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
-/// Name of the format version in the table of small records.
+/// Key of the format version in the `meta` table.
 pub(super) const VERSION: &[u8] = b"version";
 /// The format version that this code writes.
 const FORMAT: &[u8] = &[2];
@@ -39,18 +39,18 @@ const CHECKED_HEADERS: usize = 16;
 /// What is in the folder, compared with what the index expects.
 #[derive(Default)]
 struct Inventory {
-    /// Up to where the index covers everything.
+    /// The segment and offset up to which the index is complete.
     mark: (u32, u64),
     /// How many blocks the index has.
     blocks: u64,
     lengths: BTreeMap<u32, u64>,
-    /// Files that are read through, and whose blocks in the index are verified.
+    /// Files to scan in full, and whose indexed blocks must be verified.
     suspect: BTreeSet<u32>,
     /// Files that must not be written to.
     sealed: BTreeSet<u32>,
     /// The highest number that a file has ever had.
     highest: u32,
-    /// Damage that was not known before, a clause each.
+    /// Newly found damage, as clauses for the incident message.
     findings: Vec<String>,
     notes: Vec<MetaWrite>,
 }
@@ -135,7 +135,7 @@ impl Inventory {
         }
     }
 
-    /// From where a file has records that the index may lack.
+    /// The offset from which a file may have unindexed records.
     fn unindexed_from(&self, number: u32) -> Option<u64> {
         match number.cmp(&self.mark.0) {
             _ if self.suspect.contains(&number) => Some(START),
@@ -154,7 +154,7 @@ struct TailSegment {
 }
 
 impl TailSegment {
-    /// Continues the newest file without its torn end, or begins one if that is damaged.
+    /// Reopens the newest file and truncates its torn tail, or starts a new file if the newest is damaged.
     fn open(shared: &Shared, found: &mut Inventory) -> Result<TailSegment> {
         let number = found.highest;
         let is_usable = found.lengths.contains_key(&number) && !found.sealed.contains(&number);
@@ -185,13 +185,14 @@ impl TailSegment {
                     // It looks like a power cut, but damage would look the same.
                     shared.losses.request_search();
                 }
-                // Or the last record lacks some of its padding: the next one must begin at a multiple of 8.
+                // This also extends the file if the last record lacks padding: the next must start at a
+                // multiple of 8.
                 if scan.end != length {
                     segment.truncate(scan.end).context("cutting a torn block file")?;
                 }
                 if scan.end > from {
-                    // What can be read may be in memory only: a process before may have been told that its flush
-                    // failed, and the system does not write such pages again by itself.
+                    // These records may exist only in the page cache: if an earlier process's flush failed,
+                    // the kernel does not retry those pages.
                     let again = segment.rewrite(from, scan.end).and_then(|()| segment.sync());
                     again.context(format!("writing the end of block file {number} again"))?;
                 }
@@ -267,13 +268,13 @@ impl BlockWriter {
         Ok(writer)
     }
 
-    /// Indexes the whole records of an older file that the index lacks.
+    /// Scans an older file and indexes the intact records that the index lacks.
     fn read_through(&mut self, number: u32, from: u64, last: u32) -> Result<SegmentScan> {
         let segment = open_segment(&self.shared.folder, number)?;
         segment.sync().context(format!("flushing block file {number}"))?;
-        let room = segment.room().context(format!("block file {number}"))?;
+        let allocated = segment.allocated().context(format!("block file {number}"))?;
         if from == START {
-            self.account(number)?.hollow = segment.size()?.saturating_sub(room);
+            self.account(number)?.hollow = segment.size()?.saturating_sub(allocated);
         }
         let scan = segment.scan(from, |record| {
             self.shared.config.progress.advance(OpeningStep::ReadingFile { number, last });
@@ -283,7 +284,7 @@ impl BlockWriter {
         Ok(scan)
     }
 
-    /// Indexes a whole record, unless the index has it or a newer copy.
+    /// Indexes an intact record, unless the index has it or a newer copy.
     fn index_found(&mut self, record: &Record) -> Result<()> {
         let known = self.shared.find(&record.hash)?;
         if known.is_none_or(|known| known.record.at < record.at) {
@@ -358,7 +359,7 @@ pub(super) fn mark_in(shared: &Shared, txn: &Reader<'_>) -> Result<(u32, u64)> {
     shared.tables.meta.get(txn, MARK).map_err(lmdb("reading the block index"))?.map_or(Ok((0, 0)), mark_of)
 }
 
-/// Up to which byte of which segment the index covers everything.
+/// Decodes the mark: the segment and offset up to which the index is complete.
 pub(super) fn mark_of(row: &[u8]) -> Result<(u32, u64)> {
     let number = row.get(..4).and_then(|b| b.try_into().ok()).map(u32::from_le_bytes);
     let offset = row.get(4..12).and_then(|b| b.try_into().ok()).map(u64::from_le_bytes);

@@ -61,7 +61,7 @@ pub(super) fn repair_index_files(
     index.clean_folder().map(drop)
 }
 
-/// The accounts of these files by the entries that remain. Recovery adds their holes.
+/// Recomputes the accounts of these files from the remaining entries. Recovery adds their holes later.
 fn recount(
     shared: &Arc<Shared>,
     files: &[(u32, SegmentUsage)],

@@ -12,14 +12,15 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_state::store::pages::PageFile;
 use std::sync::Arc;
 
-const DRAFT: &str = "rewrite.tmp";
+const TEMP_FOLDER: &str = "rewrite.tmp";
 /// Rows in one transaction.
 const BATCH: usize = 20_000;
 
-/// A file that is damaged, or for whose copy there is no room, stays as it is. If it has the other word size, it must be rebuilt.
+/// Leaves the file unchanged if it is damaged or there is no space for the copy. A file of the other word
+/// size must then be rebuilt.
 pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) -> Result<()> {
-    let draft = folder.shown(DRAFT);
-    let _ = std::fs::remove_dir_all(&draft);
+    let temp_folder = folder.shown(TEMP_FOLDER);
+    let _ = std::fs::remove_dir_all(&temp_folder);
     let Ok(pages) = PageFile::open_any(&folder.shown(FILE)) else { return Ok(()) };
     let (meta, legacy) = (DigestedTable::Meta.name(), DigestedTable::Legacy.name());
     let mut is_migrated = false;
@@ -29,21 +30,24 @@ pub(super) fn rewrite_if_needed(folder: &DirHandle, config: &StoreConfig) -> Res
     if pages.is_native() && !(is_migrated && report.rows.get(legacy).is_some_and(|rows| *rows > 0)) {
         return Ok(());
     }
-    let room = if is_migrated { 0 } else { folder.size_of(FILE).unwrap_or(0) };
-    if folder.free().is_some_and(|free| free < room + config.reserve / COPIES_LEAVE) {
+    let needed = if is_migrated { 0 } else { folder.size_of(FILE).unwrap_or(0) };
+    if folder.free().is_some_and(|free| free < needed + config.reserve / COPIES_LEAVE) {
         log::warn!("the disk has no room to rewrite {}", pages.path().display());
         return Ok(());
     }
-    let result = folder.make_subfolder(DRAFT).context("creating a temporary folder").and_then(|()| {
-        let copy = Tables::open(&Arc::new(DirHandle::open(&draft)?), config.map_size.max(room + room / 4))?;
+    let result = folder.make_subfolder(TEMP_FOLDER).context("creating a temporary folder").and_then(|()| {
+        let copy = Tables::open(
+            &Arc::new(DirHandle::open(&temp_folder)?),
+            config.map_size.max(needed + needed / 4),
+        )?;
         copy_rows(&pages, &copy, &|table| !is_migrated || table != legacy, config)?;
         drop(copy);
         folder
-            .rename(&format!("{DRAFT}/{FILE}"), FILE)
+            .rename(&format!("{TEMP_FOLDER}/{FILE}"), FILE)
             .and_then(|()| folder.sync())
             .context("replacing the file")
     });
-    let _ = std::fs::remove_dir_all(&draft);
+    let _ = std::fs::remove_dir_all(&temp_folder);
     match result {
         Ok(()) if pages.is_native() => log::info!("the old block index has been deleted"),
         Ok(()) => log::info!("the block index has been converted for this {}-bit system", usize::BITS),

@@ -1,15 +1,17 @@
-//! Segment files: blocks one after the other, only ever appended to.
+//! Segment files: append-only sequences of blocks.
 //!
 //! ```text
 //! file    magic (8) | mark (8) | record | record | …
 //! record  mark (8) | data length (4) | hash length (1) | sum (3) | multihash | data | zeros to a multiple of 8
 //! ```
 //!
-//! A record is whole when its data has the hash that it names. The *sum*, the lower bytes of the data's CRC-32, is for
-//! those who are about to send a block to somebody who checks the hash: they need to know only whether the disk gave back
-//! what was written. Zeros are no sum: pinfold 0.5 wrote none, nor do copies of such records have one. The *mark* is random and
-//! the segment's own, so that nobody can craft a block that looks like a record: after damage the scan finds the next
-//! real record by its mark. In a file whose header is damaged the mark is unknown, and only the hashes count. All numbers are little-endian.
+//! A record is intact if its data matches its multihash. The *sum* is the low three bytes of the data's
+//! CRC-32. It is a cheap check for disk errors, which suffices when the block's recipient verifies the hash.
+//! A sum of zero means none, as in records written by pinfold 0.5.
+//!
+//! The *mark* is random for each segment, so nobody can craft a block that looks like a record. After damage,
+//! the scan finds the next record by its mark. If the file header is damaged, the mark is unknown and the
+//! scan relies on hashes alone. All numbers are little-endian.
 
 use super::dir_handle::DirHandle;
 use super::{is_bad_medium, Entry};
@@ -25,10 +27,10 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
-/// Where a record has its sum.
+/// Position of the sum in a record.
 const SUM: std::ops::Range<usize> = 13..16;
 
-/// Names a segment file of this version.
+/// Identifies a segment file and its format version.
 const MAGIC: &[u8; 8] = b"pinfold1";
 /// Bytes of a segment's own header; the first record follows.
 pub(super) const FILE_HEADER: u32 = 16;
@@ -36,15 +38,15 @@ pub(super) const FILE_HEADER: u32 = 16;
 const RECORD_HEADER: usize = 16;
 /// Longest multihash in binary: two varints and 64 bytes.
 const MAX_HASH: usize = 84;
-/// Records are gathered into one write up to this many bytes; a larger block's data goes from its own memory.
-const GATHER: usize = 256 * 1024;
+/// Small records are combined into writes of about this size. Large blocks are written without copying.
+const WRITE_BUFFER: usize = 256 * 1024;
 
-/// Blocks in the answers of stat(2).
+/// The unit of `st_blocks` in stat(2).
 const STAT_BLOCK: u64 = 512;
-/// File systems give back whole pages of this size.
+/// Hole punching frees only whole pages of this size.
 pub(super) const PAGE: u64 = 4_096;
 
-/// Where a block lies.
+/// The position of a block in the segment files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BlockLocation {
     pub(super) segment: u32,
@@ -55,7 +57,7 @@ pub struct BlockLocation {
 }
 
 impl BlockLocation {
-    /// For the index.
+    /// The encoding used in the index.
     pub(super) fn to_bytes(self) -> [u8; 12] {
         let mut out = [0; 12];
         out[..4].copy_from_slice(&self.segment.to_le_bytes());
@@ -83,7 +85,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// `data` must have that hash.
+    /// `data` must match `hash`.
     pub(super) fn of(hash: Hash, at: BlockLocation, data: &[u8]) -> Record {
         Record { hash, at, is_leaf: is_bare_data(data, data.len()) }
     }
@@ -119,7 +121,7 @@ fn pages_of(hash: &Hash, at: BlockLocation) -> Range<u64> {
     start / PAGE * PAGE..(start + record_len(hash, at.len as usize)).next_multiple_of(PAGE)
 }
 
-/// What is kept of a block's checksum.
+/// The low three bytes of the data's CRC-32.
 fn sum_of(data: &[u8]) -> [u8; 3] {
     let [a, b, c, _] = crc32fast::hash(data).to_le_bytes();
     [a, b, c]
@@ -140,13 +142,13 @@ pub(super) struct Segment {
     mark: Option<[u8; 8]>,
 }
 
-/// How reading a segment through went.
+/// The result of scanning a segment.
 pub(super) struct SegmentScan {
-    /// Where the last whole record ends.
+    /// End of the last intact record.
     pub(super) end: u64,
-    /// Bytes before `end` that belong to no whole record.
+    /// Bytes before `end` that belong to no intact record.
     pub(super) skipped: u64,
-    /// False if the disk refused to give some of it back.
+    /// False if part of the file could not be read.
     pub(super) is_readable: bool,
 }
 
@@ -157,7 +159,7 @@ impl SegmentScan {
 }
 
 impl Segment {
-    /// Makes a new segment, durable in its folder when this returns.
+    /// Creates a segment, and flushes both the file and its directory entry.
     pub(super) fn create(folder: &DirHandle, number: u32) -> Result<Segment> {
         let name = name_of(number);
         let doing = || format!("creating the block file {}", folder.shown(&name).display());
@@ -196,7 +198,7 @@ impl Segment {
         }
         let [magic, mark] = header;
         if magic != *MAGIC {
-            // No longer than its header it holds no block, whatever a power cut has left in it.
+            // A file no longer than the header holds no blocks, whatever a power cut has left in it.
             if size <= u64::from(FILE_HEADER) {
                 return Ok(None);
             }
@@ -211,7 +213,7 @@ impl Segment {
         let mut first = [0; 8];
         let is_disputed = segment.file.read_exact_at(&mut first, FILE_HEADER.into()).is_ok()
             && first != mark
-            && segment.whole_at(FILE_HEADER.into(), size).is_ok_and(|record| record.is_some());
+            && segment.intact_record_at(FILE_HEADER.into(), size).is_ok_and(|record| record.is_some());
         segment.mark = Some(mark).filter(|_| !is_disputed);
         Ok(Some(segment))
     }
@@ -224,13 +226,13 @@ impl Segment {
         Ok(self.file.metadata().context(format!("block file {}", self.number))?.len())
     }
 
-    /// Bytes that it takes on the disk.
-    pub(super) fn room(&self) -> std::io::Result<u64> {
+    /// Bytes allocated on disk, which excludes holes.
+    pub(super) fn allocated(&self) -> std::io::Result<u64> {
         Ok(self.file.metadata()?.blocks() * STAT_BLOCK)
     }
 
-    /// Appends records at `offset`; returns where each lies. Not durable before [`Segment::sync`]. `checked`: their data
-    /// has the hashes that it should, so that it can be told later by a sum.
+    /// Appends records at `offset` and returns their locations. They are not durable until [`Segment::sync`].
+    /// Sums are written only if the data is `checked`, that is, known to be intact.
     pub(super) fn append(
         &self,
         mut offset: u64,
@@ -240,7 +242,7 @@ impl Segment {
         let mark =
             self.mark.ok_or_else(|| std::io::Error::other("the header of the block file is damaged"))?;
         let mut locations = Vec::with_capacity(blocks.len());
-        let mut gathered: Vec<u8> = Vec::with_capacity(GATHER.min(64 * blocks.len() + 4_096));
+        let mut gathered: Vec<u8> = Vec::with_capacity(WRITE_BUFFER.min(64 * blocks.len() + 4_096));
         let mut start = offset;
         for (hash, data) in blocks {
             #[cfg(test)]
@@ -256,7 +258,7 @@ impl Segment {
             gathered.push(hash_len(hash) as u8);
             gathered.extend_from_slice(&if checked { sum_of(data) } else { [0; 3] });
             gathered.extend_from_slice(&hash.to_bytes());
-            if data.len() > GATHER / 4 {
+            if data.len() > WRITE_BUFFER / 4 {
                 self.file.write_all_at(&gathered, start)?;
                 start += gathered.len() as u64;
                 gathered.clear();
@@ -268,7 +270,7 @@ impl Segment {
             offset += record_len(hash, data.len());
             let padding = offset - start - gathered.len() as u64;
             gathered.resize(gathered.len() + padding as usize, 0);
-            if gathered.len() > GATHER {
+            if gathered.len() > WRITE_BUFFER {
                 self.file.write_all_at(&gathered, start)?;
                 start += gathered.len() as u64;
                 gathered.clear();
@@ -289,7 +291,7 @@ impl Segment {
         );
     }
 
-    /// Has the disk begin to write this range, without waiting for it.
+    /// Starts writeback of this range without waiting for it.
     pub(super) fn write_ahead(&self, range: Range<u64>) {
         // Linux starts the writeback, and keeps the pages that are still being written. Errors come with the flush.
         let _ = fadvise(&self.file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
@@ -300,12 +302,12 @@ impl Segment {
         self.file.sync_data()
     }
 
-    /// Writes a part again just as it reads. After a flush that failed the system shows bytes that are not on the disk,
-    /// and no later flush would write them.
+    /// Reads a range and writes it back. After a failed flush, the page cache holds bytes that are not on the
+    /// disk, and no later flush would write them.
     pub(super) fn rewrite(&self, mut from: u64, to: u64) -> std::io::Result<()> {
-        let mut buffer = vec![0; GATHER];
+        let mut buffer = vec![0; WRITE_BUFFER];
         while from < to {
-            let n = (to - from).min(GATHER as u64) as usize;
+            let n = (to - from).min(WRITE_BUFFER as u64) as usize;
             self.file.read_exact_at(&mut buffer[..n], from)?;
             self.file.write_all_at(&buffer[..n], from)?;
             from += n as u64;
@@ -313,7 +315,6 @@ impl Segment {
         Ok(())
     }
 
-    /// Cuts the file; what follows `len` is gone.
     pub(super) fn truncate(&self, len: u64) -> std::io::Result<()> {
         self.file.set_len(len)
     }
@@ -352,8 +353,8 @@ impl Segment {
         }
     }
 
-    /// As [`Segment::read`], if it is this block's record and what was written, by its sum; `None` also when it has none. The index,
-    /// which says where it lies, may be damaged, too.
+    /// Like [`Segment::read`], but returns `None` if the record's sum is missing or wrong. Also checks that
+    /// the record is the one for `hash`, because the index may be damaged too.
     pub(super) fn read_summed(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<Option<Bytes>> {
         let head = RECORD_HEADER + hash_len(hash);
         let whole = head + at.len as usize;
@@ -364,7 +365,7 @@ impl Segment {
                 return Err(std::io::ErrorKind::UnexpectedEof.into());
             }
         }
-        // There may have been room for more than was asked for.
+        // The buffer's capacity may exceed the requested length.
         record.truncate(whole);
         let sum = &record[SUM];
         let ours = record[RECORD_HEADER..head] == hash.to_bytes();
@@ -372,7 +373,7 @@ impl Segment {
         Ok(good.then(|| Bytes::from(record).slice(head..)))
     }
 
-    /// Gives back the room of the whole pages in a range, which then read as zeros.
+    /// Punches a hole over the whole pages in a range, which then read as zeros.
     pub(super) fn hollow(&self, range: &Range<u64>) -> std::io::Result<()> {
         let (from, to) = (range.start.next_multiple_of(PAGE), range.end / PAGE * PAGE);
         if from < to {
@@ -382,8 +383,8 @@ impl Segment {
         Ok(())
     }
 
-    /// The record that begins at `offset`, when there is a whole header: its hash, location and end. Neither its mark
-    /// nor its data is looked at.
+    /// Parses the record header at `offset`, and returns the record's hash, location and end. Checks neither
+    /// the mark nor the data.
     pub(super) fn header_at(
         &self,
         offset: u64,
@@ -404,15 +405,15 @@ impl Segment {
             return Ok(None);
         };
         let next = offset + record_len(&hash, len as usize);
-        // The padding may be cut off: it carries nothing.
+        // Missing padding is harmless.
         if offset + (RECORD_HEADER + hash_bytes) as u64 + u64::from(len) > end {
             return Ok(None);
         }
         Ok(Some((hash, BlockLocation { segment: self.number, offset: offset as u32, len }, next)))
     }
 
-    /// The record at `offset`, if its data has its hash.
-    fn whole_at(&self, offset: u64, end: u64) -> std::io::Result<Option<Record>> {
+    /// The record at `offset`, if its data matches its hash.
+    fn intact_record_at(&self, offset: u64, end: u64) -> std::io::Result<Option<Record>> {
         let Some((hash, at, _)) = self.header_at(offset, end)? else { return Ok(None) };
         let data = self.read(&hash, at)?;
         // The store never writes an identity hash, but zeros read as one.
@@ -420,7 +421,7 @@ impl Segment {
         Ok(is_whole.then(|| Record::of(hash, at, &data)))
     }
 
-    /// Every whole record from `offset` on, each with its hash checked; damage is skipped.
+    /// Calls `found` for every record from `offset` on that matches its hash. Skips damage.
     pub(super) fn scan(
         &self,
         mut offset: u64,
@@ -428,7 +429,7 @@ impl Segment {
     ) -> Result<SegmentScan> {
         let (size, mut scan) = (self.size()?, SegmentScan::starting_at(offset));
         while offset < size {
-            let record = self.whole_at(offset, size);
+            let record = self.intact_record_at(offset, size);
             if let Some(record) = self.unless_bad(record, &mut scan)?.flatten() {
                 scan.skipped += offset - scan.end;
                 found(record)?;
@@ -484,7 +485,7 @@ impl Segment {
         }
     }
 
-    /// What was read; `None` where the disk is bad.
+    /// Turns a media error into `None`, and records it in `scan`.
     fn unless_bad<T>(&self, read: std::io::Result<T>, scan: &mut SegmentScan) -> Result<Option<T>> {
         match read {
             Err(error) if is_bad_medium(&error) => {

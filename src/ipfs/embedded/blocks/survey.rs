@@ -1,4 +1,4 @@
-//! The block store's files as `pinfold state check` sees them, without opening the store: nothing is cut, moved or written.
+//! Read-only inspection of the block store's files for `pinfold state check`, without opening the store.
 
 use super::accounts::{segment_of, SegmentUsage};
 use super::digest::{DigestedTable, IndexCheck};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub enum BlockAt {
     /// Its record begins where the index says.
     There,
-    /// And its bytes have their hash.
+    /// The record is in place, and its data matches its hash.
     Read,
 }
 
@@ -31,7 +31,7 @@ pub struct StoreSurvey {
     /// What the index says of each segment, and what its entries add up to.
     segments: BTreeMap<u32, (Option<SegmentUsage>, u64, u64)>,
     rows: IndexRows,
-    /// Up to where the index covers everything.
+    /// The segment and offset up to which the index is complete.
     mark: (u32, u64),
     /// The segment that was read last.
     open: Option<Segment>,
@@ -50,7 +50,7 @@ impl StoreSurvey {
         }
     }
 
-    /// Takes a row of `data.mdb`.
+    /// Checks and records one row of `data.mdb`.
     pub fn row(&mut self, table: &str, key: &[u8], value: &[u8]) -> Result<()> {
         self.index.row(table, key, value);
         if let Some(table) = DigestedTable::named(table) {
@@ -80,8 +80,9 @@ impl StoreSurvey {
         accounts.fold(0, |sum, account| sum.saturating_add(account.blocks))
     }
 
-    /// Verifies the index files, and checks that each block is where its entry says; with `read`, also its hash. All rows must have
-    /// been taken. Returns what is wrong with those files.
+    /// Verifies the index files, and checks that each block is where its entry says; with `read`, also
+    /// verifies its hash. Every row must have been passed to [`Self::row`] first. Returns the faults in the
+    /// index files.
     pub fn check_blocks(
         &mut self,
         pages: &PageFile,
@@ -105,8 +106,8 @@ impl StoreSurvey {
         Ok(faults)
     }
 
-    /// Segments whose account is not what the checked blocks add up to, one that is shorter than the index knows it, and a wrong
-    /// checksum; each a clause.
+    /// Describes each inconsistency in a clause: a wrong index checksum, a segment that ends before the mark,
+    /// or an account that does not match the checked blocks.
     pub fn accounts(&self) -> Vec<String> {
         let mut wrong = Vec::from_iter(
             self.index.verdict().err().map(|fault| format!("the block index is damaged: {fault}")),
@@ -119,9 +120,9 @@ impl StoreSurvey {
         for (number, (account, bytes, blocks)) in &self.segments {
             match account {
                 None => wrong.push(format!("block file {number} has {blocks} blocks and no account")),
-                Some(told) if (told.bytes, told.blocks) != (*bytes, *blocks) => wrong.push(format!(
+                Some(stated) if (stated.bytes, stated.blocks) != (*bytes, *blocks) => wrong.push(format!(
                     "block file {number} should have {} blocks of {} bytes, but has {blocks} of {bytes}",
-                    told.blocks, told.bytes
+                    stated.blocks, stated.bytes
                 )),
                 Some(_) => {}
             }
@@ -129,10 +130,10 @@ impl StoreSurvey {
         wrong
     }
 
-    /// Looks whether a block is where its entry says; reads it when `read`.
+    /// Checks that a block is where its entry says. With `read`, also verifies its hash.
     ///
     /// # Errors
-    /// When it is not, or its bytes are others.
+    /// If the block is not there, or does not match its hash.
     fn place(&mut self, record: Record, read: bool) -> Result<BlockAt> {
         let Record { hash, at, .. } = record;
         let (_, bytes, blocks) = self.segments.entry(at.segment).or_default();

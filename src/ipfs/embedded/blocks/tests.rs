@@ -107,11 +107,11 @@ fn what_is_read_by_its_sum_is_whole_and_its_own() {
     }
     let [one, two, three] = blocks.map(|(cid, _)| cid);
     let place = |cid: &Cid| store.find(cid).unwrap().unwrap();
-    // The index has another block's place.
+    // Point the index at another block's record.
     let wrong = Record { hash: *one.hash(), ..place(&two).record };
     store.shared.index.insert(&wrong, Some(place(&one).id));
     assert_eq!(store.get_as_written(&one).unwrap_err().kind(), Kind::Corrupt);
-    // The disk gives back another byte.
+    // Corrupt a byte on disk.
     let file = File::options().write(true).open(last_segment(folder.path())).unwrap();
     file.write_all_at(&[0xff], u64::from(place(&three).record.at.offset) + 60).unwrap();
     assert_eq!(store.get_as_written(&three).unwrap_err().kind(), Kind::Corrupt);
@@ -200,7 +200,7 @@ fn a_record_torn_at_any_byte_is_cut_off_and_nothing_else() {
         assert_eq!(store.get(&kept.0).unwrap(), Some(kept.1.clone()));
         let expected = (len >= record_end).then(|| torn.1.clone());
         assert_eq!(store.get(&torn.0).unwrap(), expected, "cut at {len}");
-        // Writing goes on behind the cut.
+        // Writing continues after the truncation.
         put(&store, &[torn.clone(), block(3, 10)]).unwrap();
         drop(store);
         let store = BlockStore::open(config(trial.path())).unwrap();
@@ -217,7 +217,7 @@ fn a_record_that_lost_its_padding_does_not_hide_the_next() {
     let copy = cut_power(folder.path());
     let file = File::options().write(true).open(last_segment(copy.path())).unwrap();
     file.set_len(16 + 16 + 34 + 61).unwrap();
-    // The index is gone too, so that only the records themselves tell.
+    // Delete the index too, so that recovery has only the records.
     std::fs::remove_file(copy.path().join("data.mdb")).unwrap();
     put(&BlockStore::open(config(copy.path())).unwrap(), &blocks[1..]).unwrap();
     std::fs::remove_file(copy.path().join("data.mdb")).unwrap();
@@ -409,7 +409,7 @@ fn compaction_loses_nothing_at_any_power_cut() {
     };
     check(&store);
     for cut in cuts {
-        // LMDB's file may be torn by the copy; then it says so and is not what is tested here.
+        // The copy may have torn LMDB's file. Opening then fails, which is not what this tests.
         if let Ok(store) = BlockStore::open(config(cut.path())) {
             let here = blocks.iter().filter(|(_, d)| d[0] % 3 == 0).filter(|(cid, _)| store.get(cid).is_ok());
             assert_eq!(here.count(), 50);
@@ -438,7 +438,7 @@ fn many_writers_and_readers_agree() {
     assert_eq!(store.usage().blocks, 160);
 }
 
-/// Mounts a tiny file system; `None` where the test may not.
+/// A tiny mounted file system. Mounting fails if the test lacks permission.
 struct Tiny(tempfile::TempDir);
 
 impl Tiny {
@@ -482,7 +482,8 @@ fn a_full_disk_refuses_whole_puts_and_keeps_what_it_has() {
     assert!(stored.iter().all(|(cid, data)| store.get(cid).unwrap().as_ref() == Some(data)));
     let _ = block_on(store.commit());
     drop(store);
-    // Full to the last byte, the index may be unable to grow: opening says so; with a little room all is there.
+    // On a completely full disk, opening may fail because the index cannot grow. With more space, nothing is
+    // lost.
     let first = BlockStore::open(config(&folder));
     let store = match first {
         Ok(store) => store,

@@ -1,8 +1,10 @@
-//! The one thread that writes: groups what waits, appends, flushes once, keeps index and accounts in step.
+//! The writer thread: appends queued blocks, flushes once per group, and keeps the index and the accounts
+//! consistent.
 //!
-//! The index is written lazily (every [`INDEX_BLOCKS`] blocks, [`INDEX_BYTES`] bytes or [`INDEX_AGE`], or when nothing
-//! happens for [`IDLE`]) in one transaction with the [pins](super::pin_rows) and the *mark*: the end of what it covers. The
-//! order is always segment flush, then index, so that the index never names bytes that a power cut could take.
+//! The index is committed lazily: after [`INDEX_BLOCKS`] blocks, [`INDEX_BYTES`] bytes or [`INDEX_AGE`], or
+//! after [`IDLE_COMMIT_DELAY`] without requests. The same transaction writes the [pins](super::pin_rows) and
+//! the *mark*, the position up to which the index is complete. The segment is always flushed first, so the
+//! index never refers to bytes that a power cut could lose.
 
 mod maintenance;
 
@@ -31,53 +33,54 @@ const INDEX_BLOCKS: usize = 8_192;
 const INDEX_BYTES: u64 = 64 << 20;
 /// Bytes that an entry may take in the index; counted against the limit before it is written.
 const INDEX_ENTRY: u64 = 128;
-/// After this much silence the index is written, once; an idle store writes nothing.
-const IDLE: Duration = Duration::from_secs(4);
-/// How long the index may lag behind: the pins of that time are made again after a crash.
+/// The index is committed after this long without requests. After that, an idle store writes nothing.
+const IDLE_COMMIT_DELAY: Duration = Duration::from_secs(4);
+/// How long the index may lag behind. Pins from this window have to be redone after a crash.
 const INDEX_AGE: Duration = Duration::from_secs(60);
 /// Pins in one commit while the disk is nearly full: each may copy a page, and all must fit into the spare room.
 const PINS_WHEN_SHORT: usize = 64;
-/// The longest pause between attempts to write the index while the disk refuses.
+/// The longest backoff between failed attempts to write the index.
 const MAX_PAUSE: Duration = Duration::from_secs(64);
-/// Most bytes that one flush is made to wait for.
+/// A group of puts is flushed once it reaches this size.
 const GROUP_BYTES: usize = 32 << 20;
-/// The disk is set to work after each stretch of this many bytes, so that it writes while more is received and hashed.
+/// Writeback starts every this many bytes, so that the disk writes while more data is received and hashed.
 const WRITE_AHEAD: u64 = 4 << 20;
 /// Appended bytes leave the page cache once this many more have followed. A long transfer then reuses the same
 /// pages, instead of pushing the index and the databases out of memory.
 const CACHED_TAIL: u64 = 32 << 20;
 /// Room that is allocated ahead of small appends.
 const PREALLOCATE: u64 = 128 << 10;
-/// When the index cannot be written (a full disk), this many unwritten entries are the end of patience.
+/// Limit on the entries or pins that pile up while the index cannot be written, as on a full disk. Beyond it,
+/// requests fail unless a commit succeeds.
 const MAX_PENDING: usize = 4 * INDEX_BLOCKS;
 
-/// Where an answer goes.
 pub(super) type Reply<T> = futures::channel::oneshot::Sender<Result<T>>;
 
 pub(super) enum WriterOp {
-    /// Store blocks; none and `Flushed` is a flush.
+    /// Store blocks. An empty list with `Flushed` only flushes.
     Put { blocks: Vec<(Hash, Bytes)>, durability: Durability, lease: LeaseId, reply: Reply<()> },
     /// Set or remove a row of the pin table.
     Pin { key: Vec<u8>, row: Option<Vec<u8>>, reply: Reply<()> },
     /// Write the index.
     Commit { reply: Reply<()> },
-    /// Forget what nothing protects.
+    /// Remove these entries, unless a lease protects them.
     Remove { entries: Vec<Entry>, reply: Reply<Vec<Hash>> },
     /// Move a damaged block from the index to the list of lost ones.
     Forget { record: Record, loss: LossRecord },
     /// List blocks as lost, unless they are stored.
     Missing { hashes: Vec<Hash>, reply: Reply<()> },
-    /// Empty that list, unless it has grown since.
+    /// Clear the list of lost blocks, unless it has grown since `generation`.
     Dismiss { generation: u64, reply: Reply<()> },
     /// Note that all wanted content is whole, unless blocks are lost.
     Recovered { reply: Reply<()> },
-    /// Begin a new segment if the present one is worth compacting. Answers which one is written to then.
+    /// Start a new segment if the current one is worth compacting. Replies with the active segment's number.
     Roll { policy: CopyPolicy, reply: Reply<u32> },
-    /// Copy blocks that are still where they were.
+    /// Copy blocks to the end of the log, unless they have been moved or removed since they were read.
     Move { blocks: Vec<(Entry, Bytes)>, are_checked: bool, reply: Reply<()> },
-    /// Give back the room of these gaps, with which `dead` bytes of the segment have been dealt with. Answers how much it was.
+    /// Punch holes over `gaps`. `dead` is the segment's total of gap bytes so far, including these. Replies
+    /// with the bytes freed.
     Hollow { segment: u32, gaps: Vec<Range<u64>>, dead: u64, reply: Reply<u64> },
-    /// Delete a segment in which nothing lives.
+    /// Delete a segment that has no live blocks.
     Drop { segment: u32, reply: Reply<()> },
     /// Delete the files of the index that describe no block any more.
     PruneIndex { reply: Reply<()> },
@@ -87,8 +90,8 @@ pub(super) enum WriterOp {
     EndMigration { legacy_sum: u64, reply: Reply<()> },
 }
 
-/// Name of the mark in the table of small records: segment (u32) and offset (u64), both little-endian, and then the
-/// index's [checksum](super::digest).
+/// Key of the mark in the `meta` table. The value is the segment (u32) and offset (u64), both little-endian,
+/// followed by the index's [checksum](super::digest).
 pub(super) const MARK: &[u8] = b"mark";
 
 /// What one transaction changes in the index, besides the new entries, the accounts and the mark.
@@ -118,22 +121,22 @@ pub(super) struct BlockWriter {
     allocated: (u32, u64),
     /// Bytes appended since the index was written.
     unindexed: u64,
-    /// Accounts of segments that changed since.
+    /// Segment accounts that have changed since the last commit.
     accounts: BTreeMap<u32, SegmentUsage>,
-    /// How long silence must last before the index is written; longer after failures.
+    /// Idle time before the next commit; grows after failures.
     pause: Backoff,
-    /// Why nothing may be written any more.
+    /// The fatal error that stopped all writes.
     failed: Option<Error>,
     /// The checksum of the index.
     sum: u64,
-    /// What the index covers while older segments are still being read.
+    /// The mark to commit while recovery is still scanning older segments.
     held_mark: Option<(u32, u64)>,
 }
 
 impl BlockWriter {
-    /// A writer that goes on at `end` of a segment; nothing in it is taken to be flushed yet.
+    /// Creates a writer that appends to `segment` at `end`. None of the segment is assumed to be flushed.
     pub(super) fn new(shared: Arc<Shared>, segment: Arc<Segment>, end: u64, sum: u64) -> BlockWriter {
-        let (accounts, pause) = (BTreeMap::new(), Backoff::new(IDLE, MAX_PAUSE));
+        let (accounts, pause) = (BTreeMap::new(), Backoff::new(IDLE_COMMIT_DELAY, MAX_PAUSE));
         BlockWriter {
             shared,
             segment,
@@ -163,7 +166,7 @@ impl BlockWriter {
             } else {
                 match wait(queue, self.pause.pause()) {
                     WakeReason::Op(op) => Some(op),
-                    WakeReason::Silence => {
+                    WakeReason::Timeout => {
                         self.commit_quietly();
                         continue;
                     }
@@ -213,7 +216,7 @@ impl BlockWriter {
         super::rebuild::note_closed(&self.shared.folder, self.shared.trouble().is_some());
     }
 
-    /// Flushes and answers all who wait for it.
+    /// Flushes, and replies to every put in the group.
     fn finish(&mut self, group: &mut Vec<(Durability, Reply<()>)>) {
         if group.is_empty() {
             return;
@@ -301,13 +304,14 @@ impl BlockWriter {
         }
     }
 
-    /// Appends what is not there yet: all blocks or none.
+    /// Appends the blocks that are not stored yet, either all or none.
     fn append(&mut self, blocks: &[(Hash, Bytes)], lease: LeaseId) -> Result<()> {
         self.usable()?;
         let mut fresh: Vec<(Hash, Bytes)> = Vec::with_capacity(blocks.len());
         let mut seen = HashSet::new();
         {
-            // Touched before it is looked for: a collection either keeps it or has removed it already.
+            // Touch before the lookup, so that a collection either spares the block or has already removed
+            // it.
             let mut leases = self.shared.leases.lock();
             blocks.iter().for_each(|(hash, _)| leases.touch(hash, lease));
         }
@@ -325,7 +329,7 @@ impl BlockWriter {
         self.shared.check_room(needed, WritePurpose::Blocks)?;
         self.shared.check_database_room()?;
         if self.shared.index.recent_count() >= MAX_PENDING {
-            // Only when the index could not be written for a while: it must work now.
+            // Writing the index has been failing for a while. Refuse the put unless it succeeds now.
             self.commit_with(self.shared.index.prepare_table()?)?;
         }
         let before = (self.segment.number, self.end);
@@ -337,9 +341,9 @@ impl BlockWriter {
                 Ok(())
             }
             Err(error) => {
-                // Nothing half-done: what was written of this put is cut off. Whole records that stayed in an earlier
-                // segment are dead weight until the segment is compacted.
-                self.shared.is_in_trouble(&error);
+                // Roll back by truncating what this put has written. Any of its records in an earlier segment
+                // stay there as garbage until compaction.
+                self.shared.record_write_error(&error);
                 let to = if self.segment.number == before.0 { before.1 } else { u64::from(FILE_HEADER) };
                 self.shared.bytes.fetch_sub(self.end.saturating_sub(to), Ordering::Relaxed);
                 self.end = to;
@@ -423,7 +427,7 @@ impl BlockWriter {
 
     fn fail(&mut self, error: Error) -> Error {
         log::error!("{error}: the block store refuses all further writes");
-        self.shared.is_in_trouble(&error);
+        self.shared.record_write_error(&error);
         self.failed = Some(error.clone());
         error
     }
@@ -463,10 +467,10 @@ impl BlockWriter {
         match self.commit() {
             Ok(()) => self.pause.reset(),
             Err(error) => {
-                // The segments are what survives a crash meanwhile; the log is not to be filled with this.
+                // The blocks are safe in the segments meanwhile. Back off, so as not to flood the log.
                 self.pause.failed();
                 self.unindexed = 0;
-                self.shared.is_in_trouble(&error);
+                self.shared.record_write_error(&error);
                 log::error!("writing the block index: {error}; trying again in {:?}", self.pause.pause());
             }
         }
@@ -572,17 +576,17 @@ impl BlockWriter {
 
 enum WakeReason {
     Op(WriterOp),
-    Silence,
+    Timeout,
     Closed,
 }
 
-/// The next request, or a pause without one.
+/// Waits up to `pause` for the next request.
 fn wait(queue: &async_channel::Receiver<WriterOp>, pause: Duration) -> WakeReason {
     smol::block_on(smol::future::or(
         async { queue.recv().await.map_or(WakeReason::Closed, WakeReason::Op) },
         async {
             pinfold_base::runtime::sleep(pause).await;
-            WakeReason::Silence
+            WakeReason::Timeout
         },
     ))
 }

@@ -34,7 +34,7 @@ impl FileSet {
         self.tables.iter().map(Table::size).chain(self.maps.iter().map(|map| map.size())).sum()
     }
 
-    /// The hints of a map whose tables still exist.
+    /// Counts the hints in a map that point to tables that still exist.
     fn useful_hints(&self, position: usize) -> u64 {
         let end = |map: &Arc<Map>| self.tables.partition_point(|table| table.first_page <= map.last_table);
         let covered = &self.tables[self.maps[..position].last().map_or(0, end)..end(&self.maps[position])];
@@ -51,11 +51,11 @@ impl FileSet {
     ) -> Result<()> {
         hints.sort_unstable();
         let (mut count, mut kept) = (hints.len() as u64, self.maps.len());
-        let mut room = folder.dir.free().unwrap_or(u64::MAX) / 2;
+        let mut space_left = folder.dir.free().unwrap_or(u64::MAX) / 2;
         let mut merged: Hints<'_> = Box::new(hints.into_iter().map(Ok));
         for (position, older) in self.maps.iter().enumerate().rev() {
             let useful = self.useful_hints(position);
-            if useful > count * SIZE_RATIO || older.size() > room {
+            if useful > count * SIZE_RATIO || older.size() > space_left {
                 break;
             }
             let mut hints = older.hints();
@@ -64,7 +64,7 @@ impl FileSet {
                 hints = Box::new(hints.filter(move |hint| !hint.as_ref().is_ok_and(is_stale)));
             }
             merged = map::merge(hints, merged);
-            (count, kept, room) = (count + useful, position, room - older.size());
+            (count, kept, space_left) = (count + useful, position, space_left - older.size());
         }
         let map = Map::write(folder, last_table, count, merged)?;
         self.maps.truncate(kept);
@@ -72,7 +72,7 @@ impl FileSet {
         Ok(())
     }
 
-    /// Leaves out these tables, and the maps that cover no other.
+    /// Drops these tables from the set, along with maps that cover no other table.
     pub fn remove_tables(&mut self, removed: &[Table]) {
         let removed = HashSet::<PageNumber>::from_iter(removed.iter().map(|table| table.first_page));
         self.tables.retain(|table| !removed.contains(&table.first_page));

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 const PIECE: usize = 128;
 const BUCKET: usize = PIECE - CHECKSUM;
-/// About twelve bits for each key, with which one absent key in 250 passes.
+/// About twelve bits per key, for a false positive rate of 1 in 250.
 const KEYS_PER_BUCKET: u64 = 80;
 const BITS_SET: u32 = 6;
 /// How long a filter is assumed to stay in the page cache.
@@ -75,7 +75,7 @@ impl Filter {
         Ok(bits_of(key).any(|(byte, mask)| bucket[byte] & mask == 0))
     }
 
-    /// Counts a lookup that read the map in vain, and loads the filter once that pays.
+    /// Counts a lookup that found nothing in the map, and loads the filter at the break-even point.
     pub fn note_miss(&self, file: &IndexFile) {
         let mut demand = self.demand.lock();
         if demand.since.elapsed() >= CACHED_FOR {
@@ -83,7 +83,8 @@ impl Filter {
         }
         demand.misses += 1;
         if demand.misses == self.break_even() {
-            // Linux evicts pages that were read only once first, and an upload streams many through the cache.
+            // Read twice: Linux first evicts pages that were read only once, and an upload streams many pages
+            // through the cache.
             file.prefetch(self.size());
             file.prefetch(self.size());
             demand.since = Instant::now();

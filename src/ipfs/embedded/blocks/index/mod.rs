@@ -1,4 +1,5 @@
-//! The block index: from a multihash to where its block lies (`docs/design/decisions/0054-block-index.md`).
+//! The block index, which maps a multihash to its block's location
+//! (`docs/design/decisions/0054-block-index.md`).
 //!
 //! ```text
 //! find ─> recent entries ─> cached pages ─> each map: filter ─> hints ─> a page of a table ─> full hash, not removed?
@@ -39,7 +40,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use table::{first_id, page_of, Page, PAGE_ENTRIES};
 
-/// About as many large files can be read side by side without seeks in the index.
+/// Roughly this many large files can be read concurrently without seeks in the index.
 const CACHED_PAGES: usize = 16;
 
 pub struct Index {
@@ -161,7 +162,8 @@ impl Index {
                 found =
                     in_legacy().map_err(|error| self.report(error))?.filter(|entry| self.is_current(entry));
             }
-            // Otherwise the block may have moved to the recent entries after they were searched.
+            // After a renumbering, retry: the block may have moved to the recent entries since they were
+            // searched.
             if found.is_some() || self.state.read().renumberings == renumberings {
                 return Ok(found);
             }
@@ -275,7 +277,7 @@ impl Index {
         }
         for map in &files.maps {
             progress();
-            // By its name, since the open file may have been deleted or replaced.
+            // Reopen the map by name, since the open file may have been deleted or replaced.
             let verdict = Map::open(&self.folder, map.last_table, map.count).and_then(|map| map.verify());
             let is_in_use = self.files().maps.iter().any(|current| Arc::ptr_eq(current, map));
             faults.maps.extend(damage_in(verdict)?.filter(|_| is_in_use));
@@ -283,7 +285,8 @@ impl Index {
         Ok(faults)
     }
 
-    /// Remembers an error that means damage, which only opening the store again repairs. Returns the error for the caller.
+    /// Records `error` if it indicates damage, which only reopening the store repairs. Returns the error to
+    /// pass on.
     pub fn report(&self, error: Error) -> Error {
         if error.kind() != Kind::Corrupt {
             return error;

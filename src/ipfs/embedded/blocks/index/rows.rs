@@ -28,7 +28,7 @@ pub struct Header {
     pub salt: Salt,
     /// The page at which the recent entries begin.
     pub next_page: PageNumber,
-    /// During a migration: the rows of the legacy index count from this location on.
+    /// During a migration, only legacy rows at or after this location are still valid.
     pub legacy_from: Option<BlockLocation>,
 }
 
@@ -108,7 +108,7 @@ impl IndexRows {
         Ok(rows)
     }
 
-    /// Takes any row of `data.mdb`. Those of one table must come in order.
+    /// Accepts any row of `data.mdb`. The rows of each table must come in key order.
     pub fn add(&mut self, table: DigestedTable, key: &[u8], value: &[u8]) -> Result<()> {
         self.decode(table, key, value).ok_or_else(|| Error::corrupt("a damaged record in the block index"))
     }

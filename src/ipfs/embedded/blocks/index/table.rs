@@ -80,7 +80,7 @@ impl Table {
         first_id(page)..first_id(page + 1).min(self.ids().end)
     }
 
-    /// Bytes that so many entries take, from the start of a page.
+    /// Size in bytes of this many entries, counted from the start of a page.
     fn size_of(&self, entries: u64) -> u64 {
         entries * (KEY_AND_SLOT as u64 + u64::from(self.width))
             + entries.div_ceil(PAGE_ENTRIES) * CHECKSUM as u64

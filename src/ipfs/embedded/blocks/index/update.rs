@@ -1,7 +1,8 @@
 //! Changing the index.
 //!
-//! New entries are visible at once, since the block files would restore them after a crash. Any other change is an
-//! [`IndexUpdate`]: its new files are flushed, its rows are committed, and only then is it applied and are old files deleted.
+//! New entries are visible at once, since the block files would restore them after a crash. Any other change
+//! is an [`IndexUpdate`], which goes in this order: flush the new files, commit the rows, apply it in memory,
+//! delete the old files.
 
 use super::entry::{BlockId, Entry};
 use super::file_set::FileSet;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 pub struct IndexUpdate {
     removed: Vec<BlockId>,
     files: Option<FileSet>,
-    /// It takes over all recent entries.
+    /// A table that replaces all recent entries.
     new_table: Option<Table>,
     deleted_tables: Vec<Table>,
     ends_migration: bool,
@@ -50,7 +51,7 @@ impl Index {
         state.recent.push(self.folder.key_of(&record.hash), record)
     }
 
-    /// Takes over the first current row of the legacy index, in the disk's order.
+    /// Moves a legacy row to this index. It must be the first remaining one in disk order.
     pub fn adopt(&self, record: &Record) -> BlockId {
         let mut state = self.state.write();
         state.legacy_from = Some(BlockLocation { len: record.at.len + 1, ..record.at });
@@ -95,7 +96,7 @@ impl Index {
         }
     }
 
-    /// Leaves out the tables whose entries have all been removed, if there are any.
+    /// Prepares to delete the tables whose entries have all been removed. `None` if there are none.
     pub fn prepare_pruning(&self) -> Option<IndexUpdate> {
         self.state.write().removed.optimize();
         let state = self.state.read();
@@ -113,7 +114,8 @@ impl Index {
         self.files().delete_others(&self.folder)
     }
 
-    /// Drops the damaged tables and rebuilds damaged maps. That shows at once, so it is only for a store that is being opened.
+    /// Drops damaged tables and rebuilds damaged maps. This takes effect before the commit, so it is only
+    /// safe while the store is opening.
     pub fn repair(&self, faults: &FileFaults, progress: &dyn Fn()) -> Result<IndexUpdate> {
         let mut files = Arc::unwrap_or_clone(std::mem::take(&mut self.state.write().files));
         let deleted_tables = Vec::from_iter(faults.tables.iter().map(|(table, _)| *table));

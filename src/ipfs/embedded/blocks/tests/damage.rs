@@ -76,7 +76,7 @@ fn a_damaged_block_file_costs_only_the_blocks_that_are_gone_and_is_read_when_it_
 
             std::fs::write(&path, good).unwrap();
             let store = BlockStore::open(config(folder.path())).unwrap();
-            // What the node does with the list.
+            // Restore the lost blocks as the node would.
             for hash in store.lost(100).unwrap() {
                 put(&store, &[(Cid::new_v1(RAW, hash), store.read_again(&hash).expect(&case))]).unwrap();
             }
@@ -102,7 +102,7 @@ fn a_block_file_that_is_deleted_under_an_open_store_costs_only_its_blocks() {
 #[test]
 fn a_changed_row_of_the_legacy_index_is_noticed_and_costs_no_block() {
     let key = blocks()[5].0.hash().to_bytes();
-    // The end of a key keeps its place in the order; behind it is the location.
+    // Corrupt the key's last byte, which keeps its sort position, or the location that follows it.
     for offset in [key.len() - 1, key.len() + 5] {
         let (folder, _) = closed_store();
         migration::make_legacy(folder.path());

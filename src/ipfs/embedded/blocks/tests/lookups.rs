@@ -26,7 +26,7 @@ fn a_cold_block_takes_three_reads_its_neighbours_one_and_new_ones_only_the_filte
     let read = |blocks: &[(Cid, Bytes)]| {
         reads_of(|| blocks.iter().for_each(|(cid, _)| _ = store.get(cid).unwrap().unwrap()))
     };
-    // Keys depend on a random salt, and the last of a group of hints also needs the next group. A low key is far from that.
+    // The last key in a group of hints costs an extra read. Keys depend on a random salt, so pick a low one.
     let low = (600..700).min_by_key(|n| store.shared.index.key_of(blocks[*n].0.hash())).unwrap();
     let Some(cold) = read(&blocks[low..=low]) else {
         return testkit::skip("the kernel does not count reads");

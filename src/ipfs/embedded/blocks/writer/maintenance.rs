@@ -17,9 +17,9 @@ use std::sync::atomic::Ordering;
 impl BlockWriter {
     pub(super) fn remove(&mut self, mut entries: Vec<Entry>) -> Result<Vec<Hash>> {
         self.usable()?;
-        // A block that the damage has hidden may link to these.
+        // Remove nothing if the index is damaged: it may have hidden a live block that links to these.
         self.shared.index.damage().map_or(Ok(()), Err)?;
-        // The mark moves past every record first: what is removed must not come back when the tail is read again.
+        // Move the mark past every record first, so that recovery cannot bring a removed block back.
         self.commit()?;
         let shared = self.shared.clone();
         // Held until the index is written: a pin that touches a block must then either find it gone or keep it.
@@ -43,7 +43,8 @@ impl BlockWriter {
         Ok(())
     }
 
-    /// Moves blocks from the index to the list of lost ones, those that are still where they were found damaged.
+    /// Moves blocks from the index to the list of lost ones, unless they have moved since they were found
+    /// damaged.
     pub(in crate::embedded::blocks) fn forget(&mut self, blocks: &[(Record, LossRecord)]) -> Result<()> {
         self.usable()?;
         self.commit()?;
@@ -112,7 +113,8 @@ impl BlockWriter {
         Ok(self.segment.number)
     }
 
-    /// Copies blocks to the end of the log, those that are still where they were.
+    /// Copies blocks to the end of the log, skipping those that have been moved or removed since they were
+    /// read.
     pub(super) fn relocate(&mut self, mut blocks: Vec<(Entry, Bytes)>, are_checked: bool) -> Result<()> {
         self.usable()?;
         blocks.retain(|(entry, _)| self.shared.index.is_current(entry));
@@ -125,31 +127,31 @@ impl BlockWriter {
         Ok(())
     }
 
-    /// Gives back the room of gaps in a segment, as far as the file system can; how much.
+    /// Punches holes over gaps in a segment, if the file system supports it. Returns the bytes freed.
     pub(super) fn hollow(&mut self, number: u32, gaps: &[Range<u64>], dead: u64) -> Result<u64> {
         self.usable()?;
-        // What the disk has refused to read is in the gaps too, and may be the only copy.
+        // The gaps include unreadable blocks, which may be the only copies.
         if self.shared.segments_with_losses()?.contains(&number) {
             return Ok(0);
         }
-        // Where a block was copied to must be durable before its old place goes.
+        // A moved block's new location must be durable before the old one is erased.
         if self.pending_entries() > 0 {
             self.commit()?;
         }
         let doing = || format!("emptying block file {number}");
         let segment = self.shared.segment(number)?;
-        let before = segment.room().context(doing())?;
+        let before = segment.allocated().context(doing())?;
         match gaps.iter().try_for_each(|gap| segment.hollow(gap)) {
             Err(error) if error.kind() != std::io::ErrorKind::Unsupported => {
                 log::info!("dead blocks use space until the next collection: {error}");
             }
             _ => self.account(number)?.dead_when_hollowed = dead,
         }
-        let room = segment.room().context(doing())?;
-        // The second term counts holes whose commit a crash has cut off.
+        let allocated = segment.allocated().context(doing())?;
+        // Also count earlier holes that a crash kept from being committed to the account.
         let uncounted =
-            segment.size()?.saturating_sub(room).min(dead).saturating_sub(self.account(number)?.hollow);
-        let freed = before.saturating_sub(room).max(uncounted);
+            segment.size()?.saturating_sub(allocated).min(dead).saturating_sub(self.account(number)?.hollow);
+        let freed = before.saturating_sub(allocated).max(uncounted);
         if freed > 0 {
             self.account(number)?.hollow += freed;
             self.shared.bytes.fetch_sub(freed, Ordering::Relaxed);
