@@ -1,8 +1,9 @@
-//! Garbage collection: mark what pins reach, forget the rest, give the space back.
+//! Garbage collection: mark the blocks reachable from pins, sweep the rest, and compact.
 //!
-//! Writers go on all the while. What is in use is protected by the store itself ([`super::blocks`]); the removal of each
-//! small batch is one step of the store's writer. A pinned block that turns out to be missing is recorded as lost. If it
-//! may have links, the collection waits a moment for it, and without it collects nothing: nobody knows what is alive below.
+//! Writes continue during a collection. The store itself protects blocks in use ([`super::blocks`]), and its
+//! writer removes garbage in small batches. A pinned block that turns out to be missing is recorded as lost.
+//! If it may have links, the collection waits briefly for its repair, and otherwise removes nothing, because
+//! the live blocks below it are unknown.
 //!
 //! Content that the cluster keeps and the node has not pinned is marked in [`unpinned`].
 
@@ -26,13 +27,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Dead blocks that are gathered for one commit.
-const SWEEP: usize = 1_000;
+const SWEEP_BATCH: usize = 1_000;
 /// How long a collection waits for a lost block whose links it needs.
-const REPAIR_PATIENCE: Duration = Duration::from_secs(5);
-/// Between two checks whether that block is back.
-const REPAIR_POLL: Duration = Duration::from_millis(50);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What becomes of content that this peer is to hold, and has only in part.
+/// How a collection treats content that is allocated to this peer but only partly stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartialContent {
     Keep,
@@ -43,7 +43,7 @@ pub(super) enum PartialContent {
 /// Ends the collection's protection however the collection ends.
 struct CollectionGuard<'a> {
     node: &'a Node,
-    /// Blocks are marked by their ids.
+    /// Blocks are marked by id, and the migration would change the ids.
     _paused_migration: smol::lock::RwLockReadGuard<'a, ()>,
 }
 
@@ -59,9 +59,9 @@ impl CollectionGuard<'_> {
     }
 
     /// Adds the pins that the listing may have missed.
-    async fn end_marking(&self, mut live: DagWalk, what: &str) -> Result<DagWalk> {
+    async fn end_marking(&self, mut live: DagWalk, verb: &str) -> Result<DagWalk> {
         for root in self.node.barrier.end_marking() {
-            live = reach(&self.node.store, live, root, what).await?;
+            live = mark_from(&self.node.store, live, root, verb).await?;
         }
         Ok(live)
     }
@@ -74,8 +74,8 @@ impl Drop for CollectionGuard<'_> {
     }
 }
 
-/// Collects; every removed block is sent to `removed` (as Kubo does: the codec is not known any more, so as raw). Returns
-/// how many bytes of removed blocks still take room on the disk.
+/// Runs a collection, and sends every removed block to `removed`. The codec is unknown, so the CIDs are raw,
+/// as in Kubo. Returns the bytes that removed blocks still occupy on disk.
 pub(super) async fn collect(
     node: &Node,
     wanted: Option<Arc<dyn WantedContent>>,
@@ -84,7 +84,7 @@ pub(super) async fn collect(
 ) -> Result<u64> {
     let store = &node.store;
     let unfinished = Unfinished(node);
-    // A running upload is spared, and may still fail.
+    // A running upload is spared now, but leaves garbage if it fails later.
     node.has_garbage.store(store.has_leases(), Ordering::SeqCst);
     node.uploaded.reset();
     let collecting = CollectionGuard::begin(node).await?;
@@ -122,9 +122,9 @@ async fn sweep(
         dead.extend(
             batch.into_iter().flatten().filter(|entry| !live.has_visited(&entry.record.hash, Some(entry.id))),
         );
-        if dead.len() >= SWEEP || is_done && !dead.is_empty() {
+        if dead.len() >= SWEEP_BATCH || is_done && !dead.is_empty() {
             for hash in store.remove_entries(std::mem::take(&mut dead)).await? {
-                // Nobody listens any more: the work is done all the same.
+                // Keep sweeping even if the receiver is gone.
                 let _ = removed.send(Ok(Cid::new_v1(RAW, hash))).await;
             }
         }
@@ -132,7 +132,7 @@ async fn sweep(
     Ok(())
 }
 
-/// Collects at intervals, for as long as it is polled. One that failed is said and tried again the next time.
+/// Collects garbage periodically. A failure is logged, and retried at the next interval.
 pub(super) async fn collect_every(node: &Node, interval: Duration) {
     loop {
         runtime::sleep(interval).await;
@@ -164,7 +164,7 @@ pub enum RemovalOutcome {
     Pinned(PinnedBy),
     /// The cluster keeps it, and this may be the only copy.
     Wanted,
-    /// A pin that is running has come across it, or it was put again just now.
+    /// A running pin has visited it, or it has just been put again.
     InUse,
 }
 
@@ -178,7 +178,7 @@ pub enum PinnedBy {
     Via(Cid),
 }
 
-/// Removes single blocks by the rules of a collection: never one that a pin reaches or somebody is at work with.
+/// Removes individual blocks. Like a collection, it spares those that are pinned, wanted or leased.
 pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
     let store = &node.store;
     // The space comes back with the next collection.
@@ -196,22 +196,22 @@ pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Remo
     let is_live = |hash: &Hash| live.has_visited(hash, ids[hash]);
     let free = Vec::from_iter(ids.keys().filter(|hash| !held.contains_key(hash) && !is_live(hash)).copied());
     let gone = if free.is_empty() { Vec::new() } else { store.remove(free).await? };
-    let fates = cids.into_iter().map(|cid| {
+    let outcomes = cids.into_iter().map(|cid| {
         let present = ids.get(cid.hash()).is_some_and(Option::is_some);
-        let fate = match held.get(cid.hash()) {
+        let outcome = match held.get(cid.hash()) {
             Some(by) => RemovalOutcome::Pinned(*by),
-            // An identity CID is its own content: there is nothing to remove, and it is no less gone.
+            // An identity CID is never stored, so it counts as removed.
             None if inline_content(&cid).is_some() || gone.contains(cid.hash()) => RemovalOutcome::Removed,
             None if present && is_live(cid.hash()) => RemovalOutcome::Wanted,
             None if present => RemovalOutcome::InUse,
             None => RemovalOutcome::Absent,
         };
-        (cid, fate)
+        (cid, outcome)
     });
-    Ok(fates.collect())
+    Ok(outcomes.collect())
 }
 
-/// Which pins hold these blocks, one for each, and all that the recursive pins reach.
+/// Finds one pin that holds each of the `wanted` blocks. Also returns the walk over all recursive pins.
 async fn holders(
     store: &BlockStore,
     wanted: &HashMap<Hash, Option<BlockId>>,
@@ -230,7 +230,7 @@ async fn holders(
             if wanted.contains_key(root.hash()) {
                 held.insert(*root.hash(), PinnedBy::Recursive);
             }
-            live = reach(store, live, root, "removed").await?;
+            live = mark_from(store, live, root, "removed").await?;
             for (hash, id) in wanted {
                 if live.has_visited(hash, *id) {
                     held.entry(*hash).or_insert(PinnedBy::Via(root));
@@ -241,8 +241,9 @@ async fn holders(
     Ok((held, live))
 }
 
-/// Goes on with a walk below one more pinned root; `what` was not done when a block with unknown links is lost.
-async fn reach(store: &BlockStore, mut live: DagWalk, root: Cid, what: &str) -> Result<DagWalk> {
+/// Extends the walk to another pinned root. `verb` completes the error "nothing was …", which is returned if
+/// a block with unknown links is lost.
+async fn mark_from(store: &BlockStore, mut live: DagWalk, root: Cid, verb: &str) -> Result<DagWalk> {
     live.begin(root);
     loop {
         let (walk, missing) = follow(store, live).await;
@@ -253,33 +254,33 @@ async fn reach(store: &BlockStore, mut live: DagWalk, root: Cid, what: &str) -> 
         if !runtime::unblock(move || reader.may_hide_blocks(&cid)).await? {
             continue;
         }
-        live.arrived(&cid, &repaired(store, cid, root, what).await?)?;
+        live.arrived(&cid, &repaired(store, cid, root, verb).await?)?;
     }
 }
 
-/// A lost block below `root`, if it is repaired soon.
-async fn repaired(store: &BlockStore, cid: Cid, root: Cid, what: &str) -> Result<Bytes> {
+/// Waits briefly for a lost block below `root` to be repaired, and returns it.
+async fn repaired(store: &BlockStore, cid: Cid, root: Cid, verb: &str) -> Result<Bytes> {
     wait_for_repair(store, cid).await?.ok_or_else(|| {
         Error::corrupt(format!(
-            "nothing was {what}: block {cid} of the pinned {root} is lost, so the blocks below it cannot be told from \
+            "nothing was {verb}: block {cid} of the pinned {root} is lost, so the blocks below it cannot be told from \
              garbage; start a board that has it, add the content again, or remove it for good"
         ))
     })
 }
 
 async fn wait_for_repair(store: &BlockStore, cid: Cid) -> Result<Option<Bytes>> {
-    let deadline = Instant::now() + REPAIR_PATIENCE;
+    let deadline = Instant::now() + REPAIR_TIMEOUT;
     loop {
         let reader = store.clone();
         let block = runtime::unblock(move || reader.get(&cid)).await?;
         if block.is_some() || Instant::now() >= deadline {
             return Ok(block);
         }
-        runtime::sleep(REPAIR_POLL).await;
+        runtime::sleep(REPAIR_POLL_INTERVAL).await;
     }
 }
 
-/// Goes on with a walk until a block is missing.
+/// Advances the walk until it ends or finds a block missing.
 async fn follow(store: &BlockStore, mut live: DagWalk) -> (DagWalk, Result<Option<Cid>>) {
     while live.waits() {
         let reader = store.clone();
@@ -304,11 +305,12 @@ async fn mark(store: &BlockStore) -> Result<DagWalk> {
     while let Some(page) = pins.try_next().await? {
         for (root, mode) in page {
             if mode == PinMode::Direct {
-                // Marked in a walk of its own kind: a direct pin must not stop a recursive one from being followed.
+                // Mark it as raw, so that a recursive pin that reaches the same block still follows its
+                // links.
                 live.mark(&Cid::new_v1(RAW, *root.hash()));
                 continue;
             }
-            live = reach(store, live, root, "collected").await?;
+            live = mark_from(store, live, root, "collected").await?;
         }
     }
     Ok(live)

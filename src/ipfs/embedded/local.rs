@@ -1,8 +1,8 @@
-//! What only the node inside this process can be asked, beyond [`crate::Ipfs`]: its own blocks one by one, what
-//! it keeps, and what it exchanges. The RPC that looks like Kubo's stands on this.
+//! Operations of the embedded node beyond [`crate::Ipfs`]: access to individual blocks, verification and
+//! traffic statistics. The Kubo-compatible RPC API is built on them.
 //!
-//! Nothing here weakens what the store promises: a removal goes through the collection's own rules ([`super::gc`]), a
-//! read checks its hash, and listings go page by page with no transaction held in between.
+//! The store's guarantees still hold: removals follow the rules of garbage collection ([`super::gc`]), reads
+//! verify the hash, and listings hold no transaction between pages.
 
 use super::gc;
 use super::node::{Node, NodeGetter};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 pub use super::gc::{PinnedBy, RemovalOutcome};
 
-/// Rates are measured over at least this long; asked more often, the last ones are told again.
+/// Minimum period over which rates are measured. More frequent queries get the previous rates.
 const RATE_WINDOW: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -30,13 +30,13 @@ pub struct Traffic {
     pub total_in: u64,
     /// Bytes sent since the start.
     pub total_out: u64,
-    /// Bytes per second received since it was asked last.
+    /// Bytes per second received since the previous sample.
     pub rate_in: f64,
-    /// Bytes per second sent since it was asked last.
+    /// Bytes per second sent since the previous sample.
     pub rate_out: f64,
 }
 
-/// Remembers the totals of the last question.
+/// Holds the previous sample, from which rates are computed.
 pub(super) struct TrafficMeter(Mutex<(Instant, Traffic)>);
 
 impl Default for TrafficMeter {
@@ -65,7 +65,7 @@ impl TrafficMeter {
     }
 }
 
-/// Blocks of this disk only.
+/// Reads only from the local store.
 struct LocalGetter(Node);
 
 #[async_trait]
@@ -88,7 +88,8 @@ impl BlockGetter for LocalGetter {
 }
 
 impl EmbeddedNode {
-    /// A reader of blocks: of this disk and, unless `offline`, of the neighbours. What is fetched is not stored.
+    /// A reader for local blocks that, unless `offline`, also fetches from neighbours. Fetched blocks are not
+    /// stored.
     pub fn reader(&self, offline: bool) -> Arc<dyn BlockGetter> {
         if offline {
             Arc::new(LocalGetter(self.node.clone()))
@@ -102,10 +103,10 @@ impl EmbeddedNode {
         self.node.size(*cid).await
     }
 
-    /// Every block on this disk, in no particular order. Its codec is not known, so it is told as raw, as Kubo does.
+    /// Every stored block, in no particular order. The codec is unknown, so the CIDs are raw, as in Kubo.
     ///
     /// # Errors
-    /// When the index cannot be written or read; later ones are in the stream.
+    /// If the index cannot be written or read. Later errors are yielded by the stream.
     pub async fn blocks_here(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         // Blocks that readers have found damaged leave the index first.
         self.node.store.commit().await?;
@@ -123,7 +124,7 @@ impl EmbeddedNode {
         self.node.find_incomplete(pace).await
     }
 
-    /// Whether anything has happened since the last collection that can leave garbage. A start counts.
+    /// Whether garbage may have appeared since the last collection. Always true after startup.
     pub fn may_have_garbage(&self) -> bool {
         self.node.may_have_garbage()
     }
@@ -147,13 +148,13 @@ impl EmbeddedNode {
             // A block file may have been put back.
             self.node.store.losses().changed.notify();
         }
-        // Releases before 0.19 save a block's hash, from which the pass starts over.
+        // Releases before 0.19 save a block's hash as the position. In that case the pass starts over.
         let previous = after.and_then(|number| number.try_into().ok()).map_or(0, u32::from_be_bytes);
         let file = self.node.store.scrub_file(previous, pace).await?;
         Ok(file.map(|(number, blocks)| (number.to_be_bytes().to_vec(), blocks)))
     }
 
-    /// Reads every block on this disk; yields each with what is wrong with it. What is damaged is fetched again.
+    /// Verifies every stored block, and yields it with its error, if any. Damaged blocks are fetched again.
     pub async fn verify_blocks(&self) -> Result<BoxStream<'static, Result<(Cid, Option<Error>)>>> {
         let store = self.node.store.clone();
         let checked = self.blocks_here().await?.and_then(move |cid| {
@@ -163,18 +164,19 @@ impl EmbeddedNode {
         Ok(checked.boxed())
     }
 
-    /// Removes single blocks, but never one that a pin reaches or that an upload or a running pin has come across.
+    /// Removes individual blocks, except those that a pin reaches or that an upload or a running pin is
+    /// using.
     ///
     /// # Errors
-    /// When a collection runs, when a pinned DAG is incomplete (below a missing block nobody knows what is alive), or
-    /// the disk fails. Nothing was removed then.
+    /// If a collection is running, a pinned DAG is incomplete (the live blocks below a missing one are
+    /// unknown), or the disk fails. In these cases nothing is removed.
     pub async fn remove_blocks(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
         let _held = self.node.hold_collections()?;
         gc::remove(&self.node, cids).await
     }
 
-    /// No collection takes what is put without a lease of its own until this is dropped: for whoever will pin what
-    /// others put.
+    /// Protects all blocks that are put without a lease until the result is dropped. For callers that will
+    /// pin blocks put by others.
     pub fn keep_what_is_put(&self) -> super::Lease {
         self.node.store.open_lease()
     }
@@ -193,7 +195,7 @@ impl EmbeddedNode {
         self.node.store.folder()
     }
 
-    /// What identify tells others about the node.
+    /// The agent version sent in libp2p identify.
     pub fn agent(&self) -> &str {
         &self.agent
     }

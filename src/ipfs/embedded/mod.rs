@@ -1,18 +1,18 @@
 //! The IPFS node inside this process: blocks and pins on this board's disk, Bitswap with its neighbours.
 //!
 //! ```text
-//!  Ipfs trait ── Embedded ── node ── pins, walk, gc, repair ── blocks (segments + index)
-//!                   └── net::Host ── bitswap ──────────────────────┘
+//!  Ipfs trait ── EmbeddedNode ── node ── pins, walk, gc, repair ── blocks (segments + index)
+//!                   └── net::Host ── bitswap ──────────────────────────┘
 //! ```
 //!
-//! What only this node can be asked, beyond the trait, is in [`local`]: the RPC that looks like Kubo's stands on it.
+//! [`local`] has the operations beyond the trait, on which the Kubo-compatible RPC API is built.
 //!
 //! No Internet is needed: neighbours are those of the (by default private) swarm. A pin is recorded only when every
 //! block of its DAG is durable. Reading something that is not here asks the neighbours, without storing it: only pins
 //! and puts fill the disk, and never beyond `storage_max`.
 //!
-//! The node must never: serve or keep a block that does not have its hash; wait without limit for a block; collect what
-//! a pin reaches or somebody is just adding.
+//! The node must never: serve or keep a block that does not match its hash; wait indefinitely for a block;
+//! collect a block that is reachable from a pin or is being added.
 
 pub mod bitswap;
 pub mod blocks;
@@ -63,28 +63,28 @@ use std::time::Duration;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Addresses of likely holders that one pin dials.
 const MAX_PROVIDERS: usize = 10;
-/// What identify calls IPFS nodes; Kubo says the same.
+/// The protocol version sent in libp2p identify, the same as Kubo's.
 pub const PROTOCOL_VERSION: &str = "ipfs/0.1.0";
 
 #[derive(Clone)]
 pub struct EmbeddedConfig {
-    /// Folder of the blocks and pins; made when it is not there.
+    /// Folder for the blocks and pins; created if it does not exist.
     pub folder: PathBuf,
-    /// The node's identity, its own, not the cluster's.
+    /// The IPFS node's identity, which is separate from the cluster peer's.
     pub keypair: libp2p::identity::Keypair,
-    /// Hard limit for what is on disk, bytes; `None`: the disk is one, but for its reserve.
+    /// Hard limit on disk usage, in bytes. With `None`, the store may fill the disk up to its reserve.
     pub storage_max: Option<u64>,
     /// A pin (or a read) without progress for this long fails.
     pub pin_timeout: Duration,
     /// Size at which the block store begins a new file.
     pub segment_size: u64,
-    /// How often what no pin reaches is removed by itself; `None` is only on request.
+    /// Interval of automatic garbage collection. With `None`, it runs only on request.
     pub gc_interval: Option<Duration>,
     /// TCP addresses to listen on.
     pub listen: Vec<Multiaddr>,
-    /// Addresses to tell others; empty: what we listen on.
+    /// Addresses to advertise. If empty, the listen addresses are used.
     pub announce: Vec<Multiaddr>,
-    /// Keys of the private network; without one it is the public one.
+    /// Keys of the private network. Without a key, the node is on the public network.
     pub keys: HostKeys,
     /// Service name and interval of multicast discovery; `None` is off.
     pub mdns: Option<(String, Duration)>,
@@ -93,17 +93,18 @@ pub struct EmbeddedConfig {
 }
 
 impl EmbeddedConfig {
-    /// Usual value of [`EmbeddedConfig::max_connections`]: a home has fewer neighbours, a small board no memory for more.
+    /// Default of [`EmbeddedConfig::max_connections`]: more than a home needs, and all that a small board has
+    /// memory for.
     pub const MAX_CONNECTIONS: usize = 128;
 
-    /// The defaults of the configuration, but for a node that listens nowhere.
+    /// The default configuration, except that the node does not listen.
     pub fn new(folder: impl Into<PathBuf>, keypair: libp2p::identity::Keypair) -> Self {
-        let usual = EmbeddedSection::default();
+        let defaults = EmbeddedSection::default();
         EmbeddedConfig {
             folder: folder.into(),
             keypair,
-            storage_max: usual.storage_max.limit(),
-            pin_timeout: usual.pin_timeout,
+            storage_max: defaults.storage_max.limit(),
+            pin_timeout: defaults.pin_timeout,
             segment_size: StoreConfig::SEGMENT,
             gc_interval: None,
             listen: Vec::new(),
@@ -139,7 +140,7 @@ impl EmbeddedNode {
         EmbeddedNode::open_on(store, config).await
     }
 
-    /// The first half of [`EmbeddedNode::open`], which has to do with the disk.
+    /// The first half of [`EmbeddedNode::open`]: opens the block store.
     pub async fn open_store(config: &EmbeddedConfig, progress: Arc<OpeningProgress>) -> Result<BlockStore> {
         let mut store = StoreConfig::new(config.folder.clone(), config.storage_max);
         store.segment_size = config.segment_size;
@@ -152,7 +153,7 @@ impl EmbeddedNode {
         .await
     }
 
-    /// The second half, which has to do with the network.
+    /// The second half of [`EmbeddedNode::open`]: starts networking and the background tasks.
     pub async fn open_on(store: BlockStore, config: EmbeddedConfig) -> Result<EmbeddedNode> {
         let agent = format!("pinfold/{}", pinfold_base::VERSION);
         let public_key = config.keypair.public();
@@ -233,8 +234,8 @@ impl EmbeddedNode {
         self.node.bring(task, Arc::new(|_| ())).await.map(drop)
     }
 
-    /// Connects to likely holders for as long as the tasks live. Best effort, beside the walk: a holder that cannot be
-    /// reached must not delay what others have.
+    /// Dials likely holders in the background, so that an unreachable one does not delay fetching from the
+    /// others. Best effort; dropping the tasks cancels the dials.
     fn dial(&self, providers: &[Multiaddr]) -> Vec<smol::Task<()>> {
         let dial = |address: Multiaddr| {
             let host = self.host.clone();
@@ -247,12 +248,12 @@ impl EmbeddedNode {
         providers.iter().take(MAX_PROVIDERS).cloned().map(dial).collect()
     }
 
-    /// For the latest pin or unpin of a CID, if that still needs a flush.
+    /// The pending write for the latest pin or unpin of a CID, if it still needs a flush.
     pub fn receipt(&self, cid: &Cid) -> Option<PendingWrite> {
         self.node.pins.receipt(cid)
     }
 
-    /// Whether a pin of the node covers this one. Blocks.
+    /// Whether the CID is pinned in a way that covers `mode`. Blocking.
     pub fn holds(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
         self.node.pins.covers(cid, mode)
     }

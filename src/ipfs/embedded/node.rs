@@ -1,6 +1,6 @@
 //! The embedded node without its network: pins, reads and collections over a block store and *some* [`Exchange`].
 //!
-//! The tests drive this very code with an exchange in memory; [`super::EmbeddedNode`] gives it Bitswap.
+//! Tests run this code with an in-memory exchange; [`super::EmbeddedNode`] uses Bitswap.
 
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
 use super::pins::PinTable;
@@ -30,28 +30,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Blocks of one pin that are asked for at once: enough to keep a gigabit link busy with small blocks, few enough that
-/// the largest ones fit into a small board's memory.
-const WINDOW: usize = 64;
-/// Bytes of blocks that may wait for the disk before no more are asked for.
-const UNWRITTEN: usize = 16 << 20;
+/// Concurrent block requests per pin: enough to keep a gigabit link busy with small blocks, and few enough
+/// that the largest blocks fit in a small board's memory.
+const FETCH_WINDOW: usize = 64;
+/// No more blocks are requested while this many bytes are waiting to be written.
+const MAX_UNWRITTEN_BYTES: usize = 16 << 20;
 /// Pins read at once for a listing.
 const PIN_PAGE: usize = 1_000;
-/// Removed CIDs that may wait for whoever listens to a collection.
+/// Removed CIDs that are buffered for the consumer of a collection's stream.
 const REMOVED_QUEUE: usize = 1_000;
-/// Bytes of garbage that a collection may leave without saying so.
-const LEFT_WORTH_TELLING: u64 = 1 << 20;
+/// A collection that leaves at least this many bytes unreclaimed reports an error.
+const UNRECLAIMED_THRESHOLD: u64 = 1 << 20;
 
 /// How long a put that finds the store full waits for a collection.
-const ROOM_PATIENCE: Duration = Duration::from_secs(60);
-/// After a collection for want of room, this many times as long as it took passes until the next.
-const REST_AFTER_COLLECTION: u32 = 10;
+const FULL_STORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// After a collection forced by a full store, the next one waits this many times as long as it took.
+const GC_COOLDOWN_FACTOR: u32 = 10;
 
-/// Where blocks come from that are not here.
+/// The source of blocks that are not stored locally.
 pub(super) trait Exchange: Send + Sync + 'static {
     /// A group of fetches that belong together.
     fn session(&self) -> Box<dyn FetchSession>;
-    /// These blocks are here now.
+    /// Reports that these blocks have been stored.
     fn notify(&self, cids: &[Cid]);
     /// The store has refused blocks for lack of room.
     fn store_is_full(&self) {}
@@ -61,16 +61,17 @@ pub(super) trait Exchange: Send + Sync + 'static {
     fn is_unavailable(&self, _cid: &Cid) -> bool {
         true
     }
-    /// Whether a fetch may just be waiting for its turn on a slow line.
+    /// Whether a fetch may just be queued behind others on a slow link.
     fn is_backlogged(&self) -> bool {
         false
     }
 }
 
-/// A group of fetches. Waits until the block comes; the caller sets the limit; dropping a fetch cancels it.
+/// A group of related fetches. A fetch waits indefinitely, so the caller must apply a timeout. Dropping it
+/// cancels it.
 #[async_trait]
 pub trait FetchSession: Send + Sync {
-    /// One block, its hash checked.
+    /// Fetches a block and verifies its hash.
     async fn fetch(&self, cid: Cid) -> Result<Bytes>;
 
     /// How the search on the public network is going, if there is one.
@@ -128,18 +129,18 @@ pub(super) struct Node {
     /// When the store last refused blocks for lack of room.
     pub(super) refused_at: Arc<Mutex<Option<Instant>>>,
     /// Notified when no block is lost any more.
-    pub(super) all_back: Arc<Notify>,
-    /// No progress for this long is the end of a pin or a read.
+    pub(super) all_repaired: Arc<Notify>,
+    /// A pin or read fails after this long without progress.
     timeout: Duration,
-    /// What the cluster keeps, once the peer can tell.
+    /// The content that the cluster keeps; `None` until [`Node::heed`] is called.
     wanted: Arc<RwLock<Option<Arc<dyn WantedContent>>>>,
-    /// Held by the one collection.
+    /// Ensures that only one collection runs at a time.
     collecting: Arc<smol::lock::Mutex<()>>,
-    /// When the last collection for want of room ended, and how long it took.
-    tidied: Arc<Mutex<Option<(Instant, Duration)>>>,
+    /// When the last collection forced by a full store ended, and how long it took.
+    last_forced_gc: Arc<Mutex<Option<(Instant, Duration)>>>,
 }
 
-/// Work that leaves garbage behind if it fails or is cancelled.
+/// Guards work that leaves garbage if it fails or is cancelled. Dropping it without `finish` records that.
 pub(super) struct Unfinished<'a>(pub(super) &'a Node);
 
 impl Unfinished<'_> {
@@ -169,14 +170,14 @@ impl Node {
             barrier: Arc::default(),
             has_garbage: Arc::new(AtomicBool::new(true)),
             refused_at: Arc::default(),
-            all_back: Arc::default(),
+            all_repaired: Arc::default(),
             wanted: Arc::default(),
             collecting: Arc::default(),
-            tidied: Arc::default(),
+            last_forced_gc: Arc::default(),
         }
     }
 
-    /// From now on collections ask what the cluster keeps.
+    /// Makes later collections consult `wanted` for the content that the cluster keeps.
     pub(super) fn heed(&self, wanted: Arc<dyn WantedContent>) {
         *self.wanted.write() = Some(wanted);
     }
@@ -210,7 +211,7 @@ impl Node {
         self.has_garbage.store(true, Ordering::SeqCst);
     }
 
-    /// Whether a collection that nobody waits for is worth its reading. Writes that ended in a pin do not count.
+    /// Whether a background collection is worthwhile. Writes that ended in a pin do not count.
     pub(super) fn may_have_garbage(&self) -> bool {
         self.has_garbage.load(Ordering::SeqCst) || self.uploaded.has_unpinned()
     }
@@ -223,7 +224,8 @@ impl Node {
         };
         if self.pin_state(task.cid).await? == wanted {
             self.uploaded.note_pinned(&task.cid);
-            // After a crash the peer may learn of a pin again only after its damage was reported.
+            // Report damage again: after a crash, the first report may have come before the peer knew of the
+            // pin.
             if self.store.losses().count() > 0 {
                 self.report_if_incomplete(task.cid, task.mode).await?;
             }
@@ -259,7 +261,7 @@ impl Node {
             self.pins.set(&cid, Some(mode)).await?;
         }
         if losses.generation() != generation {
-            // A block may have been lost behind the walk, while there was no pin to miss it.
+            // A block may have been lost after the walk passed it, but before there was a pin to report.
             self.report_if_incomplete(cid, mode).await?;
         }
         if let Some(outside) = &*self.outside.read() {
@@ -321,9 +323,10 @@ impl Node {
         FallbackSession::new(self.exchange.session(), self.outside.clone(), purpose)
     }
 
-    /// Somebody begins to work on blocks that belong together.
+    /// Starts a lease for an upload or a pin.
     pub(super) async fn lease(&self) -> Lease {
-        // A holder accepts an upload at once, even while all blocking threads wait for the disk to spin up.
+        // Try without the blocking pool first, so that a holder can accept an upload even while all its
+        // threads are waiting for the disk to spin up.
         match self.store.try_lease() {
             Some(lease) => lease,
             None => self.blocking(|node| node.store.lease()).await,
@@ -350,9 +353,9 @@ impl Node {
         Ok(())
     }
 
-    /// Brings the whole DAG here: what is stored is walked on a blocking thread, what is missing is asked for, at most
-    /// [`WINDOW`] blocks at once, and walked on when it comes. More are asked for while those that came are written.
-    /// Returns whether the walk has skipped any blocks.
+    /// Fetches a whole DAG. Stored blocks are walked on a blocking thread. Missing ones are requested, at
+    /// most [`FETCH_WINDOW`] at a time, and their links are followed as they arrive. Fetching overlaps with
+    /// writing. Returns whether the walk skipped any blocks.
     async fn fetch_all(
         &self,
         session: &FallbackSession,
@@ -367,17 +370,17 @@ impl Node {
         let mut arrived: Vec<(Cid, Bytes)> = Vec::new();
         let mut writing: Option<BoxFuture<'_, Result<()>>> = None;
         loop {
-            // A slow holder learns of the pin before the end of the upload reaches it.
+            // Check on every pass: a slow holder learns of the pin before the end of the upload reaches it.
             if walk.may_skip(&root) {
                 progress(walk.reached().max(1));
                 return Ok(true);
             }
             if writing.is_none() && !arrived.is_empty() {
-                writing = Some(self.take_in(lease, std::mem::take(&mut arrived)).boxed());
+                writing = Some(self.store_and_notify(lease, std::mem::take(&mut arrived)).boxed());
             }
             let unwritten: usize = arrived.iter().map(|(_, block)| block.len()).sum();
-            if walk.waits() && fetching.len() < WINDOW && unwritten < UNWRITTEN {
-                let (want, store) = (WINDOW - fetching.len(), self.store.clone());
+            if walk.waits() && fetching.len() < FETCH_WINDOW && unwritten < MAX_UNWRITTEN_BYTES {
+                let (want, store) = (FETCH_WINDOW - fetching.len(), self.store.clone());
                 let (walked, missing) = runtime::unblock(move || {
                     let missing = walk.advance(&store, Some(lease), want);
                     (walk, missing)
@@ -396,7 +399,7 @@ impl Node {
                 None => runtime::timeout(self.timeout, "", fetching.next().map(Ok)).await,
                 Some(work) => match future::select(fetching.next(), &mut *work).await {
                     Either::Left((Some(block), _)) => Ok(Some(block)),
-                    // All have come; or these are written.
+                    // No fetch is outstanding, so only the write is left to wait for.
                     Either::Left((None, work)) => {
                         work.await?;
                         writing = None;
@@ -414,13 +417,15 @@ impl Node {
                 Ok(None) => return Ok(walk.has_skipped()),
                 Ok(Some(block)) => arrived.push(block?),
                 Err(_) if self.exchange.is_backlogged() => continue,
-                Err(_) => return Err(self.nobody_has(session, &root, wanted.iter().next().unwrap_or(&root))),
+                Err(_) => {
+                    return Err(self.no_provider_error(session, &root, wanted.iter().next().unwrap_or(&root)))
+                }
             }
             while let Some(Some(block)) = fetching.next().now_or_never() {
                 arrived.push(block?);
             }
             for (cid, block) in &arrived[first..] {
-                // A repair, which reads only branches, fetches what was whole before.
+                // Record no source for a repair (`Branches`): its content was complete here before.
                 if *cid == root && walk.policy() != ReadPolicy::Branches {
                     self.sources.record(root, session.root_source());
                 }
@@ -431,15 +436,14 @@ impl Node {
         }
     }
 
-    /// Stores blocks that came, and tells who waits for them.
-    async fn take_in(&self, lease: LeaseId, blocks: Vec<(Cid, Bytes)>) -> Result<()> {
+    async fn store_and_notify(&self, lease: LeaseId, blocks: Vec<(Cid, Bytes)>) -> Result<()> {
         let cids: Vec<Cid> = blocks.iter().map(|(cid, _)| *cid).collect();
         self.store(lease, blocks, Durability::Written).await?;
         self.exchange.notify(&cids);
         Ok(())
     }
 
-    fn nobody_has(&self, session: &dyn FetchSession, root: &Cid, missing: &Cid) -> Error {
+    fn no_provider_error(&self, session: &dyn FetchSession, root: &Cid, missing: &Cid) -> Error {
         let outside = match session.progress() {
             Some(progress) => format!("On the public network: {progress}"),
             None => "Content on the public network needs `pinfold public` and `pin add --public`".to_owned(),
@@ -455,7 +459,7 @@ impl Node {
 
     async fn fetch(&self, session: &dyn FetchSession, cid: Cid) -> Result<Bytes> {
         match runtime::timeout(self.timeout, "", session.fetch(cid)).await {
-            Err(error) if error.kind() == Kind::Timeout => Err(self.nobody_has(session, &cid, &cid)),
+            Err(error) if error.kind() == Kind::Timeout => Err(self.no_provider_error(session, &cid, &cid)),
             other => other,
         }
     }
@@ -463,11 +467,11 @@ impl Node {
     async fn fetch_to_read(&self, session: &dyn FetchSession, cid: Cid) -> Result<Bytes> {
         let block = self.fetch(session, cid).await?;
         self.exchange.will_not_store(cid);
-        // A slow reader would otherwise keep the whole message alive in which the block came.
+        // Copy the block, or a slow reader would keep its whole Bitswap message in memory.
         Ok(Bytes::copy_from_slice(&block))
     }
 
-    /// Stores blocks. Where there is no room for them, garbage makes some.
+    /// Stores blocks. If the store is full, collects garbage and tries once more.
     pub(super) async fn store(
         &self,
         lease: LeaseId,
@@ -482,35 +486,35 @@ impl Node {
         }
     }
 
-    /// Collects garbage for whoever finds the store full; whether it is worth trying again. A store that is full of
-    /// pins is not searched all the time: that takes long on a large one.
+    /// Collects garbage because the store is full, and returns whether to retry the write. Rate-limited,
+    /// because collecting a large store is slow and frees nothing if all of it is pinned.
     async fn make_room(&self) -> bool {
         self.exchange.store_is_full();
         *self.refused_at.lock() = Some(Instant::now());
-        let rest = self.tidied.lock().map_or(Duration::ZERO, |(ended, took)| {
-            (took * REST_AFTER_COLLECTION).saturating_sub(ended.elapsed())
+        let cooldown = self.last_forced_gc.lock().map_or(Duration::ZERO, |(ended, took)| {
+            (took * GC_COOLDOWN_FACTOR).saturating_sub(ended.elapsed())
         });
-        if !self.store.has_litter() || rest > ROOM_PATIENCE {
+        if !self.store.has_litter() || cooldown > FULL_STORE_TIMEOUT {
             return false;
         }
-        runtime::sleep(rest).await;
+        runtime::sleep(cooldown).await;
         let Ok(held) = self.hold_collections() else {
-            // Somebody else's will do.
+            // A collection is already running, so wait for that one.
             let other = async {
                 drop(self.collecting.lock().await);
                 Ok(())
             };
-            return runtime::timeout(ROOM_PATIENCE, "", other).await.is_ok();
+            return runtime::timeout(FULL_STORE_TIMEOUT, "", other).await.is_ok();
         };
         let (node, wanted) = (self.clone(), self.wanted());
         let (done, ended) = async_channel::bounded(1);
-        // By itself: it is of use, however long the one who needs room waits.
+        // Detached, because the collection is worth finishing even if the caller stops waiting.
         runtime::spawn(async move {
             let (_held, began) = (held, Instant::now());
-            // Nobody wants to hear what was removed.
+            // The removed CIDs are not needed.
             let (removed, _) = async_channel::bounded(1);
             let result = gc::collect(&node, wanted, gc::PartialContent::AskGuard, removed).await;
-            *node.tidied.lock() = Some((Instant::now(), began.elapsed()));
+            *node.last_forced_gc.lock() = Some((Instant::now(), began.elapsed()));
             match &result {
                 Ok(_) => log::info!("the IPFS store was full: garbage was collected"),
                 Err(error) => log::warn!("the IPFS store is full, and garbage cannot be collected: {error}"),
@@ -519,10 +523,10 @@ impl Node {
         })
         .detach();
         let ended = async { ended.recv().await.map_err(|_| Error::internal("a collection was lost"))? };
-        runtime::timeout(ROOM_PATIENCE, "", ended).await.is_ok()
+        runtime::timeout(FULL_STORE_TIMEOUT, "", ended).await.is_ok()
     }
 
-    /// Stores blocks after checking each hash, on behalf of a lease or (0) of nobody.
+    /// Verifies each block's hash and stores the blocks under `lease` (0 for none).
     pub(super) async fn put_blocks(
         &self,
         lease: LeaseId,
@@ -560,7 +564,7 @@ impl Node {
         self.blocking(move |node| node.store.size(&cid)).await
     }
 
-    /// All pins, read page by page while they are taken.
+    /// Streams all pins, reading each page on demand.
     pub(super) fn list_pins(&self) -> BoxStream<'static, Result<(Cid, PinMode)>> {
         let node = self.clone();
         stream::try_unfold((node, None, false), |(node, after, done): (Node, Option<Cid>, bool)| async move {
@@ -575,10 +579,10 @@ impl Node {
         .try_flatten_pages()
     }
 
-    /// Keeps collections away while the guard lives.
+    /// Prevents other collections from starting until the guard is dropped.
     ///
     /// # Errors
-    /// When one is running.
+    /// If a collection is running.
     pub(super) fn hold_collections(&self) -> Result<smol::lock::MutexGuardArc<()>> {
         self.collecting
             .try_lock_arc()
@@ -594,7 +598,7 @@ impl Node {
         let task = runtime::spawn(async move {
             let _held = held;
             let failed = match gc::collect(&node, wanted, gc::PartialContent::Keep, sender.clone()).await {
-                Ok(left) if left < LEFT_WORTH_TELLING => return,
+                Ok(left) if left < UNRECLAIMED_THRESHOLD => return,
                 Ok(left) => Error::full(format!(
                     "{} MiB of what was removed still take up space: what is kept lies between it, and there is no room to \
                      copy that. Free some space on the disk and collect garbage again (ipfs gc)",
@@ -604,7 +608,7 @@ impl Node {
             };
             let _ = sender.send(Err(failed)).await;
         });
-        // The task lives in the stream: whoever stops listening stops the collection.
+        // The stream owns the task, so dropping the stream cancels the collection.
         Ok(stream::unfold((receiver, task), |(receiver, task)| async move {
             receiver.recv().await.ok().map(|removed| (removed, (receiver, task)))
         })

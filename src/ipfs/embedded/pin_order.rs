@@ -23,7 +23,8 @@ struct PinOrder {
     order: std::iter::Peekable<std::vec::IntoIter<(PageNumber, u32)>>,
 }
 
-/// In batches. A pin may have been removed long before it comes, and one that is added meanwhile may be left out.
+/// Streams the pins in batches. It may yield pins that have since been removed, and miss ones added
+/// meanwhile.
 pub(super) fn pins_in_disk_order(store: &BlockStore) -> BoxStream<'static, Result<Vec<(Cid, PinMode)>>> {
     let pins = PinOrder {
         store: store.clone(),

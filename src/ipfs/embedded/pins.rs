@@ -10,13 +10,13 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::types::PinMode;
 use pinfold_state::store::crc32c;
 
-/// Version of a pin's record up to pinfold 0.2: version, mode.
-const PLAIN: u8 = 1;
-/// Version of a pin's record: version, mode, checksum over key and both. A collection goes by this table: a bit that
-/// turns "recursive" into "direct", or one CID into another, would cost content.
-const SUMMED: u8 = 2;
+/// The record format of releases up to 0.2: version, mode.
+const FORMAT_PLAIN: u8 = 1;
+/// The current record format: version, mode, and a checksum over the key and both fields. Garbage collection
+/// trusts this table, so a flipped bit in a mode or a CID would lose content.
+const FORMAT_CHECKSUMMED: u8 = 2;
 
-/// The pins. Reads block.
+/// The pin table. Reads are blocking.
 #[derive(Clone)]
 pub(super) struct PinTable {
     store: BlockStore,
@@ -65,20 +65,20 @@ impl PinTable {
 
 fn record(key: &[u8], mode: PinMode) -> [u8; 6] {
     let direct = u8::from(mode == PinMode::Direct);
-    let [a, b, c, d] = crc32c(&[key, &[SUMMED, direct]].concat()).to_be_bytes();
-    [SUMMED, direct, a, b, c, d]
+    let [a, b, c, d] = crc32c(&[key, &[FORMAT_CHECKSUMMED, direct]].concat()).to_be_bytes();
+    [FORMAT_CHECKSUMMED, direct, a, b, c, d]
 }
 
-/// The mode that a record under this key tells.
+/// Decodes and verifies the record stored under `key`.
 pub(super) fn mode_of(key: &[u8], value: &[u8]) -> Result<PinMode> {
     match value {
-        [PLAIN, 0] => Ok(PinMode::Recursive),
-        [PLAIN, 1] => Ok(PinMode::Direct),
-        [SUMMED, ..] => [PinMode::Recursive, PinMode::Direct]
+        [FORMAT_PLAIN, 0] => Ok(PinMode::Recursive),
+        [FORMAT_PLAIN, 1] => Ok(PinMode::Direct),
+        [FORMAT_CHECKSUMMED, ..] => [PinMode::Recursive, PinMode::Direct]
             .into_iter()
             .find(|mode| record(key, *mode) == value)
             .ok_or_else(|| Error::corrupt("a record in the table of pins is damaged: its checksum is wrong")),
-        [version, ..] if *version > SUMMED => {
+        [version, ..] if *version > FORMAT_CHECKSUMMED => {
             Err(Error::version("the table of pins is newer than this program: use the newer pinfold"))
         }
         _ => Err(Error::corrupt("a damaged record in the table of pins")),

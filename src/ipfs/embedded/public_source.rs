@@ -1,6 +1,7 @@
-//! Where the node meets the public network: a second source of blocks, which can be attached while pins are waiting.
+//! The public network as a second source of blocks. It can be attached while pins are waiting.
 //!
-//! The node does not know what is public. Whoever is attached decides that before any CID leaves the board.
+//! The node does not know what is public. The attached [`PublicSource`] checks that before any CID leaves the
+//! board.
 
 use super::node::FetchSession;
 use super::RootSource;
@@ -14,12 +15,12 @@ use pinfold_base::runtime;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// After a block from the cluster, the next one is expected from there for this long.
-const INSIDE_FIRST: Duration = Duration::from_secs(2);
+/// After the cluster delivers a block, the public network is not asked for this long.
+const CLUSTER_HEAD_START: Duration = Duration::from_secs(2);
 /// The cluster's head start for a read.
 const READ_DELAY: Duration = Duration::from_millis(300);
-/// Between two checks of whether the board or the content has become public.
-const RECHECK: Duration = Duration::from_secs(2);
+/// How often to check whether the board or the content has become public.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why blocks are wanted.
 #[derive(Clone)]
@@ -38,7 +39,8 @@ impl FetchPurpose {
 }
 
 pub trait PublicSource: Send + Sync + 'static {
-    /// Its fetches fail for what is not public, and once the board has left the network.
+    /// Starts a session. Its fetches fail for content that is not public, and after the board has left the
+    /// network.
     fn search(self: Arc<Self>, purpose: FetchPurpose) -> Arc<dyn FetchSession>;
     /// A block was read, wherever it came from.
     fn was_read(&self, cid: &Cid, block: &Bytes);
@@ -53,7 +55,7 @@ pub(super) struct FallbackSession {
     slot: PublicSourceSlot,
     purpose: FetchPurpose,
     search: Mutex<Option<(Arc<dyn PublicSource>, Arc<dyn FetchSession>)>>,
-    /// `None` once the public network has delivered.
+    /// The end of the cluster's head start; `None` once the public network has delivered a block.
     inside_until: Mutex<Option<Instant>>,
 }
 
@@ -73,7 +75,7 @@ impl FallbackSession {
         }
     }
 
-    /// Who has delivered the first block, as long as that is the only one.
+    /// Where the first block came from. Only valid until a second one arrives.
     pub(super) fn root_source(&self) -> RootSource {
         self.inside_until.lock().map_or(RootSource::PublicNetwork, |_| RootSource::Neighbour)
     }
@@ -94,7 +96,7 @@ impl FallbackSession {
                     return Ok(block);
                 }
             }
-            runtime::sleep(head_start.unwrap_or(RECHECK)).await;
+            runtime::sleep(head_start.unwrap_or(RECHECK_INTERVAL)).await;
         }
     }
 }
@@ -105,7 +107,7 @@ impl FetchSession for FallbackSession {
         let inside = async {
             let block = self.inside.fetch(cid).await?;
             if let Some(until) = &mut *self.inside_until.lock() {
-                *until = Instant::now() + INSIDE_FIRST;
+                *until = Instant::now() + CLUSTER_HEAD_START;
             }
             Ok(block)
         };

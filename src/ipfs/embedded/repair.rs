@@ -1,8 +1,8 @@
-//! Verifying copies, and what follows when the store loses a block.
+//! Verifying copies, and repairing lost blocks.
 //!
-//! Two things happen side by side. The block is requested by its hash, which usually settles the matter within
-//! milliseconds. And the pins are walked to learn which of them lack it, so that the peer stops counting those copies and
-//! has them repaired. Both start from the store's durable list, so a restart forgets nothing.
+//! A loss starts two concurrent jobs. One requests the block by its hash, which usually repairs it within
+//! milliseconds. The other walks the pins to find those that lack it, so that the peer stops counting those
+//! copies and has them repaired. Both work from the store's durable list, so they resume after a restart.
 
 use super::blocks::{Durability, Hash, PendingWrite};
 use super::node::Node;
@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 /// Lost blocks that are requested, or recorded, at once.
 const BATCH: usize = 64;
 /// The pause after an attempt that failed, for example on a full disk.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// At a gentle pace the disk rests this many times as long as it has worked.
-const REST: u32 = 4;
+const IDLE_FACTOR: u32 = 4;
 
 /// How much of the disk's time a long job may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Pace {
     /// Pauses after a step of work that started at `began`.
     pub async fn rest_after(self, began: Instant) {
         if self == Pace::Gentle {
-            runtime::sleep(began.elapsed() * REST).await;
+            runtime::sleep(began.elapsed() * IDLE_FACTOR).await;
         }
     }
 }
@@ -165,17 +165,18 @@ impl Node {
                 }
             }
             while losses.count() > 0 {
-                let all_back = async {
+                let all_repaired = async {
                     while losses.count() > 0 {
-                        self.all_back.wait().await;
+                        self.all_repaired.wait().await;
                     }
                     Ok(0)
                 };
-                let Err(error) = smol::future::or(all_back, self.find_incomplete(Pace::Full)).await else {
+                let Err(error) = smol::future::or(all_repaired, self.find_incomplete(Pace::Full)).await
+                else {
                     break;
                 };
                 log::warn!("cannot find out which pins lack a block: {error}");
-                runtime::sleep(RETRY).await;
+                runtime::sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -183,13 +184,13 @@ impl Node {
     async fn keep_fetching(&self) {
         let losses = self.store.losses();
         loop {
-            // What opening the store has found waits for a listener.
+            // Keep the counts from opening the store until there is a listener to report them to.
             let (found, repaired) = if self.reporter.is_connected() { losses.take_tally() } else { (0, 0) };
             if found + repaired > 0 {
                 self.reporter.report(Damage::Blocks { found, repaired }).await;
             }
             if losses.count() == 0 {
-                self.all_back.notify();
+                self.all_repaired.notify();
                 losses.changed.wait().await;
                 continue;
             }
@@ -197,13 +198,13 @@ impl Node {
                 if let Err(error) = self.fetch_lost().await {
                     log::warn!("cannot store a lost block again: {error}");
                 }
-                runtime::sleep(RETRY).await;
+                runtime::sleep(RETRY_INTERVAL).await;
             };
             smol::future::or(losses.changed.wait(), attempt).await;
         }
     }
 
-    /// Waits for the first lost blocks, however long it takes: the board that has them may be off.
+    /// Fetches the first batch of lost blocks. There is no timeout: the board that has them may be off.
     async fn fetch_lost(&self) -> Result<()> {
         let lost = self.blocking(|node| node.store.lost(BATCH)).await?;
         let session = self.exchange.session();

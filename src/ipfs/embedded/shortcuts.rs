@@ -26,12 +26,12 @@ pub(super) struct Epoch {
     losses: u64,
 }
 
-/// Orders such pins and the start of a collection.
+/// Serialises shortcut pins against the start of a collection.
 #[derive(Default)]
 pub(super) struct CollectionBarrier {
     lock: smol::lock::RwLock<()>,
     collections: AtomicU64,
-    /// While a collection lists the pins: those that have relied on another pin. The listing can miss both of them.
+    /// Pins made during the mark phase that relied on a base pin. The collection's listing can miss both.
     late_pins: Mutex<Option<Vec<Cid>>>,
 }
 
@@ -61,7 +61,8 @@ impl Node {
             return Ok(false);
         }
         if let Some(base) = base {
-            // In this order: if the marking is over, a base that is still pinned is safe from the sweep.
+            // Register before checking the base: if marking has already ended, a base that is still pinned is
+            // safe from the sweep.
             self.barrier.late_pins.lock().iter_mut().for_each(|late| late.push(root));
             if !self.has_whole_pin(base).await? {
                 return Ok(false);
@@ -111,7 +112,7 @@ impl Node {
         Ok(true)
     }
 
-    /// The links of a stored folder or shard that is not empty. Blocks.
+    /// The links of a stored, non-empty folder or shard. Blocking.
     fn named_links(&self, cid: &Cid) -> Option<Vec<PbLink>> {
         let block = self.store.get(cid).ok()?.filter(|_| cid.codec() == DAG_PB)?;
         let links = PbNode::decode(&block).ok()?.links;

@@ -1,4 +1,5 @@
-//! Where unfinished pins got their root block from. This is kept in memory only: what is not known counts as a last copy.
+//! Where unfinished pins got their root block from. Kept only in memory: content from an unknown source is
+//! treated as the last copy.
 
 use cid::Cid;
 use parking_lot::Mutex;

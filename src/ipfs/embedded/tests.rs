@@ -199,7 +199,7 @@ fn single_blocks_are_removed_unless_a_pin_holds_them() {
     assert_eq!(remove(vec![free]).unwrap(), [(free, RemovalOutcome::InUse)]);
     drop(lease);
     assert_eq!(remove(vec![free]).unwrap(), [(free, RemovalOutcome::Removed)]);
-    // A pin that has lost a block leaves no doubt: nothing goes.
+    // If a pin lacks a block that may have links, nothing is removed.
     block_on(bench.node.store.put(vec![(free, Bytes::from_static(b"free"))], Durability::Flushed)).unwrap();
     block_on(bench.node.store.remove(vec![*below.hash()])).unwrap();
     let error = remove(vec![free]).unwrap_err();
@@ -240,8 +240,8 @@ fn progress_prolongs_a_pin_beyond_its_timeout() {
     let (root, blocks) = bench.tree(1, 12);
     bench.neighbour.0.blocks.lock().clear();
     block_on(bench.node.store.put(vec![], Durability::Flushed)).unwrap();
-    // A neighbour that finds one block at a time: a new neighbour's fetches wait, so blocks are put locally and the
-    // pin is tried anew for each, which must get one step further every time.
+    // Simulate blocks turning up one at a time: put each locally and retry the pin, whose progress must never
+    // go back.
     let mut last = 0;
     for (cid, data) in blocks {
         block_on(bench.node.store.put(vec![(cid, data)], Durability::Flushed)).unwrap();
@@ -562,7 +562,7 @@ fn a_dag_cbor_pin_follows_its_links() {
 fn the_same_bytes_under_two_codecs_are_both_followed() {
     let bench = Bench::new();
     let (root, blocks) = bench.tree(1, 3);
-    // A folder that lists the other folder's root as a raw file first, and as what it is second.
+    // A folder that links to the other folder's root first as raw, and then as dag-pb.
     let mut sink = bench.neighbour.clone();
     let target = |cid| ImportedDag { cid, dag_size: 1, file_size: 0 };
     let mut entries = Entries::default();
@@ -703,7 +703,7 @@ fn two_nodes_exchange_a_folder_over_their_own_swarm() {
         assert!(error.message().contains("cannot be resolved here"), "{error}");
         let stat = b.repo_stat().await.unwrap();
         assert!(stat.repo_size > 0 && stat.objects == Some(blocks.len() as u64));
-        // What a has is no pin there: it goes.
+        // `a` has not pinned its blocks, so they are collected.
         assert_eq!(a.gc().await.unwrap().count().await, blocks.len());
         a.close().await;
         b.close().await;

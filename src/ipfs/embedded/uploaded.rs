@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 /// The most DAGs that wait for a parent or a pin, at about 20 bytes each.
 const MAX_DAGS: usize = 600_000;
-/// They are forgotten when no block has been put for this long.
-const KEPT: Duration = Duration::from_secs(3_600);
+/// Entries expire when no block has been put for about this long.
+const IDLE_EXPIRY: Duration = Duration::from_secs(3_600);
 
 /// A block and its links, as keyed fingerprints.
 pub(super) struct BlockOutline {
@@ -28,9 +28,9 @@ pub(super) struct BlockOutline {
 }
 
 struct CompleteDag {
-    /// The most links that wait at once while it is walked.
+    /// Upper bound on the links queued at once while this DAG is walked.
     width: u16,
-    /// Identical files each have a parent of their own.
+    /// A reference count, since identical files each have their own parent.
     times_put: u16,
 }
 
@@ -131,9 +131,9 @@ impl UploadedDags {
     pub(super) async fn expire(&self) {
         loop {
             self.put.wait().await;
-            runtime::doze(KEPT).await;
+            runtime::doze(IDLE_EXPIRY).await;
             let mut state = self.state.lock();
-            if state.last_put.is_some_and(|at| at.elapsed() >= KEPT / 2) {
+            if state.last_put.is_some_and(|at| at.elapsed() >= IDLE_EXPIRY / 2) {
                 state.forget_all();
             }
         }

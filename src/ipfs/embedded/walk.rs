@@ -1,8 +1,8 @@
-//! The walk over a DAG: what a recursive pin must hold, and what the garbage collection must leave alone.
+//! DAG traversal, which finds the blocks that a recursive pin needs and that garbage collection must keep.
 //!
-//! Depth first, so that what waits is a path and its siblings, not a level. Stored blocks are [marked](super::marks) by their
-//! ids. Others are remembered as keyed 64-bit fingerprints; the key is random, so that nobody can construct two blocks that the
-//! walk takes for one.
+//! It is depth-first, so the queue holds one path and its siblings rather than a whole level. Stored blocks
+//! are [marked](super::marks) by id. Others are remembered as 64-bit fingerprints with a random key, so that
+//! nobody can construct a collision.
 
 use super::blocks::{BlockId, BlockStore, Entry, Hash, LeaseId};
 use super::marks::{Marks, Visit};
@@ -17,19 +17,19 @@ use std::collections::{HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-/// Blocks visited in one step on a blocking thread, before progress is told and cancellation noticed.
+/// Blocks visited per step on a blocking thread. Progress and cancellation are handled between steps.
 const STEP: usize = 2_000;
 /// The same when every block is hashed.
 const HASHING_STEP: usize = 32;
-/// Most links that may wait: several of the widest nodes that fit into a block, one below the other.
+/// Limit on queued links: enough for several nested levels of the widest node that fits in a block.
 const MAX_WAITING: usize = 500_000;
 /// Fetched leaves that a walk remembers, so that it does not ask for them again before they are stored.
 const RECENT_LEAVES: usize = 50_000;
 
-/// Which blocks a walk reads. Of the others it only asks whether they are in the index.
+/// Which blocks a walk reads. The others are only looked up in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadPolicy {
-    /// Those that are not known to be without links.
+    /// All except known leaves.
     Branches,
     /// Those whose codec allows links.
     Linkable,
@@ -40,7 +40,7 @@ pub(super) enum ReadPolicy {
 /// What was visited since the beginning of an attempt.
 #[derive(Default)]
 struct Attempt {
-    /// They are among the walk's own too.
+    /// These are also in `DagWalk::visited`, from which a rollback removes them.
     fingerprints: Vec<u64>,
     marks: Marks,
 }
@@ -83,7 +83,7 @@ impl DagWalk {
         }
     }
 
-    /// The same, but it leaves out what has been uploaded in this epoch.
+    /// Like [`DagWalk::reading`], but skips DAGs that were uploaded in this epoch.
     pub(super) fn skipping(uploaded: Arc<UploadedDags>, epoch: Epoch) -> Self {
         DagWalk { uploaded: Some((uploaded, epoch)), ..DagWalk::reading(ReadPolicy::Linkable) }
     }
@@ -106,12 +106,12 @@ impl DagWalk {
         self.waiting.push(root);
     }
 
-    /// Blocks that are here, so far.
+    /// The number of blocks found or fetched so far.
     pub(crate) fn reached(&self) -> u64 {
         self.reached
     }
 
-    /// Whether something known is still to be visited.
+    /// Whether any links are still queued.
     pub(super) fn waits(&self) -> bool {
         !self.waiting.is_empty()
     }
@@ -126,7 +126,7 @@ impl DagWalk {
         }
     }
 
-    /// What a block is remembered by. Codecs without links are one: their bytes are never read.
+    /// A block's key in `visited`. All codecs without links use `None`, so they share a fingerprint.
     fn fingerprint(&self, hash: &Hash, codec: Option<u64>) -> u64 {
         self.keys.hash_one((hash, codec))
     }
@@ -135,7 +135,7 @@ impl DagWalk {
         self.fingerprint(cid.hash(), may_link(cid).then(|| cid.codec()))
     }
 
-    /// Marks a block as visited without following it. Whether it was new.
+    /// Marks a block as visited without following its links. Returns whether it was new.
     pub(super) fn mark(&mut self, cid: &Cid) -> bool {
         let fingerprint = self.fingerprint_of(cid);
         let new = self.visited.insert(fingerprint);
@@ -175,15 +175,15 @@ impl DagWalk {
         Ok(!visit.followed_as.map_or_else(|| self.marks.has_block(entry.id), |_| self.marks.contains(visit)))
     }
 
-    /// What is visited from here on counts only if [`DagWalk::decide`] says so.
+    /// Starts recording visits, for [`DagWalk::decide`] to commit or roll back.
     pub(super) fn attempt(&mut self) {
         self.attempt = Some(Attempt::default());
     }
 
     /// Commits or rolls back the visits since [`DagWalk::attempt`].
-    pub(super) fn decide(&mut self, counts: bool) {
+    pub(super) fn decide(&mut self, commit: bool) {
         let attempt = self.attempt.take().unwrap_or_default();
-        if counts {
+        if commit {
             self.marks.absorb(attempt.marks);
         } else {
             self.waiting.clear();
@@ -261,13 +261,13 @@ impl DagWalk {
                 self.follow(cid, &block).map(|_| true)
             }
             Ok(None) => Ok(false),
-            // Noticed, forgotten by the store, and now to be fetched like any other.
+            // The store has dropped the damaged block, so treat it as missing.
             Err(error) if error.kind() == Kind::Corrupt => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// A missing block has come (and is stored).
+    /// Follows the links of a block that the caller has fetched or read.
     pub(crate) fn arrived(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
         self.reached += 1;
         self.follow_unmarked(cid, block)

@@ -1,25 +1,26 @@
-//! What we want, and whom we ask for it.
+//! The Bitswap client: tracks our wants and chooses which peers to ask.
 //!
-//! A pure state machine: calls come in (a want, an answer, a peer that came or went, the time), and what
-//! every peer is to be told piles up in that peer's outbox, which its sender empties. The outbox is kept as
-//! *desired against sent* per CID, so that any number of changes between two messages collapses into at
-//! most one entry, and a message that got lost is repaired by sending the desired state again.
+//! A pure state machine. Its inputs are wants, responses, peers connecting or leaving, and the time. Its
+//! output is an outbox per peer, which that peer's sender drains. The outbox stores the *desired* and the
+//! *sent* state of each CID, so all changes between two messages collapse into at most one entry, and a lost
+//! message is repaired by resending the desired state.
 //!
-//! The way of a want:
+//! The life of a want:
 //!
-//! 1. A peer of the want's session (one that has already served it) is asked for the block at once.
-//! 2. Without such a peer: if only one peer is connected it is asked for the block, otherwise everyone is
-//!    asked "have you got it?", and the first to say yes is asked for the block.
-//! 3. "Don't have" or silence of the asked peer (no block for [`STALL`]) goes on to the next holder, else to
-//!    everyone who was not asked yet.
-//! 4. Nobody has it: the want stays on the peers' ledgers and is told to every new peer, until a block comes
-//!    or the last waiter goes. A want never fails here; whoever waits sets the limit.
+//! 1. If a peer has already served the want's session, it gets a want-block at once.
+//! 2. Otherwise every peer gets a want-have, and the first to answer "have" gets the want-block. If only one
+//!    peer is connected, it gets the want-block directly.
+//! 3. If that peer answers "don't have", or sends no block for [`STALL`], the next holder is asked, or else
+//!    every peer that has not been asked yet.
+//! 4. If no peer has the block, the want stays in their ledgers and is sent to each new peer, until the block
+//!    arrives or the last waiter leaves. A want never fails here; callers apply their own timeout.
 //!
-//! Peers in other zones are asked only once all in this zone have said "don't have". Of several that want a block, one
-//! [holds that answer back](Client::fetches_for) and gives them the block later, so that it crosses the line once.
+//! Peers in other zones are asked only once all in this zone have said "don't have". If several nodes in a
+//! zone want a block, one [withholds that answer](Client::fetches_for) and passes the block on later, so that
+//! it crosses the slow link only once.
 //!
-//! It never asks two peers for the same block at the same time (but after a stall), and it never keeps a
-//! block: data goes to the waiters and is forgotten.
+//! A block is requested from one peer at a time, except after a stall. Block data goes to the waiters and is
+//! not kept.
 
 use super::wire::{WantKind, WantlistEntry};
 use super::ZoneMap;
@@ -32,14 +33,14 @@ use std::time::{Duration, Instant};
 
 /// A peer that was asked for blocks and has sent none for this long is passed over for another one.
 pub const STALL: Duration = Duration::from_secs(8);
-/// The same where a block has to cross the line to another zone.
-const FAR_STALL: Duration = Duration::from_secs(45);
-/// Every peer is told its full want-list again after this long: repairs what it dropped at its limits.
+/// [`STALL`] for peers in another zone.
+const FAR_STALL_TIMEOUT: Duration = Duration::from_secs(45);
+/// How often each peer is sent the full want-list, which restores wants that it dropped at its limits.
 pub const REFRESH: Duration = Duration::from_secs(60);
-/// Blocks that a peer may send beyond one for each want we told it (cancels cross blocks on the way).
+/// Blocks that a peer may send beyond one per want, since cancels and blocks can cross in transit.
 pub const UNASKED_BLOCKS: u64 = 256;
 /// How many blocks from other zones are remembered as being on their way to the store.
-const ARRIVALS: usize = 64;
+const MAX_RECENT_ARRIVALS: usize = 64;
 /// A session peer's credit: one per block, up to this.
 const CREDIT_MAX: i32 = 16;
 /// What a "don't have" from a session peer costs it.
@@ -47,7 +48,7 @@ const CREDIT_MISS: i32 = 4;
 
 /// A group of wants that probably live on the same peers: one walk over one DAG.
 pub type SessionId = u64;
-/// The session of callers that name none; it never ends.
+/// The default session, which never ends.
 pub const COMMON: SessionId = 0;
 pub type WaiterId = u64;
 
@@ -55,7 +56,7 @@ pub type WaiterId = u64;
 struct Want {
     session: SessionId,
     waiters: Vec<(WaiterId, oneshot::Sender<Bytes>)>,
-    /// Who was asked for the block and has not answered.
+    /// The peer with the outstanding want-block.
     asked: Option<PeerId>,
     /// Said "have", not asked yet.
     holders: Vec<PeerId>,
@@ -63,11 +64,11 @@ struct Want {
     without: HashSet<PeerId>,
     /// Peers whose view holds an entry for this want.
     told: Vec<PeerId>,
-    /// Since when it waits for the answers of this zone; `None` once other zones may be asked.
+    /// When the want began waiting for answers from this zone; `None` once other zones may be asked.
     near_only: Option<Instant>,
 }
 
-/// What one peer knows, and is to know, of one want.
+/// The desired and the last sent state of one want at one peer.
 #[derive(Debug, Default)]
 struct WantState {
     desired: Option<WantKind>,
@@ -82,7 +83,7 @@ struct PeerView {
     dirty: VecDeque<Cid>,
     /// Wants whose `asked` is this peer.
     loading: usize,
-    /// Last block or beginning of loading.
+    /// When it last sent a wanted block, or when `loading` last rose from zero.
     progress: Instant,
     /// It was silent and has sent no wanted block since. It is still asked, but nobody waits for it.
     has_stalled: bool,
@@ -108,7 +109,7 @@ impl PeerView {
         }
     }
 
-    /// Says what the peer should believe; true when that is news.
+    /// Sets the desired state of a want. Returns whether it differs from what was sent.
     fn desire(&mut self, cid: &Cid, desired: Option<WantKind>) -> bool {
         let told = self.told.entry(*cid).or_default();
         told.desired = desired;
@@ -153,7 +154,7 @@ pub struct Client {
     wants: HashMap<Cid, Want>,
     peers: HashMap<PeerId, PeerView>,
     sessions: HashMap<SessionId, HashMap<PeerId, i32>>,
-    /// Peers whose outbox has news since [`Client::woken`].
+    /// Peers whose outbox has changed since the last call to [`Client::woken`].
     woken: Vec<PeerId>,
     zones: ZoneMap,
     /// When the last wanted block came.
@@ -175,15 +176,17 @@ impl Client {
 
     /// Whether there is another zone, and blocks keep coming.
     pub fn is_backlogged(&self, now: Instant) -> bool {
-        !self.zones.far.is_empty() && self.progress.is_some_and(|at| now.duration_since(at) < FAR_STALL)
+        !self.zones.far.is_empty()
+            && self.progress.is_some_and(|at| now.duration_since(at) < FAR_STALL_TIMEOUT)
     }
 
-    /// Whether this node, `us`, is the one to bring a block into the zone that `peer` asks for. It is if `peer` has already
-    /// left that to it, if both ask at once and it has the lower id, or if the block has just arrived.
+    /// Whether this node (`us`) fetches a block from another zone on behalf of `peer`. It does if `peer` has
+    /// already answered "don't have", if both want the block and this node has the lower id, or if the block
+    /// has just arrived.
     pub fn fetches_for(&self, us: &PeerId, peer: &PeerId, cid: &Cid, now: Instant) -> bool {
         let is_receiving = self.progress.is_some_and(|at| now.duration_since(at) < STALL);
         self.zones.near.contains(peer)
-            && self.full_at.is_none_or(|at| now.duration_since(at) >= FAR_STALL)
+            && self.full_at.is_none_or(|at| now.duration_since(at) >= FAR_STALL_TIMEOUT)
             && match self.wants.get(cid) {
                 Some(want) => want.without.contains(peer) || us < peer,
                 None => is_receiving && self.arrivals.contains(cid),
@@ -225,7 +228,7 @@ impl Client {
         self.wants.get(cid).is_some_and(|want| self.peers.keys().all(|peer| want.without.contains(peer)))
     }
 
-    /// Peers that have news in their outbox since the last call.
+    /// Peers whose outbox has changed since the last call.
     pub fn woken(&mut self) -> Vec<PeerId> {
         let mut woken = std::mem::take(&mut self.woken);
         woken.sort_unstable();
@@ -259,7 +262,7 @@ impl Client {
         self.advance(&cid, now);
     }
 
-    /// A waiter went away; with the last one the want is cancelled everywhere.
+    /// Removes a waiter. If it was the last, cancels the want at every peer.
     pub fn unwait(&mut self, cid: &Cid, waiter: WaiterId) {
         let Some(want) = self.wants.get_mut(cid) else { return };
         want.waiters.retain(|(id, _)| *id != waiter);
@@ -268,10 +271,11 @@ impl Client {
         }
     }
 
-    /// The walk is over: its memory of who is good for it goes.
+    /// Discards a session's peer credits.
     pub fn end_session(&mut self, session: SessionId) {
         self.sessions.remove(&session);
-        // A want that callers of other sessions still wait for must not bring its memory back.
+        // Callers in other sessions may still wait for its wants. Move those, or they would recreate the
+        // session.
         for want in self.wants.values_mut().filter(|w| w.session == session) {
             want.session = COMMON;
         }
@@ -282,7 +286,7 @@ impl Client {
             return;
         }
         self.peers.insert(peer, PeerView::new(now));
-        // Wants that some peer is just serving need no one else.
+        // Skip wants that another peer is already serving.
         let is_far = self.zones.far.contains(&peer);
         let searching: Vec<Cid> = self
             .wants
@@ -291,7 +295,7 @@ impl Client {
             .map(|(cid, _)| *cid)
             .collect();
         for cid in searching {
-            self.tell(&cid, peer, WantKind::Have);
+            self.queue_want(&cid, peer, WantKind::Have);
         }
     }
 
@@ -312,13 +316,14 @@ impl Client {
                 }
             }
         }
-        // Holders whose "have" already settled their entry.
+        // The loop above misses wants for which the peer said "have", since that settled their entries.
         for want in self.wants.values_mut() {
             want.holders.retain(|p| p != peer);
         }
     }
 
-    /// Blocks have come from a peer (wanted or not). False when it sent more than it was ever asked for.
+    /// Counts blocks received from a peer, wanted or not. Returns false if the peer has exceeded its
+    /// allowance.
     pub fn count(&mut self, peer: &PeerId, blocks: u64, any_wanted: bool, now: Instant) -> bool {
         let Some(view) = self.peers.get_mut(peer) else { return true };
         view.received += blocks;
@@ -328,7 +333,7 @@ impl Client {
         view.received <= view.allowed
     }
 
-    /// A verified block, from a peer or from our own disk. Says whether it was wanted.
+    /// Delivers a verified block from a peer or the local store. Returns whether it was wanted.
     pub fn block(&mut self, from: Option<&PeerId>, cid: &Cid, data: &Bytes) -> bool {
         if let Some(view) = from.and_then(|peer| self.peers.get_mut(peer)) {
             view.settled(cid);
@@ -338,7 +343,7 @@ impl Client {
             let credit = self.sessions.entry(want.session).or_default().entry(*peer).or_insert(0);
             *credit = (*credit + 1).min(CREDIT_MAX);
             if self.zones.far.contains(peer) {
-                self.arrivals.truncate(ARRIVALS - 1);
+                self.arrivals.truncate(MAX_RECENT_ARRIVALS - 1);
                 self.arrivals.push_front(*cid);
             }
         }
@@ -359,7 +364,7 @@ impl Client {
             return;
         }
         if view.has_stalled {
-            return self.tell(cid, *peer, WantKind::Block);
+            return self.queue_want(cid, *peer, WantKind::Block);
         }
         view.settled(cid);
         self.sessions.entry(want.session).or_default().entry(*peer).or_insert(1);
@@ -384,14 +389,14 @@ impl Client {
             }
         }
         if want.asked == Some(*peer) {
-            self.unask(cid);
+            self.clear_request(cid);
             self.advance(cid, now);
         } else if want.near_only.is_some() {
             self.advance(cid, now);
         }
     }
 
-    /// Time passes: silent peers are passed over, old lists are told again.
+    /// Moves requests away from stalled peers, and resends want-lists that are due for a refresh.
     pub fn tick(&mut self, now: Instant) {
         let stalled: Vec<PeerId> = self
             .peers
@@ -399,7 +404,7 @@ impl Client {
             .filter(|(p, v)| {
                 v.loading > 0
                     && now.duration_since(v.progress)
-                        >= if self.zones.far.contains(p) { FAR_STALL } else { STALL }
+                        >= if self.zones.far.contains(p) { FAR_STALL_TIMEOUT } else { STALL }
             })
             .map(|(p, _)| *p)
             .collect();
@@ -412,7 +417,7 @@ impl Client {
                 self.wants.iter().filter(|(_, w)| w.asked == Some(peer)).map(|(cid, _)| *cid).collect();
             log::debug!(target: "bitswap", "{peer} is silent: asking others for {} blocks", waiting.len());
             for cid in waiting {
-                self.unask(&cid);
+                self.clear_request(&cid);
                 self.advance(&cid, now);
             }
             self.repeat(&peer, now);
@@ -432,7 +437,7 @@ impl Client {
         }
     }
 
-    /// Tells a peer its full list again: the stream that carried it is gone, or it was silent.
+    /// Queues the full want-list for a peer again, in case it has lost some wants.
     pub fn repeat(&mut self, peer: &PeerId, now: Instant) {
         if let Some(view) = self.peers.get_mut(peer) {
             view.forget();
@@ -473,7 +478,7 @@ impl Client {
         Some((entries, false))
     }
 
-    /// Makes sure that someone is asked for the block, or that everyone is asked who has it.
+    /// Sends a want-block to the best candidate or, if there is none, a want-have to the peers not asked yet.
     fn advance(&mut self, cid: &Cid, now: Instant) {
         let is_backlogged = self.is_backlogged(now);
         let Some(want) = self.wants.get_mut(cid) else { return };
@@ -514,19 +519,19 @@ impl Client {
                     }
                     view.loading += 1;
                 }
-                self.tell(cid, peer, WantKind::Block);
+                self.queue_want(cid, peer, WantKind::Block);
             }
             None => {
                 let unasked: Vec<PeerId> =
                     self.peers.keys().filter(|p| may_ask(p) && !want.told.contains(p)).copied().collect();
                 for peer in unasked {
-                    self.tell(cid, peer, WantKind::Have);
+                    self.queue_want(cid, peer, WantKind::Have);
                 }
             }
         }
     }
 
-    fn tell(&mut self, cid: &Cid, peer: PeerId, kind: WantKind) {
+    fn queue_want(&mut self, cid: &Cid, peer: PeerId, kind: WantKind) {
         if let (Some(view), Some(want)) = (self.peers.get_mut(&peer), self.wants.get_mut(cid)) {
             if !want.told.contains(&peer) {
                 want.told.push(peer);
@@ -537,7 +542,7 @@ impl Client {
         }
     }
 
-    fn unask(&mut self, cid: &Cid) {
+    fn clear_request(&mut self, cid: &Cid) {
         if let Some(peer) = self.wants.get_mut(cid).and_then(|w| w.asked.take()) {
             if let Some(view) = self.peers.get_mut(&peer) {
                 view.loading = view.loading.saturating_sub(1);
@@ -545,9 +550,9 @@ impl Client {
         }
     }
 
-    /// Ends a want: data to the waiters (if any), cancels to everyone who was told.
+    /// Ends a want: passes `data`, if any, to the waiters, and cancels the want at the peers that have it.
     fn finish(&mut self, cid: &Cid, data: Option<&Bytes>) {
-        self.unask(cid);
+        self.clear_request(cid);
         let Some(want) = self.wants.remove(cid) else { return };
         for peer in &want.told {
             if let Some(view) = self.peers.get_mut(peer) {
@@ -558,7 +563,7 @@ impl Client {
         }
         if let Some(data) = data {
             for (_, waiter) in want.waiters {
-                // A waiter that has just gone needs nothing.
+                // The waiter may have just been dropped.
                 let _ = waiter.send(data.clone());
             }
         }
@@ -600,7 +605,7 @@ mod tests {
             (self.next, receiver)
         }
 
-        /// What the peer is told now: (CID, kind or None for a cancel).
+        /// Drains the peer's outbox. A kind of `None` is a cancel.
         fn told(&mut self, peer: &PeerId) -> Vec<(Cid, Option<WantKind>)> {
             let entries = self.client.take(peer, 1000, self.now).map(|(e, _)| e).unwrap_or_default();
             entries.iter().map(|e| (e.cid, (!e.cancel).then_some(e.kind))).collect()

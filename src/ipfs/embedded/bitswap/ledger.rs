@@ -28,8 +28,8 @@ pub struct LedgerTask {
 struct LedgerEntry {
     kind: WantKind,
     send_dont_have: bool,
-    /// It stands in the queue. Cleared when it is taken; set again by [`Ledger::arrived`], also while the
-    /// lookup is under way, so that a block that arrives just then is not missed.
+    /// Whether it is in the queue. [`Ledger::arrived`] sets this again even during the lookup, so that a
+    /// block that arrives just then is not missed.
     queued: bool,
 }
 
@@ -39,7 +39,7 @@ pub struct Ledger {
     is_stranger: bool,
     wants: HashMap<Cid, LedgerEntry>,
     queue: VecDeque<Cid>,
-    /// Turned away at the limit, to be told so.
+    /// Wants rejected at the limit, which still need a "don't have".
     refused: VecDeque<Cid>,
 }
 
@@ -48,16 +48,16 @@ impl Ledger {
         Ledger { is_stranger, ..Ledger::default() }
     }
 
-    /// The block is not here. Strangers ask everyone for everything, so their want is forgotten.
+    /// Records that the block is not stored. Public peers broadcast all their wants, so theirs are dropped.
     pub fn missed(&mut self, task: &LedgerTask) {
         if self.is_stranger {
             self.answered(task);
         }
     }
 
-    /// Takes the peer's changes in.
+    /// Applies a want-list message from the peer.
     pub fn receive(&mut self, entries: &[WantlistEntry], full: bool) {
-        let most = if self.is_stranger { MAX_STRANGER_WANTS } else { MAX_WANTS };
+        let limit = if self.is_stranger { MAX_STRANGER_WANTS } else { MAX_WANTS };
         if full {
             self.wants.clear();
             self.queue.clear();
@@ -78,17 +78,17 @@ impl Ledger {
                     wanted.queued = true;
                     self.queue.push_back(entry.cid);
                 }
-            } else if self.wants.len() < most {
+            } else if self.wants.len() < limit {
                 let wanted =
                     LedgerEntry { kind: entry.kind, send_dont_have: entry.send_dont_have, queued: true };
                 self.wants.insert(entry.cid, wanted);
                 self.queue.push_back(entry.cid);
-            } else if entry.send_dont_have && self.refused.len() < most {
+            } else if entry.send_dont_have && self.refused.len() < limit {
                 self.refused.push_back(entry.cid);
             }
         }
-        // Cancelled entries leave stale names in the queue; do not let them pile up.
-        if self.queue.len() > 2 * most {
+        // Cancelled wants leave stale CIDs in the queue; do not let them pile up.
+        if self.queue.len() > 2 * limit {
             let wants = &self.wants;
             let mut seen = std::collections::HashSet::new();
             self.queue.retain(|cid| wants.get(cid).is_some_and(|w| w.queued) && seen.insert(*cid));
@@ -144,7 +144,7 @@ impl Ledger {
         }
     }
 
-    /// A block has arrived here: puts the want for it (if any) back in line. Says whether there was one.
+    /// Requeues the want for a newly stored block. Returns whether there was one.
     pub fn arrived(&mut self, cid: &Cid) -> bool {
         match self.wants.get_mut(cid) {
             Some(wanted) if !wanted.queued => {

@@ -1,10 +1,9 @@
-//! Bitswap's streams: who talks to whom, when, and how much of it may lie in memory.
+//! Bitswap's I/O: streams, their tasks, and the limits on their memory.
 //!
-//! Per peer there is one *sender*, a task that owns our stream to it, and one reader per stream that the peer
-//! opened. The sender builds a message from the client's outbox and the peer's ledger, and while that
-//! is being written it already prepares the next one: reading from disk and writing to the network overlap,
-//! and never more than two messages per peer exist. A *keeper* task follows the host's connections and the
-//! clock.
+//! Each peer has one *sender*, a task that owns our stream to it, and one reader for each stream that the
+//! peer opened. The sender builds a message from the client's outbox and the peer's ledger, and prepares the
+//! next while writing it. So disk reads overlap with network writes, and at most two outgoing messages per
+//! peer exist. A maintenance task handles connection changes and timers.
 //!
 //! Lock order: there is one lock, [`Shared::state`]; it is never held across an await.
 
@@ -33,12 +32,12 @@ use std::time::{Duration, Instant};
 
 /// Peers that take part; further ones are not asked and not served.
 pub const MAX_PEERS: usize = 256;
-/// Streams that one peer may have open to us; a further one ends the oldest. Kubo opens one per answer and closes it
-/// after 16 KiB, so that many can be on their way at a time and none of them may be lost.
+/// Limit on inbound streams per peer; beyond it the oldest is closed. Kubo opens one per response and closes
+/// it after 16 KiB, so many can be in flight at once, and none of them may be lost.
 pub const MAX_STREAMS: usize = 256;
-/// Bytes of blocks at which a message is closed and sent. One block more may start before that.
+/// A message is sent once its blocks reach this many bytes. The last block may overshoot.
 pub const MESSAGE_TARGET: usize = 1 << 20;
-/// The same for a peer in another zone, which should see progress on a slow line.
+/// The same for a peer in another zone, which should see progress on a slow link.
 const FAR_MESSAGE_TARGET: usize = 64 << 10;
 /// Largest block that we send; larger ones (none should exist) are answered "don't have".
 pub const MAX_BLOCK: usize = 2 << 20;
@@ -57,8 +56,8 @@ pub const MESSAGES_ARRIVING: usize = 16;
 pub const MESSAGES_ARRIVING_PER_PEER: usize = HASHING_THREADS + 1;
 /// Messages above this size, bytes, count as large; Kubo's are usually just below.
 pub const LARGE_MESSAGE: usize = 32 << 10;
-/// News of a connection may come later than the first question over it, by no more than this.
-const ARRIVING: Duration = Duration::from_secs(1);
+/// How long to wait for the host to report a connection on which a request has already arrived.
+const CONNECT_EVENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Opening a stream may take this long.
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Writing one message may take this long: slower peers are dropped.
@@ -77,10 +76,10 @@ const READ_BUFFER: usize = 8 << 10;
 struct PeerLink {
     ledger: Ledger,
     wake: Sender<()>,
-    /// Our sender; absent while the peer is left alone after a failure.
+    /// Our sender; `None` during the backoff after a failure.
     sender: Option<Task<()>>,
     readers: Vec<Task<()>>,
-    /// Large messages of this peer that are on their way.
+    /// Limits the large messages being received from this peer.
     arriving: Arc<Semaphore>,
     failures: u32,
     retry_at: Option<Instant>,
@@ -105,13 +104,13 @@ pub(super) struct Shared {
     host: Host,
     store: Arc<dyn BlockSource>,
     state: Mutex<State>,
-    /// Wakes the keeper.
+    /// Wakes the maintenance task.
     kick: Sender<()>,
     /// Fetches under way.
     pub(super) active: Semaphore,
     in_flight: Semaphore,
     arriving: Arc<Semaphore>,
-    /// Held while blocks are read for a stranger: together they get one thread of the blocking pool.
+    /// Held while blocks are read for a public peer, so that all of them share one blocking thread.
     reading: Semaphore,
 }
 
@@ -170,12 +169,12 @@ impl Shared {
                 acceptor.accepted(peer, stream);
             }
         });
-        let keeper = shared.clone();
-        let keep = runtime::spawn(async move {
+        let maintainer = shared.clone();
+        let maintain = runtime::spawn(async move {
             loop {
-                let busy = keeper.keep();
+                let busy = maintainer.maintain();
                 let woken = async {
-                    // A closed event channel means a closed host: only the kick of `close` follows.
+                    // The host has closed. Wait for other wake-ups instead of spinning.
                     if events.recv().await.is_err() {
                         std::future::pending::<()>().await;
                     }
@@ -199,7 +198,7 @@ impl Shared {
                 let _ = peer.wake.try_send(());
             }
         });
-        shared.state.lock().tasks.extend([accept, keep, serve]);
+        shared.state.lock().tasks.extend([accept, maintain, serve]);
         Ok(shared)
     }
 
@@ -214,7 +213,7 @@ impl Shared {
         drop((peers, tasks));
     }
 
-    // ---- for the callers ---------------------------------------------------------------------------------
+    // ---- caller interface ----
 
     pub(super) fn want(
         &self,
@@ -251,11 +250,11 @@ impl Shared {
     pub(super) fn arrived(self: &Arc<Self>, cids: &[Cid]) {
         let mut state = self.state.lock();
         for peer in state.peers.values_mut() {
-            let mut some = false;
+            let mut is_wanted = false;
             for cid in cids {
-                some |= peer.ledger.arrived(cid);
+                is_wanted |= peer.ledger.arrived(cid);
             }
-            if some {
+            if is_wanted {
                 let _ = peer.wake.try_send(());
             }
         }
@@ -327,15 +326,16 @@ impl Shared {
         })
     }
 
-    // ---- connections -------------------------------------------------------------------------------------
+    // ---- connections ----
 
     fn kick(&self) {
         // A full channel already holds a kick.
         let _ = self.kick.try_send(());
     }
 
-    /// Brings our peers in line with the host's and lets time pass. Says whether to come back soon.
-    fn keep(self: &Arc<Self>) -> bool {
+    /// Syncs the peer list with the host's connections and runs the timers. Returns whether another tick is
+    /// needed.
+    fn maintain(self: &Arc<Self>) -> bool {
         let now = Instant::now();
         let connected = self.host.connected();
         let mut gone = Vec::new();
@@ -415,14 +415,16 @@ impl Shared {
         while entry.readers.len() >= MAX_STREAMS {
             ended.push(entry.readers.remove(0));
         }
-        let (shared, gate) = (self.clone(), entry.arriving.clone());
-        entry.readers.push(runtime::spawn(async move { shared.read_from(peer, stream, &gate).await }));
+        let (shared, peer_permits) = (self.clone(), entry.arriving.clone());
+        entry
+            .readers
+            .push(runtime::spawn(async move { shared.read_from(peer, stream, &peer_permits).await }));
         state.wake();
         drop(state);
         drop(ended);
     }
 
-    /// Drops a peer that does not play by the rules.
+    /// Disconnects a misbehaving peer and ignores it for [`BAN`].
     fn ban(&self, peer: PeerId, why: &Error) {
         let level = if self.host.backlog().is_some() { log::Level::Debug } else { log::Level::Warn };
         log::log!(target: "bitswap", level, "dropping {peer} for {BAN:?}: {why}");
@@ -438,20 +440,20 @@ impl Shared {
         };
         self.host.disconnect(peer);
         if let Some(entry) = entry {
-            // The caller is one of these tasks: let it run to its end instead of dropping it under itself.
+            // The caller is one of these tasks, so detach them rather than cancel them.
             entry.readers.into_iter().for_each(Task::detach);
         }
         self.kick();
     }
 
-    // ---- what peers say ----------------------------------------------------------------------------------
+    // ---- receiving ----
 
-    async fn read_from(self: Arc<Self>, peer: PeerId, stream: Stream, gate: &Arc<Semaphore>) {
+    async fn read_from(self: Arc<Self>, peer: PeerId, stream: Stream, peer_permits: &Arc<Semaphore>) {
         let _buffers = self.host.backlog().map(|backlog| backlog.charge(peer, READ_BUFFER + LARGE_MESSAGE));
         let shared = &*self;
         let frames =
             stream::try_unfold(BufReader::with_capacity(READ_BUFFER, stream), |mut stream| async move {
-                Ok(shared.read_frame(peer, &mut stream, gate).await?.map(|frame| (frame, stream)))
+                Ok(shared.read_frame(peer, &mut stream, peer_permits).await?.map(|frame| (frame, stream)))
             });
         // Several messages are hashed while the next one arrives, but they take effect in order.
         let mut messages = frames.map(hash_frame).buffered(MESSAGES_ARRIVING_PER_PEER).boxed();
@@ -468,12 +470,12 @@ impl Shared {
         &self,
         peer: PeerId,
         stream: &mut BufReader<Stream>,
-        gate: &Arc<Semaphore>,
+        peer_permits: &Arc<Semaphore>,
     ) -> Result<Option<(Bytes, ArrivalPermits)>> {
         let Some(length) = wire::read_length(stream).await? else { return Ok(None) };
         let permits = match length > LARGE_MESSAGE {
-            // The peer's own first: whoever waits for that one holds none of the common ones.
-            true => Some([gate.acquire_arc().await, self.arriving.acquire_arc().await]),
+            // Take the peer's permit first, so that no shared permit is held while waiting for it.
+            true => Some([peer_permits.acquire_arc().await, self.arriving.acquire_arc().await]),
             false => None,
         };
         let frame = wire::read_body(stream, length).await?;
@@ -521,15 +523,16 @@ impl Shared {
                 let _ = entry.wake.try_send(());
             }
         }
-        let fair = state.client.count(&peer, cids.len() as u64, state.stats.blocks_received > before, now);
+        let within_allowance =
+            state.client.count(&peer, cids.len() as u64, state.stats.blocks_received > before, now);
         state.wake();
-        match fair {
+        match within_allowance {
             true => Ok(()),
             false => Err(Error::corrupt("it sends blocks that were not requested")),
         }
     }
 
-    // ---- what we say -------------------------------------------------------------------------------------
+    // ---- sending ----
 
     async fn send_to(self: Arc<Self>, peer: PeerId, woken: Receiver<()>) {
         let mut stream: Option<Stream> = None;
@@ -543,7 +546,7 @@ impl Shared {
                         if woken.recv().await.is_err() {
                             return;
                         }
-                        // Whoever woke us is often about to want more: let it, and say it all at once.
+                        // The task that woke us often adds more wants. Yield, so that they go in one message.
                         smol::future::yield_now().await;
                         continue;
                     }
@@ -573,7 +576,7 @@ impl Shared {
             if let Some(old) = stream.as_mut() {
                 match push(old, &ready.parts).await {
                     Ok(()) => return Ok(()),
-                    // The peer may end an idle stream at any time: once more on a new one.
+                    // The peer may close an idle stream at any time, so retry on a new one.
                     Err(error) => log::trace!(target: "bitswap", "stream to {peer}: {error}"),
                 }
             }
@@ -594,14 +597,15 @@ impl Shared {
         Ok(())
     }
 
-    /// Whether a peer is connected. Who has just come may ask before this board has heard of it.
+    /// Whether a peer is connected. Waits briefly, because a new peer's request can arrive before the host
+    /// reports its connection.
     async fn is_connected(&self, peer: &PeerId) -> bool {
-        let deadline = Instant::now() + ARRIVING;
+        let deadline = Instant::now() + CONNECT_EVENT_TIMEOUT;
         while !self.host.is_connected(peer) {
             if Instant::now() >= deadline {
                 return false;
             }
-            runtime::sleep(ARRIVING / 100).await;
+            runtime::sleep(CONNECT_EVENT_TIMEOUT / 100).await;
         }
         true
     }
@@ -624,7 +628,7 @@ impl Shared {
         }
     }
 
-    /// The stream to a peer cannot be had: leave it alone for a while.
+    /// Backs off from a peer after sending to it has failed.
     fn failed(&self, peer: PeerId) {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -635,7 +639,7 @@ impl Shared {
         entry.failures += 1;
         entry.retry_at = Some(now + pause);
         if let Some(task) = entry.sender.take() {
-            // This very task: it ends by itself.
+            // This is the current task, which is about to return.
             task.detach();
         }
         drop(state);
@@ -685,7 +689,7 @@ impl Shared {
                 out = written;
                 self.settle(peer, &found, &rest);
             }
-            // Nothing to say about blocks that we miss and nobody asked to hear of.
+            // The message is empty if all blocks were missing and no "don't have" is due.
             if !out.is_empty() {
                 return Some(EncodedMessage { parts: out.into_parts(), _permit: permit });
             }
@@ -723,11 +727,11 @@ impl Shared {
 }
 
 impl State {
-    /// Wakes the senders whose outbox has news.
+    /// Wakes the senders whose outbox has changed.
     fn wake(&mut self) {
         for peer in self.client.woken() {
             if let Some(entry) = self.peers.get(&peer) {
-                // A full channel already holds the news.
+                // A full channel already holds a wake-up.
                 let _ = entry.wake.try_send(());
             }
         }
@@ -755,7 +759,7 @@ async fn push(stream: &mut Stream, parts: &[Bytes]) -> Result<()> {
     Ok(())
 }
 
-/// Looks tasks up until a message is full: what was found, and what was not looked at.
+/// Looks up jobs until the message is full. Returns the responses and the remaining jobs.
 fn look_up(store: &dyn BlockSource, jobs: Vec<Job>, target: usize) -> (Vec<WantResponse>, Vec<Job>) {
     let mut found = Vec::with_capacity(jobs.len());
     let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Bitswap 1.2: blocks from and for other IPFS nodes, over the streams of a [`Host`].
+//! Bitswap 1.2: exchanges blocks with other IPFS nodes over the streams of a [`Host`].
 //!
 //! Only `link` does input and output:
 //!
@@ -9,14 +9,13 @@
 //! zones   which peers are beyond a slow line, and the pace for them (pure)
 //! ```
 //!
-//! As Kubo does it, what we say goes over a stream that *we* opened and keep open, what a peer says comes
-//! over streams that it opened; answers are not paired with requests. One lock guards client and ledgers;
-//! it is never held while something waits. Blocks to serve are read from the store (on the blocking pool)
-//! only when the peer's sender can write, while the message before them is on its way.
+//! As in Kubo, each side sends on streams that it opened, and responses are not paired with requests. We keep
+//! our stream open. One lock guards the client and the ledgers, and is never held across an await. Blocks to
+//! serve are read on the blocking pool, at most one message ahead of the one being written.
 //!
-//! What this module must never do: store a block, or hand out one that it did not verify. It fetches what
-//! callers wait for, ignores every other block, and drops a peer that sends garbage or floods us
-//! (for [`link::BAN`]). It sets no time limit for a fetch: whoever waits knows how long it is worth.
+//! This module must never store a block, or return one that it has not verified. It ignores blocks that no
+//! caller is waiting for, and bans a peer that sends garbage or floods us (for [`link::BAN`]). Fetches have
+//! no timeout; callers apply their own.
 
 pub mod client;
 #[cfg(feature = "testing")]
@@ -47,8 +46,8 @@ use std::time::Instant;
 
 /// The protocol, as negotiated per stream.
 pub const PROTOCOL: &str = "/ipfs/bitswap/1.2.0";
-/// Blocks that are searched at the same time, of all callers; more fetches wait in line. Below the 1,024
-/// wants that Kubo remembers per peer, so that none is ever dropped there.
+/// Limit on concurrent fetches across all callers; further ones queue. It is below the 1,024 wants that Kubo
+/// keeps per peer, so Kubo never drops one.
 pub const MAX_ACTIVE: usize = 1_000;
 
 /// Where blocks to serve come from. Called on the blocking pool, many times per batch.
@@ -60,7 +59,8 @@ pub trait BlockSource: Send + Sync + 'static {
     fn get(&self, cid: &Cid) -> Result<Option<Bytes>>;
     /// Its size without reading it, `None` if it is not here.
     fn size(&self, cid: &Cid) -> Result<Option<u64>>;
-    /// How long strangers should wait for their next message, because the cluster needs the disk and the line.
+    /// How long to delay the next message to a public peer, because the cluster needs the disk and the
+    /// network.
     fn delay(&self) -> Option<std::time::Duration> {
         None
     }
@@ -69,11 +69,11 @@ pub trait BlockSource: Send + Sync + 'static {
 /// What went over the wire since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Blocks that came and were wanted.
+    /// Received blocks that were wanted.
     pub blocks_received: u64,
     /// Their bytes.
     pub bytes_received: u64,
-    /// Blocks that came and were not wanted (any more).
+    /// Received blocks that were not, or no longer, wanted.
     pub unwanted_blocks: u64,
     pub unwanted_bytes: u64,
     pub blocks_sent: u64,
@@ -87,14 +87,14 @@ pub struct Stats {
     pub peers: usize,
 }
 
-/// What one peer and we did for each other in this connection.
+/// Statistics for the current connection to one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerStats {
     /// Bytes of blocks that we sent.
     pub bytes_sent: u64,
     /// Bytes of blocks that it sent.
     pub bytes_received: u64,
-    /// Wants of it that we remember.
+    /// The number of wants in its ledger.
     pub wants: usize,
 }
 
@@ -122,9 +122,9 @@ impl Bitswap {
         Ok(Bitswap { handle: Arc::new(Handle { shared, next: AtomicU64::new(COMMON + 1) }) })
     }
 
-    /// The block, from whoever has it, verified. Asks the connected peers and every new one, and waits until
-    /// it comes: the caller sets the limit. Concurrent fetches of one CID are one want; dropping the
-    /// last of them cancels it. Blocks are *not* stored here.
+    /// Fetches and verifies a block, without storing it. Asks current and newly connected peers until the
+    /// block arrives, so the caller must apply a timeout. Concurrent fetches of a CID share one want, which
+    /// is cancelled when the last of them is dropped.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Invalid`] for a hash that cannot be verified, [`pinfold_base::Kind::Unavailable`] when Bitswap
@@ -140,18 +140,18 @@ impl Bitswap {
         Session { bitswap: self.clone(), id }
     }
 
-    /// Tells that these blocks are now in the store: peers that want them get them, and so do fetches that
-    /// still wait for them.
+    /// Reports newly stored blocks, which are then passed to the peers and local fetches waiting for them.
     pub fn notify(&self, cids: &[Cid]) {
         self.handle.shared.arrived(cids);
     }
 
-    /// Nodes in this zone should not wait for this one to bring blocks from another zone.
+    /// Reports a full store, so that nodes in this zone stop waiting for this one to fetch blocks from
+    /// another zone.
     pub fn store_is_full(&self) {
         self.handle.shared.store_is_full();
     }
 
-    /// Nor should they wait for a block that was fetched only to be read.
+    /// Like [`Bitswap::store_is_full`], for one block that was fetched only to be read.
     pub fn will_not_store(&self, cid: Cid) {
         self.handle.shared.will_not_store(cid);
     }
@@ -160,7 +160,7 @@ impl Bitswap {
         self.handle.shared.set_zones(zones);
     }
 
-    /// Whether a fetch may just be queued behind others on the line to another zone.
+    /// Whether a fetch may just be queued behind others on the link to another zone.
     pub fn is_backlogged(&self) -> bool {
         self.handle.shared.is_backlogged()
     }
@@ -174,12 +174,12 @@ impl Bitswap {
         self.handle.shared.stats()
     }
 
-    /// What is being searched now, in no particular order.
+    /// The currently wanted blocks, in no particular order.
     pub fn wantlist(&self) -> Vec<Cid> {
         self.handle.shared.wanted()
     }
 
-    /// The account with one peer, `None` when it is not connected.
+    /// Statistics for one peer, or `None` if it is not connected.
     pub fn ledger(&self, peer: &PeerId) -> Option<PeerStats> {
         self.handle.shared.peer_stats(peer)
     }
@@ -206,7 +206,7 @@ impl Bitswap {
     }
 }
 
-/// Takes the want back when the fetch is dropped.
+/// Removes the fetch's waiter when the fetch is dropped.
 struct WantGuard<'a> {
     shared: &'a Arc<Shared>,
     cid: Cid,

@@ -1,4 +1,4 @@
-//! Bitswap between real hosts in one process, and against a peer that says whatever the test wants.
+//! Bitswap between real hosts in one process, and against a scripted peer.
 
 use super::wire::{self, Encoder, Message, WantKind, WantlistEntry};
 use super::*;
@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// No test waits longer for anything.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The raw CIDv1 of some bytes.
 pub(crate) fn raw_cid(data: &[u8]) -> Cid {
@@ -76,7 +76,7 @@ async fn join(a: &Host, b: &Host) {
 }
 
 async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !done() {
         testkit::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
         runtime::sleep(Duration::from_millis(5)).await;
@@ -84,7 +84,7 @@ async fn until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 async fn soon<T>(future: impl std::future::Future<Output = Result<T>>) -> T {
-    runtime::timeout(PATIENCE, "the test", future).await.expect("in time")
+    runtime::timeout(TIMEOUT, "the test", future).await.expect("in time")
 }
 
 /// Whether the future is still waiting after a moment.
@@ -103,31 +103,31 @@ async fn waits<T>(future: &mut (impl std::future::Future<Output = T> + Unpin)) -
     .await
 }
 
-/// A peer that speaks only when the test does.
+/// A peer whose messages the test controls.
 struct Puppet {
     host: Host,
     incoming: Receiver<(PeerId, Stream)>,
     /// The stream that the other side opened to us.
-    heard: Option<Stream>,
+    received: Option<Stream>,
 }
 
 impl Puppet {
     async fn new() -> Puppet {
         let host = host().await;
         let incoming = host.accept(PROTOCOL).expect("accept");
-        Puppet { host, incoming, heard: None }
+        Puppet { host, incoming, received: None }
     }
 
-    async fn hear(&mut self) -> Message {
+    async fn receive(&mut self) -> Message {
         let work = async {
             loop {
-                if self.heard.is_none() {
-                    self.heard = Some(self.incoming.recv().await.expect("a stream").1);
+                if self.received.is_none() {
+                    self.received = Some(self.incoming.recv().await.expect("a stream").1);
                 }
-                let stream = self.heard.as_mut().expect("just set");
+                let stream = self.received.as_mut().expect("just set");
                 match wire::read_length(stream).await? {
                     Some(length) => return Message::decode(wire::read_body(stream, length).await?),
-                    None => self.heard = None,
+                    None => self.received = None,
                 }
             }
         };
@@ -135,12 +135,12 @@ impl Puppet {
     }
 
     async fn open(&self, to: &Node) -> Stream {
-        self.host.open(to.host.peer_id(), PROTOCOL, PATIENCE).await.expect("stream")
+        self.host.open(to.host.peer_id(), PROTOCOL, TIMEOUT).await.expect("stream")
     }
 
-    async fn say(&self, to: &Node, bytes: &[u8]) -> Stream {
+    async fn send(&self, to: &Node, bytes: &[u8]) -> Stream {
         let mut stream = self.open(to).await;
-        // A peer that is thrown out in the middle cannot finish its sentence.
+        // The write fails if the peer is banned halfway through.
         let _ = stream.write_all(bytes).await;
         let _ = stream.flush().await;
         stream
@@ -268,15 +268,15 @@ fn concurrent_fetches_are_one_want_and_the_last_to_go_cancels_it() {
         let cid = raw_cid(b"x");
         let mut one = Box::pin(a.bitswap.fetch(cid));
         assert!(waits(&mut one).await);
-        let heard = puppet.hear().await;
-        assert_eq!((heard.wants.len(), heard.wants[0].cid, heard.wants[0].cancel), (1, cid, false));
+        let received = puppet.receive().await;
+        assert_eq!((received.wants.len(), received.wants[0].cid, received.wants[0].cancel), (1, cid, false));
         let mut two = Box::pin(a.bitswap.fetch(cid));
         assert!(waits(&mut two).await);
         drop(one);
         assert_eq!(a.bitswap.stats().wants, 1);
         drop(two);
-        let heard = puppet.hear().await;
-        assert_eq!((heard.wants.len(), heard.wants[0].cid, heard.wants[0].cancel), (1, cid, true));
+        let received = puppet.receive().await;
+        assert_eq!((received.wants.len(), received.wants[0].cid, received.wants[0].cancel), (1, cid, true));
         assert_eq!(a.bitswap.stats().wants, 0);
     });
 }
@@ -294,13 +294,13 @@ fn what_we_do_not_have_is_denied_and_what_we_have_is_sent() {
             want(missing, WantKind::Have),
             want(raw_cid(b"too"), WantKind::Block),
         ];
-        let _stream = puppet.say(&a, &message(|m| m.wantlist(&wants, true))).await;
-        let heard = puppet.hear().await;
-        assert_eq!(heard.blocks.len(), 1, "a small block is sent at once");
-        assert_eq!(&heard.blocks[0].data[..], b"here");
-        assert_eq!(heard.presences, [(large, true), (missing, false), (raw_cid(b"too"), false)]);
-        let _stream = puppet.say(&a, &message(|m| m.wantlist(&[want(large, WantKind::Block)], false))).await;
-        assert_eq!(puppet.hear().await.blocks[0].data.len(), 5000);
+        let _stream = puppet.send(&a, &message(|m| m.wantlist(&wants, true))).await;
+        let received = puppet.receive().await;
+        assert_eq!(received.blocks.len(), 1, "a small block is sent at once");
+        assert_eq!(&received.blocks[0].data[..], b"here");
+        assert_eq!(received.presences, [(large, true), (missing, false), (raw_cid(b"too"), false)]);
+        let _stream = puppet.send(&a, &message(|m| m.wantlist(&[want(large, WantKind::Block)], false))).await;
+        assert_eq!(puppet.receive().await.blocks[0].data.len(), 5000);
     });
 }
 
@@ -312,8 +312,8 @@ fn a_wrong_block_is_never_handed_out() {
         let cid = raw_cid(b"right");
         let mut fetch = Box::pin(a.bitswap.fetch(cid));
         assert!(waits(&mut fetch).await);
-        assert_eq!(puppet.hear().await.wants[0].cid, cid);
-        let mut stream = puppet.say(&a, &message(|m| m.block(&cid, b"wrong"))).await;
+        assert_eq!(puppet.receive().await.wants[0].cid, cid);
+        let mut stream = puppet.send(&a, &message(|m| m.block(&cid, b"wrong"))).await;
         assert!(waits(&mut fetch).await);
         assert_eq!(a.bitswap.stats().unwanted_blocks, 1);
         stream.write_all(&message(|m| m.block(&cid, b"right"))).await.expect("write");
@@ -330,7 +330,7 @@ fn garbage_gets_its_sender_thrown_out_and_nobody_else() {
             join(&a.host, &b.host).await;
             join(&puppet.host, &a.host).await;
             until("both are known", || a.bitswap.stats().peers == 2).await;
-            let _stream = puppet.say(&a, bad).await;
+            let _stream = puppet.send(&a, bad).await;
             let id = puppet.host.peer_id();
             until("it is thrown out", || !a.host.is_connected(&id)).await;
             assert_eq!(a.bitswap.ledger(&id), None);
@@ -351,7 +351,7 @@ fn a_flood_of_blocks_that_nobody_wants_ends_the_connection() {
                 m.block(&raw_cid(&n.to_le_bytes()), &n.to_le_bytes());
             }
         });
-        let _stream = puppet.say(&a, &flood).await;
+        let _stream = puppet.send(&a, &flood).await;
         until("it is thrown out", || !a.host.is_connected(&puppet.host.peer_id())).await;
         assert_eq!(a.bitswap.stats().blocks_received, 0);
     });
@@ -365,10 +365,10 @@ fn wants_beyond_the_limit_are_denied_not_kept() {
         let many = ledger::MAX_WANTS + 100;
         let wants: Vec<WantlistEntry> =
             (0..many).map(|n| want(raw_cid(&n.to_le_bytes()), WantKind::Have)).collect();
-        let _stream = puppet.say(&a, &message(|m| m.wantlist(&wants, true))).await;
+        let _stream = puppet.send(&a, &message(|m| m.wantlist(&wants, true))).await;
         let mut denied = 0;
         while denied < many {
-            denied += puppet.hear().await.presences.iter().filter(|(_, have)| !have).count();
+            denied += puppet.receive().await.presences.iter().filter(|(_, have)| !have).count();
         }
         let kept = a.bitswap.ledger(&puppet.host.peer_id()).expect("peer").wants;
         assert_eq!((denied, kept), (many, ledger::MAX_WANTS));
@@ -384,7 +384,7 @@ fn more_streams_than_allowed_end_the_oldest() {
         let mut streams = Vec::new();
         for _ in 0..link::MAX_STREAMS + 1 {
             let before = a.bitswap.stats().messages_received;
-            streams.push(puppet.say(&a, &ping).await);
+            streams.push(puppet.send(&a, &ping).await);
             until("it was read", || a.bitswap.stats().messages_received > before).await;
         }
         let mut byte = [0];
@@ -409,7 +409,7 @@ fn another_peer_takes_over_when_one_dies() {
         until("one is known", || a.bitswap.stats().peers == 1).await;
         let mut fetch = Box::pin(a.bitswap.fetch(cid));
         assert!(waits(&mut fetch).await);
-        assert_eq!(dying.hear().await.wants[0].kind, WantKind::Block, "the only peer is asked at once");
+        assert_eq!(dying.receive().await.wants[0].kind, WantKind::Block, "the only peer is asked at once");
         join(&b.host, &a.host).await;
         until("two are known", || a.bitswap.stats().peers == 2).await;
         assert!(waits(&mut fetch).await, "it is still being served by the first");

@@ -1,8 +1,7 @@
-//! Which CID does a travelling block have?
+//! Computes the CIDs of received blocks.
 //!
-//! A block comes with everything of its CID but the digest, so the CID is *computed* from the bytes, never
-//! believed: what a peer sends can only ever be the block that its CID names. The hash functions are those
-//! of [`crate::unixfs::hash`]; anything else is refused with a sentence.
+//! A block arrives with its CID prefix but no digest. The CID is computed from the data, so a peer cannot
+//! pass off one block as another. Only the hash functions of [`crate::unixfs::hash`] are supported.
 
 use super::wire::CidPrefix;
 use crate::unixfs::hash::{self, DAG_PB, IDENTITY};
@@ -23,13 +22,13 @@ pub fn supported(cid: &Cid) -> Result<()> {
     }
 }
 
-/// The data of an identity CID, which carries it.
+/// The data embedded in an identity CID.
 pub fn inline(cid: &Cid) -> Option<Bytes> {
     (cid.hash().code() == IDENTITY).then(|| Bytes::copy_from_slice(cid.hash().digest()))
 }
 
-/// The CID that a travelling block has: its prefix with the digest of its data. `None` for what cannot be
-/// checked or is no CID (version 2, CIDv0 with another codec or hash, …).
+/// Computes a block's CID from its prefix and data. `None` if the hash cannot be verified or the prefix is
+/// invalid (version 2, CIDv0 with another codec or hash, …).
 pub fn cid_of(prefix: &CidPrefix, data: &[u8]) -> Option<Cid> {
     let hash = hash::cut_sum(prefix.hash, usize::try_from(prefix.length).ok()?, data)?;
     match prefix.version {

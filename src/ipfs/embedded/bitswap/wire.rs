@@ -1,9 +1,8 @@
-//! Bitswap 1.2 messages on the wire: protobuf behind a varint length.
+//! The Bitswap 1.2 wire format: protobuf with a varint length prefix.
 //!
-//! The message has five fields and two levels, so a code generator would cost more than it gives; and this
-//! reader can hold limits that a generated one cannot: it reads at most
-//! [`MAX_ENTRIES`] entries into memory whatever the message claims, and block data stays a slice of
-//! the frame it came in. Nothing here looks at the meaning of a message, and no input may panic.
+//! With five fields and two levels, the message does not justify a code generator. Unlike a generated
+//! decoder, this one keeps at most [`MAX_ENTRIES`] entries, and returns block data as slices of the frame. It
+//! does not interpret messages, and must not panic on any input.
 
 use crate::unixfs::proto::{put_bytes, put_number, put_varint, read_varint, FieldReader, FieldValue};
 use bytes::Bytes;
@@ -20,14 +19,15 @@ pub const MAX_MESSAGE: usize = 4 << 20;
 pub const MAX_ENTRIES: usize = 16_384;
 /// Longest binary CID that is looked at; entries with longer ones are skipped.
 pub const MAX_CID: usize = 128;
-/// A message whose first byte is here must be complete after this time.
+/// Time allowed for the rest of a message once it has begun to arrive.
 pub const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A message is read in pieces of this size. A length alone costs its receiver only the memory for one.
+/// Messages are read in pieces of this size. A peer that sends only a length makes us allocate just one
+/// piece.
 const PIECE: usize = 32 << 10;
 /// Blocks up to this size are copied into their message, which is cheaper than writing each separately.
 const MAX_COPIED: usize = 16 << 10;
-/// Bytes of room in front of an encoded message for its length.
-const LENGTH_ROOM: usize = 5;
+/// Bytes reserved for the length prefix at the start of an encoded message.
+const MAX_LENGTH_PREFIX: usize = 5;
 
 /// What is wanted: the block, or only to know who has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub enum WantKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WantlistEntry {
     pub cid: Cid,
-    /// The sender's priority, higher first. Read and written, not obeyed: answers go in order of arrival.
+    /// The sender's priority, higher first. We ignore it, and answer in order of arrival.
     pub priority: i32,
     /// Block or only presence.
     pub kind: WantKind,
@@ -50,7 +50,7 @@ pub struct WantlistEntry {
     pub send_dont_have: bool,
 }
 
-/// A block as it travels: everything of its CID but the digest, and the bytes.
+/// A block on the wire: its CID prefix and its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payload {
     /// CID version, codec, hash function, digest length.
@@ -83,15 +83,15 @@ pub struct Message {
     pub pending_bytes: i32,
 }
 
-fn garbage(what: &str) -> Error {
+fn malformed(what: &str) -> Error {
     Error::corrupt(format!("a Bitswap message is damaged: {what}"))
 }
 
 fn field<'a>(fields: &mut FieldReader<'a>) -> Result<Option<(u64, FieldValue<'a>)>> {
-    fields.next().map_err(|error| garbage(error.message()))
+    fields.next().map_err(|error| malformed(error.message()))
 }
 
-/// A CID in its binary form, `None` when it is none or too long.
+/// Parses a binary CID. `None` if it is invalid or too long.
 fn cid(bytes: &[u8]) -> Option<Cid> {
     if bytes.len() > MAX_CID {
         return None;
@@ -134,7 +134,7 @@ fn wantlist(bytes: &[u8], message: &mut Message) -> Result<()> {
     Ok(())
 }
 
-/// A block is a slice of the frame that it came in.
+/// Decodes a block. Its data is a slice of `frame`, not a copy.
 fn payload(frame: &Bytes, bytes: &[u8]) -> Result<Payload> {
     let mut fields = FieldReader::new(bytes);
     let (mut prefix, mut data) = (None, Bytes::new());
@@ -144,7 +144,7 @@ fn payload(frame: &Bytes, bytes: &[u8]) -> Result<Payload> {
                 let mut numbers = b;
                 let mut next = || {
                     let (number, rest) =
-                        read_varint(numbers).ok_or_else(|| garbage("a CID prefix is cut off"))?;
+                        read_varint(numbers).ok_or_else(|| malformed("a CID prefix is cut off"))?;
                     numbers = rest;
                     Ok::<u64, Error>(number)
                 };
@@ -154,7 +154,7 @@ fn payload(frame: &Bytes, bytes: &[u8]) -> Result<Payload> {
             _ => {}
         }
     }
-    Ok(Payload { prefix: prefix.ok_or_else(|| garbage("a block comes without its CID prefix"))?, data })
+    Ok(Payload { prefix: prefix.ok_or_else(|| malformed("a block comes without its CID prefix"))?, data })
 }
 
 fn presence(bytes: &[u8]) -> Result<Option<(Cid, bool)>> {
@@ -193,7 +193,7 @@ impl Message {
     }
 }
 
-/// Zero is what a number is that is not there.
+/// Omits zero, which is protobuf's default for an absent field.
 fn put_unless_zero(out: &mut Vec<u8>, field: u64, value: u64) {
     if value != 0 {
         put_number(out, field, value);
@@ -215,17 +215,17 @@ impl Default for Encoder {
 
 impl Encoder {
     pub fn new() -> Self {
-        Encoder { out: vec![0; LENGTH_ROOM], shared: Vec::new() }
+        Encoder { out: vec![0; MAX_LENGTH_PREFIX], shared: Vec::new() }
     }
 
     /// Whether nothing was added.
     pub fn is_empty(&self) -> bool {
-        self.out.len() == LENGTH_ROOM
+        self.out.len() == MAX_LENGTH_PREFIX
     }
 
     /// Bytes so far.
     pub fn len(&self) -> usize {
-        self.out.len() - LENGTH_ROOM + self.shared.iter().map(|(_, data)| data.len()).sum::<usize>()
+        self.out.len() - MAX_LENGTH_PREFIX + self.shared.iter().map(|(_, data)| data.len()).sum::<usize>()
     }
 
     /// Adds want-list changes; an empty list that is not full adds nothing.
@@ -291,11 +291,11 @@ impl Encoder {
 
     /// The same, in parts to be written one after the other.
     pub fn into_parts(mut self) -> Vec<Bytes> {
-        let mut length = Vec::with_capacity(LENGTH_ROOM);
+        let mut length = Vec::with_capacity(MAX_LENGTH_PREFIX);
         put_varint(&mut length, self.len() as u64);
-        debug_assert!(length.len() <= LENGTH_ROOM, "no message is that long");
-        let mut start = LENGTH_ROOM - length.len();
-        self.out[start..LENGTH_ROOM].copy_from_slice(&length);
+        debug_assert!(length.len() <= MAX_LENGTH_PREFIX, "no message is that long");
+        let mut start = MAX_LENGTH_PREFIX - length.len();
+        self.out[start..MAX_LENGTH_PREFIX].copy_from_slice(&length);
         let (out, mut parts) = (Bytes::from(self.out), Vec::new());
         for (offset, data) in self.shared {
             parts.extend([out.slice(start..offset), data]);
@@ -324,7 +324,7 @@ pub async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option
         shift += 7;
     }
     if length > MAX_MESSAGE || byte[0] >= 0x80 {
-        return Err(garbage(&format!("it is longer than {MAX_MESSAGE} bytes")));
+        return Err(malformed(&format!("it is longer than {MAX_MESSAGE} bytes")));
     }
     Ok(Some(length))
 }

@@ -1,4 +1,4 @@
-//! Which nodes are in this zone and which beyond its line, and the pace of what crosses.
+//! Which nodes are in this zone and which in others, and rate limiting between zones.
 
 use libp2p::PeerId;
 use std::collections::HashSet;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 pub struct ZoneMap {
     pub near: HashSet<PeerId>,
     pub far: HashSet<PeerId>,
-    /// For what this node sends to far ones, and again for what it receives from them.
+    /// Rate limit for traffic with far nodes, applied to each direction separately.
     pub bytes_per_second: Option<u64>,
 }
 

@@ -1,8 +1,8 @@
-//! Marks what is here of content that the cluster keeps and the node has not pinned.
+//! Marks the stored blocks of content that the cluster keeps but this node has not pinned.
 //!
-//! The tracker may be on its way to it, a power cut may have cost the pin, only a part may have arrived, or it may be allocated
-//! to other peers. In each case these can be the only blocks left, so they go only if the [`ReleaseGuard`] agrees. The guard is
-//! asked only about roots that have blocks to lose here.
+//! The tracker may not have pinned it yet, a power cut may have lost the pin, only part may have arrived, or
+//! it may be allocated to other peers. In each case these blocks can be the last copies, so they are removed
+//! only if the [`ReleaseGuard`] agrees. The guard is asked only about roots that have blocks to lose here.
 
 use super::{follow, repaired, PartialContent};
 use crate::embedded::blocks::{BlockStore, Durability};
@@ -80,7 +80,7 @@ fn without_pin(node: &Node, roots: Vec<Result<WantedRoot>>) -> Result<Vec<Wanted
 }
 
 impl Marker<'_> {
-    /// Marks a root that stays whatever the guard says; whether it is one.
+    /// Marks a root if it must stay regardless of the guard. Returns whether it did.
     async fn mark_if_held(&mut self, mut live: DagWalk, root: WantedRoot) -> Result<(DagWalk, bool)> {
         let store = &self.node.store;
         if root.place == WantedWhere::Elsewhere {
@@ -109,7 +109,8 @@ impl Marker<'_> {
         Ok((self.mark_all(live, root).await?, true))
     }
 
-    /// Marks all that is here of a root, including files that a missing folder block cuts off from it.
+    /// Marks every stored block of a root, including files that are cut off from it by a missing folder
+    /// block.
     async fn mark_all(&self, mut live: DagWalk, root: WantedRoot) -> Result<DagWalk> {
         if root.mode == PinMode::Direct {
             live.mark(&Cid::new_v1(RAW, *root.cid.hash()));
@@ -168,7 +169,7 @@ fn has_unmarked_block(
     }
 }
 
-/// Marks all that is here of content without a pin; whether damage may have left it incomplete.
+/// Marks the stored blocks of unpinned content. Returns whether damage may have left it incomplete.
 async fn reach_remains(
     store: &BlockStore,
     mut live: DagWalk,
@@ -183,7 +184,7 @@ async fn reach_remains(
         let cid = match missing {
             Ok(Some(cid)) => cid,
             Ok(None) => return Ok((live, is_damaged)),
-            // It never was a DAG that could be pinned.
+            // The DAG is malformed or too wide, so it could never have been pinned.
             Err(error) if !matches!(error.kind(), Kind::Io | Kind::Unavailable) => continue,
             Err(error) => return Err(error),
         };
@@ -199,7 +200,7 @@ async fn reach_remains(
     }
 }
 
-/// Marks all that is here below some roots; whether that is all of them.
+/// Marks the stored blocks below `roots`. Returns whether their DAGs are complete.
 async fn reach_present(
     store: &BlockStore,
     mut live: DagWalk,
@@ -213,14 +214,14 @@ async fn reach_present(
         match missing {
             Ok(None) => return Ok((live, is_whole)),
             Err(error) if matches!(error.kind(), Kind::Io | Kind::Unavailable) => return Err(error),
-            // With any other error it never was a DAG that could be pinned.
+            // A block is missing, or the DAG is one that could never have been pinned.
             _ => is_whole = false,
         }
     }
 }
 
 async fn has_seen_damage(store: &BlockStore) -> Result<bool> {
-    // The writer answers in order, so it has then recorded what readers have reported.
+    // An empty put is a barrier: once it returns, the writer has recorded the damage that readers reported.
     store.put(Vec::new(), Durability::Written).await?;
     let reader = store.clone();
     runtime::unblock(move || reader.is_after_damage()).await

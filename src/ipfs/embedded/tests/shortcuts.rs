@@ -49,7 +49,8 @@ impl Bench {
         block_on(self.node.is_complete(root)).unwrap()
     }
 
-    /// Collects, and runs `meanwhile` after so many steps; whether the collection was over by then.
+    /// Collects, and runs `meanwhile` after `steps` polls. Returns whether the collection had finished by
+    /// then.
     fn collect_with(&self, mut steps: usize, meanwhile: impl FnOnce()) -> bool {
         let mut collection =
             Box::pin(gc::collect(&self.node, None, gc::PartialContent::Keep, async_channel::bounded(1).0));
