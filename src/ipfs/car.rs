@@ -1,14 +1,13 @@
-//! CAR archives: a DAG as one stream, version 1 out, versions 1 and 2 in.
+//! CAR archives, which hold a DAG in one stream. Writes version 1, and reads versions 1 and 2.
 //!
 //! ```text
 //! varint length │ header: dag-cbor {roots: [CID…], version: 1}
 //! varint length │ CID │ block          again and again
 //! ```
 //!
-//! Version 2 is version 1 inside of a frame with an index behind it; the frame is unwrapped, the index not looked at.
-//! The reader holds one section and what the network brought last. It must never: trust a length (each is compared
-//! with a limit before anything is kept for it), hand out a block that does not have its hash, or take an archive that
-//! ends in the middle of a section for a whole one.
+//! Version 2 wraps version 1 and appends an index, which the reader ignores. The reader buffers one section
+//! plus the latest input. It must never: allocate for a length before checking it against a limit, return a
+//! block that does not match its hash, or accept an archive that ends in the middle of a section.
 
 mod completeness;
 mod salvage;
@@ -28,7 +27,7 @@ use pinfold_base::error::{Error, Result};
 
 /// Longest header that is read, bytes: some ten thousand roots.
 const MAX_HEADER: u64 = 1 << 20;
-/// Longest CID in a section, bytes: the largest multihash that IPFS knows, with its heads.
+/// Longest CID in a section, in bytes: the largest multihash that IPFS knows, plus its prefixes.
 const MAX_CID: usize = 128;
 /// Longest section that is read, bytes.
 const MAX_SECTION: u64 = (MAX_BLOCK + MAX_CID) as u64;
@@ -36,9 +35,9 @@ const MAX_SECTION: u64 = (MAX_BLOCK + MAX_CID) as u64;
 const MAX_PADDING: u64 = 1 << 20;
 /// Longest varint of a length, bytes.
 const MAX_VARINT: usize = 10;
-/// What a gzipped file begins with; no archive does.
+/// The gzip magic number, with which no CAR begins.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
-/// Length of version 2's own header behind its pragma, bytes.
+/// Length in bytes of the version 2 header that follows the pragma.
 const V2_HEADER: usize = 40;
 
 /// The bytes that begin an archive with these roots.
@@ -70,7 +69,7 @@ pub struct CarReader<S> {
     roots: Vec<Cid>,
 }
 
-fn cut() -> Error {
+fn truncated() -> Error {
     Error::invalid("unexpected EOF: not a CAR file, or one that was cut off; export it again")
 }
 
@@ -78,7 +77,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> CarReader<S> {
     /// Reads the header.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Invalid`] when this is no CAR, and whatever the stream says.
+    /// [`pinfold_base::Kind::Invalid`] if this is not a CAR, and any error of the stream.
     pub async fn open(stream: S) -> Result<Self> {
         let mut reader =
             CarReader { stream, buffer: BytesMut::new(), ended: false, left: None, roots: Vec::new() };
@@ -104,11 +103,12 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> CarReader<S> {
     /// The next block, its hash checked; `None` at the end.
     ///
     /// # Errors
-    /// As [`CarReader::open`], and [`pinfold_base::Kind::Corrupt`] for bytes that do not have their hash.
+    /// As for [`CarReader::open`], and [`pinfold_base::Kind::Corrupt`] for a block that does not match its
+    /// hash.
     pub async fn next(&mut self) -> Result<Option<Block>> {
         if self.left == Some(0) || !self.fill(1).await? {
             return match self.left {
-                Some(left) if left > 0 => Err(cut()),
+                Some(left) if left > 0 => Err(truncated()),
                 _ => Ok(None),
             };
         }
@@ -172,7 +172,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> CarReader<S> {
     async fn varint(&mut self) -> Result<u64> {
         for n in 1..=MAX_VARINT {
             if !self.fill(n).await? {
-                return Err(cut());
+                return Err(truncated());
             }
             if let Some((value, rest)) = read_varint(&self.buffer) {
                 let used = self.buffer.len() - rest.len();
@@ -185,15 +185,15 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> CarReader<S> {
 
     async fn take(&mut self, n: usize) -> Result<Bytes> {
         if !self.fill(n).await? {
-            return Err(cut());
+            return Err(truncated());
         }
         if let Some(left) = &mut self.left {
-            *left = left.checked_sub(n as u64).ok_or_else(cut)?;
+            *left = left.checked_sub(n as u64).ok_or_else(truncated)?;
         }
         Ok(self.buffer.split_to(n).freeze())
     }
 
-    /// Makes sure of `n` bytes at hand; false when the stream ends before.
+    /// Buffers at least `n` bytes. Returns false if the stream ends first.
     async fn fill(&mut self, n: usize) -> Result<bool> {
         while self.buffer.len() < n && !self.ended {
             match self.stream.next().await {

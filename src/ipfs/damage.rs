@@ -1,4 +1,4 @@
-//! How a node reports damage to its peer, whoever came across it: a read, a collection, a verification or the scrub.
+//! How a node reports damage to its peer, whether a read, a collection, a verification or the scrub found it.
 
 use cid::Cid;
 use parking_lot::RwLock;
@@ -14,7 +14,7 @@ pub enum Damage {
 
 pub type DamageSender = async_channel::Sender<Damage>;
 
-/// Passes reports on once somebody listens. Clones share the listener.
+/// Forwards reports to the listener, or drops them if there is none. Clones share the listener.
 #[derive(Clone, Default)]
 pub(super) struct DamageReporter(Arc<RwLock<Option<DamageSender>>>);
 

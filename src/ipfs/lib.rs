@@ -1,5 +1,5 @@
-//! The IPFS side behind one trait: Kubo over HTTP ([`kubo`]) or the node inside this process ([`embedded`]); a witness
-//! has [none]. A peer's embedded node is [removable]: its disk may go and come.
+//! The IPFS node behind one trait: Kubo over HTTP ([`kubo`]) or the node inside this process ([`embedded`]);
+//! a witness has [none]. A peer's embedded node is [removable]: its disk may disappear and come back.
 //!
 //! [`public`] puts the embedded node on the public network.
 //!
@@ -56,15 +56,15 @@ pub struct IpfsId {
     pub agent: String,
 }
 
-/// Which run of which node answers: another one after a restart, a wipe or a replacement.
+/// Identifies one run of a node. It changes after a restart, a wipe or a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRun {
     pub id: PeerId,
-    /// When its process began, in its own words; `None` when it does not tell.
+    /// An opaque marker of when the node started; `None` if it reports none.
     pub started: Option<String>,
 }
 
-/// The content of this peer cannot be had for now, although nothing of it was removed.
+/// This peer's content is temporarily inaccessible, although none of it was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreUnavailable {
     pub cause: String,
@@ -89,7 +89,7 @@ impl PinTask {
     }
 }
 
-/// Told how many blocks a pin has reached so far; called often, must be quick.
+/// Receives the number of blocks that a pin has reached so far. Called often, so it must be fast.
 pub type PinProgress = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// How a CID is pinned in the IPFS node itself.
@@ -110,14 +110,14 @@ pub struct RepoStat {
     pub objects: Option<u64>,
 }
 
-/// What else there is to know of a repository.
+/// Repository details beyond [`RepoStat`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepoFacts {
     /// Number of blocks.
     pub objects: u64,
     /// Where it is on its machine.
     pub path: String,
-    /// Its format in Kubo's words, `fs-repo@18`; empty when it is not one of Kubo's.
+    /// Kubo's repository version, such as `fs-repo@18`; empty for other nodes.
     pub version: String,
 }
 
@@ -129,10 +129,10 @@ pub enum NodeKind {
     Symlink,
 }
 
-/// One entry of a folder, or the thing itself.
+/// An entry of a folder, or the listed file or folder itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirEntry {
-    /// Name in the folder, which need not be text; empty for the thing itself.
+    /// The name in the folder, which need not be UTF-8; empty for the listed item itself.
     pub name: BString,
     pub cid: Cid,
     /// Size of the content in bytes (files), 0 for folders.
@@ -140,7 +140,7 @@ pub struct DirEntry {
     pub kind: NodeKind,
     /// Target of a symbolic link.
     pub target: Option<BString>,
-    /// Mode and time, where they were kept.
+    /// Mode and time, if they were stored.
     pub attributes: unixfs::Attributes,
 }
 
@@ -149,22 +149,22 @@ pub struct Block {
     /// Its CID; the receiver checks that the bytes hash to it.
     pub cid: Cid,
     pub data: Bytes,
-    /// Whether this process has just made the CID of these bytes.
+    /// Whether this process computed the CID from the data, so that it needs no verification.
     is_hashed: bool,
 }
 
 impl Block {
-    /// A block that somebody says to have this CID.
+    /// A block whose CID has not been verified.
     pub fn new(cid: Cid, data: Bytes) -> Self {
         Block { cid, data, is_hashed: false }
     }
 
-    /// A block whose CID was made of its bytes here and now.
+    /// A block whose CID the caller has just computed or verified.
     pub fn hashed(cid: Cid, data: Bytes) -> Self {
         Block { cid, data, is_hashed: true }
     }
 
-    /// Checks that the bytes are what the CID names, unless that is known.
+    /// Verifies the data against the CID, unless the block came from [`Block::hashed`].
     pub fn verify(&self) -> Result<()> {
         match self.is_hashed {
             true => Ok(()),
@@ -176,14 +176,14 @@ impl Block {
 /// The IPFS node of this peer.
 #[async_trait]
 pub trait Ipfs: Send + Sync + 'static {
-    /// Who the node is; an error says that it cannot be reached and why.
+    /// The node's identity, or an error that says why it cannot be reached.
     async fn id(&self) -> Result<IpfsId>;
-    /// Which run of which node answers now. Asked out of turn: it must not wait behind other calls.
+    /// The node's current run. Must not queue behind other calls.
     async fn current_run(&self) -> Result<NodeRun> {
         Ok(NodeRun { id: self.id().await?.id, started: None })
     }
-    /// Returns when the run that [`Ipfs::current_run`] last told of seems to be over. Never for a node inside this
-    /// process, which lives as long as we do.
+    /// Returns when the run last reported by [`Ipfs::current_run`] appears to have ended. The default never
+    /// returns, which suits a node that lives as long as this process.
     async fn run_over(&self) {
         std::future::pending::<()>().await;
     }
@@ -195,13 +195,14 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         self.pin(request, progress).await.map(|()| None)
     }
-    /// Pins what is here whole, without asking anybody for the rest; whether it was. A node that heeds what is wanted needs
-    /// no such call.
+    /// Pins content only if it is fully stored, fetching nothing, and returns whether it did. Nodes that
+    /// implement [`Ipfs::heed`] do not need this.
     async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<bool> {
         Ok(false)
     }
-    /// Reads and hashes every block of this node's own copy now, fetching nothing; whether it is whole. Damage to a pinned
-    /// copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the copy; dropping the future cancels it.
+    /// Reads and hashes every block of this node's copy, fetching nothing, and returns whether it is intact.
+    /// Damage to a pinned copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the
+    /// copy; dropping the future cancels it.
     ///
     /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon that serves
     /// no blocks, are only asked whether they have the pin.
@@ -224,8 +225,8 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn list_pins(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>>;
     /// Stores blocks (durable before it returns), checking each hash. Refuses with `Full` at the storage limit.
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()>;
-    /// For whoever puts blocks that a pin will reach only later: what is put under a lease stays until it is dropped,
-    /// whoever collects. `None` where there is no such thing (Kubo).
+    /// Starts a lease for blocks that will be pinned later. Blocks put under it are safe from garbage
+    /// collection until it is dropped. `None` if the node has no leases (Kubo).
     async fn lease(&self) -> Result<Option<Lease>> {
         Ok(None)
     }
@@ -233,9 +234,9 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn put_blocks_under(&self, _lease: &Lease, blocks: Vec<Block>, _: Durability) -> Result<()> {
         self.put_blocks(blocks).await
     }
-    /// From now on collections ask what the cluster keeps.
+    /// Makes later collections consult the given source for the content that the cluster keeps.
     fn heed(&self, _wanted: Arc<dyn WantedContent>) {}
-    /// One block, from disk or (embedded: while `fetch`) from the network.
+    /// Reads one block from disk or, with `fetch`, from the network.
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes>;
     async fn repo_stat(&self) -> Result<RepoStat>;
     /// More about the repository; a daemon counts its blocks for this, which may take it minutes.
@@ -244,27 +245,29 @@ pub trait Ipfs: Send + Sync + 'static {
         let path = self.embedded().map(|node| node.folder().display().to_string());
         Ok(RepoFacts { objects, path: path.unwrap_or_default(), version: String::new() })
     }
-    /// Removes what no pin reaches; yields what was removed, and an error for what could not be: more may follow it.
+    /// Collects garbage. Yields each removed block, or an error for one that could not be removed; the stream
+    /// may continue after an error.
     async fn gc(&self) -> Result<BoxStream<'static, Result<Cid>>>;
     async fn swarm_peers(&self) -> Result<Vec<PeerId>>;
     /// Connects to `…/p2p/<id>`.
     async fn swarm_connect(&self, address: &Multiaddr) -> Result<()>;
-    /// If a pin has stalled, disconnects from those of `nodes` that a new connection may help with; whether there were
-    /// any. The caller connects them again after a pause, for Kubo loses a node that is back at once (ipfs/boxo#1163).
+    /// If a pin has stalled, disconnects those of `nodes` for which reconnecting may help, and returns
+    /// whether there were any. The caller must pause before reconnecting, because Kubo loses track of a node
+    /// that returns at once (ipfs/boxo#1163).
     async fn swarm_drop_stalled(&self, _nodes: &[PeerId]) -> bool {
         false
     }
     async fn resolve(&self, path: &ContentPath) -> Result<Cid>;
     /// Blocks for reading files and folders ([`unixfs`]), from disk or, with `fetch`, from others too.
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn unixfs::BlockGetter>>;
-    /// How files become blocks here, as far as the node was told: what a client leaves open.
+    /// The node's configured import settings, which apply where a client specifies none.
     async fn import_settings(&self) -> Result<unixfs::ImportSettings> {
         Ok(unixfs::ImportSettings::default())
     }
     /// Flushes and closes what is open.
     async fn close(&self);
-    /// Whether everything that the node holds is out of reach for now: its disk is not there. What it held counts as
-    /// held nowhere meanwhile, but nothing of it is forgotten. Asked often: it must not wait.
+    /// `Some` while the node's store is unavailable, as when its disk is missing. Its copies do not count
+    /// meanwhile, but are not forgotten. Called often, so it must not block.
     fn away(&self) -> Option<StoreUnavailable> {
         None
     }
@@ -278,7 +281,8 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn opened(&self) -> Result<()> {
         Ok(())
     }
-    /// The node inside this process, if it is that and there; it can be asked more.
+    /// The embedded node, which offers more operations. `None` for other nodes, or while its store is
+    /// unavailable.
     fn embedded(&self) -> Option<embedded::EmbeddedNode> {
         None
     }

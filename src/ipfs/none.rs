@@ -1,8 +1,8 @@
-//! The IPFS side of a witness: there is none.
+//! The stand-in for an IPFS node on a witness.
 //!
-//! A witness votes and keeps no content, so it opens no block store and asks no daemon. Everything that would need a
-//! node is refused with one sentence that says so; what others ask of holders never comes here, because nobody takes a
-//! witness for one (`cluster::witness`).
+//! A witness votes but keeps no content, so it has neither a block store nor a daemon. Every call that needs
+//! a node fails with an error that says so. Requests meant for holders never get here, because content is not
+//! allocated to witnesses.
 
 use super::unixfs::BlockGetter;
 use super::{Block, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat};

@@ -1,4 +1,4 @@
-//! An IPFS node for unit tests: pins and blocks in memory, which fails, hangs and forgets as it is told.
+//! An in-memory IPFS node for unit tests, which can be scripted to fail, hang or lose content.
 //!
 //! It keeps to the contract of [`Ipfs`] otherwise, cancellation included: a pin whose future is dropped leaves nothing
 //! behind and is counted.
@@ -19,8 +19,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at whether a hanging call may go on.
-const LOOK: Duration = Duration::from_millis(2);
+/// How often a hanging call checks whether it may continue.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
 pub struct Script {
@@ -30,17 +30,17 @@ pub struct Script {
     pub damaged: HashSet<Cid>,
     /// Pinning one of these fails.
     pub failing: HashSet<Cid>,
-    /// Pinning one of these waits until it is no longer here.
+    /// Pinning one of these waits until it is removed from this set.
     pub hanging: HashSet<Cid>,
-    /// Those that wait have not found their first block.
+    /// Pins report no progress, as if they had not found their first block.
     pub searching: bool,
     /// Every call fails, as when the daemon is not there.
     pub down: bool,
-    /// What the node says of its disk; the tracker starts no job while that is away.
+    /// The result of [`Ipfs::away`]. The tracker starts no job while it is set.
     pub away: Option<StoreUnavailable>,
     /// Storing blocks fails.
     pub full: bool,
-    /// Pins that ended, well or badly, and unpins: `pin <cid>`, `unpin <cid>`, in order.
+    /// Finished or failed pins, and unpins, in order: `pin <cid>`, `unpin <cid>`.
     pub ended: Vec<String>,
     /// Pins that were dropped half-way.
     pub cancelled: Vec<Cid>,
@@ -49,7 +49,7 @@ pub struct Script {
     pub most_running: usize,
 }
 
-/// The node; clones are the same.
+/// Clones share the script.
 #[derive(Clone, Default)]
 pub struct ScriptedNode(Arc<Mutex<Script>>);
 
@@ -103,7 +103,7 @@ impl Ipfs for ScriptedNode {
         }
         let mut running = RunningPin { node: self.clone(), cid: request.cid, ended: false };
         while self.script().hanging.contains(&request.cid) {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
         running.ended = true;
         let mut script = self.up()?;

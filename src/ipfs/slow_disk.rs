@@ -14,14 +14,14 @@ use std::time::Duration;
 
 /// How much longer a request waits for disks. This board's and then a holder's may each take 20 s to spin up.
 pub const SPIN_UP: Duration = Duration::from_secs(45);
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns when a read that begins now should be given up: after `limit`, or later if the block is only waiting for a disk.
 pub async fn until_overdue(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) {
     runtime::sleep(limit).await;
     let hopeless = async {
         while blocks.is_coming(cid).await {
-            runtime::sleep(ASK_AGAIN).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     };
     or(hopeless, runtime::sleep(SPIN_UP)).await;
@@ -42,7 +42,7 @@ pub async fn get_within(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) ->
     or(blocks.get(cid), overdue).await
 }
 
-/// Waits for the store of a peer that has just started, as long as a request can.
+/// Waits up to [`SPIN_UP`] for a store that is still being opened.
 pub async fn wait_for_store(ipfs: &dyn Ipfs) {
     if ipfs.is_opening() {
         Box::pin(or(async { drop(ipfs.opened().await) }, runtime::sleep(SPIN_UP))).await;

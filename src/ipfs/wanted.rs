@@ -8,9 +8,9 @@ use pinfold_base::types::PinMode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WantedWhere {
-    /// This peer is to hold it.
+    /// Allocated to this peer.
     Here,
-    /// Other peers are to hold it, which does not mean that they do.
+    /// Allocated to other peers, which may not actually have it.
     Elsewhere,
     /// This peer serves it to the public network. Other roots keep its files.
     Cache,
@@ -34,10 +34,10 @@ pub struct FilePage {
 /// Decides, for one collection, which of this peer's copies may go.
 #[async_trait]
 pub trait ReleaseGuard: Send {
-    /// Returns those of at most a thousand roots whose blocks must stay.
+    /// Returns the roots whose blocks must stay. Called with at most a thousand at a time.
     async fn must_stay(&mut self, roots: Vec<WantedRoot>) -> Result<Vec<WantedRoot>>;
 
-    /// The collection has removed the others.
+    /// Called once the collection has removed the released blocks.
     async fn collected(&mut self) {}
 }
 
@@ -47,15 +47,16 @@ pub trait WantedContent: Send + Sync + 'static {
     /// Everything that the cluster keeps at this moment, and the guard that may release this peer's copies of it.
     ///
     /// # Errors
-    /// When the peer does not know: nothing may be collected then.
+    /// If the peer does not know, in which case nothing may be collected.
     async fn wanted(&self) -> Result<(BoxStream<'static, Result<WantedRoot>>, Box<dyn ReleaseGuard>)>;
 
-    /// Whether the cluster is known to have had all of this content, as it has of every file.
+    /// Whether the cluster is known to have had a complete copy, which is true of every file.
     async fn was_whole(&self, _root: &Cid) -> Result<bool> {
         Ok(false)
     }
 
-    /// The files below a root. They can be read by path even if the folder blocks above them are missing. Blocks.
+    /// The files below a root. They can be read by path even if the folder blocks above them are missing.
+    /// Blocking.
     fn files(&self, _root: &Cid, _page: Option<u64>) -> Result<FilePage> {
         Ok(FilePage::default())
     }

@@ -1,4 +1,4 @@
-//! Which parts of a DAG an archive has whole, whatever the order of its blocks.
+//! Tracks which parts of a DAG are complete in an archive, whatever the order of its blocks.
 
 use crate::unixfs::{hash, links_of};
 use crate::Block;
@@ -10,10 +10,10 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
 
-/// Most blocks of a DAG that is checked, as of one that is exported; each is remembered in eight bytes.
+/// Limit on the blocks of a checked DAG, the same as for an export. Each is remembered in eight bytes.
 const MAX_BLOCKS: usize = 20_000_000;
 
-/// Stands for a CID in sets and maps. It is keyed, so nobody can construct two CIDs that are taken for one.
+/// A CID's fingerprint for sets and maps. It is keyed, so nobody can construct a collision.
 pub fn key(cid: &Cid) -> u64 {
     static KEYS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     KEYS.hash_one(cid)
@@ -72,7 +72,7 @@ impl CompletenessCheck {
         }
     }
 
-    /// Whether a block has arrived, or is in its CID.
+    /// Whether a block has arrived, or is inlined in its CID.
     pub fn has(&self, cid: &Cid) -> bool {
         let key = key(cid);
         self.whole.contains(&key) || self.unfinished.contains_key(&key) || hash::inline_content(cid).is_some()
@@ -83,7 +83,7 @@ impl CompletenessCheck {
         stored_blocks(vec![*cid]).iter().all(|block| self.whole.contains(block))
     }
 
-    /// Whether all has arrived that a pin keeps.
+    /// Whether every block that a pin in this mode needs has arrived.
     pub fn covers(&self, cid: &Cid, mode: PinMode) -> bool {
         match mode {
             PinMode::Direct => self.has(cid),
@@ -91,7 +91,7 @@ impl CompletenessCheck {
         }
     }
 
-    /// Whether a block is a root, or one that has arrived links to it, and it has not arrived.
+    /// Whether a block is still missing although it is a root, or is linked from a block that has arrived.
     pub fn awaits(&self, cid: &Cid) -> bool {
         self.needed.contains_key(&key(cid)) && !self.has(cid)
     }
@@ -115,13 +115,13 @@ impl CompletenessCheck {
         self.whole.extend(stored_blocks(vec![*cid]));
     }
 
-    /// Counts what another archive has whole as whole here, for [`CompletenessCheck::is_whole`].
+    /// Adds the complete DAGs of another archive, for [`CompletenessCheck::is_whole`].
     pub fn include(&mut self, other: CompletenessCheck) {
         self.whole.extend(other.whole);
     }
 }
 
-/// Replaces each link that contains its block with the links of that.
+/// Replaces each identity CID with the links of its inlined block, recursively.
 pub fn stored_links(mut links: Vec<Cid>) -> Vec<Cid> {
     let mut next = 0;
     while let Some(link) = links.get(next).copied() {

@@ -1,7 +1,7 @@
 //! Reads every intact block of an archive that may be damaged.
 //!
-//! Where the bytes are no section whose block has its hash, the next byte is tried. So damage costs the sections that it
-//! touches, also if it hits a length.
+//! If no valid section starts at an offset, the next byte is tried. So damage costs only the sections that it
+//! touches, even if it hits a length field.
 
 use super::{MAX_CID, MAX_SECTION, MAX_VARINT};
 use crate::unixfs::hash;
@@ -14,7 +14,7 @@ use std::ops::Range;
 
 /// Bytes that are read at once, at most.
 const PIECE: usize = 64 << 10;
-/// The first read is smaller, since most archives are.
+/// The smallest read. Most archives are small.
 const FIRST_PIECE: usize = 4 << 10;
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl SalvageReader {
         SalvageReader { header: Some(super::header(roots)), ..SalvageReader::default() }
     }
 
-    /// Where in the archive the block that was returned last is, with its length and CID.
+    /// The byte range of the last returned block in the archive, including its length prefix and CID.
     pub fn last_section(&self) -> Range<u64> {
         self.last_section.clone()
     }
@@ -81,7 +81,7 @@ impl SalvageReader {
         let end = self.buffer.len() - rest.len() + length as usize;
         let cid = Cid::read_bytes(&mut rest).ok()?;
         let start = self.buffer.len() - rest.len();
-        // Four bytes can make a valid section whose CID contains its block, and archives have none of those.
+        // Skip identity CIDs: four stray bytes can form such a section, and archives contain none.
         (start <= end && hash::inline_content(&cid).is_none()).then_some((cid, start, end))
     }
 

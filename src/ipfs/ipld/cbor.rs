@@ -1,9 +1,10 @@
-//! dag-cbor: canonical out (shortest heads, names by length and then by bytes, doubles only), tolerant in.
+//! dag-cbor. Encoding is canonical (shortest headers, keys sorted by length and then by bytes, 64-bit floats
+//! only); decoding is lenient.
 //!
-//! As Kubo's decoder does, longer heads than needed, indefinite lengths and short floats are read; unlike it, a tag
-//! other than 42 is an error instead of being dropped, because what was read would not be what was written.
+//! Like Kubo, the decoder accepts overlong headers, indefinite lengths and short floats. Unlike Kubo, it
+//! rejects tags other than 42, because dropping them would change the value.
 //!
-//! Plain CBOR is the same without links, and with names in the order in which they came.
+//! Plain CBOR is the same, but has no links and keeps keys in their original order.
 
 use super::{put, DecodeBudget, MapKeys, Value};
 use bytes::Bytes;
@@ -12,14 +13,14 @@ use pinfold_base::error::{Error, Result};
 
 /// The tag of a link.
 const LINK: u64 = 42;
-/// The argument of an item whose length is told by a break at its end.
+/// Marks an indefinite-length item, which ends with a break code.
 const INDEFINITE: u8 = 31;
 
 fn bad(what: &str) -> Error {
     Error::corrupt(format!("malformed dag-cbor: {what}"))
 }
 
-fn cut() -> Error {
+fn truncated() -> Error {
     Error::corrupt("unexpected EOF")
 }
 
@@ -48,7 +49,7 @@ struct ItemHeader {
 
 impl CborReader<'_> {
     fn take(&mut self, n: u64) -> Result<Bytes> {
-        let n = usize::try_from(n).ok().filter(|n| *n <= self.block.len() - self.at).ok_or_else(cut)?;
+        let n = usize::try_from(n).ok().filter(|n| *n <= self.block.len() - self.at).ok_or_else(truncated)?;
         self.at += n;
         Ok(self.block.slice(self.at - n..self.at))
     }
@@ -65,9 +66,9 @@ impl CborReader<'_> {
         Ok(ItemHeader { major, info, argument })
     }
 
-    /// Whether the break of an indefinite item comes next; taken if so.
+    /// Consumes the break code of an indefinite-length item if it is next, and returns whether it was.
     fn at_break(&mut self) -> Result<bool> {
-        let next = *self.block.get(self.at).ok_or_else(cut)?;
+        let next = *self.block.get(self.at).ok_or_else(truncated)?;
         if next == 0xff {
             self.at += 1;
         }
@@ -220,7 +221,7 @@ fn write(out: &mut Vec<u8>, value: &Value, sorted: bool) {
     match value {
         Value::Null => out.push(0xf6),
         Value::Bool(b) => out.push(0xf4 | u8::from(*b)),
-        // The decoders make nothing outside of 65 bits.
+        // The casts are lossless: decoders produce only integers in CBOR's range.
         Value::Int(n) if *n < 0 => head(out, 1, (-1 - n) as u64),
         Value::Int(n) => head(out, 0, *n as u64),
         Value::Float(f) => {

@@ -1,7 +1,7 @@
 //! dag-json: compact, names sorted by their bytes, links as `{"/":"<cid>"}`, bytes as `{"/":{"bytes":"<base64>"}}`.
 //!
-//! A parser of our own and not serde_json's: names must not repeat, a whole number must not turn into a float because
-//! it is long, and the number of values is limited while they are read, not after.
+//! It has its own parser instead of serde_json's, because duplicate keys must be rejected, a long integer
+//! must not turn into a float, and the number of values must be limited during parsing.
 //!
 //! Plain JSON is the same without links and bytes; Kubo indents it, and leaves the names in their order.
 
@@ -17,7 +17,7 @@ fn bad(what: &str, at: usize) -> Error {
     Error::corrupt(format!("malformed dag-json at byte {at}: {what}"))
 }
 
-fn cut() -> Error {
+fn truncated() -> Error {
     Error::corrupt("unexpected EOF")
 }
 
@@ -46,10 +46,10 @@ impl JsonReader<'_> {
         }
     }
 
-    /// The next byte that is no space, not taken.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> Result<u8> {
         self.space();
-        self.text.get(self.at).copied().ok_or_else(cut)
+        self.text.get(self.at).copied().ok_or_else(truncated)
     }
 
     fn expect(&mut self, wanted: u8, what: &str) -> Result<()> {
@@ -80,7 +80,7 @@ impl JsonReader<'_> {
             self.at += word.len();
             Ok(value)
         } else if word.as_bytes().starts_with(rest) {
-            Err(cut())
+            Err(truncated())
         } else {
             Err(bad("an unknown word", self.at))
         }
@@ -155,7 +155,7 @@ impl JsonReader<'_> {
             out.extend_from_slice(&self.text[self.at..self.at + plain]);
             self.at += plain;
             match self.text.get(self.at) {
-                None => return Err(cut()),
+                None => return Err(truncated()),
                 Some(b'"') => {
                     self.at += 1;
                     let from = self.at;
@@ -172,7 +172,7 @@ impl JsonReader<'_> {
     }
 
     fn escape(&mut self) -> Result<char> {
-        let kind = *self.text.get(self.at).ok_or_else(cut)?;
+        let kind = *self.text.get(self.at).ok_or_else(truncated)?;
         self.at += 1;
         Ok(match kind {
             b'"' | b'\\' | b'/' => char::from(kind),
@@ -183,7 +183,7 @@ impl JsonReader<'_> {
             b't' => '\t',
             b'u' => {
                 let high = self.hex()?;
-                // Half of a pair alone becomes the replacement character, as in Go.
+                // A lone surrogate becomes the replacement character, as in Go.
                 let alone = char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER);
                 if !(0xd800..0xdc00).contains(&high) || !self.text[self.at..].starts_with(b"\\u") {
                     return Ok(alone);
@@ -202,7 +202,7 @@ impl JsonReader<'_> {
     }
 
     fn hex(&mut self) -> Result<u32> {
-        let digits = self.text.get(self.at..self.at + 4).ok_or_else(cut)?;
+        let digits = self.text.get(self.at..self.at + 4).ok_or_else(truncated)?;
         let mut value = 0;
         for digit in digits {
             let digit = char::from(*digit)
@@ -215,7 +215,7 @@ impl JsonReader<'_> {
     }
 }
 
-/// JSON's grammar of a number, of which Rust's parsers take more.
+/// Checks JSON's number grammar, which is stricter than Rust's parsers.
 fn well_formed(text: &str) -> bool {
     let digits = |t: &str| !t.is_empty() && t.bytes().all(|b| b.is_ascii_digit());
     let text = text.strip_prefix('-').unwrap_or(text);
@@ -231,7 +231,7 @@ fn well_formed(text: &str) -> bool {
     digits(whole) && !needless_zero && fraction.is_none_or(digits) && exponent.is_none_or(digits)
 }
 
-/// A map that stands for a link or for bytes becomes one.
+/// Converts a map that encodes a link or bytes to that value.
 fn special(entries: Vec<(String, Value)>) -> Result<Value> {
     let [(name, value)] = entries.as_slice() else { return Ok(Value::Map(entries)) };
     if name != SLASH {
@@ -306,7 +306,7 @@ fn write(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-/// Plain JSON, which has no words for links and bytes.
+/// Encodes plain JSON, which cannot represent links or bytes.
 pub(super) fn encode_plain(value: &Value) -> Result<Vec<u8>> {
     let mut out = Vec::new();
     write_plain(&mut out, value, 0)?;
@@ -367,8 +367,9 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
 }
 
-/// A float as Go's JSON writes it: plain while it is short, with an exponent beyond. A whole one has no point, so that it
-/// is read as an integer: minus zero as zero, and from 2^63 on not at all. Kubo's blocks are the same, and its CIDs.
+/// Formats a float as Go's JSON encoder does, with an exponent only if it is very small or large. A whole
+/// number gets no decimal point, so it is read back as an integer: minus zero becomes zero, and values from
+/// 2^63 up fail to parse. This matches Kubo's blocks, and so its CIDs.
 pub fn float_text(f: f64) -> String {
     let size = f.abs();
     if size != 0.0 && !(1e-6..1e21).contains(&size) {

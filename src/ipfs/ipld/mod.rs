@@ -4,8 +4,8 @@
 //! paths through such blocks (`<cid>/a/0/b`) need nothing else. The encoders write the one canonical form, because a
 //! CID is a hash of exactly these bytes; the decoders take what Kubo takes, within limits.
 //!
-//! The room must never: recurse deeper than [`MAX_DEPTH`], hold more than [`MAX_VALUES`] values of one block, trust a
-//! length that a block claims, or panic on any bytes whatever.
+//! This module must never: recurse deeper than [`MAX_DEPTH`], hold more than [`MAX_VALUES`] values of one
+//! block, trust a length in a block, or panic on any input.
 
 mod cbor;
 mod json;
@@ -30,13 +30,13 @@ pub const MAX_VALUES: usize = 200_000;
 pub enum Value {
     Null,
     Bool(bool),
-    /// A whole number: all of CBOR's, from −2⁶⁴ to 2⁶⁴−1.
+    /// An integer in CBOR's range, from −2⁶⁴ to 2⁶⁴−1.
     Int(i128),
     Float(f64),
     Text(String),
     Bytes(Bytes),
     List(Vec<Value>),
-    /// Values by name, in the order they came in; each name once.
+    /// Entries in their original order, with unique keys.
     Map(Vec<(String, Value)>),
     Link(Cid),
 }
@@ -86,7 +86,7 @@ fn unknown(codec: u64) -> Error {
     ))
 }
 
-/// go-ipld-prime's words for a value used as something that it is not; clients show them.
+/// go-ipld-prime's error message for a value of the wrong kind. Clients display it.
 pub fn wrong_kind(verb: &str, value: &Value, expected: &str) -> Error {
     let kind = value.kind();
     Error::invalid(format!(
@@ -113,7 +113,8 @@ impl Value {
     /// The value below one segment of a path.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::NotFound`] when there is none, [`pinfold_base::Kind::Invalid`] where there can be none.
+    /// [`pinfold_base::Kind::NotFound`] for a missing key or index, [`pinfold_base::Kind::Invalid`] for a
+    /// scalar or a non-numeric list index.
     pub fn lookup(&self, segment: &str) -> Result<&Value> {
         let missing = || Error::not_found(format!("key not found: {segment:?}"));
         match self {
@@ -147,7 +148,7 @@ impl Value {
     }
 }
 
-/// Counts what a decoder makes, so that both of its limits are kept in one place.
+/// Enforces [`MAX_DEPTH`] and [`MAX_VALUES`] for all decoders.
 #[derive(Default)]
 struct DecodeBudget {
     values: usize,
@@ -166,7 +167,7 @@ impl DecodeBudget {
     }
 }
 
-/// Adds an entry to a map whose names must differ.
+/// Adds an entry to a map, and rejects a duplicate key.
 fn put(entries: &mut Vec<(String, Value)>, seen: &mut MapKeys, name: String, value: Value) -> Result<()> {
     if !seen.insert(&name) {
         return Err(Error::corrupt(format!("cannot repeat map key {name:?}")));
@@ -175,7 +176,7 @@ fn put(entries: &mut Vec<(String, Value)>, seen: &mut MapKeys, name: String, val
     Ok(())
 }
 
-/// The names of one map so far.
+/// The keys seen so far in one map.
 #[derive(Default)]
 struct MapKeys(std::collections::HashSet<String>);
 

@@ -1,7 +1,7 @@
-//! dag-pb as a value: `{"Data":…,"Links":[{"Hash":…,"Name":…,"Tsize":…}]}`, what is absent as null.
+//! dag-pb as a value: `{"Data":…,"Links":[{"Hash":…,"Name":…,"Tsize":…}]}`, with null for absent fields.
 //!
-//! Beside [`crate::unixfs::node`], because there an absent name and an empty one are the same, which is right for
-//! files and folders; here the bytes must come back as they were.
+//! This is separate from [`crate::unixfs::node`], which treats an absent name as an empty one. That is right
+//! for files and folders, but here the bytes must round-trip exactly.
 
 use super::{wrong_kind, DecodeBudget, Value};
 use crate::unixfs::proto::{put_bytes, put_number, FieldReader, FieldValue as Field};
@@ -53,7 +53,7 @@ fn decode_link(bytes: &[u8]) -> Result<Value> {
     Ok(Value::Map(vec![("Hash".into(), Value::Link(hash)), ("Name".into(), name), ("Tsize".into(), size)]))
 }
 
-/// The fields of a map by name; another name is an error, a null one is absent.
+/// Extracts the named fields of a map. An unknown field is an error, and a null one counts as absent.
 fn fields<'a, const N: usize>(
     value: &'a Value,
     what: &str,
@@ -83,7 +83,7 @@ pub(super) fn encode(value: &Value) -> Result<Vec<u8>> {
         Some(other) => return Err(wrong_kind("BeginList", other, "list")),
     };
     let mut encoded = links.iter().map(encode_link).collect::<Result<Vec<_>>>()?;
-    // Stable: links of one name keep their order, on which every large file depends.
+    // The sort must be stable: a file's chunks all have the same empty name.
     encoded.sort_by(|(a, _), (b, _)| a.as_bytes().cmp(b.as_bytes()));
     let mut out = Vec::new();
     for (_, link) in encoded {

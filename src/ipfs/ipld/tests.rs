@@ -67,7 +67,7 @@ fn plain_json_and_cbor_are_those_of_kubo() {
     let put = |input: u64, text: &str, codec: u64| {
         let value = decode(input, &Bytes::copy_from_slice(text.as_bytes()))?;
         let block = encode(codec, &value)?;
-        // What it holds is read again.
+        // The block round-trips.
         assert_eq!(encode(codec, &decode(codec, &block.clone().into())?)?, block);
         Ok::<_, Error>(cid_of(1, codec, &block).to_string())
     };

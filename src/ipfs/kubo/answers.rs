@@ -1,4 +1,4 @@
-//! The shapes of Kubo's answers, and what they mean.
+//! Kubo's response types.
 //!
 //! Only the fields that are used, lenient where Go is (`null` for an empty list, missing for zero), strict where a
 //! wrong value would do harm (CIDs, peer ids).
@@ -73,7 +73,7 @@ pub(super) struct PinsAnswer {
 }
 
 impl PinsAnswer {
-    /// Something else that answers 200 must not pass for a daemon that did what it was told.
+    /// Checks that the response names `cid`. Status 200 alone could come from any HTTP server.
     pub(super) fn must_name(&self, cid: &Cid) -> Result<()> {
         let named = |pin: &String| Cid::try_from(pin.as_str()).is_ok_and(|c| c.hash() == cid.hash());
         match self.pins.iter().any(named) {
@@ -83,7 +83,7 @@ impl PinsAnswer {
     }
 }
 
-/// `swarm/connect`: what was done, in words.
+/// `swarm/connect`.
 #[derive(Deserialize)]
 pub(super) struct ConnectAnswer {
     #[serde(rename = "Strings")]
@@ -158,7 +158,7 @@ pub(super) struct ConfigAnswer {
     import: ImportConfig,
 }
 
-/// What `ipfs add` does where nobody says otherwise; `null` is Kubo's own default.
+/// The daemon's defaults for `ipfs add`; `null` means Kubo's built-in default.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct ImportConfig {
@@ -189,13 +189,13 @@ struct DatastoreConfig {
 }
 
 impl ConfigAnswer {
-    /// How the daemon was told to import files.
+    /// The daemon's configured import settings.
     pub(super) fn import(self) -> Result<ImportSettings> {
-        let odd = |key: &str, value: &str| {
+        let unsupported = |key: &str, value: &str| {
             Error::ipfs(format!("the IPFS daemon's configuration has an unsupported Import.{key}, {value:?}"))
         };
         let known = |key: &str, text: &Option<String>, read: &dyn Fn(&str) -> Option<u64>| {
-            text.as_ref().map(|text| read(text).ok_or_else(|| odd(key, text))).transpose()
+            text.as_ref().map(|text| read(text).ok_or_else(|| unsupported(key, text))).transpose()
         };
         let ImportConfig { estimation, layout, .. } = &self.import;
         let disabled = estimation.as_deref() == Some("disabled");
@@ -280,7 +280,7 @@ impl PeersAnswer {
             })
         };
         let mut peers = self.peers.unwrap_or_default().into_iter().map(parse).collect::<Result<Vec<_>>>()?;
-        // One line per connection, but who is connected is what was asked.
+        // Kubo lists a peer once per connection.
         peers.sort_unstable();
         peers.dedup();
         Ok(peers)

@@ -1,10 +1,10 @@
-//! Where IPFS daemons listen, and connections to them: several addresses stand for one daemon.
+//! Connects to an IPFS daemon, with failover between several addresses.
 //!
-//! The list exists for composite clusters: the "daemon" is a whole lower cluster, and each address is the proxy
-//! of one of its peers. Whichever was reached last is tried first, the others follow in their order, so that
-//! a peer that dies costs one refused connection and nobody above sees it. With one address it is nothing but a dial.
+//! Several addresses are for composite clusters, where the "daemon" is a whole lower cluster and each address
+//! is the proxy of one of its peers. The last one that worked is tried first and the others follow in order,
+//! so a dead peer costs one refused connection and callers do not notice.
 //!
-//! It must never: wait for an address without a limit, or give up while another address is untried.
+//! The dialer must never wait indefinitely for an address, or give up while another is untried.
 
 use async_io::Async;
 use futures_rustls::rustls::pki_types::ServerName;
@@ -24,12 +24,12 @@ use std::time::Duration;
 
 /// A connection must be made within this time, its TLS handshake included.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// With other addresses to try, one that is silent gets only this long.
-const NEXT_AFTER: Duration = Duration::from_secs(2);
-/// A silent connection is probed after this long: a daemon on another machine that lost power says no goodbye.
+/// The connect timeout while there are other addresses left to try.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Idle time before TCP keepalive probes. A remote daemon that loses power does not close its connections.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// A connection, whatever is underneath.
+/// A TCP, TLS or Unix socket connection.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
@@ -42,7 +42,7 @@ enum DialAddress {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DialTarget {
     way: DialAddress,
-    /// As configured, for sentences.
+    /// The configured address, for messages.
     pub shown: String,
     /// `Host` header.
     pub authority: String,
@@ -57,7 +57,8 @@ pub struct Dialer {
 }
 
 impl Dialer {
-    /// The addresses of the config's `key`; `https` for TLS on all of them, trusted as this machine trusts.
+    /// `key` names the setting in error messages. With `https`, TCP connections use TLS with the system's
+    /// trusted certificates.
     pub fn new(key: &str, nodes: &[Multiaddr], https: bool) -> Result<Dialer> {
         let targets = nodes.iter().map(|node| target(key, node)).collect::<Result<Vec<_>>>()?;
         if targets.is_empty() {
@@ -86,19 +87,19 @@ impl Dialer {
         self.targets.len()
     }
 
-    /// All addresses in one line, for sentences.
+    /// All addresses in one line, for messages.
     pub fn shown(&self) -> String {
         self.targets.iter().map(|t| t.shown.as_str()).collect::<Vec<_>>().join(" and ")
     }
 
-    /// The address did not behave: the next one is tried first from now on.
+    /// Reports a failed address. If it was the preferred one, the next takes its place.
     pub fn blame(&self, target: &DialTarget) {
         let at = self.targets.iter().position(|t| t == target).unwrap_or(0);
         let next = (at + 1) % self.targets.len();
         let _ = self.first.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// A connection to the first address that gives one.
+    /// Connects to the first address that accepts.
     ///
     /// # Errors
     /// [`Kind::Unavailable`] with the reason of every address.
@@ -108,7 +109,7 @@ impl Dialer {
         for step in 0..count {
             let at = (start + step) % count;
             let target = &self.targets[at];
-            let limit = if step + 1 < count { NEXT_AFTER } else { CONNECT_TIMEOUT };
+            let limit = if step + 1 < count { FAILOVER_TIMEOUT } else { CONNECT_TIMEOUT };
             match runtime::timeout(limit, "a connection", self.open(target)).await {
                 Ok(socket) => {
                     if step > 0 {

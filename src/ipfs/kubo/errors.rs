@@ -1,21 +1,22 @@
-//! A daemon's refusals as sentences: its own words, and what to do about them where we know.
+//! Turns the daemon's errors into ours, with advice where the cause is known.
 //!
-//! What it says is quoted, short and on one line, behind ipfs-cluster's `IPFS error (…). Code: …. Message: …`, which
-//! scripts look for. The advice comes after it. The kind of the error is told by the words too, as far as they tell.
+//! The daemon's message is shortened to one line and quoted in ipfs-cluster's format, `IPFS error (…). Code:
+//! …. Message: …`, which scripts look for. The advice follows it. The error kind is inferred from the message
+//! where possible.
 
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
 use serde::Deserialize;
 
-/// Most characters of a daemon's own words in one of our sentences.
+/// Limit on the characters quoted from a daemon's message.
 pub(super) const MAX_QUOTE: usize = 300;
 
-/// The command in a path, for sentences: `pin/add?arg=…` is `pin/add`.
+/// The command in a path, for messages: `pin/add?arg=…` gives `pin/add`.
 pub(super) fn name_of(path: &str) -> &str {
     path.split('?').next().unwrap_or(path)
 }
 
-/// A daemon's own words, shortened and without anything that does not belong on one line.
+/// Shortens a daemon's message and replaces its control characters.
 pub(super) fn quote(text: &str) -> String {
     let mut quoted: String =
         text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_QUOTE).collect();
@@ -32,9 +33,9 @@ struct KuboError {
     message: String,
 }
 
-/// What a full disk says, in the words of Unix and of Go.
+/// Unix and Go error messages for a full disk.
 const FULL: [&str; 3] = ["no space left on device", "disk quota exceeded", "not enough space"];
-/// What Kubo says when bytes are not what their CID promises: another hash, or not decodable by the CID's codec.
+/// Kubo's messages for data that does not match its CID's hash or codec.
 const DAMAGED: [&str; 6] = [
     "hash mismatch",
     "different hash than requested",
@@ -46,7 +47,7 @@ const DAMAGED: [&str; 6] = [
 /// What Kubo says of a stored block that it cannot return.
 const UNREADABLE: [&str; 2] = ["different hash than requested", "input/output error"];
 
-/// The error for the words of a daemon that understood the call.
+/// Converts an error message from a daemon that understood the call.
 pub(super) fn refusal(shown: &str, path: &str, status: u16, words: &str) -> Error {
     let says = |any: &[&str]| any.iter().any(|part| words.contains(part));
     let (kind, advice) = if says(&FULL) {
@@ -119,7 +120,7 @@ mod unit {
                 "does not match its CID",
             ),
             ("pin/add?arg=x", "pin: unexpected EOF", Kind::Corrupt, "repo verify"),
-            // A daemon that dies says so too, elsewhere.
+            // Outside `pin/add`, this message can also come from a dying daemon.
             ("resolve?arg=x", "unexpected EOF", Kind::Ipfs, "unexpected EOF"),
             ("cat?arg=x", "no link named \"a\" under x", Kind::NotFound, "no link"),
             ("pin/add?arg=x", "context deadline exceeded", Kind::Timeout, "deadline"),

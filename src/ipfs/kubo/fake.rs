@@ -1,7 +1,7 @@
 //! A scripted IPFS daemon for the connector's tests: an answer per path.
 //!
-//! Whatever a daemon can do wrong is one variant of [`ScriptedReply`]; raw answers go out byte for byte, so that lies
-//! about length, cut connections and endless bodies are possible.
+//! [`ScriptedReply`] has a variant for each way to misbehave. Raw replies are sent verbatim, which allows
+//! wrong lengths, dropped connections and endless bodies.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -20,20 +20,21 @@ pub(super) enum ScriptedReply {
     Status(u16, String),
     /// These bytes instead of an HTTP answer, then the end of the connection.
     Raw(String),
-    /// The head of a good answer, then each line after its pause, then a good end (if `end`) or a cut.
+    /// A 200 header, then each line after its pause in milliseconds. Unless `end`, the connection is then
+    /// cut.
     Lines {
         lines: Vec<(u64, String)>,
         end: bool,
     },
-    /// The head of a good answer, then this piece for ever.
+    /// A 200 header, then this chunk repeated forever.
     Endless(String),
-    /// 200 and an empty object for who says this in `Authorization`, 403 for everybody else.
+    /// 200 with an empty id if `Authorization` has this value, otherwise 403.
     Secret(String),
-    /// Silence.
+    /// Never responds.
     Nothing,
 }
 
-/// More than any test has requests at a time: nobody waits behind a slow answer.
+/// More than any test's concurrent requests, so that none waits behind a slow reply.
 const THREADS: usize = 6;
 
 pub(super) struct FakeDaemon {
@@ -50,11 +51,12 @@ const HEAD: &str =
     "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n";
 
 impl FakeDaemon {
-    /// Starts with answers per command, such as `pin/add` (or with part of the query: the longest key that is
-    /// contained in the path counts). What is not in the script does not exist, and no CID is pinned.
+    /// Starts with a reply per command, such as `pin/add`. A key may include part of the query; the longest
+    /// key contained in the path wins. Unscripted commands get 404, except that `pin/ls` reports any CID as
+    /// not pinned.
     pub(super) fn start(script: &[(&str, ScriptedReply)]) -> FakeDaemon {
         let script: HashMap<String, ScriptedReply> =
-            script.iter().map(|(path, say)| ((*path).to_string(), say.clone())).collect();
+            script.iter().map(|(path, reply)| ((*path).to_string(), reply.clone())).collect();
         let asked = Arc::<Mutex<Vec<String>>>::default();
         let bodies = Arc::<Mutex<Vec<Vec<u8>>>>::default();
         let abandoned = Arc::<AtomicUsize>::default();
@@ -67,10 +69,10 @@ impl FakeDaemon {
             let mut body = Vec::new();
             let _ = request.as_reader().read_to_end(&mut body);
             bodies.lock().push(body);
-            let say = scripted(&script, &path);
-            let is_cut = matches!(&say, ScriptedReply::Raw(_) | ScriptedReply::Lines { end: false, .. });
+            let reply = scripted(&script, &path);
+            let is_cut = matches!(&reply, ScriptedReply::Raw(_) | ScriptedReply::Lines { end: false, .. });
             let respond = |request| {
-                if answer(request, say, relay).is_err() {
+                if answer(request, reply, relay).is_err() {
                     abandoned.fetch_add(1, Ordering::SeqCst);
                 }
             };
@@ -94,7 +96,7 @@ impl FakeDaemon {
 
 fn scripted(script: &HashMap<String, ScriptedReply>, path: &str) -> ScriptedReply {
     match script.iter().filter(|(key, _)| path.contains(key.as_str())).max_by_key(|(key, _)| key.len()) {
-        Some((_, say)) => say.clone(),
+        Some((_, reply)) => reply.clone(),
         None if path.starts_with("pin/ls?arg=") => {
             ScriptedReply::Status(500, r#"{"Message":"path is not pinned","Code":0}"#.into())
         }
@@ -107,8 +109,8 @@ fn chunk(out: &mut dyn Write, text: &str) -> std::io::Result<()> {
     out.flush()
 }
 
-fn answer(request: tiny_http::Request, say: ScriptedReply, relay: &Relay) -> std::io::Result<()> {
-    match say {
+fn answer(request: tiny_http::Request, reply: ScriptedReply, relay: &Relay) -> std::io::Result<()> {
+    match reply {
         ScriptedReply::Json(body) => request.respond(tiny_http::Response::from_string(body)),
         ScriptedReply::Status(code, body) => {
             request.respond(tiny_http::Response::from_string(body).with_status_code(code))

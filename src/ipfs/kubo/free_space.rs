@@ -1,8 +1,8 @@
 //! Whether the daemon's repository has room for more.
 //!
-//! Kubo knows its `Datastore.StorageMax` only when it collects garbage (and then only if it was told to do that by
-//! itself): it goes on pinning beyond it until the disk is full. So we ask for the size before something new comes, and
-//! now and then while it comes. What is there already costs nothing and may be pinned all the same.
+//! Kubo uses `Datastore.StorageMax` only for automatic garbage collection, if that is enabled, and otherwise
+//! keeps pinning until the disk is full. So we check the size before adding content, and periodically while
+//! it arrives. Content that is already stored needs no space and can always be pinned.
 
 use super::http::arg;
 use super::Kubo;
@@ -15,16 +15,16 @@ use smol::lock::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A size counts for so long, unless what came since may have filled the rest: many small pins ask once.
-const FRESH: Duration = Duration::from_secs(1);
-/// How long the daemon may take to tell it.
-const ASK: Duration = Duration::from_secs(10);
+/// How long the size is cached, so that many small pins share one query. It is refreshed sooner if the bytes
+/// added since could have filled the repository.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+const STAT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size as it was last told, if it was, and the bytes that came since.
+/// The last reported size, and the bytes added since.
 #[derive(Default)]
 pub(super) struct RepoSpace {
-    told: Mutex<Option<(Instant, Option<RepoStat>)>>,
-    came: AtomicU64,
+    cached: Mutex<Option<(Instant, Option<RepoStat>)>>,
+    added: AtomicU64,
 }
 
 fn is_full(stat: RepoStat, more: u64) -> bool {
@@ -32,26 +32,27 @@ fn is_full(stat: RepoStat, more: u64) -> bool {
 }
 
 impl RepoSpace {
-    /// So many bytes came, or were there.
+    /// Counts bytes as added, although the daemon may already have had them.
     pub(super) fn take(&self, bytes: u64) {
-        self.came.fetch_add(bytes, Ordering::Relaxed);
+        self.added.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 
 impl Kubo {
     /// # Errors
-    /// [`pinfold_base::Kind::Full`] when the repository has reached its limit. One that does not tell is not full.
+    /// [`pinfold_base::Kind::Full`] if the repository has reached its limit. If its size is unknown, it
+    /// counts as not full.
     pub(super) async fn must_have_room(&self) -> Result<()> {
-        let mut told = self.room.told.lock().await;
-        if let Some((at, stat)) = *told {
-            let came = self.room.came.load(Ordering::Relaxed);
-            if at.elapsed() < FRESH && stat.is_none_or(|stat| !is_full(stat, came)) {
+        let mut cached = self.space.cached.lock().await;
+        if let Some((at, stat)) = *cached {
+            let added = self.space.added.load(Ordering::Relaxed);
+            if at.elapsed() < CACHE_TTL && stat.is_none_or(|stat| !is_full(stat, added)) {
                 return Ok(());
             }
         }
-        self.room.came.store(0, Ordering::Relaxed);
-        let stat = runtime::timeout(ASK, "", self.repo_stat()).await.ok();
-        *told = Some((Instant::now(), stat));
+        self.space.added.store(0, Ordering::Relaxed);
+        let stat = runtime::timeout(STAT_TIMEOUT, "", self.repo_stat()).await.ok();
+        *cached = Some((Instant::now(), stat));
         match stat.filter(|stat| is_full(*stat, 0)) {
             None => Ok(()),
             Some(stat) => Err(Error::full(here(format!(
@@ -64,7 +65,8 @@ impl Kubo {
         }
     }
 
-    /// The same before a pin, which needs no room when all of it is there; whether it may need some.
+    /// Like [`Kubo::must_have_room`], but accepts a DAG that is already stored. Returns whether pinning it
+    /// may need space.
     pub(super) async fn must_have_room_for(&self, cid: &Cid) -> Result<bool> {
         let Err(full) = self.must_have_room().await else { return Ok(true) };
         match self.has_all_of(cid).await {

@@ -1,10 +1,10 @@
-//! HTTP towards Kubo: a small bounded pool of connections, and answers that are read with limits.
+//! The HTTP client for Kubo: a bounded connection pool, and limits on every response.
 //!
-//! hyper's HTTP/1 client over smol streams. A connection belongs to one call at a time; it returns to the pool
-//! only when the answer was read to its end, and is closed when the call is dropped, which is how
-//! Kubo learns that nobody waits any more (it then stops fetching for an abandoned pin). Every wait
-//! has a limit given by the caller, every body and line has a greatest size, and a daemon that is down is
-//! asked less often ([`QUICK_FAILURES`]). Nothing that Kubo answers is trusted to be what it should be.
+//! It runs hyper's HTTP/1 client over smol streams. A connection serves one call at a time, and returns to
+//! the pool only once the response has been read in full. Dropping a call closes its connection, which tells
+//! Kubo to stop fetching for an abandoned pin. Every wait has a timeout from the caller, every body and line
+//! has a size limit, and calls to a daemon that is down are throttled ([`QUICK_FAILURES`]). Responses are
+//! untrusted.
 
 use super::dial::{DialTarget, Dialer};
 use super::errors::{self, name_of, quote, MAX_QUOTE};
@@ -24,8 +24,8 @@ use smol::lock::{Semaphore, SemaphoreGuardArc};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A proxy of pinfold that sees this header answers for a cluster above it (see `api::proxy::composite`); Kubo
-/// takes no notice.
+/// Tells a pinfold proxy that the request comes from a cluster above it (see `docs/guides/composite.md`).
+/// Kubo ignores this header.
 pub const COMPOSITE: &str = "x-pinfold-composite";
 /// Connections to the daemon at the same time; further calls wait in line.
 pub const MAX_CONNECTIONS: usize = 64;
@@ -33,10 +33,10 @@ pub const MAX_CONNECTIONS: usize = 64;
 pub const MAX_IDLE: usize = 16;
 /// Failures to reach the daemon in a row after which calls are spread out.
 pub const QUICK_FAILURES: u32 = 10;
-/// Distance of calls while the daemon is down.
+/// Interval between calls while the daemon is down.
 pub const SLOW_CALLS: Duration = Duration::from_secs(1);
-/// How often a call that waits for its turn looks at whether the daemon is up again.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// How often a throttled call checks whether the daemon is back.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A call that would have to wait longer than this for its turn fails at once.
 pub const LONGEST_QUEUE: Duration = Duration::from_secs(30);
 /// Largest answer that is read as one JSON value, bytes.
@@ -63,7 +63,7 @@ struct CircuitBreaker {
 
 pub(super) struct Client {
     dialer: Dialer,
-    /// As configured, for sentences.
+    /// The configured addresses, for messages.
     shown: String,
     idle: ConnectionPool<Full<Bytes>>,
     slots: Arc<Semaphore>,
@@ -84,7 +84,7 @@ impl Client {
         }))
     }
 
-    /// The daemon's address, for sentences.
+    /// The daemon's address, for messages.
     pub(super) fn shown(&self) -> &str {
         &self.shown
     }
@@ -99,8 +99,8 @@ impl Client {
         self.idle.len()
     }
 
-    /// Calls `/api/v0/<path>` and waits at most `limit` for the head of the answer. An answer other than 200
-    /// becomes an error with the daemon's words.
+    /// Calls `/api/v0/<path>` and waits at most `limit` for the response headers. A status other than 200
+    /// becomes an error with the daemon's message.
     pub(super) async fn call(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.call_with(path, None, limit).await
     }
@@ -130,8 +130,8 @@ impl Client {
         reply.checked(limit).await.map(Some)
     }
 
-    /// The same for a pin, which may take for ever: it does not count among [`MAX_CONNECTIONS`], or pins that nobody
-    /// has would keep every other call waiting. Whoever calls bounds their number.
+    /// Like [`Client::call`], for a pin, which can run indefinitely. It is exempt from [`MAX_CONNECTIONS`],
+    /// or pins of unavailable content would starve all other calls. The caller must limit concurrency.
     pub(super) async fn call_long(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.wait_for_turn().await?;
         self.send(path, None, limit, false).await?.checked(limit).await
@@ -142,10 +142,10 @@ impl Client {
         path: &str,
         body: Option<(String, Bytes)>,
         limit: Duration,
-        counts: bool,
+        needs_slot: bool,
     ) -> Result<Reply> {
         let work = async {
-            let slot = if counts { Some(self.slots.clone().acquire_arc().await) } else { None };
+            let slot = if needs_slot { Some(self.slots.clone().acquire_arc().await) } else { None };
             let (response, connection) = self.exchange(path, body.as_ref()).await?;
             Ok::<_, Error>(Reply {
                 client: self.clone(),
@@ -173,14 +173,14 @@ impl Client {
                 Err(error)
             }
             None => {
-                // Silence counts against an address as much as a refusal: another one may still answer.
+                // Fail over after a timeout too: another address may still answer.
                 self.dialer.blame(self.dialer.current());
                 Err(self.silent(path, limit))
             }
         }
     }
 
-    /// The daemon answers: nobody needs to hold back any more.
+    /// Resets the circuit breaker because the daemon has answered.
     pub(super) fn is_up(&self) {
         *self.breaker.lock() = CircuitBreaker::default();
     }
@@ -214,11 +214,11 @@ impl Client {
         };
         loop {
             let left = at.saturating_duration_since(Instant::now());
-            // Also as soon as somebody else has got through.
+            // Stop waiting as soon as another call has succeeded.
             if left.is_zero() || self.breaker.lock().failures <= QUICK_FAILURES {
                 return Ok(());
             }
-            runtime::sleep(left.min(LOOK_AGAIN)).await;
+            runtime::sleep(left.min(POLL_INTERVAL)).await;
         }
     }
 
@@ -228,9 +228,9 @@ impl Client {
         body: Option<&(String, Bytes)>,
     ) -> Result<(Response<Incoming>, Connection)> {
         let kept = self.idle.checkout().await;
-        // All calls may be repeated without harm: when the daemon closed a kept connection just now, and when one of
-        // several addresses breaks off and there are others.
-        let mut again = usize::from(kept.is_some()) + self.dialer.len() - 1;
+        // All calls are idempotent. Allow one retry for a pooled connection that the daemon has just closed,
+        // and one for each alternative address.
+        let mut retries = usize::from(kept.is_some()) + self.dialer.len() - 1;
         let mut connection = match kept {
             Some(connection) => connection,
             None => self.connect().await?,
@@ -238,9 +238,9 @@ impl Client {
         loop {
             match connection.sender.send_request(self.request(&connection.target, path, body)?).await {
                 Ok(response) => return Ok((response, connection)),
-                Err(error) if again > 0 => {
+                Err(error) if retries > 0 => {
                     log::trace!(target: "ipfshttp", "a connection was closed: {error}");
-                    again -= 1;
+                    retries -= 1;
                     connection = self.connect().await?;
                 }
                 Err(error) => {
@@ -315,7 +315,7 @@ fn cause(error: &hyper::Error) -> String {
     inner.to_string()
 }
 
-/// An answer whose head has come. Only one with the status 200 leaves this module.
+/// A response whose headers have arrived. Only those with status 200 leave this module.
 pub(super) struct Reply {
     client: Arc<Client>,
     path: String,
@@ -348,8 +348,8 @@ impl Reply {
         Err(errors::refused(&shown, &path, status, location.as_deref(), &text))
     }
 
-    /// The next piece of the body, within `limit`; `None` at its good end. An error that Kubo reports
-    /// after the body (trailer `X-Stream-Error`) is an error.
+    /// Reads the next chunk of the body within `limit`; `None` at a clean end. An `X-Stream-Error` trailer
+    /// becomes an error.
     pub(super) async fn chunk(&mut self, limit: Duration) -> Result<Option<Bytes>> {
         loop {
             let frame = smol::future::or(async { Ok(self.response.body_mut().frame().await) }, async {
@@ -377,7 +377,7 @@ impl Reply {
         }
     }
 
-    /// The body is read to its end: the connection may serve the next call.
+    /// Returns the connection to the pool. The body must have been read in full.
     fn done(self) {
         let Reply { client, connection, .. } = self;
         client.idle.put_back(connection);
@@ -432,17 +432,17 @@ impl Client {
 
 /// A streamed answer: one JSON value per line.
 pub(super) struct JsonLines {
-    /// Absent after the good end.
+    /// `None` after the response has ended cleanly.
     reply: Option<Reply>,
     buffer: BytesMut,
-    /// Bytes of the buffer that hold no line end.
+    /// Length of the buffer's prefix that is known to contain no newline.
     scanned: usize,
     /// Lines that may still come.
     left: u64,
 }
 
 impl JsonLines {
-    /// The next value, within `limit`; `None` at the good end.
+    /// Reads the next value within `limit`; `None` at a clean end.
     pub(super) async fn next<T: DeserializeOwned>(&mut self, limit: Duration) -> Result<Option<T>> {
         let deadline = Instant::now() + limit;
         loop {
@@ -484,7 +484,7 @@ impl JsonLines {
         }
     }
 
-    /// Takes at most so many more lines, the empty ones too.
+    /// Limits the number of remaining lines, including empty ones.
     pub(super) fn at_most(mut self, lines: u64) -> Self {
         self.left = lines;
         self

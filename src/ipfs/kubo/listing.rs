@@ -1,11 +1,11 @@
-//! One listing of the daemon's pins in place of a question for each new pin.
+//! Caches the daemon's pin list during bulk pinning, to save a query for each new pin.
 //!
-//! Kubo makes a pin anew when it is asked for it again, without the name that somebody gave it. So each pin is preceded by
-//! the question whether it exists. While many new pins follow each other, that is half of all calls, and a recent listing
-//! answers it instead. A CID that the listing has, or may have, is still asked about.
+//! Pinning a CID again makes Kubo recreate the pin and lose its name, so each pin is preceded by a check that
+//! it does not exist. In a long run of new pins, those checks are half of all calls, so a recent listing
+//! answers them instead. CIDs that the listing may contain are still checked individually.
 //!
-//! The listing does not know of a pin that somebody made in the last [`FRESH`]. If the cluster pins that CID in the
-//! middle of such a run, the pin is made anew.
+//! The listing can miss a pin made within the last [`LISTING_TTL`]. If the cluster pins that CID during such
+//! a run, the pin is recreated.
 
 use super::Kubo;
 use cid::Cid;
@@ -17,15 +17,15 @@ use pinfold_base::types::PinMode;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
-/// How long a listing counts, from the moment it is asked for.
-const FRESH: Duration = Duration::from_secs(5);
-/// New pins in a row, without a longer pause than [`PAUSE`], before a listing is considered.
-const RUN: usize = 64;
-const PAUSE: Duration = Duration::from_secs(1);
-/// A question costs about as much as this many lines of a listing.
+/// How long a listing is valid, measured from when it is requested.
+const LISTING_TTL: Duration = Duration::from_secs(5);
+/// Consecutive new pins, less than [`MAX_GAP`] apart, before a listing is considered.
+const MIN_RUN: usize = 64;
+const MAX_GAP: Duration = Duration::from_secs(1);
+/// One individual check costs about as much as this many lines of a listing.
 const LINES_PER_QUESTION: usize = 20;
 /// The most pins that are remembered, at four bytes each.
-const MOST: usize = 250_000;
+const MAX_PINS: usize = 250_000;
 
 #[derive(Default)]
 pub(super) struct PinListing(Mutex<ListingState>);
@@ -38,7 +38,7 @@ struct ListingState {
     expected: usize,
     /// Whether a listing is being read or used.
     under_way: bool,
-    /// Sorted fingerprints of the recursive pins, and until when they count.
+    /// Sorted fingerprints of the recursive pins, and when they expire.
     pins: Option<(Vec<u32>, Instant)>,
 }
 
@@ -54,15 +54,15 @@ impl PinListing {
         self.0.lock().pins.as_ref().is_some_and(lacks)
     }
 
-    /// Notes the answer to a question; whether it is time for a listing.
+    /// Records the result of an individual check. Returns whether to fetch a listing now.
     fn answered(&self, pinned: bool) -> bool {
         let mut state = self.0.lock();
-        let before = state.run.take().filter(|(_, latest)| latest.elapsed() < PAUSE);
+        let before = state.run.take().filter(|(_, latest)| latest.elapsed() < MAX_GAP);
         if pinned || state.under_way {
             return false;
         }
         let run = before.map_or(0, |(run, _)| run) + 1;
-        state.under_way = run >= RUN.max(state.expected / LINES_PER_QUESTION);
+        state.under_way = run >= MIN_RUN.max(state.expected / LINES_PER_QUESTION);
         state.run = (!state.under_way).then(|| (run, Instant::now()));
         state.under_way
     }
@@ -84,10 +84,10 @@ impl Kubo {
         Ok(pinned)
     }
 
-    /// Reads a listing, and frees it when it no longer counts.
+    /// Fetches a listing, and frees it when it expires.
     async fn keep_listing(self) {
-        let (until, mut pins) = (Instant::now() + FRESH, Vec::new());
-        match runtime::timeout(FRESH, "the list of pins", self.read_fingerprints(&mut pins)).await {
+        let (until, mut pins) = (Instant::now() + LISTING_TTL, Vec::new());
+        match runtime::timeout(LISTING_TTL, "the list of pins", self.read_fingerprints(&mut pins)).await {
             Ok(()) => {
                 pins.sort_unstable();
                 let mut state = self.listing.0.lock();
@@ -98,7 +98,7 @@ impl Kubo {
                 // Each failure makes the next attempt rarer.
                 let mut state = self.listing.0.lock();
                 state.expected =
-                    state.expected.max(pins.len()).max(RUN * LINES_PER_QUESTION).saturating_mul(4);
+                    state.expected.max(pins.len()).max(MIN_RUN * LINES_PER_QUESTION).saturating_mul(4);
             }
         }
         runtime::Timer::exactly(until).await;
@@ -109,8 +109,8 @@ impl Kubo {
     async fn read_fingerprints(&self, pins: &mut Vec<u32>) -> Result<()> {
         let mut listed = self.pins_of(PinMode::Recursive).await?;
         while let Some(pin) = listed.next().await {
-            if pins.len() == MOST {
-                return Err(Error::too_large(format!("the IPFS daemon has more than {MOST} pins")));
+            if pins.len() == MAX_PINS {
+                return Err(Error::too_large(format!("the IPFS daemon has more than {MAX_PINS} pins")));
             }
             pins.push(fingerprint(&pin?.0));
         }
@@ -154,7 +154,7 @@ mod tests {
         let kubo = kubo(&fake);
         ask_until(&kubo, || kubo.listing.0.lock().pins.is_some());
         let asked = fake.count(QUESTION);
-        assert!(asked >= RUN && fake.count(LISTING) == 1);
+        assert!(asked >= MIN_RUN && fake.count(LISTING) == 1);
         let has = |n: usize, mode: PinMode| block_on(kubo.has_pin(&cid(n), mode)).unwrap();
         assert_eq!((has(usize::MAX, PinMode::Recursive), fake.count(QUESTION)), (false, asked));
         assert_eq!((has(0, PinMode::Recursive), fake.count(QUESTION)), (true, asked + 1));
@@ -175,9 +175,9 @@ mod tests {
     fn a_pin_that_exists_ends_the_run_and_a_large_daemon_needs_a_longer_one() {
         let listing = PinListing::default();
         let run = |new: usize| (0..new).map(|_| listing.answered(false)).filter(|due| *due).count();
-        assert_eq!(run(RUN - 1), 0);
+        assert_eq!(run(MIN_RUN - 1), 0);
         assert!(!listing.answered(true));
-        assert_eq!((run(RUN - 1), run(1), run(10 * RUN)), (0, 1, 0));
+        assert_eq!((run(MIN_RUN - 1), run(1), run(10 * MIN_RUN)), (0, 1, 0));
         *listing.0.lock() = ListingState { expected: 100_000, ..ListingState::default() };
         assert_eq!((run(4_999), run(1)), (0, 1));
     }

@@ -1,24 +1,27 @@
-//! The Kubo connector: [`Ipfs`] over the RPC API of an IPFS daemon beside us.
+//! The Kubo connector: implements [`Ipfs`] over the RPC API of a separate IPFS daemon.
 //!
-//! What ipfs-cluster's `ipfshttp` does, and two things better: direct pins are listed too, and whatever can
-//! be checked is checked. Blocks are verified against their CID, and files, folders and links are read
-//! with our own UnixFS reader over verified blocks instead of believing what the daemon says about them. A pin is
-//! given up only when it makes no *progress* for `pin_timeout`; the `{}` that Kubo sends twice a second while it
-//! searches is not progress. Dropping any call closes its connection, which makes Kubo stop working on it, sooner or
-//! later. What is pinned is not asked for again: Kubo would take the pin away, and the name that somebody gave it, and
-//! make it anew. A repository that has reached its `Datastore.StorageMax`, which Kubo itself heeds only in its garbage
-//! collection, takes nothing more.
+//! It corresponds to ipfs-cluster's `ipfshttp`, but also lists direct pins and verifies what the daemon
+//! returns.
 //!
-//! | file | what |
+//! * Blocks are verified against their CIDs, and our own UnixFS reader reads files, folders and links from
+//!   them.
+//! * A pin times out only after `pin_timeout` without *progress*. The `{}` that Kubo sends twice a second
+//!   while it searches is not progress.
+//! * Dropping a call closes its connection, which eventually makes Kubo stop working on it.
+//! * An existing pin is not requested again, because Kubo would recreate it and lose its name.
+//! * A repository that has reached `Datastore.StorageMax` gets no new content. Kubo itself uses that limit
+//!   only for garbage collection.
+//!
+//! | file | contents |
 //! |---|---|
-//! | `dial` | addresses, and which of several is asked |
-//! | `http` | connections, limits, back-off |
-//! | `errors` | the daemon's refusals as sentences |
-//! | `watch` | whether the daemon is still the one that it was |
-//! | `listing` | which pins the daemon has, while many new ones follow each other |
-//! | `free_space` | whether the repository has room for more |
+//! | `dial` | addresses, and failover between them |
+//! | `http`, `pool` | connections, limits, backoff |
+//! | `errors` | translating the daemon's errors |
+//! | `watch` | detecting a restarted or replaced daemon |
+//! | `listing` | a cached pin list for bulk pinning |
+//! | `free_space` | enforcing the repository's size limit |
 //! | `stall` | connections that the daemon does not fetch through |
-//! | `answers` | the shapes of Kubo's answers |
+//! | `answers` | Kubo's response types |
 //! | `upload` | blocks as multipart bodies |
 //! | `verify` | verifying and repairing a copy |
 
@@ -71,14 +74,14 @@ use watch::RestartWatcher;
 pub const MAX_PROVIDERS: usize = 10;
 /// Connecting to one origin may take this long; the pin goes on meanwhile.
 pub const PROVIDER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Origins that are connected to at the same time, over all pins: dead ones must not take the connections of others.
+/// Concurrent dials to origins across all pins, so that dead origins cannot use up the API connections.
 const PROVIDERS_AT_ONCE: usize = 8;
-/// Lines without progress that a pin may bring, and …
+/// Response lines without progress that a pin may produce before it counts as endless.
 const IDLE_LINES: u64 = 10_000;
-/// … so many more for each second of it: Kubo sends two.
+/// Added to [`IDLE_LINES`] for each second without progress. Kubo sends two.
 const IDLE_LINES_PER_SECOND: u64 = 100;
-/// Lines of an answer about one CID: one is right.
-const FEW_LINES: u64 = 16;
+/// Limit on the lines of a response about one CID, where a single line is expected.
+const MAX_LINES_PER_CID: u64 = 16;
 /// Largest block that is read from the daemon, bytes.
 pub const MAX_BLOCK: usize = 4 << 20;
 
@@ -88,7 +91,7 @@ pub struct Kubo {
     client: Arc<Client>,
     config: IpfsHttpConfig,
     watch: Arc<RestartWatcher>,
-    room: Arc<free_space::RepoSpace>,
+    space: Arc<free_space::RepoSpace>,
     listing: Arc<listing::PinListing>,
     stall: Arc<stall::StallDetector>,
     repairs: Arc<verify::Repairs>,
@@ -110,7 +113,7 @@ impl Kubo {
             client: Client::new(&config.node_multiaddress, secret)?,
             config: config.clone(),
             watch: Arc::default(),
-            room: Arc::default(),
+            space: Arc::default(),
             listing: Arc::default(),
             stall: Arc::default(),
             repairs: Arc::default(),
@@ -119,7 +122,7 @@ impl Kubo {
         })
     }
 
-    /// One call, one JSON value, within `limit` in all.
+    /// Makes a call that returns one JSON value. `limit` covers the whole exchange.
     async fn ask<T: DeserializeOwned>(&self, path: &str, limit: Duration) -> Result<T> {
         let deadline = Instant::now() + limit;
         let reply = self.client.call(path, limit).await?;
@@ -133,7 +136,7 @@ impl Kubo {
             let deadline = Instant::now() + self.config.ipfs_request_timeout;
             let left = || deadline.saturating_duration_since(Instant::now());
             let called = self.client.call(&path, self.config.ipfs_request_timeout).await?;
-            let mut lines = called.lines().at_most(FEW_LINES);
+            let mut lines = called.lines().at_most(MAX_LINES_PER_CID);
             let mut found = false;
             while let Some(line) = lines.next::<PinLine>(left()).await? {
                 found |= line.cid()? == *cid && line.kind.starts_with(kind);
@@ -147,11 +150,11 @@ impl Kubo {
     }
 
     /// Connects to the origins of a pin in the background, for as long as the returned tasks live.
-    fn approach(&self, providers: &[Multiaddr]) -> Vec<Task<()>> {
+    fn dial_providers(&self, providers: &[Multiaddr]) -> Vec<Task<()>> {
         let connect = |address: &Multiaddr| {
             let (kubo, address) = (self.clone(), address.clone());
             runtime::spawn(async move {
-                let _turn = kubo.dials.acquire().await;
+                let _permit = kubo.dials.acquire().await;
                 if let Err(error) = kubo.connect(&address, PROVIDER_TIMEOUT).await {
                     log::debug!(target: "ipfshttp", "cannot connect to the origin {address}: {error}");
                 }
@@ -165,7 +168,7 @@ impl Kubo {
         self.ask::<ConnectAnswer>(&path, limit).await.map(drop)
     }
 
-    /// Pins by the difference to `from`, when the daemon has that one. False when it must be done in full.
+    /// Pins `to` incrementally if `from` is pinned. Returns false if a full pin is needed.
     async fn pin_update(&self, from: &Cid, to: &Cid) -> Result<bool> {
         if !self.is_pinned(from, PinMode::Recursive).await? {
             return Ok(false);
@@ -175,8 +178,8 @@ impl Kubo {
             arg("arg", &from.to_string()),
             arg("arg", &to.to_string())
         );
-        // Kubo reports no progress here, so that the limit is one for all; if it is too short, the
-        // full way that follows finds everything that has come already.
+        // Kubo reports no progress here, so the timeout covers the whole call. If it expires, the full pin
+        // that follows reuses the blocks fetched so far.
         let updated = self.ask::<PinsAnswer>(&path, self.config.pin_timeout).await;
         match updated.and_then(|answer| answer.must_name(to)) {
             Ok(()) => Ok(true),
@@ -189,15 +192,15 @@ impl Kubo {
     }
 
     async fn pin_add(&self, cid: &Cid, mode: PinMode, grows: bool, progress: &PinProgress) -> Result<()> {
-        let pinned = self.pin_by("", cid, mode, grows, progress).await;
+        let pinned = self.pin_with_options("", cid, mode, grows, progress).await;
         if pinned.as_ref().is_err_and(|error| error.kind() == Kind::Timeout) {
             self.stall.note();
         }
         pinned
     }
 
-    /// Pins by a call with these options, too.
-    async fn pin_by(
+    /// Calls `pin/add`, with `options` appended to the query.
+    async fn pin_with_options(
         &self,
         options: &str,
         cid: &Cid,
@@ -210,34 +213,36 @@ impl Kubo {
         let recursive = mode == PinMode::Recursive;
         let path =
             format!("pin/add?{}&recursive={recursive}&progress=true{options}", arg("arg", &cid.to_string()));
-        let mut moved = Instant::now();
+        let mut last_progress = Instant::now();
         let mut idle = 0;
         let called = self.client.call_long(&path, limit).await;
-        let mut lines = called.map_err(|error| stuck(cid, 0, limit, error))?.lines();
+        let mut lines = called.map_err(|error| explain_timeout(cid, 0, limit, error))?.lines();
         loop {
-            let waited = moved.elapsed();
+            let waited = last_progress.elapsed();
             if waited >= stall::STALLED {
                 self.stall.note();
             }
             let left = limit.saturating_sub(waited);
             if left.is_zero() {
-                return Err(stuck(cid, blocks, limit, Error::timeout("")));
+                return Err(explain_timeout(cid, blocks, limit, Error::timeout("")));
             }
-            let line =
-                lines.next::<PinAddLine>(left).await.map_err(|error| stuck(cid, blocks, limit, error))?;
+            let line = lines
+                .next::<PinAddLine>(left)
+                .await
+                .map_err(|error| explain_timeout(cid, blocks, limit, error))?;
             let Some(line) = line else { break };
             if line.progress > blocks || line.bytes > bytes {
-                self.room.take(line.bytes.saturating_sub(bytes));
+                self.space.take(line.bytes.saturating_sub(bytes));
                 (blocks, bytes) = (line.progress.max(blocks), line.bytes.max(bytes));
-                (moved, idle) = (Instant::now(), 0);
+                (last_progress, idle) = (Instant::now(), 0);
                 progress(blocks);
                 if grows {
-                    // Dropping the call ends the pin there.
+                    // Returning an error drops the call, which cancels the pin in the daemon.
                     self.must_have_room().await?;
                 }
             }
             idle += 1;
-            if idle > IDLE_LINES + IDLE_LINES_PER_SECOND * moved.elapsed().as_secs() {
+            if idle > IDLE_LINES + IDLE_LINES_PER_SECOND * last_progress.elapsed().as_secs() {
                 return Err(lines.endless());
             }
             pinned |= line.names(cid);
@@ -257,14 +262,14 @@ impl Kubo {
             return Ok(());
         }
         let grows = self.must_have_room_for(cid).await?;
-        let _approaching = self.approach(&request.providers);
+        let _dials = self.dial_providers(&request.providers);
         if let (Some(from), PinMode::Recursive) = (&request.update_from, request.mode) {
             if from != cid && self.pin_update(from, cid).await? {
                 return Ok(());
             }
         }
         match self.pin_add(cid, request.mode, grows, progress).await {
-            // Kubo refuses to make a recursive pin direct; unpinned first it is a new pin.
+            // Kubo refuses to turn a recursive pin into a direct one, so unpin first.
             Err(error)
                 if request.mode == PinMode::Direct
                     && error.message().contains("already pinned recursively") =>
@@ -286,7 +291,7 @@ impl Kubo {
     }
 }
 
-/// Kubo's word for a way of pinning.
+/// Kubo's name for a pin mode.
 fn kind_of(mode: PinMode) -> &'static str {
     match mode {
         PinMode::Recursive => "recursive",
@@ -294,8 +299,8 @@ fn kind_of(mode: PinMode) -> &'static str {
     }
 }
 
-/// A pin that ran out of time, as a sentence that tells whether anything came; any other error as it is.
-fn stuck(cid: &Cid, blocks: u64, limit: Duration, error: Error) -> Error {
+/// Rewrites a pin's timeout to say whether any blocks arrived. Other errors pass through.
+fn explain_timeout(cid: &Cid, blocks: u64, limit: Duration, error: Error) -> Error {
     let limit = format_duration(limit);
     match (error.kind(), blocks) {
         (Kind::Timeout, 0) => Error::timeout(format!(
@@ -312,27 +317,27 @@ fn stuck(cid: &Cid, blocks: u64, limit: Duration, error: Error) -> Error {
 }
 
 /// The lines of an answer, each turned into an item; ends after the first error.
-fn line_stream<L, T, F>(lines: JsonLines, pause: Duration, turn: F) -> BoxStream<'static, Result<T>>
+fn line_stream<L, T, F>(lines: JsonLines, pause: Duration, convert: F) -> BoxStream<'static, Result<T>>
 where
     L: DeserializeOwned,
     T: Send + 'static,
     F: Fn(L) -> Result<T> + Send + Sync + 'static,
 {
-    stream::unfold((Some(lines), turn), move |(lines, turn)| async move {
+    stream::unfold((Some(lines), convert), move |(lines, convert)| async move {
         let mut lines = lines?;
         match lines.next::<L>(pause).await {
             Ok(None) => None,
-            Ok(Some(line)) => match turn(line) {
-                Ok(item) => Some((Ok(item), (Some(lines), turn))),
-                Err(error) => Some((Err(error), (None, turn))),
+            Ok(Some(line)) => match convert(line) {
+                Ok(item) => Some((Ok(item), (Some(lines), convert))),
+                Err(error) => Some((Err(error), (None, convert))),
             },
-            Err(error) => Some((Err(error), (None, turn))),
+            Err(error) => Some((Err(error), (None, convert))),
         }
     })
     .boxed()
 }
 
-/// Reads blocks; with `fetch` those, too, that the daemon must ask others for.
+/// Reads blocks through the daemon. With `fetch`, the daemon may get them from the network.
 struct KuboGetter {
     kubo: Kubo,
     fetch: bool,
@@ -367,7 +372,7 @@ impl Ipfs for Kubo {
         let mut left = self.config.node_multiaddress.len() - 1;
         loop {
             match self.pin_once(&request, &progress).await {
-                // One peer of a lower cluster went away: through the next one the pin goes on where it was.
+                // A peer of a lower cluster has gone. Resume the pin through the next one.
                 Err(error) if left > 0 && error.kind() == Kind::Unavailable => left -= 1,
                 other => return other,
             }
@@ -375,7 +380,10 @@ impl Ipfs for Kubo {
     }
 
     async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
-        match self.pin_by("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as PinProgress)).await {
+        match self
+            .pin_with_options("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as PinProgress))
+            .await
+        {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(_) => Ok(false),
@@ -388,7 +396,7 @@ impl Ipfs for Kubo {
 
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         if self.pin_state(&request.cid).await? != IpfsPin::Unpinned {
-            let _approaching = self.approach(&request.providers);
+            let _dials = self.dial_providers(&request.providers);
             self.replace_bad_blocks(&request.cid, request.mode, &progress).await?;
         }
         self.pin(request, progress).await
@@ -434,7 +442,7 @@ impl Ipfs for Kubo {
     async fn list_pins(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>> {
         let recursive = self.pins_of(PinMode::Recursive).await?;
         let kubo = self.clone();
-        // Asked for only when the first list is through: one connection, not two.
+        // Requested only after the first list has ended, so that one connection is enough.
         let direct = stream::once(async move {
             kubo.pins_of(PinMode::Direct)
                 .await
@@ -448,7 +456,7 @@ impl Ipfs for Kubo {
             block.verify()?;
         }
         self.must_have_room().await?;
-        self.room.take(blocks.iter().map(|block| block.data.len() as u64).sum());
+        self.space.take(blocks.iter().map(|block| block.data.len() as u64).sum());
         for batch in upload::batches(&blocks) {
             let (kind, body) = upload::multipart(batch.blocks)?;
             // Kubo keeps blocks by their hash alone, so the codec does not matter and `raw` is never refused.
@@ -469,8 +477,8 @@ impl Ipfs for Kubo {
                     )));
                 }
             }
-            // The end of the answer is where a late error would stand.
-            let mut lines = lines.at_most(FEW_LINES);
+            // Read to the end, where Kubo reports late errors.
+            let mut lines = lines.at_most(MAX_LINES_PER_CID);
             while lines.next::<answers::BlockLine>(limit).await?.is_some() {}
         }
         Ok(())
@@ -492,7 +500,7 @@ impl Ipfs for Kubo {
         let stat: StatAnswer = self.ask("repo/stat?size-only=true", limit).await?;
         let storage_max = match stat.storage_max {
             Some(limit) => limit,
-            // Daemons of long ago say it only in their configuration.
+            // Old daemons report the limit only in their configuration.
             None => self.ask::<ConfigAnswer>("config/show", limit).await?.storage_max()?,
         };
         Ok(RepoStat { repo_size: stat.repo_size, storage_max, objects: None })
@@ -506,7 +514,7 @@ impl Ipfs for Kubo {
     async fn gc(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         let limit = self.config.repogc_timeout;
         let lines = self.client.call("repo/gc?stream-errors=true", limit).await?.lines();
-        // A block that could not be removed is not the end.
+        // An error for one block must not end the stream.
         let removed = line_stream(lines, limit, |line: GcLine| Ok(line.into_cid()));
         Ok(removed.map(|line| line?).boxed())
     }
@@ -524,7 +532,7 @@ impl Ipfs for Kubo {
     }
 
     async fn resolve(&self, path: &ContentPath) -> Result<Cid> {
-        // What needs no daemon is answered without one.
+        // A bare CID needs no daemon.
         if let Some(cid) = path.root_cid().filter(|_| path.names.is_empty()) {
             return Ok(cid);
         }

@@ -1,9 +1,8 @@
-//! Kept connections to an IPFS daemon, for the connector and for the proxy alike.
+//! A pool of connections to an IPFS daemon, used by both the connector and the proxy.
 //!
-//! A connection belongs to one exchange at a time. Whoever read its answer to the end puts it back; dropped
-//! instead, it closes the socket, which is how the daemon learns that nobody waits any more. The pool never
-//! gives out a connection that is too old to be trusted or that does not take a request at once, and never keeps
-//! more than it was told to.
+//! A connection serves one exchange at a time, and is put back once the response has been read in full.
+//! Dropping it instead closes the socket, which tells the daemon that the request was abandoned. The pool is
+//! bounded, and never hands out a connection that is stale or not ready for a request.
 
 use super::dial::{DialTarget, Socket};
 use hyper::body::Body;
@@ -15,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// An idle connection older than this is not used again: the daemon may be closing it.
 pub const IDLE_TIME: Duration = Duration::from_secs(20);
-/// How long a kept connection may take to see the end of its last answer.
+/// How long to wait for a pooled connection to finish its previous response.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
 /// One connection and the task that drives it; dropping it closes the socket.
@@ -31,7 +30,7 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    /// Begins to speak HTTP on a socket.
+    /// Starts HTTP/1 on a socket.
     pub async fn open(
         builder: &http1::Builder,
         socket: Box<dyn Socket>,
@@ -39,7 +38,7 @@ where
     ) -> hyper::Result<Connection<B>> {
         let (sender, connection) = builder.handshake(runtime::HyperIo(socket)).await?;
         let driver = runtime::spawn(async move {
-            // Its errors reach whoever waits for the answer.
+            // Connection errors also reach the pending request.
             let _ = connection.await;
         });
         Ok(Connection { sender, target: target.clone(), driver })
@@ -56,16 +55,16 @@ impl<B> Connection<B> {
 /// Idle connections to one daemon.
 pub struct ConnectionPool<B> {
     idle: Mutex<Vec<(Instant, Connection<B>)>>,
-    most: usize,
+    max_idle: usize,
 }
 
 impl<B> ConnectionPool<B> {
-    pub fn new(most: usize) -> Self {
-        ConnectionPool { idle: Mutex::default(), most }
+    pub fn new(max_idle: usize) -> Self {
+        ConnectionPool { idle: Mutex::default(), max_idle }
     }
 
-    /// A kept connection that takes a request. One that was put back a moment ago may still have to see the end of
-    /// its last answer: that is waited for, it takes less than a new connection.
+    /// Takes a ready connection from the pool. One that was just returned may still be finishing its last
+    /// response; waiting for that is cheaper than reconnecting.
     pub async fn checkout(&self) -> Option<Connection<B>> {
         loop {
             let (since, mut connection) = self.idle.lock().pop()?;
@@ -86,7 +85,7 @@ impl<B> ConnectionPool<B> {
     pub fn put_back(&self, connection: Connection<B>) {
         let mut idle = self.idle.lock();
         idle.retain(|(since, c)| since.elapsed() < IDLE_TIME && !c.sender.is_closed());
-        if idle.len() < self.most {
+        if idle.len() < self.max_idle {
             idle.push((Instant::now(), connection));
         }
     }

@@ -1,10 +1,10 @@
 //! Connections that the daemon has, but does not fetch through.
 //!
-//! The Bitswap of Kubo 0.42 and older overlooks a node that connects while the daemon is still starting, and asks it for
-//! nothing as long as that connection lasts (ipfs/boxo#1201). Boards on one network find a restarting daemon at once, so
-//! its pins would wait for good for content that is next door. The API does not tell which nodes were overlooked; the only
-//! sign is a pin that stalls. A pin also stalls when nobody has the content, so each connection is dropped at most once per
-//! run of the daemon.
+//! In Kubo 0.42 and older, Bitswap overlooks a node that connects while the daemon is starting, and requests
+//! nothing from it as long as that connection lasts (ipfs/boxo#1201). Boards on a LAN find a restarting
+//! daemon at once, so its pins would wait forever for content that they have. The API does not show which
+//! nodes were overlooked; the only sign is a stalled pin. Pins also stall when nobody has the content, so
+//! each connection is dropped at most once per run of the daemon.
 
 use super::answers::DisconnectAnswer;
 use super::http::arg;
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// A pin without progress for this long has stalled, and so has one that times out sooner.
 pub(super) const STALLED: Duration = Duration::from_secs(10);
 /// How long the daemon may take to drop a connection.
-const ASK: Duration = Duration::from_secs(10);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct StallDetector(Mutex<StallState>);
@@ -26,7 +26,7 @@ pub(super) struct StallDetector(Mutex<StallState>);
 #[derive(Default)]
 struct StallState {
     run: Option<NodeRun>,
-    /// A pin has stalled since the last look.
+    /// A pin has stalled since the last check.
     stalled: bool,
     /// The nodes whose connection was dropped during this run.
     dropped: HashSet<PeerId>,
@@ -38,7 +38,7 @@ impl StallDetector {
         self.0.lock().stalled = true;
     }
 
-    /// This run of the daemon answers now. One that does not tell when it began may be a new one.
+    /// Resets the state if `run` is new. A run without a start time always counts as new.
     pub(super) fn note_run(&self, run: &NodeRun) {
         let mut noted = self.0.lock();
         if run.started.is_none() || noted.run.as_ref() != Some(run) {
@@ -61,7 +61,11 @@ impl Kubo {
         let mut dropped = false;
         for node in self.stall.take_suspects(nodes) {
             let path = format!("swarm/disconnect?{}", arg("arg", &format!("/p2p/{node}")));
-            match self.ask::<DisconnectAnswer>(&path, ASK).await.and_then(DisconnectAnswer::into_result) {
+            match self
+                .ask::<DisconnectAnswer>(&path, DISCONNECT_TIMEOUT)
+                .await
+                .and_then(DisconnectAnswer::into_result)
+            {
                 Ok(()) => {
                     log::info!(target: "ipfshttp", "a pin has stalled; reconnecting the IPFS daemon to {node}");
                     dropped = true;

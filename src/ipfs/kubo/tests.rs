@@ -141,7 +141,7 @@ fn a_silent_daemon_is_a_timeout() {
 
 #[test]
 fn what_is_not_http_or_not_the_right_json_is_refused() {
-    for (say, part) in [
+    for (reply, part) in [
         (ScriptedReply::Raw("SSH-2.0-OpenSSH_9.6\r\n".into()), "does not speak HTTP"),
         (
             ScriptedReply::Raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{\"ID\":".into()),
@@ -157,10 +157,10 @@ fn what_is_not_http_or_not_the_right_json_is_refused() {
             "closed the connection",
         ),
     ] {
-        let fake = FakeDaemon::start(&[("id", say.clone())]);
+        let fake = FakeDaemon::start(&[("id", reply.clone())]);
         let config = IpfsHttpConfig { node_multiaddress: vec![fake.address()], ..IpfsHttpConfig::default() };
         let error = block_on(Kubo::new(&config).expect("kubo").id()).expect_err("nonsense");
-        let short = format!("{say:?}").chars().take(80).collect::<String>();
+        let short = format!("{reply:?}").chars().take(80).collect::<String>();
         assert!(error.message().contains(part), "{short}: {error}");
         assert!(error.message().len() < 1000, "{short}: a sentence, not a dump");
     }
@@ -177,7 +177,7 @@ fn pins_are_streamed_and_bad_lines_end_the_stream() {
         recursive.push_str(&line(n, "recursive"));
         all += 1;
     }
-    // Lines torn apart over chunks in the middle.
+    // Split a line across two chunks.
     let (a, b) = recursive.split_at(recursive.len() / 2 + 7);
     let lines = vec![(0, a.to_string()), (20, b.to_string())];
     let fake = FakeDaemon::start(&[
@@ -261,7 +261,7 @@ fn a_pin_is_only_done_when_the_daemon_says_so() {
     let trailer =
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Stream-Error\r\n\r\n3\r\n{}\n\r\n0\r\n\
                    X-Stream-Error: the disk is on fire\r\n\r\n";
-    for (say, part) in [
+    for (reply, part) in [
         (ScriptedReply::Lines { lines: vec![progress.clone()], end: false }, "closed the connection"),
         (ScriptedReply::Lines { lines: vec![progress], end: true }, "without confirming that it is pinned"),
         (ScriptedReply::Raw(trailer.into()), "the disk is on fire"),
@@ -271,7 +271,7 @@ fn a_pin_is_only_done_when_the_daemon_says_so() {
         ),
         (ScriptedReply::Status(500, "{\"Message\":\"merkledag: not found\"}".into()), "merkledag: not found"),
     ] {
-        let fake = FakeDaemon::start(&[("pin/ls", not_pinned()), ("pin/add", say)]);
+        let fake = FakeDaemon::start(&[("pin/ls", not_pinned()), ("pin/add", reply)]);
         let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err(part);
         assert!(error.message().contains(part), "{part}: {error}");
     }
@@ -310,7 +310,7 @@ fn what_is_pinned_is_not_asked_for_again() {
         block_on(kubo(&fake).pin(again, quiet())).expect("it is there");
         assert_eq!((fake.count("pin/ls"), fake.count("pin/add"), fake.count("pin/update")), (1, 0, 0));
     }
-    // Who does not say whether it is there is not told to make it anew.
+    // If the daemon does not say whether the pin exists, it is not asked to recreate it.
     let fake =
         FakeDaemon::start(&[("pin/ls", ScriptedReply::Nothing), ("pin/add", ScriptedReply::Json(pins()))]);
     let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err("silence");
@@ -358,7 +358,7 @@ fn a_recursive_pin_gives_way_to_a_direct_one() {
     block_on(async {
         kubo.pin(request(PinMode::Recursive), quiet()).await.expect("pinned");
         assert_eq!((fake.count("pin/add"), fake.count("pin/ls"), fake.count("pin/rm")), (1, 1, 0));
-        // This daemon never lets go of it: after one unpin and one more try its words are the answer.
+        // This daemon keeps refusing, so its error is returned after one unpin and one retry.
         let error = kubo.pin(request(PinMode::Direct), quiet()).await.expect_err("refused");
         assert!(error.message().contains("already pinned recursively"), "{error}");
         assert_eq!((fake.count("pin/rm"), fake.count("recursive=false")), (1, 2));
@@ -498,7 +498,7 @@ fn a_run_is_told_by_identity_and_start() {
     ]);
     let run = block_on(kubo(&fake).current_run()).expect("a run");
     assert_eq!(run.started.as_deref(), Some("1.79525061563e+09"));
-    // One that does not tell is up all the same.
+    // A daemon without metrics still counts as up.
     let fake = FakeDaemon::start(&[("id", ScriptedReply::Json(id.into()))]);
     let silent = block_on(kubo(&fake).current_run()).expect("a run");
     assert_eq!((silent.id, silent.started), (run.id, None));

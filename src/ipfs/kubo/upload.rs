@@ -11,7 +11,7 @@ pub(super) const BATCH_BYTES: usize = 4 << 20;
 /// Blocks per request.
 pub(super) const BATCH_BLOCKS: usize = 1_024;
 
-/// Neighbouring blocks of one hash function.
+/// Consecutive blocks with the same hash function.
 pub(super) struct Batch<'a> {
     /// Kubo's name of the hash function.
     pub(super) function: &'static str,
@@ -54,7 +54,7 @@ pub(super) fn batches(blocks: &[Block]) -> Vec<Batch<'_>> {
 /// Content type and body.
 pub(super) fn multipart(blocks: &[Block]) -> Result<(String, Bytes)> {
     let mut random = [0u8; 16];
-    // Unguessable, so that no block can contain it.
+    // The boundary is random, so that no block can be crafted to contain it.
     getrandom::fill(&mut random)
         .map_err(|e| Error::io(format!("cannot get random numbers from the system: {e}")))?;
     let mut boundary = String::from("pinfold-");

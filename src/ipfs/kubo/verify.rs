@@ -83,8 +83,9 @@ impl Kubo {
         Ok(())
     }
 
-    /// Whether single blocks tell anything. A lower cluster spreads them over its own peers and scrubs them itself, and
-    /// some services implement only the pinning calls. For those, the pin is all the evidence there is.
+    /// Whether the daemon's copies can be verified block by block. A lower cluster spreads blocks over its
+    /// peers and scrubs them itself, and some services implement only the pinning calls. For those, the pin
+    /// is the only evidence.
     async fn serves_its_blocks(&self) -> Result<bool> {
         /// The empty block, inlined: every daemon has it.
         const EMPTY: &str = "bafkqaaa";
@@ -125,7 +126,7 @@ impl Kubo {
 
     async fn drop_damaged(&self, cid: &Cid) -> Result<()> {
         let _turn = self.repairs.dropping.lock().await;
-        // One pass drops every damaged block, so the one before may have done it.
+        // One pass drops every damaged block, so the previous pass may have dropped this one.
         if !matches!(self.stored(cid).await?, BlockState::Damaged) {
             return Ok(());
         }
@@ -135,7 +136,7 @@ impl Kubo {
             while reply.chunk(limit).await?.is_some() {}
             Ok::<_, Error>(())
         };
-        // Kubo ends the pass with an error when it found damage, so the block itself has to tell.
+        // Kubo ends the pass with an error whenever it found damage, so check the block instead.
         if let Err(error) = pass.await {
             log::debug!(target: "ipfshttp", "repo/verify: {error}");
         }

@@ -1,12 +1,12 @@
-//! Notices that the daemon ended, was restarted, or is another one now.
+//! Detects that the daemon has stopped, restarted or been replaced.
 //!
-//! One connection is kept for nothing else than to see it close, which a daemon's end does at once, however it ends.
-//! Behind it the daemon is asked who it is, and when its process began: the RPC port serves Kubo's own metrics, and
-//! `process_start_time_seconds` among them. A proxy may close an idle connection or hide the metrics; so a closed
-//! connection alone proves nothing, and a [`NodeRun`] may come without a start.
+//! A dedicated connection is kept open, because it closes as soon as the daemon exits for any reason. It is
+//! also used to get the daemon's id and its start time, from `process_start_time_seconds` in the metrics on
+//! the RPC port. A proxy may close idle connections or hide the metrics, so a closed connection alone proves
+//! nothing, and a [`NodeRun`] may lack a start time.
 //!
-//! It must never be held back by the calls that wait for a dead daemon (nor take the place of one that could go), so
-//! it bypasses their circuit breaker, and resets it when the daemon answers.
+//! The watcher must neither queue behind calls that wait for a dead daemon nor take their turn. So it
+//! bypasses the circuit breaker, and resets it when the daemon answers.
 
 use super::answers::IdAnswer;
 use super::errors::name_of;
@@ -20,11 +20,10 @@ use pinfold_base::runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the daemon may take to say who it is.
-const ASK: Duration = Duration::from_secs(10);
-/// Between two questions over the kept connection: a machine that vanished from the network closes nothing. Shorter
-/// than the time after which common proxies close an idle connection (60 s and more).
-const ASK_AGAIN: Duration = Duration::from_secs(30);
+const ID_TIMEOUT: Duration = Duration::from_secs(10);
+/// The connection is probed because a machine that drops off the network does not close it. The interval is
+/// below the idle timeout of common proxies (60 s or more).
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// Most bytes of Kubo's metrics that are read (about 100 KB today).
 const MAX_METRICS: usize = 4 << 20;
 /// Most bytes of an `id`.
@@ -41,15 +40,15 @@ impl RestartWatcher {
     pub(super) async fn current_run(&self, client: &Arc<Client>) -> Result<NodeRun> {
         let mut kept = self.0.lock().await;
         *kept = None;
-        let asked = runtime::timeout(ASK, "", async {
+        let asked = runtime::timeout(ID_TIMEOUT, "", async {
             let mut connection = client.connect().await?;
             let id = id(client, &mut connection).await?;
-            // What it does not tell, or not to us, is no reason to call it dead.
+            // Missing or forbidden metrics do not mean that the daemon is down.
             let started = started(client, &mut connection).await.unwrap_or_default();
             Ok((connection, NodeRun { id, started }))
         });
         let (connection, run) = asked.await.map_err(|error| match error.kind() {
-            Kind::Timeout => client.silent("id", ASK),
+            Kind::Timeout => client.silent("id", ID_TIMEOUT),
             _ => error,
         })?;
         client.is_up();
@@ -61,8 +60,8 @@ impl RestartWatcher {
     pub(super) async fn run_over(&self, client: &Arc<Client>) {
         let mut kept = self.0.lock().await;
         let Some((connection, run)) = kept.as_mut() else {
-            // Nobody was there to watch.
-            return runtime::sleep(ASK_AGAIN).await;
+            // The daemon was unreachable, so there is no connection to watch.
+            return runtime::sleep(PROBE_INTERVAL).await;
         };
         loop {
             let closed = smol::future::or(
@@ -71,14 +70,14 @@ impl RestartWatcher {
                     true
                 },
                 async {
-                    runtime::sleep(ASK_AGAIN).await;
+                    runtime::sleep(PROBE_INTERVAL).await;
                     false
                 },
             );
             if closed.await {
                 break;
             }
-            let same = runtime::timeout(ASK, "", id(client, connection)).await;
+            let same = runtime::timeout(ID_TIMEOUT, "", id(client, connection)).await;
             if !same.is_ok_and(|id| id == run.id) {
                 break;
             }
@@ -100,7 +99,7 @@ async fn started(client: &Client, connection: &mut Connection) -> Result<Option<
     Ok(line.map(|value| value.trim().to_string()))
 }
 
-/// One request on this very connection.
+/// Sends one request on this connection, bypassing the pool.
 async fn exchange(
     client: &Client,
     connection: &mut Connection,

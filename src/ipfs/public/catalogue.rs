@@ -1,4 +1,4 @@
-//! From the roots that the cluster declares public to the blocks that are served and announced. See decision 32.
+//! Derives the blocks to serve and announce from the roots that the cluster declares public. See decision 32.
 //!
 //! A review compares the roots with the [`graph`], and walks only what is new. A long walk is spread over many reviews, so
 //! that no withdrawal has to wait for its end.
@@ -58,7 +58,7 @@ pub(super) struct Catalogue {
     keys: RandomState,
     /// Locked during a review.
     state: Mutex<ReviewState>,
-    /// The graph's; `None` once a lookup has found damage.
+    /// The graph's block list; `None` once a lookup has found damage.
     blocks: Mutex<Option<Arc<PublicBlocks>>>,
     roots: AtomicUsize,
     to_announce: AtomicUsize,
@@ -68,28 +68,28 @@ pub(super) struct Catalogue {
 
 struct ReviewState {
     graph: Graph,
-    /// The roots that are marked folders.
+    /// The roots that are public folders.
     folders: RoaringBitmap,
-    /// The fingerprints of those whose copies are not complete.
+    /// Fingerprints of the folders whose copies are incomplete.
     incomplete: HashSet<u64>,
     progress: ReviewProgress,
 }
 
-/// What a review has made of the offered roots.
+/// The result of comparing the offered roots with the graph.
 #[derive(Default)]
 struct Comparison {
     served: RoaringBitmap,
     has_added: bool,
-    /// Some wait for the walk to catch up.
+    /// Some roots are deferred until the walk catches up.
     has_backlog: bool,
-    /// Some are not here yet.
+    /// Some roots are not stored here yet.
     awaits_content: bool,
     /// Why no more could be added.
     failure: Option<Error>,
 }
 
 impl Catalogue {
-    /// Blocks.
+    /// Blocking.
     pub fn new(folder: &Path, provide: Provide, stale: Arc<Notify>) -> Result<Catalogue> {
         let graph = Graph::new(run::RunFolder::open(folder)?, provide);
         let blocks = Mutex::new(Some(graph.blocks().clone()));
@@ -117,12 +117,12 @@ impl Catalogue {
         self.blocks.lock().clone()
     }
 
-    /// Blocks.
+    /// Blocking.
     pub fn contains(&self, cid: &Cid) -> bool {
         self.read(|blocks| blocks.contains(cid)).unwrap_or(false)
     }
 
-    /// [`PublicBlocks::keys_in`], with the list that the keys' owners belong to. Blocks.
+    /// Like [`PublicBlocks::keys_in`], but also returns the list that the keys' owners refer to. Blocking.
     pub fn keys_in(
         &self,
         region: RangeInclusive<Position>,
@@ -145,10 +145,10 @@ impl Catalogue {
 }
 
 impl PublicNode {
-    /// Serves and announces these and nothing else, as far as they are here. Blocks.
+    /// Serves and announces the offered roots that are stored here, and nothing else. Blocking.
     ///
     /// # Errors
-    /// When some of them cannot be served. All others are withdrawn even then.
+    /// If some roots cannot be served. Roots that are no longer offered are withdrawn even then.
     pub fn review(&self, offers: &mut dyn Iterator<Item = Result<PublicRoot>>) -> Result<ReviewProgress> {
         let (catalogue, state) = (&self.catalogue, &mut *self.catalogue.state.lock());
         let suspensions = self.announcer.suspensions();
@@ -175,7 +175,7 @@ impl PublicNode {
         let _old = self.catalogue.blocks.lock().replace(state.graph.blocks().clone());
     }
 
-    /// The outer error is damage to the graph. The inner one leaves it in order.
+    /// The outer error means that the graph is damaged. After the inner one, it is still consistent.
     fn update_catalogue(
         &self,
         state: &mut ReviewState,
@@ -205,7 +205,7 @@ impl PublicNode {
         let expects_more = awaits_content || done != Ok(ReviewProgress::Finished);
         if is_full || !expects_more || graph.withdrawn_count() > MAX_WITHDRAWN {
             graph.forget_withdrawn()?;
-            // No merge is going to free the space.
+            // In these cases no merge would free the space, so start afresh.
             if graph.root_count() == 0 || is_full && graph.is_mostly_garbage() {
                 self.clear_catalogue(state);
             }
@@ -244,7 +244,7 @@ impl PublicNode {
         // A folder that has changed is mostly here, and must not vanish until its copy is complete.
         let has_changed = !state.folders.is_subset(&found.served);
         state.folders &= &found.served;
-        // Added last, they are walked first.
+        // Folders are added last so that they are walked first.
         for (offer, _) in new_folders.iter().filter(|(_, is_here)| *is_here || has_changed) {
             self.add_root(state, offer, &mut found)?;
         }

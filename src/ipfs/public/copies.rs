@@ -1,4 +1,5 @@
-//! Copies of public content that is allocated only to private boards. They get it from this board, and so do strangers.
+//! Copies of public content that is allocated only to private boards. This board serves it both to them and
+//! to the public network.
 
 use super::PublicNode;
 use crate::PinTask;
@@ -8,8 +9,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const AT_ONCE: usize = 16;
-/// A later review finds the others.
+const MAX_CONCURRENT: usize = 16;
+/// Copies beyond this limit are queued by a later review.
 const MAX_WAITING: usize = 512;
 const RETRY: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(3_600));
 
@@ -19,7 +20,7 @@ pub(super) struct PublicCopies {
     changed: Notify,
 }
 
-/// By the catalogue's fingerprints.
+/// Keyed by the catalogue's fingerprints.
 #[derive(Default)]
 struct State {
     waiting: HashMap<u64, PinTask>,
@@ -41,7 +42,7 @@ impl PublicCopies {
         is_done
     }
 
-    /// Cancels and forgets all others.
+    /// Cancels and forgets the copies that are not in `wanted`.
     pub fn retain(&self, wanted: &HashSet<u64>) {
         let mut state = self.state.lock();
         state.waiting.retain(|id, _| wanted.contains(id));
@@ -63,10 +64,10 @@ pub(super) async fn run(public_node: Arc<PublicNode>) {
     }
 }
 
-/// Starts as many as there is room for; when the next retry is due.
+/// Starts queued copies up to the concurrency limit. Returns when the next retry is due.
 fn start(public_node: &Arc<PublicNode>) -> Option<Instant> {
     let State { waiting, running, failed, .. } = &mut *public_node.copies.state.lock();
-    let next = waiting.extract_if(|_, _| true).take(AT_ONCE - running.len());
+    let next = waiting.extract_if(|_, _| true).take(MAX_CONCURRENT - running.len());
     running.extend(next.map(|(id, content)| (id, runtime::spawn(copy(public_node.clone(), id, content)))));
     let now = Instant::now();
     failed.values().map(|(at, _)| *at).filter(|at| *at > now).min()

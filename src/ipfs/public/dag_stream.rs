@@ -24,11 +24,11 @@ const MEDIA: &str = "application/vnd.ipld.car; version=1; order=dfs; dups=n";
 const READ_SIZE: usize = 64 << 10;
 /// A block is out of order, or no part of the DAG, if the walk waits this long for others instead, and as long again once
 /// the disk has caught up.
-const UNWANTED: Duration = Duration::from_millis(1_500);
-const RECHECK: Duration = Duration::from_millis(50);
-/// The longest wait for the next block that is of use.
-const STALL: Duration = Duration::from_secs(30);
-/// How many more bytes of stored blocks than of new ones are worth downloading.
+const UNREQUESTED_TIMEOUT: Duration = Duration::from_millis(1_500);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest wait for the next useful block.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The download stops once the bytes of already stored blocks exceed those of new blocks by this much.
 const MAX_REDUNDANT: i64 = 8 << 20;
 
 pub(super) struct DagStream {
@@ -91,7 +91,9 @@ impl DagFeeder {
         let (last_used, mut buffer) = (Cell::new(Instant::now()), vec![0; READ_SIZE]);
         let pieces = std::iter::from_fn(|| match body.read(&mut buffer) {
             Ok(0) => None,
-            Ok(_) if last_used.get().elapsed() > STALL => Some(Err(Error::timeout("its CAR is too slow"))),
+            Ok(_) if last_used.get().elapsed() > STALL_TIMEOUT => {
+                Some(Err(Error::timeout("its CAR is too slow")))
+            }
             Ok(length) => Some(Ok(Bytes::copy_from_slice(&buffer[..length]))),
             Err(error) => Some(Err(error.into())),
         });
@@ -117,16 +119,18 @@ impl DagFeeder {
         if let Some(is_taken) = self.offer(block)? {
             return Ok(is_taken);
         }
-        // A walk asks for no more while too much is unwritten. Writes take turns, so an empty one waits for the walk's.
+        // The walk pauses while too much is unwritten. Writes are ordered, so an empty put waits for the
+        // walk's.
         self.store.put(Vec::new(), Durability::Written).await?;
         self.offer(block)?
             .ok_or_else(|| Error::invalid(format!("its CAR has {}, which was not asked for", block.cid)))
     }
 
-    /// The same; `None` if the walk has ended, or has waited for other blocks for [`UNWANTED`].
+    /// One attempt to deliver a block. `None` if the walk has ended, or has waited [`UNREQUESTED_TIMEOUT`]
+    /// for other blocks.
     fn offer(&self, block: &Block) -> Result<Option<bool>> {
         let (key, mut waited) = (block.cid.hash().to_bytes(), Duration::ZERO);
-        while let Some(stream) = self.stream.upgrade().filter(|_| waited < UNWANTED) {
+        while let Some(stream) = self.stream.upgrade().filter(|_| waited < UNREQUESTED_TIMEOUT) {
             let is_stored = self.store.size(&block.cid)?.is_some();
             let mut waiting = stream.waiting.lock();
             let is_awaited = waiting.as_ref().is_some_and(|all| !all.is_empty());
@@ -139,9 +143,9 @@ impl DagFeeder {
                 None => {}
             }
             let began = Instant::now();
-            stream.asked.wait_for(&mut waiting, RECHECK);
+            stream.asked.wait_for(&mut waiting, POLL_INTERVAL);
             if is_awaited {
-                waited += began.elapsed().min(RECHECK);
+                waited += began.elapsed().min(POLL_INTERVAL);
             }
         }
         Ok(None)

@@ -12,14 +12,15 @@ use smol::Async;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
 use std::time::Duration;
 
-const ANSWER: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPTS: usize = 3;
 const MAX_DATAGRAM: usize = 1_500;
 /// The largest answer that is not fragmented on any path.
 const EDNS_SIZE: u16 = 1_232;
 
 impl PublicNode {
-    /// The texts of a name that begin with `prefix`, without it, and for how long they are valid.
+    /// Looks up the TXT records of `name` that start with `prefix`. Returns them without the prefix, and
+    /// their TTL.
     pub(super) async fn txt(&self, name: &str, prefix: &str) -> Result<(Vec<String>, Duration)> {
         let mut servers: Vec<SocketAddr> =
             self.settings.dns_servers.iter().filter_map(|server| dns_server(server)).collect();
@@ -29,7 +30,7 @@ impl PublicNode {
         }
         let mut failure = Error::unavailable("this board has no DNS server");
         for server in servers.iter().cycle().take(ATTEMPTS) {
-            match runtime::timeout(ANSWER, &server.to_string(), ask(*server, name))
+            match runtime::timeout(REPLY_TIMEOUT, &server.to_string(), ask(*server, name))
                 .await
                 .and_then(|answer| texts(&answer, prefix))
             {
@@ -43,7 +44,7 @@ impl PublicNode {
     }
 }
 
-/// The servers that a resolv.conf names. Blocks.
+/// The name servers in a resolv.conf. Blocking.
 fn system_servers(text: &str) -> Vec<SocketAddr> {
     let server = |line: &str| {
         let mut words = line.split(['#', ';']).next()?.split_whitespace();
@@ -135,7 +136,7 @@ mod tests {
     #[test]
     fn a_server_that_rejects_edns_is_asked_without() {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-        socket.set_read_timeout(Some(30 * ANSWER)).expect("a socket");
+        socket.set_read_timeout(Some(30 * REPLY_TIMEOUT)).expect("a socket");
         let address = socket.local_addr().expect("bound");
         let server = std::thread::spawn(move || {
             [RCODE::FormatError, RCODE::NameError].map(|code| {

@@ -1,4 +1,5 @@
-//! Which blocks strangers may have, and which ones a read may search for. Strangers reach the store only through this.
+//! Which blocks may be served to the public network, and which a read may search for there. Public peers
+//! reach the store only through this module.
 
 use super::catalogue::Catalogue;
 use super::PublicNode;
@@ -16,10 +17,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// In one generation of revealed CIDs.
+/// Limit on revealed CIDs per generation.
 const MAX_REVEALED: usize = 1 << 16;
 /// The pause before each message of about a mebibyte, while the boards exchange blocks.
-const YIELD: Duration = Duration::from_millis(250);
+const BUSY_DELAY: Duration = Duration::from_millis(250);
 
 /// A set that is replaced gradually: the previous generation counts until it is dropped.
 #[derive(Default)]
@@ -93,7 +94,7 @@ impl ExposedBlocks {
 }
 
 impl PublicNode {
-    /// Says whether every block may be served and searched for. Takes effect at once.
+    /// Sets whether every block may be served and searched for. Takes effect at once.
     pub fn expose_everything(&self, everything: bool) {
         if self.exposure.everything.swap(everything, Relaxed) != everything {
             self.announcer.suspend();
@@ -101,7 +102,7 @@ impl PublicNode {
         }
     }
 
-    /// Blocks.
+    /// Blocking.
     pub fn serves(&self, cid: &Cid) -> bool {
         self.exposure.serves(cid)
     }
@@ -120,7 +121,8 @@ impl BlockSource for ExposedBlocks {
     }
 
     fn size(&self, cid: &Cid) -> Result<Option<u64>> {
-        // The store is not even asked about the others, so the time of the answer tells nothing.
+        // Private blocks are never looked up in the store, so response times do not reveal whether they
+        // exist.
         match self.serves(cid) && self.allowance.load(Relaxed) > 0 {
             true => self.node.blocks().size(cid),
             false => Ok(None),
@@ -130,6 +132,6 @@ impl BlockSource for ExposedBlocks {
     fn delay(&self) -> Option<Duration> {
         let stats = self.node.bitswap().stats();
         let blocks = stats.blocks_sent + stats.blocks_received;
-        (self.exchanged.swap(blocks, Relaxed) != blocks).then_some(YIELD)
+        (self.exchanged.swap(blocks, Relaxed) != blocks).then_some(BUSY_DELAY)
     }
 }

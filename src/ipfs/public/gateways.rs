@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 pub(super) const RAW: &str = "application/vnd.ipld.raw";
 const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(120));
 
-/// A gateway as one search has experienced it.
+/// The state of a gateway within one search.
 pub(super) struct Gateway {
     pub url: String,
     state: Mutex<State>,
@@ -27,7 +27,7 @@ pub(super) struct Gateway {
 struct State {
     /// Whether its last answer was the right block.
     delivers: bool,
-    /// Until it does, it is asked for one block at a time, and less and less often.
+    /// Until the gateway delivers, it is probed with one block at a time, with backoff.
     next_probe: Instant,
     backoff: Backoff,
 }

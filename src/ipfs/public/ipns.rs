@@ -35,7 +35,7 @@ pub fn of_hash(cid: &Cid) -> Option<PeerId> {
     PeerId::from_bytes(&cid.hash().to_bytes()).ok()
 }
 
-/// `k51…`
+/// Formats a name as a base36 CID (`k51…`).
 pub fn text(name: &PeerId) -> String {
     text_in(name, Base::Base36Lower)
 }
@@ -50,14 +50,14 @@ pub fn key(name: &PeerId) -> Vec<u8> {
     [PREFIX, &name.to_bytes()].concat()
 }
 
-/// What this board accepts as a DHT server.
+/// Whether this board, as a DHT server, accepts a record: it must be valid, and no older than the stored one.
 pub fn may_replace(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
     let Some(Ok(name)) = key.strip_prefix(PREFIX).map(PeerId::from_bytes) else { return false };
     let read = |bytes| IpnsRecord::verify(&name, bytes, Timestamp::now()).ok();
     read(value).is_some_and(|new| Some(new) >= stored.and_then(read))
 }
 
-/// Of two records of a name, the greater one counts.
+/// Ordered so that the greater of two records for a name wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IpnsRecord {
     pub sequence: u64,
@@ -67,7 +67,7 @@ pub struct IpnsRecord {
 }
 
 impl IpnsRecord {
-    /// With the fields of version 1 too, as Kubo writes them.
+    /// Signs and encodes the record. Includes the version 1 fields, as Kubo does.
     pub fn sign(&self, key: &Keypair) -> Result<Vec<u8>> {
         let sign = |parts: &[&[u8]]| {
             key.sign(&parts.concat()).map_err(|error| Error::invalid(format!("the key cannot sign: {error}")))
@@ -125,7 +125,7 @@ pub fn sequence(name: &PeerId, bytes: &[u8]) -> Result<u64> {
     Ok(IpnsRecord::verify(name, bytes, Timestamp::ZERO)?.sequence)
 }
 
-/// A signed value as protobuf has it.
+/// Converts a signed CBOR value to its protobuf form.
 fn plain(value: &Value) -> Option<proto::FieldValue<'_>> {
     match value {
         Value::Bytes(bytes) => Some(proto::FieldValue::Bytes(bytes)),

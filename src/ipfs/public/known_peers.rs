@@ -27,7 +27,7 @@ struct State {
 }
 
 impl KnownPeers {
-    /// Blocks.
+    /// Blocking.
     pub fn load(folder: &Path) -> KnownPeers {
         let file = folder.join(FILE);
         let bytes = std::fs::read(&file).unwrap_or_default();
@@ -53,17 +53,17 @@ impl KnownPeers {
         state.addresses.splice(..0, connected);
         state.addresses.truncate(MAX_PEERS);
         let is_due = state.saved_at.is_none_or(|at| now >= at + SAVE_EVERY);
-        state.addresses.len() > state.saved.len() || is_due && state.has_news()
+        state.addresses.len() > state.saved.len() || is_due && state.has_unsaved()
     }
 
-    /// Blocks.
+    /// Blocking.
     pub fn save(&self) -> Result<()> {
         let text: String = {
             let state = &mut *self.state.lock();
-            if !state.has_news() {
+            if !state.has_unsaved() {
                 return Ok(());
             }
-            // Also if the write fails: a full disk must not be tried every few seconds.
+            // Set even if the write fails, so that a full disk is not retried every few seconds.
             (state.saved, state.saved_at) = (state.addresses.clone(), Some(Instant::now()));
             state.addresses.iter().map(|address| address.to_string() + "\n").collect()
         };
@@ -72,7 +72,7 @@ impl KnownPeers {
 }
 
 impl State {
-    fn has_news(&self) -> bool {
+    fn has_unsaved(&self) -> bool {
         self.addresses.iter().any(|address| !self.saved.contains(address))
     }
 }

@@ -64,7 +64,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Incoming connections beyond the configured number, until the least useful ones have been closed.
 const SPARE_CONNECTIONS: usize = 16;
 
-/// Whether the pin of this CID is public. Blocks.
+/// Whether the pin of this CID is public. Blocking.
 pub type PublicPolicy = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
 
 pub struct PublicNode {
@@ -176,7 +176,7 @@ impl PublicNode {
         self.bitswap.close();
         self.tasks.lock().clear();
         self.copies.retain(&HashSet::new());
-        // While the host still knows its port.
+        // Unmap first, while the host still knows its port.
         self.unmap().await;
         self.note_peers();
         self.host.close().await;
@@ -192,7 +192,7 @@ impl PublicNode {
         &self.host
     }
 
-    /// Whether it still works on this node, which is replaced when its disk comes back.
+    /// Whether this is attached to `node`. The embedded node is replaced when its disk comes back.
     pub fn is_on(&self, node: &EmbeddedNode) -> bool {
         self.node.is(node)
     }

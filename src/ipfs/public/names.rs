@@ -16,13 +16,13 @@ use std::time::{Duration, Instant};
 
 const MAX_CACHED: usize = 256;
 const MAX_TTL: Duration = Duration::from_secs(3_600);
-const LOOKUP: Duration = Duration::from_secs(30);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long slow routers get once the DHT has finished and there is a valid record.
-const SECOND_OPINION: Duration = Duration::from_secs(2);
-/// How long the DHT gets after the first valid record, when a cached answer would have done too. Otherwise it gets all of
-/// [`LOOKUP`].
-const DHT_IN_A_HURRY: Duration = Duration::from_secs(5);
-/// Records from the DHT that are enough, as in Kubo.
+const ROUTER_GRACE: Duration = Duration::from_secs(2);
+/// How long to wait for the DHT after the first valid record. A `fresh` lookup waits the whole
+/// [`LOOKUP_TIMEOUT`].
+const DHT_GRACE: Duration = Duration::from_secs(5);
+/// A lookup takes at most this many records from the DHT, as in Kubo.
 const DHT_QUORUM: usize = 16;
 
 /// What a name points to: content, or another name.
@@ -43,12 +43,12 @@ impl NameTarget {
     }
 }
 
-/// The names that were stored last, with the time of that.
+/// The most recently stored names, each with the time it was stored.
 #[derive(Default)]
 pub struct NameCache(Mutex<VecDeque<(String, NameTarget, Instant)>>);
 
 impl NameCache {
-    /// With its age.
+    /// Returns the cached target and its age.
     pub fn get(&self, name: &str) -> Option<(NameTarget, Duration)> {
         self.0
             .lock()
@@ -74,7 +74,7 @@ pub fn is_domain(name: &str) -> bool {
     has_top && name.len() <= 253 && name.split('.').all(is_label)
 }
 
-/// The one way to write a name.
+/// Normalises a name to a base36 key or a lower-case domain.
 pub fn canonical(name: &str) -> Result<String> {
     let domain = || Some(name.trim_end_matches('.').to_ascii_lowercase()).filter(|domain| is_domain(domain));
     let known = ipns::parse(name).map(|key| ipns::text(&key)).or_else(domain);
@@ -109,8 +109,8 @@ impl PublicNode {
         Ok(NameTarget { value: value.ok_or_else(missing)?, ttl, record: Vec::new() })
     }
 
-    /// The record that is already known takes part, so that nobody can turn a name back by replaying an older one. Routers
-    /// answer first but from their caches, so the lookup waits for the DHT.
+    /// The `known` record competes with the answers, so that replaying an older one cannot roll a name back.
+    /// Routers answer first but from their caches, so the lookup also waits for the DHT.
     async fn newest_record(&self, name: &PeerId, known: Option<Vec<u8>>, fresh: bool) -> Result<NameTarget> {
         let verify =
             |bytes: Vec<u8>| IpnsRecord::verify(name, &bytes, Timestamp::now()).map(|record| (record, bytes));
@@ -126,8 +126,8 @@ impl PublicNode {
             .map(Some)
             .chain(stream::iter([None]));
         let mut answers = stream::select(self.records_at_routers(name).map(Some), dht);
-        let mut until = Instant::now() + LOOKUP;
-        let mut patience = if fresh { LOOKUP } else { DHT_IN_A_HURRY };
+        let mut until = Instant::now() + LOOKUP_TIMEOUT;
+        let mut grace = if fresh { LOOKUP_TIMEOUT } else { DHT_GRACE };
         let mut has_record = false;
         loop {
             let next = runtime::timeout(until.saturating_duration_since(Instant::now()), "", async {
@@ -143,10 +143,10 @@ impl PublicNode {
                     Err(error) => failure = error,
                 },
                 Some(_) => {}
-                None => patience = SECOND_OPINION,
+                None => grace = ROUTER_GRACE,
             }
             if has_record {
-                until = until.min(Instant::now() + patience);
+                until = until.min(Instant::now() + grace);
             }
         }
         NameTarget::of(name, best.ok_or(failure)?.1)

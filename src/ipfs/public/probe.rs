@@ -9,7 +9,7 @@ use pinfold_base::runtime;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(12);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 /// The empty block, which the trustless gateway specification names for this.
 const GATEWAY_PROBE: &str = "/ipfs/bafkqaaa?format=raw";
 
@@ -18,7 +18,7 @@ pub struct Probe {
     /// The key of `ipfs_connector.embedded` that lists it.
     pub key: String,
     pub address: String,
-    /// Why it is of no use.
+    /// Why the probe failed.
     pub error: Option<String>,
 }
 
@@ -56,7 +56,7 @@ impl PublicNode {
 }
 
 async fn test(key: &str, address: String, attempt: BoxFuture<'_, Result<()>>) -> Probe {
-    let error = runtime::timeout(LIMIT, "waiting for an answer", attempt).await.err();
+    let error = runtime::timeout(PROBE_TIMEOUT, "waiting for an answer", attempt).await.err();
     let error = error.map(|error| error.to_string().trim_start_matches(&format!("{address}: ")).to_owned());
     Probe { key: key.to_owned(), address, error }
 }

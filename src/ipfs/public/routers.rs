@@ -1,4 +1,4 @@
-//! Routing: the same question to the DHT and to each delegated router (`/routing/v1`).
+//! Routing: sends each query to both the DHT and the delegated routers (`/routing/v1`).
 
 use super::web::WebResponse;
 use super::{ipns, PublicNode};
@@ -34,7 +34,7 @@ impl PublicNode {
         self.ask_routers(&format!("providers/{EMPTY_FOLDER}"), PEERS, None, read_peers)
     }
 
-    /// Yields other peers too.
+    /// Looks up a peer's addresses. The results include other peers too.
     pub(super) fn addresses(&self, peer: PeerId) -> BoxStream<'_, DhtResult> {
         self.route(
             DhtQuery::Closest(peer.to_bytes()),
@@ -98,7 +98,7 @@ impl PublicNode {
     }
 }
 
-/// Strangers fail all the time, which is only of interest when debugging.
+/// Logs an error at debug level only, since failures are routine on the public network.
 pub(super) fn logged<T>(result: Result<T>) -> Option<T> {
     result.map_err(|error| log::debug!(target: "public", "{error}")).ok()
 }

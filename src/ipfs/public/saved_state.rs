@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "announced";
 const FORMAT: u8 = 3;
-/// These two begin with [`LegacyRecords`].
+/// Files in formats 1 and 2 begin with [`LegacyRecords`].
 const FORMAT_WITH_RECORDS: u8 = 2;
 const FORMAT_WITHOUT_RECEIVED: u8 = 1;
 const DAY: i64 = 24 * 3_600;
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl SavedState {
-    /// Blocks.
+    /// Blocking.
     pub fn load(folder: &Path) -> (SavedState, LegacyRecords) {
         let file = folder.join(FILE);
         let stored = std::fs::read(&file).ok().and_then(|bytes| State::decode(&bytes));
@@ -50,7 +50,7 @@ impl SavedState {
         (SavedState { file, state: Mutex::new(state) }, records)
     }
 
-    /// Blocks.
+    /// Blocking.
     pub fn save(&self) -> Result<()> {
         if !std::mem::take(&mut self.state.lock().is_dirty) {
             return Ok(());
@@ -59,7 +59,7 @@ impl SavedState {
         write_private(&self.file, &bytes).inspect_err(|_| self.state.lock().is_dirty = true)
     }
 
-    /// Today's traffic, given that since the node started.
+    /// Updates and returns today's traffic, given the `total` since the node started.
     pub fn traffic_today(&self, total: Traffic, now: Timestamp) -> Traffic {
         let state = &mut *self.state.lock();
         if std::mem::replace(&mut state.day, now.secs / DAY) != state.day {

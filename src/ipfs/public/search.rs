@@ -1,7 +1,8 @@
 //! One pin or read on the public network.
 //!
-//! Every block is asked of the connected peers at once. Whenever nothing arrives, a scout looks for providers and connects to
-//! them, and gateways are tried. A provider that lies or hangs only makes the search stall again, which brings in the next ones.
+//! Each block is first requested from the connected peers. When the search stalls, a background task finds
+//! and dials providers, and gateways are tried. A provider that lies or hangs only causes another stall,
+//! which brings in the next ones.
 
 use super::gateways::{url_of, Gateway};
 use super::routers::logged;
@@ -23,24 +24,24 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Once blocks have been arriving, this long without one is a stall.
-const STALL: Duration = Duration::from_secs(3);
-const ROUNDS: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
-/// The configured gateways are someone's donation, so providers get the first chance.
-const LAST_RESORT: Duration = Duration::from_secs(3);
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// The configured gateways are a free service, so providers get a head start.
+const GATEWAY_DELAY: Duration = Duration::from_secs(3);
 const DIALS_AT_ONCE: usize = 4;
 const PROVIDERS_PER_ROUND: usize = 12;
 const MAX_PROVIDERS: usize = 256;
-/// Of one record of a provider.
+/// Limit per provider record.
 const MAX_URLS: usize = 4;
 const MAX_DNSADDRS: usize = 2;
 /// Unreachable providers whose present addresses a round looks up, and how long it waits for them.
 const LOOKUPS_PER_ROUND: usize = 4;
-const LOOKUP: Duration = Duration::from_secs(15);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_LOOKUP_ANSWERS: usize = 4;
-/// How long the cluster's word on a pin is relied on.
-const PERMISSION: Duration = Duration::from_secs(2);
+/// How long to cache whether a pin is public.
+const PERMISSION_TTL: Duration = Duration::from_secs(2);
 
 pub(super) type Searches = Mutex<Vec<Weak<Search>>>;
 
@@ -54,7 +55,7 @@ pub(super) struct SearchHandle {
 
 pub(super) struct Search {
     public_node: Arc<PublicNode>,
-    /// Most providers announce nothing else.
+    /// Most providers announce only the root.
     root: Cid,
     /// Whether the root may have blocks below it, and all of them are wanted.
     is_recursive: bool,
@@ -65,7 +66,7 @@ pub(super) struct Search {
 #[derive(Default)]
 struct SearchState {
     missing: Vec<Cid>,
-    /// When a block last came, or none was due; `None` before the first.
+    /// When a block last arrived, or none was outstanding; `None` before the first block.
     last_progress: Option<Instant>,
     gateways: Vec<Arc<Gateway>>,
     /// The providers that have had a turn, and whether their addresses were looked up.
@@ -76,7 +77,7 @@ struct SearchState {
     total: Option<u64>,
 }
 
-/// The best that has come of asking a provider.
+/// The result of asking a provider, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ProviderOutcome {
     Pending,
@@ -111,7 +112,7 @@ impl SearchHandle {
             return self.public_node.exposure.may_search(*cid).await;
         };
         let mut known = self.permission.lock().await;
-        if known.is_none_or(|(at, _)| at.elapsed() >= PERMISSION) {
+        if known.is_none_or(|(at, _)| at.elapsed() >= PERMISSION_TTL) {
             let (public_node, root) = (self.public_node.clone(), task.cid);
             let is_public = runtime::unblock(move || (public_node.policy)(&root)).await;
             *known = Some((Instant::now(), is_public));
@@ -126,7 +127,7 @@ impl SearchHandle {
             .settings
             .gateways
             .iter()
-            .map(|url| Arc::new(Gateway::new(url.clone(), LAST_RESORT)))
+            .map(|url| Arc::new(Gateway::new(url.clone(), GATEWAY_DELAY)))
             .collect();
         let state = Mutex::new(SearchState { gateways, ..SearchState::default() });
         let search = Arc::new(Search {
@@ -140,7 +141,7 @@ impl SearchHandle {
         let mut all = public_node.searches.lock();
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&search));
-        (search.clone(), runtime::spawn(search.scout(self.purpose.origins().to_vec())))
+        (search.clone(), runtime::spawn(search.discover_providers(self.purpose.origins().to_vec())))
     }
 }
 
@@ -153,7 +154,7 @@ impl FetchSession for SearchHandle {
         }
         let withdrawn = async {
             while self.is_public(&cid).await {
-                runtime::sleep(PERMISSION).await;
+                runtime::sleep(PERMISSION_TTL).await;
             }
             refusal()
         };
@@ -182,11 +183,16 @@ impl Search {
     /// The block that has been missing longest, if nothing is arriving.
     fn stalled_on(&self) -> Option<Cid> {
         let mut state = self.state.lock();
-        // The scout passes here all the time, so a pause for our own disk or reader never adds up to a stall.
+        // This is polled constantly, so time spent waiting for our own disk or reader never adds up to a
+        // stall.
         if state.missing.is_empty() || state.gateways.iter().any(|gateway| gateway.is_ahead()) {
             state.last_progress = state.last_progress.map(|_| Instant::now());
         }
-        state.missing.first().copied().filter(|_| state.last_progress.is_none_or(|at| at.elapsed() >= STALL))
+        state
+            .missing
+            .first()
+            .copied()
+            .filter(|_| state.last_progress.is_none_or(|at| at.elapsed() >= STALL_TIMEOUT))
     }
 
     fn note(&self, provider: &str, outcome: ProviderOutcome) {
@@ -208,7 +214,7 @@ impl Search {
                 let whole_dag = self.is_recursive && cid == self.root;
                 asking.push(async move { (gateway.fetch(&self.public_node, cid, whole_dag).await, gateway) });
             }
-            match runtime::timeout(LOOK, "", async { Ok(asking.next().await) }).await {
+            match runtime::timeout(POLL_INTERVAL, "", async { Ok(asking.next().await) }).await {
                 Ok(Some((Some(block), gateway))) => {
                     self.note(&gateway.url, ProviderOutcome::Answered);
                     return Ok(block);
@@ -217,16 +223,16 @@ impl Search {
                     self.note(&gateway.url, ProviderOutcome::NoBlockByHttp);
                     busy.remove(&gateway.url);
                 }
-                Ok(None) => runtime::sleep(LOOK).await,
+                Ok(None) => runtime::sleep(POLL_INTERVAL).await,
                 Err(_) => {}
             }
         }
     }
 
-    async fn scout(self: Arc<Self>, origins: Vec<Multiaddr>) {
-        let (mut backoff, mut asks_root) = (ROUNDS, true);
+    async fn discover_providers(self: Arc<Self>, origins: Vec<Multiaddr>) {
+        let (mut backoff, mut asks_root) = (ROUND_BACKOFF, true);
         loop {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(POLL_INTERVAL).await;
             let Some(missing) = self.stalled_on() else {
                 backoff.reset();
                 continue;
@@ -240,7 +246,7 @@ impl Search {
             };
             let flowing = async {
                 while self.stalled_on().is_some() {
-                    runtime::sleep(LOOK).await;
+                    runtime::sleep(POLL_INTERVAL).await;
                 }
             };
             smol::future::or(flowing, round).await;
@@ -276,7 +282,7 @@ impl Search {
         futures::future::join_all(lookups).await;
     }
 
-    /// Some providers that did not answer at the addresses in their records. Each is named once.
+    /// Picks providers that did not answer at the addresses in their records. Each is returned only once.
     fn may_have_moved(&self) -> Vec<PeerId> {
         let SearchState { providers, asked, .. } = &mut *self.state.lock();
         let is_unreachable =
@@ -292,7 +298,8 @@ impl Search {
 
     /// Tries the addresses of each answer, since the first may be as stale as the provider's record.
     async fn look_up(&self, peer: PeerId) {
-        let mut answers = self.public_node.addresses(peer).take_until(Box::pin(runtime::sleep(LOOKUP)));
+        let mut answers =
+            self.public_node.addresses(peer).take_until(Box::pin(runtime::sleep(LOOKUP_TIMEOUT)));
         let mut tried = HashSet::new();
         while !self.public_node.host.is_connected(&peer) && tried.len() < MAX_LOOKUP_ANSWERS {
             match answers.next().await {

@@ -1,4 +1,4 @@
-//! Entering the network, and staying within the limits on open connections and daily traffic.
+//! Joining the network, and staying within the limits on open connections and daily traffic.
 
 use super::routers::logged;
 use super::saved_state::Traffic;
@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// With fewer connections than this, the board looks for more.
-const LONELY: usize = 4;
+const MIN_CONNECTIONS: usize = 4;
 const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
-const LOOK: Duration = Duration::from_secs(10);
-const SAVE: Duration = Duration::from_secs(600);
-/// Queries for one `/dnsaddr`, whose answers may be further ones.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const SAVE_INTERVAL: Duration = Duration::from_secs(600);
+/// Limit on queries for one `/dnsaddr`, which may resolve to further `/dnsaddr`s.
 const MAX_DNS_QUERIES: usize = 8;
 const KNOWN_PEERS_AT_ONCE: usize = 8;
 const NODES_FROM_ROUTERS: usize = 16;
@@ -39,14 +39,14 @@ pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
         if public_node.note_peers() {
             public_node.save_peers().await;
         }
-        if !public_node.is_lonely() {
+        if !public_node.needs_connections() {
             backoff.reset();
-            runtime::sleep(LOOK.min(public_node.settings.public_check_interval)).await;
+            runtime::sleep(POLL_INTERVAL.min(public_node.settings.public_check_interval)).await;
             continue;
         }
         public_node.enter_by_all(&public_node.settings.bootstrap).await;
         for peers in public_node.known_peers.all().chunks(KNOWN_PEERS_AT_ONCE) {
-            if public_node.is_lonely() && public_node.limiter.is_calm() {
+            if public_node.needs_connections() && public_node.limiter.is_calm() {
                 public_node.enter_by_all(peers).await;
             }
         }
@@ -59,7 +59,7 @@ pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
             .await;
         runtime::sleep(backoff.pause().min(public_node.settings.public_check_interval)).await;
         if public_node.dialled_servers().is_empty() && public_node.limiter.is_calm() {
-            let _ = runtime::timeout(LOOK, "", public_node.enter_by_routers().map(Ok)).await;
+            let _ = runtime::timeout(POLL_INTERVAL, "", public_node.enter_by_routers().map(Ok)).await;
         }
         backoff.failed();
     }
@@ -68,7 +68,7 @@ pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
 pub(super) async fn trim(public_node: Arc<PublicNode>) {
     let (host, events) = (&public_node.host, public_node.host.events());
     loop {
-        let wait = if public_node.recent_dials.lock().is_empty() { SAVE } else { GRACE };
+        let wait = if public_node.recent_dials.lock().is_empty() { SAVE_INTERVAL } else { GRACE };
         match runtime::timeout(wait, "", events.recv().map(Ok)).await {
             Ok(Ok(HostEvent::Connected(peer))) if host.peer_info(&peer).is_some_and(|info| info.outgoing) => {
                 public_node.recent_dials.lock().insert(peer, Instant::now());
@@ -81,21 +81,21 @@ pub(super) async fn trim(public_node: Arc<PublicNode>) {
 }
 
 pub(super) async fn account(public_node: Arc<PublicNode>) {
-    let (mut saved, mut had_some) = (Instant::now(), true);
+    let (mut saved, mut had_allowance) = (Instant::now(), true);
     loop {
         let left = public_node.settings.daily_upload.0.saturating_sub(public_node.traffic_today().sent);
         public_node.exposure.allowance.store(left, Relaxed);
-        if std::mem::replace(&mut had_some, left > 0) != had_some {
+        if std::mem::replace(&mut had_allowance, left > 0) != had_allowance {
             if left == 0 {
                 log::warn!(target: "public", "daily_upload is used up: strangers are served nothing until midnight UTC");
             }
             public_node.present().await;
         }
-        if saved.elapsed() >= SAVE {
+        if saved.elapsed() >= SAVE_INTERVAL {
             saved = Instant::now();
             public_node.save().await;
         }
-        runtime::sleep(LOOK).await;
+        runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -128,7 +128,7 @@ impl PublicNode {
         }
     }
 
-    /// Closes the connections that have been of no use for longest, but none that a lookup may be waiting for.
+    /// Closes the connections that have been idle longest, except those that a lookup may be waiting on.
     pub(super) fn close_surplus_connections(&self) {
         let (host, mut recent) = (&self.host, self.recent_dials.lock());
         recent.retain(|_, at| at.elapsed() < GRACE);
@@ -149,11 +149,12 @@ impl PublicNode {
         self.host.order(DhtCommand::Present { addresses, serves }).await;
     }
 
-    fn is_lonely(&self) -> bool {
-        self.host.connected().len() < LONELY
+    fn needs_connections(&self) -> bool {
+        self.host.connected().len() < MIN_CONNECTIONS
     }
 
-    /// Returns whether the known peers are worth saving. Those that dialled us do not count: anybody can do that in numbers.
+    /// Updates the known peers, and returns whether they are worth saving. Inbound peers are ignored, because
+    /// anyone can open many connections to us.
     pub(super) fn note_peers(&self) -> bool {
         self.known_peers.note(self.dialled_servers(), Instant::now())
     }
@@ -172,7 +173,7 @@ impl PublicNode {
         self.save_with(|node| node.known_peers.save(), consequence).await;
     }
 
-    /// The way in for a new board whose bootstrap nodes are gone.
+    /// Joins through nodes that the routers know, for a new board whose bootstrap nodes are gone.
     async fn enter_by_routers(&self) {
         let nodes = self.nodes_at_routers().filter_map(|found| async {
             let DhtResult::Peer(peer, addresses) = found else { return None };

@@ -19,13 +19,13 @@ use ureq::http::{Request, Response, Uri};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, RustlsConnector, TcpConnector};
 
-const AT_ONCE: usize = 16;
-const AT_ONCE_PER_HOST: usize = 4;
+const MAX_REQUESTS: usize = 16;
+const MAX_REQUESTS_PER_HOST: usize = 4;
 /// Downloads may take hours, so they have threads of their own: enough for the default `concurrent_pins`.
-const DOWNLOADS: usize = 12;
-const LIMIT: Duration = Duration::from_secs(30);
-/// For how long a host is left alone after a 429 that does not say, and at most.
-const USUAL_PAUSE: Duration = Duration::from_secs(60);
+const MAX_DOWNLOADS: usize = 12;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after a 429 without `Retry-After`.
+const DEFAULT_PAUSE: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 
 pub(super) struct WebClient {
@@ -39,8 +39,8 @@ pub(super) struct WebClient {
 }
 
 struct HostLimits {
-    turns: Arc<Semaphore>,
-    /// It has asked not to be bothered until then.
+    permits: Arc<Semaphore>,
+    /// No requests are sent before this time, after a 429 or 503.
     paused_until: Mutex<Instant>,
 }
 
@@ -50,10 +50,10 @@ impl HostLimits {
     }
 }
 
-/// An answer whose body is still to be read, which blocks.
+/// A response whose body has not been read yet. Reading it blocks.
 pub(super) struct WebResponse {
     pub status: u16,
-    /// Empty if it names none.
+    /// The `Content-Type` in lower case, or empty if there is none.
     pub media: String,
     retry_after: Option<Duration>,
     body: ureq::Body,
@@ -91,7 +91,7 @@ impl WebResponse {
         self.unlimited().take(limit as u64)
     }
 
-    /// The same, whole, if the status is 200.
+    /// Reads up to `limit` bytes of the body. Fails unless the status is 200.
     pub fn bytes(self, limit: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.successful()?.reader(limit).read_to_end(&mut bytes)?;
@@ -100,7 +100,7 @@ impl WebResponse {
 
     fn pause(&self) -> Option<Duration> {
         match self.status {
-            429 => Some(self.retry_after.unwrap_or(USUAL_PAUSE)),
+            429 => Some(self.retry_after.unwrap_or(DEFAULT_PAUSE)),
             503 => self.retry_after,
             _ => None,
         }
@@ -149,9 +149,9 @@ impl ConnectionGuard {
     fn agent(self) -> ureq::Agent {
         let config = web::config()
             .proxy(None)
-            .timeout_global(Some(LIMIT))
-            .max_idle_connections(AT_ONCE)
-            .max_idle_connections_per_host(DOWNLOADS)
+            .timeout_global(Some(REQUEST_TIMEOUT))
+            .max_idle_connections(MAX_REQUESTS)
+            .max_idle_connections_per_host(MAX_DOWNLOADS)
             .build();
         let (tcp, resolver) = (self.chain(TcpConnector::default()), DefaultResolver::default());
         match tls::TlsConnector::new() {
@@ -174,8 +174,8 @@ impl WebClient {
         WebClient {
             guard: ConnectionGuard { limiter, configured },
             agent: Arc::default(),
-            threads: Arc::new(Semaphore::new(AT_ONCE)),
-            downloads: Arc::new(Semaphore::new(DOWNLOADS)),
+            threads: Arc::new(Semaphore::new(MAX_REQUESTS)),
+            downloads: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
             hosts: Mutex::default(),
             received: Arc::default(),
         }
@@ -186,7 +186,7 @@ impl WebClient {
         self.received.load(Ordering::Relaxed)
     }
 
-    /// GETs a body of this type, or PUTs one, and has `read` read the answer.
+    /// Sends a GET that accepts `media`, or a PUT if there is a `body`, and passes the response to `read`.
     pub async fn ask<T: Send + 'static>(
         &self,
         base: &str,
@@ -218,9 +218,15 @@ impl WebClient {
         let head = Request::get(format!("{}{path}", base.trim_end_matches('/'))).header("accept", media);
         let request = head.body(()).map_err(|error| Error::invalid(error.to_string()))?;
         let send = move |agent: &ureq::Agent| {
-            let config = agent.configure_request(request).timeout_global(None).timeout_resolve(Some(LIMIT));
+            let config =
+                agent.configure_request(request).timeout_global(None).timeout_resolve(Some(REQUEST_TIMEOUT));
             answer_of(
-                agent.run(config.timeout_recv_response(Some(LIMIT)).timeout_per_read(Some(LIMIT)).build()),
+                agent.run(
+                    config
+                        .timeout_recv_response(Some(REQUEST_TIMEOUT))
+                        .timeout_per_read(Some(REQUEST_TIMEOUT))
+                        .build(),
+                ),
             )
         };
         let (answer, base) = (self.request(base, send, Ok).await?, base.to_owned());
@@ -237,25 +243,25 @@ impl WebClient {
         read: impl FnOnce(WebResponse) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let host = self.host(base);
-        let turns = [host.turns.acquire_arc().await, self.threads.acquire_arc().await];
+        let permits = [host.permits.acquire_arc().await, self.threads.acquire_arc().await];
         if !host.pause_left().is_zero() {
             let left = host.pause_left().as_secs() + 1;
             return Err(Error::unavailable(format!(
                 "{base} is overloaded, and is left alone for another {left} s"
             )));
         }
-        let (agent, guard, (tell, told)) = (self.agent.clone(), self.guard.clone(), oneshot::channel());
+        let (agent, guard, (sender, receiver)) = (self.agent.clone(), self.guard.clone(), oneshot::channel());
         let received = self.received.clone();
         let work = move || {
-            let _turns = turns;
+            let _permits = permits;
             let answer = send(agent.get_or_init(|| guard.agent()));
             if let Some(pause) = answer.as_ref().ok().and_then(WebResponse::pause) {
                 *host.paused_until.lock() = Instant::now() + pause.min(MAX_PAUSE);
             }
-            let _ = tell.send(answer.and_then(|answer| read(WebResponse { received, ..answer })));
+            let _ = sender.send(answer.and_then(|answer| read(WebResponse { received, ..answer })));
         };
         spawn_thread(work)?;
-        told.await.map_err(|_| Error::internal("a request was lost"))?.context(base)
+        receiver.await.map_err(|_| Error::internal("a request was lost"))?.context(base)
     }
 
     fn host(&self, base: &str) -> Arc<HostLimits> {
@@ -263,7 +269,7 @@ impl WebClient {
         let mut hosts = self.hosts.lock();
         hosts.retain(|_, host| Arc::strong_count(host) > 1 || !host.pause_left().is_zero());
         let new = || HostLimits {
-            turns: Arc::new(Semaphore::new(AT_ONCE_PER_HOST)),
+            permits: Arc::new(Semaphore::new(MAX_REQUESTS_PER_HOST)),
             paused_until: Mutex::new(Instant::now()),
         };
         hosts.entry(name.trim_end_matches(":443").to_owned()).or_insert_with(|| Arc::new(new())).clone()
@@ -274,7 +280,7 @@ fn spawn_thread(work: impl FnOnce() + Send + 'static) -> Result<()> {
     std::thread::Builder::new().name("pinfold-web".into()).spawn(work).map(drop).context("starting a thread")
 }
 
-/// Blocks.
+/// Blocking.
 fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<WebResponse> {
     let answer = match body {
         Some(body) => head.body(body).map(|request| agent.run(request)),
@@ -295,7 +301,7 @@ fn answer_of(answer: Result<Response<ureq::Body>, ureq::Error>) -> Result<WebRes
     })
 }
 
-/// Status and body, of which at most `limit` bytes are read. Blocks.
+/// Returns the status and up to `limit` bytes of the body. Blocking.
 pub(super) fn send(
     agent: &ureq::Agent,
     head: Builder,

@@ -1,23 +1,24 @@
-//! Which store this peer's is: an identity in the store's folder, and beside the configuration a note of it.
+//! Identifies this peer's store, by an id in the store's folder and a note of it beside the configuration.
 //!
-//! An empty folder says nothing: it may be a store that is still to be made, or the place of a disk that is not mounted.
-//! So a new store gets a random identity (`store-id` in its folder), and the folder of the configuration remembers it
-//! (`ipfs-store.json`), with where it was and whether that was another disk than the configuration's. From the two,
-//! [`examine`] tells before anything is made or opened:
+//! An empty folder is ambiguous: it may be a store yet to be created, or the mount point of a missing disk.
+//! So a new store gets a random id (`store-id` in its folder). The *note* (`ipfs-store.json` in the
+//! configuration folder) records that id, the store's path, and whether it was on a separate disk.
+//! [`examine`] compares the two before anything is created or opened:
 //!
-//! | noted | in the folder | |
+//! | note | folder | decision |
 //! |---|---|---|
-//! | this store | this store | ours |
-//! | another store | a store | refused: somebody else's disk |
-//! | a store on a disk of its own, or somewhere else | nothing | refused: the disk is not there |
-//! | a store beside the configuration, here | nothing | somebody removed it: made anew |
-//! | nothing | a store | taken: a card was replaced, the disk stayed; or an older release made it |
-//! | nothing | nothing | made, unless fstab says that a disk belongs there |
+//! | this store | this store | open |
+//! | another store | a store | refuse: the wrong disk |
+//! | a store on a separate disk, or at another path | empty | refuse: the disk is missing |
+//! | a store at this path on the configuration's disk | empty | recreate: it was deleted |
+//! | none | a store | adopt: the card was replaced, or an older release created the store |
+//! | none | empty | create, unless fstab expects a disk there |
 //!
-//! Whoever removes the note says by that: take or make what there is.
+//! Deleting the note tells the peer to adopt whatever store is there, or to create one.
 //!
-//! The identity is written before the note, so that a power cut between the two leaves a store that is taken. Must
-//! never: make anything where a disk is missing; write a note of a store that is not durable.
+//! The id is written before the note, so a power cut between the two leaves a store that gets adopted. This
+//! module must never create anything where a disk is missing, or write a note for a store that is not
+//! durable.
 
 use super::mounts;
 use pinfold_base::durable;
@@ -29,9 +30,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The file in the store's folder.
-const MARK: &str = "store-id";
+const ID_FILE: &str = "store-id";
 /// The note beside the configuration.
-const NOTE: &str = "ipfs-store.json";
+const NOTE_FILE: &str = "ipfs-store.json";
 /// Most bytes that are read of either.
 const MAX_BYTES: u64 = 64 << 10;
 /// Hexadecimal digits of an identity.
@@ -48,7 +49,7 @@ pub struct StoreLocation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct StoreMarker {
     id: String,
-    /// Where it was.
+    /// The store's last known path.
     folder: PathBuf,
     /// On another disk than the configuration.
     apart: bool,
@@ -59,13 +60,13 @@ struct StoreMarker {
 pub(super) enum StoreDecision {
     /// Open it.
     Ours(String),
-    /// There is none and never was, or it was removed on purpose: make it, with this identity.
+    /// The store never existed, or was deleted on purpose: create it with this id.
     None(String),
 }
 
 impl StoreLocation {
     pub fn note(&self) -> PathBuf {
-        self.home.join(NOTE)
+        self.home.join(NOTE_FILE)
     }
 
     fn read_note(&self) -> Result<Option<StoreMarker>> {
@@ -80,7 +81,7 @@ impl StoreLocation {
     }
 
     fn read_mark(&self) -> Result<Option<String>> {
-        let path = self.blocks.join(MARK);
+        let path = self.blocks.join(ID_FILE);
         let Some(text) = read(&path)? else { return Ok(None) };
         let id = text.trim();
         if id.len() != DIGITS || !id.bytes().all(|b| b.is_ascii_hexdigit()) {
@@ -134,39 +135,39 @@ fn read(path: &Path) -> Result<Option<String>> {
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// Looks at what is there, changing nothing.
+/// Decides whether to open or create the store, without changing anything.
 ///
 /// # Errors
-/// One sentence when the store is not there, or is not this peer's; or when the disk cannot be read.
+/// If the store is missing or is not this peer's, or the disk cannot be read.
 pub(super) fn examine(place: &StoreLocation) -> Result<StoreDecision> {
     let (blocks, note_file) = (place.blocks.display(), place.note());
-    let forget = note_file.display();
+    let note_path = note_file.display();
     let (note, mark) = (place.read_note()?, place.read_mark()?);
     match (note, mark) {
         (Some(note), Some(mark)) if note.id == mark => Ok(StoreDecision::Ours(mark)),
         (Some(_), Some(_)) => Err(Error::unavailable(format!(
             "the blocks in {blocks} do not belong to this peer: another disk is mounted there; mount the right one, \
-             or remove {forget} to use this one"
+             or remove {note_path} to use this one"
         ))),
         (Some(note), None) => {
-            // What was on the same disk as the note is not unmounted while the note can be read.
+            // A store on the same disk as the note cannot be unmounted while the note is readable.
             let here = !note.apart && note.folder == place.blocks;
             match (here, place.has_store()?) {
                 (true, true) => Ok(StoreDecision::Ours(note.id)),
                 (true, false) => Ok(StoreDecision::None(note.id)),
                 (false, true) => Err(Error::unavailable(format!(
                     "{blocks} contains blocks, but not those that were in {}: mount the right disk, or remove \
-                     {forget} to use these",
+                     {note_path} to use these",
                     note.folder.display()
                 ))),
                 (false, false) if note.folder == place.blocks => Err(Error::unavailable(format!(
                     "the disk with the blocks is missing: there is no block store in {blocks}, and none is created \
-                     in its place; mount the disk, or, if it is lost for good, remove {forget} to start with an \
+                     in its place; mount the disk, or, if it is lost for good, remove {note_path} to start with an \
                      empty store"
                 ))),
                 (false, false) => Err(Error::unavailable(format!(
                     "there are no blocks in {blocks}; they were in {}: copy that folder (cp -a), mount the disk, or \
-                     remove {forget} to start with an empty store",
+                     remove {note_path} to start with an empty store",
                     note.folder.display()
                 ))),
             }
@@ -201,14 +202,14 @@ fn new_id() -> Result<String> {
     Ok(data_encoding::HEXLOWER.encode(&bytes))
 }
 
-/// Marks the folder and notes it, after [`examine`] has allowed it and before the store is opened.
+/// Writes the id and the note. Call it after [`examine`] succeeds, and before opening the store.
 pub(super) fn settle(place: &StoreLocation, found: &StoreDecision) -> Result<()> {
     let (StoreDecision::Ours(id) | StoreDecision::None(id)) = found;
     if let StoreDecision::None(_) = found {
         durable::make_folder(&place.blocks)?;
     }
     if place.read_mark()?.as_deref() != Some(id) {
-        write_private(&place.blocks.join(MARK), format!("{id}\n").as_bytes())?;
+        write_private(&place.blocks.join(ID_FILE), format!("{id}\n").as_bytes())?;
     }
     let note = StoreMarker { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart() };
     if place.read_note()?.as_ref() != Some(&note) {
@@ -251,7 +252,7 @@ mod tests {
     }
 
     fn refusal(place: &StoreLocation) -> String {
-        // Whatever is there of the way to the blocks: it stays as it is.
+        // Nothing may be created along the path to the blocks.
         let there = |path: &Path| std::fs::read_dir(path).map_or(0, Iterator::count);
         let own = |path: &&Path| **path != *std::env::temp_dir(); // others make folders there, too
         let count = || place.blocks.ancestors().take(3).filter(own).map(there).collect::<Vec<_>>();
@@ -277,13 +278,13 @@ mod tests {
         std::fs::rename(&place.blocks, _tmp.path().join("unplugged")).expect("unplugged");
         for _ in 0..2 {
             assert!(refusal(place).contains("the disk with the blocks is missing"));
-            // The place of the mount, empty.
+            // An empty mount point.
             std::fs::create_dir_all(&place.blocks).expect("mount point");
         }
         std::fs::remove_dir(&place.blocks).expect("mount point");
         std::fs::rename(_tmp.path().join("unplugged"), &place.blocks).expect("plugged in");
         assert!(matches!(examine(place), Ok(StoreDecision::Ours(_))));
-        // Lost for good: whoever removes the note says so.
+        // Deleting the note declares the disk lost for good.
         std::fs::remove_dir_all(&place.blocks).expect("lost");
         refusal(place);
         std::fs::remove_file(place.note()).expect("note");
@@ -297,7 +298,7 @@ mod tests {
         std::fs::remove_dir_all(&place.blocks).expect("removed");
         assert_eq!(examine(place).expect("nothing there"), StoreDecision::None(id.clone()));
         made(place);
-        std::fs::remove_file(place.blocks.join(MARK)).expect("mark");
+        std::fs::remove_file(place.blocks.join(ID_FILE)).expect("mark");
         assert_eq!(examine(place).expect("there"), StoreDecision::Ours(id), "only its mark was lost");
     }
 
@@ -314,7 +315,7 @@ mod tests {
         let message = refusal(&nowhere);
         assert!(message.contains("they were in") && message.contains("/disk"), "{message}");
         // Without its mark: some other store.
-        std::fs::remove_file(other.blocks.join(MARK)).expect("mark");
+        std::fs::remove_file(other.blocks.join(ID_FILE)).expect("mark");
         assert!(refusal(&moved).contains("not those that were in"));
     }
 
@@ -324,8 +325,8 @@ mod tests {
         let id = made(place);
         std::fs::remove_file(place.note()).expect("note");
         assert_eq!(examine(place).expect("there"), StoreDecision::Ours(id));
-        // Of a release that marked nothing.
-        std::fs::remove_file(place.blocks.join(MARK)).expect("mark");
+        // A store from a release that wrote no id.
+        std::fs::remove_file(place.blocks.join(ID_FILE)).expect("mark");
         let found = examine(place).expect("there");
         assert!(matches!(found, StoreDecision::Ours(_)));
         settle(place, &found).expect("settled");
@@ -345,7 +346,7 @@ mod tests {
     fn damage_is_told_and_nothing_is_made() {
         let Case { place, .. } = &case();
         made(place);
-        std::fs::write(place.blocks.join(MARK), "what").expect("mark");
+        std::fs::write(place.blocks.join(ID_FILE), "what").expect("mark");
         assert!(refusal(place).contains("store-id is damaged"));
         std::fs::write(place.note(), "{").expect("note");
         assert!(refusal(place).contains("ipfs-store.json is damaged"));

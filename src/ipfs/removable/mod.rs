@@ -1,26 +1,26 @@
 //! The embedded node on a disk that may go away: unplugged, unmounted, read-only, not there at the start.
 //!
 //! ```text
-//!  Ipfs trait ── Removable ── here: Embedded ── blocks on the disk
+//!  Ipfs trait ── RemovableNode ── here: EmbeddedNode ── blocks on the disk
 //!                   │   └──── away: every call fails with the cause
 //!                   └─ watch: once a second, without touching the disk
 //! ```
 //!
-//! A peer whose blocks are away is still a peer: it votes, keeps the log and the pin list, and serves them. Only its
-//! IPFS side is gone, as with a Kubo that is down, with the cause in every answer. Others make new copies of what it
-//! held after the usual time of grace ([`Ipfs::away`]). When the disk is there again, and [`mark`] finds it to be the
-//! same one, the store is opened anew (which reads again what a crash may have left) and the tracker compares.
+//! A peer without its disk still votes, and keeps and serves the log and the pin list. Only its IPFS calls
+//! fail, as with a Kubo that is down, and each error gives the cause. Other peers replace its copies after
+//! the usual grace period ([`Ipfs::away`]). When the disk returns and [`mark`] confirms that it is the same
+//! one, the store is reopened, with crash recovery, and the tracker reconciles its pins.
 //!
-//! | what happens | what is seen | then |
+//! | event | detected by | result |
 //! |---|---|---|
-//! | opening takes long | its progress | away, but the time of grace does not run |
-//! | unmounted, or not mounted at the start | path, identity | away |
-//! | plug pulled | the device is gone, or the file system says so | away |
-//! | a write fails | the store says so | closed and opened again, away while that fails |
-//! | mounted read-only (ext4 after errors) | mount options | what is there is served, nothing more is taken |
+//! | opening takes long | its progress | away, but the grace period does not run |
+//! | unmounted, or not mounted at startup | path, identity | away |
+//! | unplugged | a missing device, or the file system's state | away |
+//! | a write fails | the store | closed and reopened; away while that fails |
+//! | mounted read-only (ext4 after errors) | mount options | content is served, but no more is accepted |
 //!
-//! Must never: make a store where a disk is missing, say that content is not pinned because it cannot be read now, or
-//! keep the peer from starting.
+//! This module must never: create a store where a disk is missing, report content as not pinned because it is
+//! unreadable for now, or keep the peer from starting.
 
 mod mark;
 pub mod mounts;
@@ -50,20 +50,21 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// Between two looks at the disk, and between two looks for it.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the disk is probed, whether it is present or missing.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts to open a store that cannot be opened.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// A look that takes longer means that the disk hangs.
-const HANGS: Duration = SPIN_UP;
+/// A probe that takes longer means that the disk hangs.
+const PROBE_TIMEOUT: Duration = SPIN_UP;
 /// An opening that takes longer is reported, and the peer starts without waiting for it.
 const SLOW_OPENING: Duration = Duration::from_millis(500);
 /// An opening without progress for this long counts as a disk that hangs. One commit of a large index can take minutes.
 const STALLED_OPENING: Duration = Duration::from_secs(600);
-/// How long a node whose disk is gone may take to close; what then still hangs is left behind.
-const CLOSING: Duration = Duration::from_secs(15);
+/// How long a node whose disk is gone may take to close before it is abandoned.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What the node is to be made of, asked each time that the disk is there: identity and key lie beside the blocks.
+/// Produces the node's configuration. Called at every opening, because the identity and key are stored with
+/// the blocks.
 pub type Settings = Arc<dyn Fn() -> BoxFuture<'static, Result<EmbeddedConfig>> + Send + Sync>;
 
 /// The node, while its disk is there. Clones share it.
@@ -71,7 +72,7 @@ pub type Settings = Arc<dyn Fn() -> BoxFuture<'static, Result<EmbeddedConfig>> +
 pub struct RemovableNode(Arc<Inner>);
 
 struct Inner {
-    place: StoreLocation,
+    location: StoreLocation,
     settings: Settings,
     import: ImportSettings,
     /// The result of [`Ipfs::opened`].
@@ -79,30 +80,30 @@ struct Inner {
     state: Mutex<State>,
     /// Closed at each change of the state.
     changes: Mutex<Vec<async_channel::Sender<()>>>,
-    /// What each node is told to heed.
+    /// Passed to [`Ipfs::heed`] on each newly opened node.
     wanted: Mutex<Option<Arc<dyn WantedContent>>>,
     /// Where each node reports damage.
     listener: Mutex<Option<DamageSender>>,
     watch: Mutex<Option<smol::Task<()>>>,
 }
 
-/// What is the case. A node with a trouble can be read; no node without one.
+/// With both `node` and `trouble` set, the node is read-only. Without a node, `trouble` or `opening` says
+/// why.
 struct State {
     node: Option<EmbeddedNode>,
     trouble: Option<Error>,
     since: Instant,
     opening: Option<Arc<OpeningProgress>>,
-    /// How often it was opened.
+    /// How many times the node has been opened.
     opened: u64,
     closed: bool,
 }
 
-/// The kind is that of what cannot be had now, whatever the disk said.
+/// Reports any disk error as [`Kind::Unavailable`].
 fn unavailable(error: Error) -> Error {
     Error::unavailable(error.message())
 }
 
-/// What a look at the disk found.
 enum DiskProbe {
     Well,
     ReadOnly,
@@ -116,9 +117,9 @@ impl RemovableNode {
     /// Opens the node. A slow or missing disk is waited for in the background.
     ///
     /// # Errors
-    /// Whatever is not the disk's fault: settings, addresses in use, damage.
+    /// Failures that are not the disk's: bad settings, an address in use, damage.
     pub async fn start(
-        place: StoreLocation,
+        location: StoreLocation,
         settings: Settings,
         import: ImportSettings,
     ) -> Result<RemovableNode> {
@@ -131,7 +132,7 @@ impl RemovableNode {
             closed: false,
         };
         let inner = Arc::new(Inner {
-            place,
+            location,
             settings,
             import,
             first_opening: smol::lock::OnceCell::new(),
@@ -156,11 +157,11 @@ impl RemovableNode {
         let state = self.0.state.lock();
         match &state.node {
             Some(node) => Ok(node.clone()),
-            None => Err(state.cause(&self.0.place)),
+            None => Err(state.cause(&self.0.location)),
         }
     }
 
-    /// The node, when it may change what is on the disk.
+    /// The node, unless its disk is missing or read-only.
     fn writable(&self) -> Result<EmbeddedNode> {
         let node = self.node()?;
         match &self.0.state.lock().trouble {
@@ -170,12 +171,12 @@ impl RemovableNode {
     }
 }
 
-/// Looks whether the store of this place is there, for whoever must not open it.
-pub fn look(place: &StoreLocation) -> Result<()> {
-    mark::examine(place).map(drop)
+/// Checks that the store is present at this location, without opening it.
+pub fn look(location: &StoreLocation) -> Result<()> {
+    mark::examine(location).map(drop)
 }
 
-/// The sentence for a folder that lies where fstab wants a disk and none is mounted.
+/// Fails if `folder` is under an fstab mount point at which nothing is mounted.
 pub fn check_mounted(folder: &std::path::Path) -> Result<()> {
     match mounts::unmounted(folder) {
         None => Ok(()),
@@ -190,43 +191,43 @@ pub fn check_mounted(folder: &std::path::Path) -> Result<()> {
     }
 }
 
-fn hanging(place: &StoreLocation) -> Error {
+fn hanging(location: &StoreLocation) -> Error {
     Error::unavailable(format!(
         "the disk with the blocks ({}) does not answer: see `dmesg`",
-        place.blocks.display()
+        location.blocks.display()
     ))
 }
 
-fn unplugged(place: &StoreLocation) -> Error {
-    let shown = place.blocks.display();
+fn unplugged(location: &StoreLocation) -> Error {
+    let shown = location.blocks.display();
     Error::unavailable(format!(
         "the disk with the blocks ({shown}) was unplugged: unmount it (umount -l), plug it in again and mount it"
     ))
 }
 
-fn shut_down(place: &StoreLocation) -> Error {
-    let shown = place.blocks.display();
+fn shut_down(location: &StoreLocation) -> Error {
+    let shown = location.blocks.display();
     Error::unavailable(format!(
         "the file system of {shown} was shut down after errors: unmount it, check the disk (fsck), and mount it again"
     ))
 }
 
-fn only_readable(place: &StoreLocation, so: &str) -> Error {
-    let shown = place.blocks.display();
+fn read_only_error(location: &StoreLocation, consequence: &str) -> Error {
+    let shown = location.blocks.display();
     Error::unavailable(format!(
-        "the disk with the blocks ({shown}) can only be read: {so}; see `dmesg`, check the disk, and mount it again to \
+        "the disk with the blocks ({shown}) can only be read: {consequence}; see `dmesg`, check the disk, and mount it again to \
          write (mount -o remount,rw)"
     ))
 }
 
-/// Why a store must not be opened although its files are there: what is left of an unplugged disk in memory looks like
-/// one for a while.
-fn ailment(place: &StoreLocation) -> Option<Error> {
-    let device = place.blocks.metadata().ok()?.dev();
-    match mounts::health(&place.blocks) {
-        _ if mounts::device_is_gone(device) => Some(unplugged(place)),
-        MountHealth::Dead => Some(shut_down(place)),
-        MountHealth::ReadOnly => Some(only_readable(place, "nothing is served until it is writable")),
+/// A reason not to open a store although its files are visible. The files of an unplugged disk can stay in
+/// the kernel's cache for a while.
+fn disk_fault(location: &StoreLocation) -> Option<Error> {
+    let device = location.blocks.metadata().ok()?.dev();
+    match mounts::health(&location.blocks) {
+        _ if mounts::device_is_gone(device) => Some(unplugged(location)),
+        MountHealth::Dead => Some(shut_down(location)),
+        MountHealth::ReadOnly => Some(read_only_error(location, "nothing is served until it is writable")),
         MountHealth::Well => None,
     }
 }
@@ -242,12 +243,12 @@ impl State {
         self.opening.as_ref().is_some_and(|progress| progress.stalled_for() < STALLED_OPENING)
     }
 
-    fn cause(&self, place: &StoreLocation) -> Error {
+    fn cause(&self, location: &StoreLocation) -> Error {
         match &self.opening {
             Some(progress) if self.is_opening() => {
                 Error::unavailable(format!("the block store is still being opened ({progress})"))
             }
-            Some(_) => hanging(place),
+            Some(_) => hanging(location),
             None => self.trouble.clone().unwrap_or_else(|| Error::unavailable("the IPFS node is closed")),
         }
     }
@@ -274,32 +275,34 @@ impl Inner {
     /// Opens the store and the node, if the store is this peer's.
     async fn open(&self, progress: Arc<OpeningProgress>) -> Result<EmbeddedNode, (FailureCause, Error)> {
         let disk = |error| (FailureCause::Disk, error);
-        let place = self.place.clone();
+        let location = self.location.clone();
         let (found, apart) = runtime::unblock(move || {
-            let found = mark::examine(&place).and_then(|found| ailment(&place).map_or(Ok(found), Err));
-            (found, place.was_apart())
+            let found =
+                mark::examine(&location).and_then(|found| disk_fault(&location).map_or(Ok(found), Err));
+            (found, location.was_apart())
         })
         .await;
         let found = found.map_err(disk)?;
         if let mark::StoreDecision::None(_) = found {
-            log::info!(target: "embedded", "creating a new block store in {}", self.place.blocks.display());
+            log::info!(target: "embedded", "creating a new block store in {}", self.location.blocks.display());
         }
-        let place = self.place.clone();
-        // Beside the configuration a disk that fails ends the peer anyway: then the start says so, at once.
+        let location = self.location.clone();
+        // If the store shares the configuration's disk, a failure would stop the peer anyway, so fail at
+        // startup.
         let blame = |error: Error| {
-            let ails = apart || mounts::health(&self.place.blocks) != MountHealth::Well;
+            let is_disk_suspect = apart || mounts::health(&self.location.blocks) != MountHealth::Well;
             match error.kind() {
-                Kind::Io | Kind::Unavailable if ails => (FailureCause::Disk, error),
+                Kind::Io | Kind::Unavailable if is_disk_suspect => (FailureCause::Disk, error),
                 _ => (FailureCause::Node, error),
             }
         };
-        runtime::unblock(move || mark::settle(&place, &found)).await.map_err(blame)?;
+        runtime::unblock(move || mark::settle(&location, &found)).await.map_err(blame)?;
         let config = (self.settings)().await.map_err(blame)?;
         let store = EmbeddedNode::open_store(&config, progress).await.map_err(blame)?;
         EmbeddedNode::open_on(store, config).await.map_err(|error| (FailureCause::Node, error))
     }
 
-    fn arrive(&self, node: EmbeddedNode) {
+    fn set_available(&self, node: EmbeddedNode) {
         let mut state = self.state.lock();
         if state.closed {
             return;
@@ -308,7 +311,7 @@ impl Inner {
             log::info!(
                 target: "embedded",
                 "the disk with the blocks is back: {}",
-                self.place.blocks.display()
+                self.location.blocks.display()
             );
         }
         if let Some(wanted) = self.wanted.lock().clone() {
@@ -323,8 +326,8 @@ impl Inner {
         self.changes.lock().clear();
     }
 
-    /// The node is not there, or no longer. Says so once for each cause.
-    fn depart(&self, cause: Error) {
+    /// Marks the node as unavailable and closes it. Logs the cause unless it is unchanged.
+    fn set_unavailable(&self, cause: Error) {
         let cause = unavailable(cause);
         let mut state = self.state.lock();
         if state.closed {
@@ -347,7 +350,7 @@ impl Inner {
                     node.close().await;
                     Ok(())
                 };
-                if let Err(error) = runtime::timeout(CLOSING, "closing the block store", close).await {
+                if let Err(error) = runtime::timeout(CLOSE_TIMEOUT, "closing the block store", close).await {
                     log::warn!(target: "embedded", "{error}");
                 }
             })
@@ -355,43 +358,44 @@ impl Inner {
         }
     }
 
-    /// The disk takes nothing more, or takes it again (then the node is opened anew).
-    fn only_read(&self) {
+    /// Refuses further writes. The node is reopened once the disk is writable again.
+    fn set_read_only(&self) {
         let mut state = self.state.lock();
         if state.node.is_some() && state.trouble.is_none() {
-            let cause = only_readable(&self.place, "existing content is served, but no more is accepted");
+            let cause =
+                read_only_error(&self.location, "existing content is served, but no more is accepted");
             log::error!(target: "embedded", "{cause}");
             state.trouble = Some(cause);
         }
     }
 
-    /// Looks at the disk without waking it.
-    fn seen(&self) -> Option<DiskProbe> {
-        let (node, ailing) = {
+    /// Checks the disk without waking it. `None` if no node is open.
+    fn probe(&self) -> Option<DiskProbe> {
+        let (node, was_read_only) = {
             let state = self.state.lock();
             (state.node.clone()?, state.trouble.is_some())
         };
         let store = node.blocks();
-        let shown = self.place.blocks.display();
+        let shown = self.location.blocks.display();
         let gone = |why: String| {
-            // Why it is not there is told in the words of a start, where those know.
-            let error = mark::examine(&self.place).err();
+            // Prefer the startup check's more specific explanation, if it has one.
+            let error = mark::examine(&self.location).err();
             Some(DiskProbe::Gone(error.unwrap_or_else(|| Error::unavailable(why))))
         };
         if mounts::device_is_gone(store.device()) {
-            return Some(DiskProbe::Gone(unplugged(&self.place)));
+            return Some(DiskProbe::Gone(unplugged(&self.location)));
         }
         match store.is_still_there() {
             Ok(true) => {}
             Ok(false) => return gone(format!("the disk with the blocks is no longer mounted at {shown}")),
             Err(error) => return gone(format!("cannot check {shown}: {error}")),
         }
-        Some(match (mounts::health(&self.place.blocks), store.trouble()) {
-            (MountHealth::Dead, _) => DiskProbe::Gone(shut_down(&self.place)),
+        Some(match (mounts::health(&self.location.blocks), store.trouble()) {
+            (MountHealth::Dead, _) => DiskProbe::Gone(shut_down(&self.location)),
             (MountHealth::ReadOnly, _) => DiskProbe::ReadOnly,
             (MountHealth::Well, Some(error)) => DiskProbe::Doubtful(error),
-            // It was read-only: what the store believes to be written may not be.
-            (MountHealth::Well, None) if ailing => DiskProbe::Doubtful(Error::unavailable(format!(
+            // Writable again, but writes that the store considers done may have been lost.
+            (MountHealth::Well, None) if was_read_only => DiskProbe::Doubtful(Error::unavailable(format!(
                 "the disk with the blocks ({shown}) was read-only"
             ))),
             (MountHealth::Well, None) => DiskProbe::Well,
@@ -402,8 +406,8 @@ impl Inner {
 async fn open_and_watch(inner: Arc<Inner>) {
     let progress = inner.state.lock().opening.clone().unwrap_or_default();
     match inner.open(progress).await {
-        Ok(node) => inner.arrive(node),
-        Err((FailureCause::Disk, error)) => inner.depart(error),
+        Ok(node) => inner.set_available(node),
+        Err((FailureCause::Disk, error)) => inner.set_unavailable(error),
         Err((FailureCause::Node, error)) => return drop(inner.first_opening.set(Err(error)).await),
     }
     let _ = inner.first_opening.set(Ok(())).await;
@@ -412,51 +416,51 @@ async fn open_and_watch(inner: Arc<Inner>) {
     watch(weak).await;
 }
 
-/// Looks at the disk for as long as the node is wanted.
+/// Probes the disk, and closes or reopens the node as needed, until the node is dropped.
 async fn watch(inner: Weak<Inner>) {
-    let mut pause = LOOK;
+    let mut pause = POLL_INTERVAL;
     loop {
         runtime::doze(pause).await;
         let Some(inner) = inner.upgrade() else { return };
-        pause = LOOK;
-        let looker = inner.clone();
-        let mut look = Box::pin(runtime::unblock(move || looker.seen()));
-        let seen = {
+        pause = POLL_INTERVAL;
+        let prober = inner.clone();
+        let mut look = Box::pin(runtime::unblock(move || prober.probe()));
+        let probe = {
             let hangs = async {
-                runtime::sleep(HANGS).await;
+                runtime::sleep(PROBE_TIMEOUT).await;
                 None
             };
             smol::future::or(async { Some((&mut look).await) }, hangs).await
         };
-        let seen = match seen {
-            Some(seen) => seen,
+        let probe = match probe {
+            Some(probe) => probe,
             None => {
-                inner.depart(hanging(&inner.place));
+                inner.set_unavailable(hanging(&inner.location));
                 look.await
             }
         };
-        match seen {
+        match probe {
             Some(DiskProbe::Well) => continue,
             Some(DiskProbe::ReadOnly) => {
-                inner.only_read();
+                inner.set_read_only();
                 continue;
             }
             Some(DiskProbe::Gone(error)) => {
-                inner.depart(error);
+                inner.set_unavailable(error);
                 continue;
             }
-            Some(DiskProbe::Doubtful(error)) => inner.depart(error),
+            Some(DiskProbe::Doubtful(error)) => inner.set_unavailable(error),
             None => {}
         }
         match inner.reopen().await {
-            Ok(node) => inner.arrive(node),
-            // Requests from before still hold the store.
+            Ok(node) => inner.set_available(node),
+            // Earlier requests still hold the old store open.
             Err((_, error)) if error.kind() == Kind::Conflict => {}
             Err((cause, error)) => {
-                inner.depart(error);
-                // What only mounting can cure is looked for often, at no cost; what fails while it is tried, seldom.
+                inner.set_unavailable(error);
+                // Polling for a missing mount is cheap. Back off after other failures.
                 if !matches!(cause, FailureCause::Disk)
-                    || mounts::health(&inner.place.blocks) != MountHealth::Well
+                    || mounts::health(&inner.location.blocks) != MountHealth::Well
                 {
                     pause = LONGEST_PAUSE;
                 }
@@ -476,7 +480,7 @@ impl Ipfs for RemovableNode {
         match &state.node {
             Some(_) => None,
             None => Some(StoreUnavailable {
-                cause: state.cause(&self.0.place).message().to_owned(),
+                cause: state.cause(&self.0.location).message().to_owned(),
                 since: state.since,
                 is_opening: state.is_opening(),
             }),
@@ -570,7 +574,8 @@ impl Ipfs for RemovableNode {
     }
 
     fn heed(&self, wanted: Arc<dyn WantedContent>) {
-        // Under the state's lock: a node that arrives meanwhile is told by one of the two.
+        // Hold the state's lock, so that a node opened concurrently gets this either here or in
+        // `set_available`.
         let state = self.0.state.lock();
         *self.0.wanted.lock() = Some(wanted.clone());
         if let Some(node) = &state.node {
@@ -582,7 +587,7 @@ impl Ipfs for RemovableNode {
         self.node()?.get_block(cid, fetch).await
     }
 
-    /// How much room there is: none that can be told while nothing can be written.
+    /// Fails on a read-only disk, so that no free space is reported.
     async fn repo_stat(&self) -> Result<RepoStat> {
         self.writable()?.repo_stat().await
     }
@@ -613,7 +618,7 @@ impl Ipfs for RemovableNode {
     }
 
     async fn close(&self) {
-        // First the watch: it must not open what is being closed.
+        // Stop the watcher first, so that it cannot reopen the node.
         let watch = self.0.watch.lock().take();
         if let Some(watch) = watch {
             watch.cancel().await;

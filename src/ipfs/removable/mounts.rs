@@ -1,20 +1,20 @@
 //! What the system says about mounts: what should be mounted and is not, what went read-only, which device is gone.
 //!
-//! Nothing here touches a disk, so that a disk may sleep, and one that hangs cannot make the looking hang.
+//! Nothing here touches a disk, so these checks neither wake a sleeping disk nor block on a hung one.
 //!
-//! Must never: take an empty place for a mounted disk because something else (a sandbox) has bound the place to itself.
+//! An empty mount point that a sandbox has bind-mounted onto itself must never be mistaken for a mounted
+//! disk.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// What shall be mounted at each start.
 const FSTAB: &str = "/etc/fstab";
 const MOUNTINFO: &str = "/proc/self/mountinfo";
 /// Block devices by their numbers.
 const DEVICES: &str = "/sys/dev/block";
-/// File systems of other machines: what mountinfo calls them, what statfs calls them, and what people call them.
+/// Network file systems: the name in mountinfo, the statfs magic number, and the display name.
 const REMOTE: &[(&str, u32, &str)] = &[
     ("nfs", 0x6969, "NFS"),
     ("nfs4", 0x6969, "NFS"),
@@ -28,7 +28,8 @@ const REMOTE: &[(&str, u32, &str)] = &[
     ("lustre", 0x0bd0_0bd0, "Lustre"),
     ("ncpfs", 0x564c, "NCP"),
 ];
-/// Those that are programs. statfs has one number for them and for disks with NTFS, so only their names tell.
+/// FUSE network file systems. They share a magic number with local ones such as NTFS, so only the name
+/// identifies them.
 const REMOTE_FUSE: &[&str] = &[
     "ceph-fuse",
     "curlftpfs",
@@ -42,27 +43,27 @@ const REMOTE_FUSE: &[&str] = &[
     "sshfs",
 ];
 
-/// How the mount is that a folder lies on.
+/// The state of the mount that contains a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MountHealth {
-    /// As far as the system says.
+    /// The kernel reports no problem.
     Well,
     ReadOnly,
-    /// The file system has given up.
+    /// The file system was shut down after errors.
     Dead,
 }
 
-/// A place where a disk should be mounted, and none is.
+/// An fstab mount point at which nothing is mounted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingMount {
     pub point: PathBuf,
-    /// What, as fstab calls it.
+    /// The device as fstab names it.
     pub device: String,
 }
 
-/// A line of mountinfo, as far as it matters.
+/// The relevant fields of a line of mountinfo.
 struct Mount<'a> {
-    /// The part of the file system that is shown there.
+    /// The directory within the file system that is mounted.
     root: PathBuf,
     point: PathBuf,
     /// `ext4`, `nfs4`, `fuse.sshfs`.
@@ -70,7 +71,7 @@ struct Mount<'a> {
     options: Vec<&'a str>,
 }
 
-/// A path as these files write it: spaces and the like as three octal digits.
+/// Decodes a path from fstab or mountinfo, which escape spaces and the like as three octal digits.
 fn path(text: &str) -> PathBuf {
     let (bytes, mut out) = (text.as_bytes(), Vec::with_capacity(text.len()));
     let mut at = 0;
@@ -90,7 +91,7 @@ fn path(text: &str) -> PathBuf {
     PathBuf::from(OsString::from_vec(out))
 }
 
-/// All mounts, in order; the last one at a place is the one that is seen.
+/// All mounts, in order. The last one at a mount point hides the others.
 fn mounts(text: &str) -> Vec<Mount<'_>> {
     text.lines()
         .filter_map(|line| {
@@ -109,7 +110,7 @@ fn mount_of<'m, 'a>(mounts: &'m [Mount<'a>], folder: &Path) -> Option<&'m Mount<
     under.max_by_key(|m| m.point.components().count())
 }
 
-/// The path with every link followed as far as it exists.
+/// Resolves symbolic links in the part of the path that exists.
 fn real(path: &Path) -> PathBuf {
     let there = path.ancestors().find_map(|above| Some((above, std::fs::canonicalize(above).ok()?)));
     match there {
@@ -118,7 +119,7 @@ fn real(path: &Path) -> PathBuf {
     }
 }
 
-/// How the mount is that a folder lies on.
+/// The state of the mount that contains `folder`.
 pub fn health(folder: &Path) -> MountHealth {
     let Ok(text) = std::fs::read_to_string(MOUNTINFO) else { return MountHealth::Well };
     health_in(&text, &real(folder))
@@ -141,13 +142,13 @@ pub fn file_system(folder: &Path) -> Option<String> {
     mount_of(&mounts(&text), &real(folder)).map(|mount| mount.kind.to_owned())
 }
 
-/// In what memory a folder lies, when that is no disk: then nothing in it survives the power. An overlay of a system
-/// that is kept read-only (raspi-config, overlayroot) writes to memory; one of a container does not.
+/// Names the RAM-backed file system that contains `folder`, if any; its contents would not survive a power
+/// cut. The overlay of a read-only system (raspi-config, overlayroot) counts, but a container's does not.
 pub fn in_memory(folder: &Path) -> Option<&'static str> {
     const TMPFS: u64 = 0x0102_1994;
     const RAMFS: u64 = 0x8584_58f6;
     const OVERLAY: u64 = 0x794c_7630;
-    // Its type differs between 32 and 64 bits; magic numbers have 32.
+    // The type of `f_type` differs between platforms; magic numbers have 32 bits.
     let kind = rustix::fs::statfs(folder).ok()?.f_type as u64 & 0xffff_ffff;
     let boot = || std::fs::read_to_string("/proc/cmdline").unwrap_or_default();
     match kind {
@@ -169,7 +170,7 @@ pub fn remote(folder: &Path) -> Option<&'static str> {
     remote_in(mount_of(&mounts, &folder).map(|mount| mount.kind), number)
 }
 
-/// By its name; by its number where nobody told the name.
+/// Identifies a network file system by name, or by magic number if the name is unknown.
 fn remote_in(name: Option<&str>, number: u64) -> Option<&'static str> {
     if let Some(program) = name.and_then(|name| name.strip_prefix("fuse.")) {
         return REMOTE_FUSE.iter().find(|remote| **remote == program).copied();
@@ -178,12 +179,12 @@ fn remote_in(name: Option<&str>, number: u64) -> Option<&'static str> {
     REMOTE.iter().find(same).map(|(_, _, shown)| *shown)
 }
 
-/// Whether this kernel was told to keep the root as it is and to write to memory.
+/// Whether the kernel command line asks for a read-only root with an overlay in memory.
 fn is_overlaid(cmdline: &str) -> bool {
     cmdline.split_whitespace().any(|word| word == "boot=overlay" || word.starts_with("overlayroot=tmpfs"))
 }
 
-/// Whether a block device was there and is no more: its plug was pulled. File systems without one have none to lose.
+/// Whether a block device has been unplugged. False for file systems without one.
 pub(super) fn device_is_gone(device: u64) -> bool {
     is_missing(Path::new(DEVICES), device)
 }
@@ -191,12 +192,12 @@ pub(super) fn device_is_gone(device: u64) -> bool {
 fn is_missing(devices: &Path, device: u64) -> bool {
     const SYSFS: u64 = 0x6265_6572;
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-    // A container may have an empty folder in its place, which says nothing.
-    let is_told = || rustix::fs::statfs(devices).is_ok_and(|on| on.f_type as u64 & 0xffff_ffff == SYSFS);
-    major != 0 && is_told() && !devices.join(format!("{major}:{minor}")).exists()
+    // A container may have an empty folder instead of sysfs, which proves nothing.
+    let is_sysfs = || rustix::fs::statfs(devices).is_ok_and(|on| on.f_type as u64 & 0xffff_ffff == SYSFS);
+    major != 0 && is_sysfs() && !devices.join(format!("{major}:{minor}")).exists()
 }
 
-/// The place above a path (or the path itself) where fstab wants a disk, when none is mounted there.
+/// Finds an fstab mount point at or above `path` at which nothing is mounted.
 pub fn unmounted(path: &Path) -> Option<MissingMount> {
     let (fstab, mountinfo) = (std::fs::read_to_string(FSTAB).ok()?, std::fs::read_to_string(MOUNTINFO).ok()?);
     let same_device = |point: &Path| {
@@ -221,7 +222,7 @@ fn unmounted_in(
             continue;
         }
         let bound = options.split(',').any(|o| o == "bind" || o == "rbind");
-        // A sandbox binds a folder to itself to make it writable: then it is a mount, of the disk around it.
+        // A sandbox bind-mounts a folder onto itself to make it writable. That is still the parent's disk.
         let is_itself = |m: &Mount<'_>| m.root != Path::new("/") && !bound && same_device(&point);
         let mounted = mounts.iter().any(|m| m.point == point && !is_itself(m));
         if !mounted {

@@ -1,4 +1,4 @@
-//! A file's tree to its bytes, in order, at constant memory.
+//! Streams a file's content in order, in constant memory.
 //!
 //! The reader keeps a queue of pieces that are still to come, each with the range of content that its parent says it
 //! holds. The first few are being fetched ([`READ_AHEAD`] blocks, [`READ_AHEAD_BYTES`] of content) if the memory
@@ -26,7 +26,7 @@ pub const READ_AHEAD: usize = 16;
 const READ_AHEAD_BYTES: u64 = 4 * 1024 * 1024;
 /// Deepest file tree: 174 links per node reach any size in 9 levels.
 const MAX_LEVELS: usize = 32;
-/// Most pieces that wait: a few wide nodes, far below what hostile ones could list.
+/// Limit on queued pieces: enough for a few wide nodes, and far below what malicious ones could list.
 const MAX_WAITING: usize = 131_072;
 
 /// Part of a file that is still to come.
@@ -65,11 +65,12 @@ pub async fn cat(
     cat_ahead(getter, cid, range, READ_AHEAD).await
 }
 
-/// The same with so many blocks fetched ahead, [`READ_AHEAD`] at most: they wait in memory for a slow reader.
+/// Like [`cat`], but prefetches only `ahead` blocks (at most [`READ_AHEAD`]), since a slow reader keeps them
+/// in memory.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Invalid`] for a folder or link, and whatever the getter says. Later errors are in the stream, which
-/// ends after the first.
+/// [`pinfold_base::Kind::Invalid`] for a folder or link, and any error of the getter. Later errors are
+/// yielded by the stream, which then ends.
 pub async fn cat_ahead(
     getter: Arc<dyn BlockGetter>,
     cid: Cid,
@@ -131,7 +132,7 @@ impl FileReader {
         }
     }
 
-    /// Content of a node becomes ready, its children wait in its place.
+    /// Queues a node's own content for output, and puts its children at the front of `waiting`.
     fn open(&mut self, cid: &Cid, node: Node, span: Range<u64>, level: usize) -> Result<()> {
         let damaged = |what: &str| Error::corrupt(format!("block {cid}: malformed file: {what}"));
         let (node, unixfs) = match node {
@@ -176,7 +177,7 @@ impl FileReader {
         Ok(())
     }
 
-    /// Makes the wanted part of `data`, which begins at `start` in the file, ready.
+    /// Queues the part of `data` that is in the requested range. `start` is its offset in the file.
     fn offer(&mut self, data: Bytes, start: u64) {
         let len = data.len() as u64;
         let from = self.range.start.saturating_sub(start).min(len);

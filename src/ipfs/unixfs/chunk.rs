@@ -1,8 +1,8 @@
-//! Where a file is cut into chunks: after so many bytes, or where its content says so.
+//! Splits files into chunks of a fixed size, or at content-defined boundaries.
 //!
-//! Chunks by content stay the same when something is inserted in front of them, so that two versions of a file share most
-//! of their blocks. Both ways slide a window over the bytes and cut where a hash of it ends in zeros; which hash, and every
-//! number here, decides about CIDs, and is what `ipfs add` uses.
+//! Content-defined chunks are unaffected by insertions before them, so two versions of a file share most of
+//! their blocks. Both Rabin and Buzhash cut where a rolling hash ends in zeros. The hashes and all constants
+//! here determine CIDs, and must match `ipfs add`.
 
 use super::node::MAX_BLOCK;
 use pinfold_base::error::{Error, Result};
@@ -11,9 +11,9 @@ use std::sync::OnceLock;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Chunker {
-    /// After so many bytes.
+    /// A fixed size in bytes.
     Size(usize),
-    /// By Rabin's fingerprint, with the shortest, average and longest chunk.
+    /// Rabin fingerprinting, with the minimum, average and maximum chunk size.
     Rabin(usize, usize, usize),
     /// By a cyclic polynomial.
     Buzhash,
@@ -90,7 +90,7 @@ impl Chunker {
         }
     }
 
-    /// How a new file begins.
+    /// Creates the splitter for a new file.
     pub(super) fn start(self) -> ChunkSplitter {
         match self {
             Chunker::Size(size) => ChunkSplitter::Size(size),
@@ -105,7 +105,7 @@ impl Chunker {
     }
 }
 
-/// Finds the ends of chunks, one file's after the other.
+/// Finds the successive chunk boundaries of one file.
 pub(super) enum ChunkSplitter {
     Size(usize),
     Rabin(Rabin),
@@ -113,12 +113,13 @@ pub(super) enum ChunkSplitter {
 }
 
 impl ChunkSplitter {
-    /// Where `chunk`, of which the first `old` bytes were looked at before, ends; `None` when more is needed.
-    pub(super) fn find(&mut self, chunk: &[u8], old: usize) -> Option<usize> {
+    /// Finds the end of `chunk`, whose first `scanned` bytes were examined before. `None` if more data is
+    /// needed.
+    pub(super) fn find(&mut self, chunk: &[u8], scanned: usize) -> Option<usize> {
         let found = match self {
             ChunkSplitter::Size(size) => return (chunk.len() >= *size).then_some(*size),
-            ChunkSplitter::Rabin(rabin) => rabin.find(chunk, old),
-            ChunkSplitter::Buzhash(state) => buzhash(state, chunk, old),
+            ChunkSplitter::Rabin(rabin) => rabin.find(chunk, scanned),
+            ChunkSplitter::Buzhash(state) => buzhash(state, chunk, scanned),
         };
         if found.is_some() {
             match self {
@@ -137,7 +138,7 @@ const WINDOW: usize = 16;
 const POLYNOMIAL: u64 = 17_437_180_132_763_653;
 const DEGREE: u32 = 53;
 
-/// What a byte brings that leaves the window, and what brings a fingerprint back below the polynomial.
+/// Lookup tables: `out` cancels a byte that leaves the window, and `reduce` reduces modulo the polynomial.
 struct RabinTables {
     out: [u64; 256],
     reduce: [u64; 256],
@@ -157,7 +158,7 @@ fn tables() -> &'static RabinTables {
     })
 }
 
-/// The remainder by the polynomial, both over the field of two elements.
+/// The remainder modulo [`POLYNOMIAL`] over GF(2).
 fn modulo(mut value: u64) -> u64 {
     while value.checked_ilog2().is_some_and(|degree| degree >= DEGREE) {
         value ^= POLYNOMIAL << (value.ilog2() - DEGREE);
@@ -165,7 +166,7 @@ fn modulo(mut value: u64) -> u64 {
     value
 }
 
-/// The fingerprint of a chunk under way.
+/// The rolling fingerprint of the current chunk.
 #[derive(Clone, Copy)]
 pub(super) struct Rabin {
     min: usize,
@@ -178,7 +179,7 @@ pub(super) struct Rabin {
 }
 
 impl Rabin {
-    /// As at the beginning of a chunk: a one in an empty window.
+    /// The state at the start of a chunk: an empty window into which a 1 has been shifted.
     fn begun(self) -> Rabin {
         let mut rabin = Rabin { window: [0; WINDOW], at: 0, digest: 0, ..self };
         rabin.slide(1);
@@ -193,9 +194,9 @@ impl Rabin {
         self.digest = (self.digest << 8 | u64::from(byte)) ^ self.tables.reduce[high];
     }
 
-    fn find(&mut self, chunk: &[u8], old: usize) -> Option<usize> {
-        // Nothing before the last window of the shortest chunk can end one.
-        let first = old.max(self.min - WINDOW);
+    fn find(&mut self, chunk: &[u8], scanned: usize) -> Option<usize> {
+        // Bytes before the last window of a minimum-size chunk cannot affect the boundary.
+        let first = scanned.max(self.min - WINDOW);
         for (at, byte) in chunk.iter().enumerate().skip(first) {
             self.slide(*byte);
             let length = at + 1;
@@ -210,14 +211,14 @@ impl Rabin {
 const BUZ_MIN: usize = 128 << 10;
 const BUZ_MAX: usize = 512 << 10;
 const BUZ_MASK: u32 = (1 << 17) - 1;
-/// Bytes in its window: as many as a word has bits, so that a byte that leaves has turned once around.
+/// Equal to the bits in the state, so a byte's value has rotated full circle when it leaves the window.
 const BUZ_WINDOW: usize = 32;
 
-fn buzhash(state: &mut u32, chunk: &[u8], old: usize) -> Option<usize> {
+fn buzhash(state: &mut u32, chunk: &[u8], scanned: usize) -> Option<usize> {
     let of = |at: usize| BUZ_TABLE[usize::from(chunk[at])];
-    for at in old.max(BUZ_MIN - BUZ_WINDOW)..chunk.len() {
+    for at in scanned.max(BUZ_MIN - BUZ_WINDOW)..chunk.len() {
         *state = match at >= BUZ_MIN {
-            // The cut lies in front of the byte that is looked at.
+            // The boundary is before the current byte.
             true if *state & BUZ_MASK == 0 => return Some(at),
             true => state.rotate_left(1) ^ of(at - BUZ_WINDOW) ^ of(at),
             false => state.rotate_left(1) ^ of(at),
@@ -226,7 +227,8 @@ fn buzhash(state: &mut u32, chunk: &[u8], old: usize) -> Option<usize> {
     (chunk.len() >= BUZ_MAX).then_some(BUZ_MAX)
 }
 
-/// A random word for each byte: the numbers that IPFS's first implementation drew, which are a part of the format since.
+/// A random word for each byte. The values come from the first IPFS implementation and are part of the
+/// format.
 #[rustfmt::skip]
 const BUZ_TABLE: [u32; 256] = [
     0x6236_e7d5, 0x1027_9b0b, 0x7281_8182, 0xdc52_6514, 0x2fd4_1e3d, 0x777e_f8c8, 0x83ee_5285, 0x2c8f_3637,
@@ -306,15 +308,16 @@ mod tests {
             (0..2_000_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
         for chunker in [Chunker::Size(1_000), Chunker::Rabin(1_024, 2_048, 4_096), Chunker::Buzhash] {
             let cut = |step: usize| {
-                let (mut cuts, mut chunk, mut old, mut found) = (chunker.start(), Vec::new(), 0, Vec::new());
+                let (mut cuts, mut chunk, mut scanned, mut found) =
+                    (chunker.start(), Vec::new(), 0, Vec::new());
                 for piece in content.chunks(step) {
                     chunk.extend_from_slice(piece);
-                    while let Some(end) = cuts.find(&chunk[..chunk.len().min(chunker.longest())], old) {
+                    while let Some(end) = cuts.find(&chunk[..chunk.len().min(chunker.longest())], scanned) {
                         found.push(end);
                         drop(chunk.drain(..end));
-                        old = 0;
+                        scanned = 0;
                     }
-                    old = chunk.len();
+                    scanned = chunk.len();
                 }
                 found
             };

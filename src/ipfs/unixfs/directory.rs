@@ -1,4 +1,4 @@
-//! Entries to a folder: one node while it is small, a tree of shards when it grows large.
+//! Builds a folder from its entries: a single node if it is small, otherwise a tree of shards.
 //!
 //! The form is decided exactly as Kubo decides it ([`Sharding`]), because the CID depends on it.
 
@@ -75,7 +75,7 @@ async fn build(
     let data = UnixFs { attributes, ..UnixFs::new(DataType::Directory) }.encode();
     let mut node = PbNode { links: Vec::new(), data: Some(data.into()) };
     let mut names = 0;
-    // As a whole a block is longer than the names and CIDs in it, which tells without building a large one.
+    // Names and CIDs are a lower bound on the block size, so a large folder is detected without building it.
     while most.is_none_or(|most| node.links.len() <= most) && !is_above(names) {
         let Some(link) = rest.try_next().await? else {
             if whole_block && is_above(node.encoded_len()) {
@@ -127,7 +127,7 @@ async fn build_shards(
     emit(options, open.remove(0).into_node(bits, attributes), sink).await
 }
 
-/// The first level at which two entries have different places.
+/// The first level at which two entries fall into different slots.
 fn parting_level(one: &PbLink, other: &PbLink, bits: u32) -> Result<usize> {
     let level = ((hamt::name_hash(&one.name) ^ hamt::name_hash(&other.name)).leading_zeros() / bits) as usize;
     if hamt::place(0, level, bits).is_none() {

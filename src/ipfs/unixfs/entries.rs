@@ -1,7 +1,8 @@
 //! The entries of a folder that is being built, packed.
 //!
-//! All of them are held until the last one is known, and there may be a million: each takes its name, its CID and a few bytes, in pieces
-//! that go back to the system as a whole. A peer has no memory for that, and uses a [`DirectoryBuilder`](super::DirectoryBuilder).
+//! All entries are held until the last is known, and there may be a million. Each takes its name, its CID and
+//! a few bytes, in buffers that are freed whole. A peer cannot spare that memory, and uses a
+//! [`DirectoryBuilder`](super::DirectoryBuilder) instead.
 
 use super::ImportedDag;
 use bstr::{BStr, ByteSlice};
@@ -10,14 +11,14 @@ use hashbrown::HashTable;
 use pinfold_base::error::{Error, Result};
 use std::hash::{BuildHasher, RandomState};
 
-/// Longest name of an entry, bytes: what Linux can hold is 255, other systems' names grow up to four times in UTF-8.
+/// Longest entry name in bytes. Linux allows 255; names from other systems can be four times that in UTF-8.
 const MAX_NAME: usize = 1_024;
 /// Bytes in one piece.
 const PIECE: usize = 64 << 10;
-/// In front of each entry: the size below it, the lengths of its CID and of its name.
+/// Each entry's header: its DAG size, and the lengths of its CID and its name.
 const HEAD: usize = 8 + 1 + 2;
 
-/// What lies in a folder, by name.
+/// A folder's entries, by name.
 #[derive(Default)]
 pub struct Entries {
     pieces: Vec<Vec<u8>>,
@@ -35,15 +36,15 @@ pub(super) struct Position {
 pub(super) struct Entry<'a> {
     pub(super) name: &'a BStr,
     pub(super) cid: Cid,
-    /// Of everything below it.
+    /// Cumulative size of the entry's DAG.
     pub(super) dag_size: u64,
 }
 
 impl Entries {
-    /// Puts something finished into the folder.
+    /// Adds an imported file, folder or link.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Invalid`] for an impossible name, and for one that is taken.
+    /// [`pinfold_base::Kind::Invalid`] for an invalid or duplicate name.
     pub fn add(&mut self, name: &BStr, target: &ImportedDag) -> Result<()> {
         check_name(name)?;
         if self.contains(name) {
@@ -53,7 +54,7 @@ impl Entries {
         let len = HEAD + cid.len() + name.len();
         match self.pieces.last() {
             Some(piece) if piece.len() + len <= PIECE => {}
-            // Most folders are small: only what follows a full piece is as large from the start.
+            // Most folders are small, so only later pieces are allocated at full size.
             Some(_) => self.pieces.push(Vec::with_capacity(PIECE)),
             None => self.pieces.push(Vec::with_capacity(len)),
         }
@@ -80,7 +81,6 @@ impl Entries {
         self.by_name.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }

@@ -1,7 +1,7 @@
-//! The arithmetic of sharded folders: the hash of a name, the places it leads to, and the bit field of a shard.
+//! The arithmetic of sharded folders (HAMTs): name hashes, slots, and a shard's bit field.
 //!
-//! UnixFS uses the first 64 bits of MurmurHash3 x64-128 (seed 0), most significant byte first; a shard of 256 places
-//! consumes one byte per level, so a name leads eight levels deep at most.
+//! UnixFS uses the first 64 bits of MurmurHash3 x64-128 (seed 0), most significant byte first. A shard with
+//! 256 slots consumes one byte per level, so the tree is at most eight levels deep.
 
 use super::node::{DataType, UnixFs};
 use bstr::BStr;
@@ -51,14 +51,14 @@ pub(super) fn name_hash(name: &[u8]) -> u64 {
     h1.wrapping_add(h2)
 }
 
-/// The place of a hash in a shard of a level, for a fanout of `1 << bits`. `None` when the hash is used up.
+/// The slot of a hash at `level`, for a fanout of `1 << bits`. `None` when the hash's bits are used up.
 pub(super) fn place(hash: u64, level: usize, bits: u32) -> Option<usize> {
     let used = bits * u32::try_from(level).ok()?;
     let left = 64u32.checked_sub(used + bits)?;
     Some((hash >> left) as usize & ((1 << bits) - 1))
 }
 
-/// The bit field of a shard of `1 << bits` places with these taken: big-endian, without leading zero bytes.
+/// The bit field of the occupied slots in a shard of `1 << bits`: big-endian, without leading zero bytes.
 pub(super) fn bit_field(places: impl Iterator<Item = usize>, bits: u32) -> Vec<u8> {
     let mut field = vec![0u8; (1 << bits) / 8];
     let last = field.len() - 1;
@@ -69,7 +69,7 @@ pub(super) fn bit_field(places: impl Iterator<Item = usize>, bits: u32) -> Vec<u
     field[zeros..].to_vec()
 }
 
-/// The UnixFS message of a shard of `1 << bits` places.
+/// The UnixFS message of a shard with `1 << bits` slots.
 pub(super) fn shard(places: impl Iterator<Item = usize>, bits: u32) -> UnixFs {
     let mut unixfs = UnixFs::new(DataType::Shard);
     unixfs.data = Some(bit_field(places, bits).into());
@@ -78,17 +78,17 @@ pub(super) fn shard(places: impl Iterator<Item = usize>, bits: u32) -> UnixFs {
     unixfs
 }
 
-/// What stands in front of a link's name: its place, in as many digits as the last one has.
+/// The prefix of a link's name: its slot in hex, padded to the width of the highest slot.
 pub(super) fn prefix(place: usize, bits: u32) -> String {
     format!("{place:0width$X}", width = digits(1 << bits))
 }
 
-/// Hex digits of the last place.
+/// Hex digits of the highest slot.
 fn digits(fanout: u64) -> usize {
     format!("{:X}", fanout - 1).len()
 }
 
-/// What is needed to read a shard; of interest to the reader only.
+/// The parameters needed to read a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardForm {
     /// Bits of hash per level.
@@ -110,7 +110,7 @@ impl ShardForm {
         Ok(ShardForm { bits: fanout.trailing_zeros(), prefix: digits(fanout) })
     }
 
-    /// Splits a link's name into place and the entry's own name (empty: the link leads to a deeper shard).
+    /// Splits a link's name into its slot and the entry's name, which is empty for a link to a deeper shard.
     pub fn split<'a>(&self, name: &'a BStr) -> Result<(usize, &'a BStr)> {
         let bad = || Error::corrupt(format!("malformed folder shard: the link name {name:?}"));
         let (prefix, own) = name.split_at_checked(self.prefix).ok_or_else(bad)?;

@@ -1,11 +1,10 @@
 //! Digests: the one place that knows how bytes become multihashes and CIDs.
 //!
-//! pinfold's own choice is SHA-256. Whoever adds files may choose any function that IPFS trusts, and content that others
-//! hashed with one is checked all the same; any other function is refused with a sentence, because a block whose hash cannot
-//! be checked cannot be trusted.
+//! pinfold defaults to SHA-256, but imports and verifies with any function that IPFS trusts. Other functions
+//! are rejected, because a block whose hash cannot be checked cannot be trusted.
 //!
-//! SHA-1 and SHA-2 are ring's (which TLS and noise link anyway): it finds the hash instructions of both x86 and ARM at run
-//! time, and hashing is what adding content costs on a small board.
+//! SHA-1 and SHA-2 come from ring, which TLS and Noise link anyway. It detects the hash instructions of x86
+//! and ARM at run time, and hashing dominates the cost of adding content on a small board.
 
 use blake2::digest::{ExtendableOutput, Update, VariableOutput, XofReader};
 use cid::{Cid, Hash, Version};
@@ -28,18 +27,18 @@ pub const IDENTITY: u64 = 0x00;
 /// Multihash code of SHA-256.
 pub const SHA2_256: u64 = 0x12;
 pub const SHA2_512: u64 = 0x13;
-/// Most content that is put into a CID, bytes. What others put there may be longer: [`cid::MAX_DIGEST`].
+/// The most bytes that we inline in a CID. CIDs from elsewhere may hold up to [`cid::MAX_DIGEST`].
 pub const MAX_INLINE: usize = 64;
 /// How many threads hash for one transfer: a Pi has four cores.
 pub(crate) const HASHING_THREADS: usize = 4;
 /// Shortest digest that is trusted, bytes; longer ones may be cut to it.
 const MIN_DIGEST: usize = 20;
-/// Multihash codes of BLAKE2b by length: this one and as many bytes of digest.
+/// Base of the BLAKE2b multihash codes; add the digest length in bytes.
 const BLAKE2B: u64 = 0xb200;
-/// The same of BLAKE2s.
+/// The same for BLAKE2s.
 const BLAKE2S: u64 = 0xb240;
 
-/// Functions of one length, by the names that `ipfs add --hash` takes.
+/// Fixed-length hash functions, under the names that `ipfs add --hash` takes.
 const NAMES: [(&str, u64); 15] = [
     ("sha1", 0x11),
     ("sha2-256", SHA2_256),
@@ -122,14 +121,15 @@ pub fn sum(code: u64, data: &[u8]) -> Option<Hash> {
     }
 }
 
-/// Whether blocks with this hash can be told from others here.
+/// Whether this hash can be verified here and is long enough to trust.
 pub fn is_trusted(hash: &Hash) -> bool {
     let length = hash.digest().len();
     let whole = || sum(hash.code(), &[]).is_some_and(|whole| whole.digest().len() >= length);
     hash.code() == IDENTITY || length >= MIN_DIGEST && whole()
 }
 
-/// The hash of some bytes by a function, cut to a length; `None` for one that is not trusted, and the identity.
+/// Hashes `data` and truncates the digest to `length`. `None` for the identity, or an untrusted function or
+/// length.
 pub fn cut_sum(code: u64, length: usize, data: &[u8]) -> Option<Hash> {
     let whole = sum(code, data).filter(|_| code != IDENTITY && length >= MIN_DIGEST)?;
     Hash::wrap(code, whole.digest().get(..length)?).ok()
@@ -149,7 +149,7 @@ pub fn cid_of(version: u8, codec: u64, data: &[u8]) -> Cid {
     }
 }
 
-/// Whether `data` is what `hash` names.
+/// Whether `data` matches `hash`.
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Invalid`] for a hash function that pinfold cannot compute.
@@ -163,7 +163,7 @@ pub fn matches(hash: &Hash, data: &[u8]) -> Result<bool> {
             hash.code()
         ))
     })?;
-    // A digest may have been cut short; how long it is stands in the CID.
+    // The CID may have a truncated digest.
     Ok(hash.digest().len() >= MIN_DIGEST && computed.digest().starts_with(hash.digest()))
 }
 
@@ -179,12 +179,12 @@ pub fn verify(cid: &Cid, data: &[u8]) -> Result<()> {
     }
 }
 
-/// The content of an identity CID, which carries its bytes in itself.
+/// The content embedded in an identity CID.
 pub fn inline_content(cid: &Cid) -> Option<&[u8]> {
     (cid.hash().code() == IDENTITY).then(|| cid.hash().digest())
 }
 
-/// Length of a CID in its binary form, as it stands in a link.
+/// Length of a CID in binary form, as stored in a link.
 pub fn cid_len(cid: &Cid) -> usize {
     let hash = varint_len(cid.hash().code()) + 1 + cid.hash().digest().len();
     match cid.version() {

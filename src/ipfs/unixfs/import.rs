@@ -1,8 +1,8 @@
-//! Bytes to leaves to a tree, at constant memory.
+//! Imports a file as a tree of blocks, in constant memory.
 //!
-//! Full chunks are hashed on the blocking pool, at most [`HASHING_THREADS`] at a time, while more content arrives; they leave
-//! in order all the same, so that a file always becomes the same blocks in the same order. A chunk is copied once,
-//! from the caller's slice into the buffer that becomes the block.
+//! Full chunks are hashed on the blocking pool, at most [`HASHING_THREADS`] at a time, while more content
+//! arrives. They are still emitted in order, so a file always yields the same sequence of blocks. A chunk is
+//! copied once, from the caller's slice into the buffer that becomes the block.
 
 use super::chunk::{ChunkSplitter, Chunker};
 use super::hash::{DAG_PB, HASHING_THREADS, RAW};
@@ -26,11 +26,11 @@ const HASH_INLINE: usize = 32 * 1024;
 pub struct FileImporter {
     options: ImportOptions,
     attributes: Attributes,
-    cuts: ChunkSplitter,
+    splitter: ChunkSplitter,
     /// Head room for the leaf's own fields, then the content of the chunk being filled.
     chunk: Vec<u8>,
-    /// Content in it that holds no end of the chunk.
-    looked: usize,
+    /// Content bytes in `chunk` that have been searched for a boundary.
+    scanned: usize,
     /// Bytes of head room in front of each chunk (0 for raw leaves).
     head: usize,
     /// Leaves being hashed, in order.
@@ -47,12 +47,12 @@ impl FileImporter {
             false => leaf_head(TreeBuilder::leaf_type(options.layout), options.chunker.longest()).len(),
         };
         FileImporter {
-            cuts: options.chunker.start(),
+            splitter: options.chunker.start(),
             tree: TreeBuilder::new(options.layout),
             options,
             attributes,
             chunk: Vec::new(),
-            looked: 0,
+            scanned: 0,
             head,
             hashing: VecDeque::new(),
             leaves: 0,
@@ -60,10 +60,11 @@ impl FileImporter {
         }
     }
 
-    /// More content.
+    /// Appends content to the file.
     ///
     /// # Errors
-    /// The sink's, or [`pinfold_base::Kind::Invalid`] for impossible options. The importer is of no use afterwards.
+    /// Any error of the sink, or [`pinfold_base::Kind::Invalid`] for invalid options. The importer is then
+    /// unusable.
     pub async fn push(&mut self, mut data: &[u8], sink: &mut dyn BlockSink) -> Result<()> {
         let longest = self.options.chunker.longest();
         if !(1..=Chunker::MAX).contains(&longest) {
@@ -86,16 +87,17 @@ impl FileImporter {
             }
             self.chunk.extend_from_slice(&data[..taken]);
             let content = &self.chunk[self.head..];
-            match self.cuts.find(content, self.looked) {
+            match self.splitter.find(content, self.scanned) {
                 Some(end) => {
-                    // What lies behind the cut came with this piece.
+                    // The bytes past the boundary all came from `data`, so leave them there for the next
+                    // chunk.
                     let over = content.len() - end;
                     self.chunk.truncate(self.head + end);
                     data = &data[taken - over..];
                     self.leaf(sink).await?;
                 }
                 None => {
-                    self.looked = content.len();
+                    self.scanned = content.len();
                     data = &data[taken..];
                 }
             }
@@ -105,7 +107,7 @@ impl FileImporter {
 
     /// The end of the file: emits what is left and returns the root.
     pub async fn finish(mut self, sink: &mut dyn BlockSink) -> Result<ImportedDag> {
-        // An empty file is an empty leaf, but for a trickle tree, which is its root.
+        // An empty file is one empty leaf, except in the trickle layout, where it is a root without children.
         let empty = self.leaves == 0 && self.options.layout == Layout::Balanced;
         if !self.chunk.is_empty() || empty {
             self.chunk.resize(self.chunk.len().max(self.head), 0);
@@ -127,7 +129,7 @@ impl FileImporter {
     /// The chunk in the buffer becomes a leaf.
     async fn leaf(&mut self, sink: &mut dyn BlockSink) -> Result<()> {
         let chunk = std::mem::take(&mut self.chunk);
-        self.looked = 0;
+        self.scanned = 0;
         self.leaves += 1;
         let (options, head) = (self.options.clone(), self.head);
         if chunk.len() < HASH_INLINE && self.hashing.is_empty() {
@@ -157,7 +159,7 @@ impl FileImporter {
 /// Most bytes that follow the content in a dag-pb leaf: tag and varint of the file size.
 const LEAF_TAIL: usize = 11;
 
-/// What stands before `len` content bytes in a dag-pb leaf.
+/// The bytes that precede `len` content bytes in a dag-pb leaf.
 fn leaf_head(kind: u64, len: usize) -> Vec<u8> {
     let mut inner = Vec::with_capacity(16);
     put_number(&mut inner, 1, kind);
@@ -177,7 +179,8 @@ fn leaf_tail(len: usize) -> Vec<u8> {
     tail
 }
 
-/// Turns a filled buffer into a leaf: in place when the head fits exactly (every full chunk of one size), else by moving it.
+/// Turns a filled buffer into a leaf. The content is moved only if the header does not exactly fill the
+/// reserved space, which it does for every full fixed-size chunk.
 fn make_leaf(options: &ImportOptions, head: usize, mut buffer: Vec<u8>) -> Result<(Block, ImportedDag)> {
     let len = buffer.len() - head;
     let block = if options.raw_leaves {

@@ -1,6 +1,6 @@
-//! Leaves to a tree, while they come.
+//! Builds a file's tree incrementally from its leaves.
 //!
-//! Finished subtrees are remembered as one link each: what is held is one path of half-full nodes.
+//! Each finished subtree is kept as a single link, so memory holds only one path of partly filled nodes.
 
 use super::hash::{inline_content, DAG_PB};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs};
@@ -11,10 +11,10 @@ use bstr::BString;
 use bytes::Bytes;
 use pinfold_base::error::{Error, Result};
 
-/// Subtrees of one depth that a node of a trickle tree has before the next are deeper.
+/// Subtrees of each depth in a trickle node.
 const REPEAT: usize = 4;
 
-/// Hands a block on, unless its CID carries it.
+/// Sends a block to the sink, unless it is inlined in its CID.
 pub(super) async fn give(sink: &mut dyn BlockSink, block: Block) -> Result<()> {
     match inline_content(&block.cid) {
         Some(_) => Ok(()),
@@ -58,7 +58,7 @@ impl BlockOutput<'_> {
         Ok(parent)
     }
 
-    /// The root again, with its attributes; it is the block that was held back.
+    /// Adds attributes to the root, which is the block that was held back, and emits it.
     pub(super) async fn attribute(
         &mut self,
         root: ImportedDag,
@@ -91,20 +91,20 @@ pub(super) enum TreeBuilder {
     Trickle(Vec<TrickleBranch>),
 }
 
-/// A node of a trickle tree under way: first its leaves, then [`REPEAT`] subtrees of each depth.
+/// An unfinished trickle node: first its leaves, then [`REPEAT`] subtrees of each depth.
 #[derive(Default)]
 pub(super) struct TrickleBranch {
     children: Vec<ImportedDag>,
     subtrees: usize,
-    /// How deep it may go; the root as deep as it takes.
-    most: Option<usize>,
+    /// `None` for the root, whose depth is unlimited.
+    max_depth: Option<usize>,
 }
 
 impl TrickleBranch {
     /// The depth of the next subtree, if there may be another.
     fn next(&self) -> Option<usize> {
         let depth = self.subtrees / REPEAT + 1;
-        self.most.is_none_or(|most| depth < most).then_some(depth)
+        self.max_depth.is_none_or(|max_depth| depth < max_depth).then_some(depth)
     }
 }
 
@@ -116,7 +116,7 @@ impl TreeBuilder {
         }
     }
 
-    /// What the leaves of such a tree call themselves.
+    /// The UnixFS `DataType` of the leaves: `File` (2) or `Raw` (0).
     pub(super) fn leaf_type(layout: Layout) -> u64 {
         match layout {
             Layout::Balanced => 2,
@@ -138,7 +138,7 @@ impl TreeBuilder {
                 match branch.next() {
                     Some(depth) => {
                         branch.subtrees += 1;
-                        branches.push(TrickleBranch { most: Some(depth), ..TrickleBranch::default() });
+                        branches.push(TrickleBranch { max_depth: Some(depth), ..TrickleBranch::default() });
                     }
                     None => close(branches, out).await?,
                 }
@@ -146,7 +146,7 @@ impl TreeBuilder {
         }
     }
 
-    /// The end of the file: the root.
+    /// Emits the remaining nodes and returns the root.
     pub(super) async fn finish(self, out: &mut BlockOutput<'_>) -> Result<ImportedDag> {
         match self {
             TreeBuilder::Balanced(mut levels) => {
@@ -177,7 +177,7 @@ impl TreeBuilder {
     }
 }
 
-/// Takes a subtree of a height; a full level becomes one subtree of the next height.
+/// Adds a subtree at `height`. A full level becomes one subtree of the next height.
 async fn adopt(
     levels: &mut Vec<Vec<ImportedDag>>,
     mut child: ImportedDag,
@@ -198,7 +198,7 @@ async fn adopt(
     }
 }
 
-/// The last branch has no room left, or nothing more to hold.
+/// Emits the deepest open branch and links it from its parent.
 async fn close(branches: &mut Vec<TrickleBranch>, out: &mut BlockOutput<'_>) -> Result<()> {
     let done = out.parent(branches.pop().unwrap_or_default().children).await?;
     if let Some(above) = branches.last_mut() {

@@ -90,8 +90,8 @@ impl<'a> LinkScanner<'a> {
         Ok(taken)
     }
 
-    /// Major type and argument of the next item; no argument for what goes on until a break. That is not canonical, but
-    /// Kubo takes it, and [`ipld`] too: what can be read must be possible to follow.
+    /// The next item's major type and argument, which is `None` for an indefinite length. Those are not
+    /// canonical, but Kubo and [`ipld`] accept them, and the links of any readable block must be found.
     fn head(&mut self) -> Result<(u8, Option<u64>)> {
         let first = self.take(1)?[0];
         let major = first >> 5;
@@ -104,7 +104,7 @@ impl<'a> LinkScanner<'a> {
         Ok((major, argument))
     }
 
-    /// Whether the break of what has no length comes next; taken if so.
+    /// Consumes the break code of an indefinite-length item if it is next, and returns whether it was.
     fn at_break(&mut self) -> Result<bool> {
         let next = *self.rest.first().ok_or_else(|| bad("cut off"))?;
         if next == 0xff {
@@ -127,8 +127,8 @@ impl<'a> LinkScanner<'a> {
         Ok(())
     }
 
-    /// The elements of a list or a map, each of so many values. Every one takes a byte at least, so that a lying count ends
-    /// with the block.
+    /// Scans the elements of a list or map, each of `values` items. Every item takes at least a byte, so a
+    /// false count stops at the end of the block.
     fn elements(&mut self, count: Option<u64>, values: usize, depth: usize) -> Result<()> {
         let mut left = count;
         while match &mut left {

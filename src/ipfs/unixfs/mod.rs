@@ -5,20 +5,20 @@
 //! [`BlockGetter`]. The same importer serves the embedded node and the cluster's `add` (which streams the blocks to
 //! every allocated peer), so that the two can never disagree on a CID; the same reader serves Kubo's blocks and ours.
 //!
-//! | file | what |
+//! | file | contents |
 //! |---|---|
-//! | `hash` | bytes to multihashes and CIDs, and the check that they belong together |
-//! | `proto`, `node` | protobuf; dag-pb nodes and the UnixFS message in them, exact out and bounded in |
-//! | `options` | what `ipfs add` lets people choose, and what follows from what they say |
-//! | `chunk`, `import`, `layout` | where content is cut; bytes to leaves; leaves to a tree |
-//! | `entries`, `directory`, `hamt` | what lies in a folder; entries to a folder; big folders to shards |
-//! | `cat`, `read` | a tree to bytes in order; paths, listings |
-//! | `prune` | a folder without some of its files |
-//! | `stamp` | another mode or time for an existing file |
-//! | `links`, `git` | what a block of any known codec links to: what a pin must hold |
+//! | `hash` | computing and verifying multihashes and CIDs |
+//! | `proto`, `node` | protobuf; dag-pb nodes and their UnixFS message |
+//! | `options` | the options of `ipfs add`, and their defaults |
+//! | `chunk`, `import`, `layout` | chunking; building leaves; building the tree above them |
+//! | `entries`, `directory`, `hamt` | folder entries; building folders; sharding |
+//! | `cat`, `read` | streaming a file; paths and listings |
+//! | `prune` | removing files from a folder |
+//! | `stamp` | changing a file's mode or time |
+//! | `links`, `git` | extracting links from blocks of any known codec |
 //!
-//! The room must never: trust a size, a depth or a name that comes from a block; hold more than a bounded window of
-//! blocks; panic on any bytes whatever.
+//! This module must never: trust a size, a depth or a name that comes from a block; hold more than a bounded
+//! window of blocks; panic on any input.
 
 mod cat;
 mod chunk;
@@ -63,12 +63,11 @@ pub trait BlockSink: Send {
     async fn put(&mut self, block: Block) -> Result<()>;
 }
 
-/// Where the reader gets blocks from. The bytes it returns are those that the CID names: whoever implements this has
-/// checked the hash.
+/// The reader's source of blocks. Implementations must verify each block against its CID.
 #[async_trait]
 pub trait BlockGetter: Send + Sync + 'static {
     async fn get(&self, cid: &Cid) -> Result<Bytes>;
-    /// Length of a block, where that can be told without fetching it.
+    /// The length of a block, if it is known without fetching it.
     async fn size(&self, _cid: &Cid) -> Result<Option<u64>> {
         Ok(None)
     }

@@ -1,4 +1,4 @@
-//! dag-pb nodes and the UnixFS message inside them: exact bytes out, bounded and checked in.
+//! Encodes and decodes dag-pb nodes and the UnixFS message inside them.
 //!
 //! Encoding is go-merkledag's canonical form (links before data, every link with hash, name and size), because a CID
 //! is a hash of exactly these bytes. Decoding takes both field orders that exist in the wild, refuses everything that
@@ -24,8 +24,8 @@ pub struct PbLink {
     pub cid: Cid,
     /// Its name, which need not be text; empty in files.
     pub name: BString,
-    /// Cumulative size of the DAG below, bytes, as the writer says: a hint that may be wrong, or missing (0), and decides
-    /// nothing.
+    /// Cumulative size of the linked DAG in bytes, as its writer states it. Only a hint: it may be wrong, or
+    /// 0 if missing.
     pub size: u64,
 }
 
@@ -41,7 +41,7 @@ fn corrupt(what: &str) -> Error {
 }
 
 impl PbNode {
-    /// Bytes of its own block and, as its links tell, of all blocks below: a hint.
+    /// The block's size plus the sizes that its links state. Only a hint.
     pub fn cumulative_size(&self, block: &Bytes) -> u64 {
         self.links.iter().fold(block.len() as u64, |all, link| all.saturating_add(link.size))
     }
@@ -70,7 +70,8 @@ impl PbNode {
     /// Reads a node; its data shares the block's memory.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Corrupt`] for anything that is no dag-pb, [`pinfold_base::Kind::TooLarge`] above [`MAX_BLOCK`].
+    /// [`pinfold_base::Kind::Corrupt`] for invalid dag-pb, [`pinfold_base::Kind::TooLarge`] above
+    /// [`MAX_BLOCK`].
     pub fn decode(block: &Bytes) -> Result<PbNode> {
         if block.len() > MAX_BLOCK {
             return Err(Error::too_large(format!(
@@ -145,7 +146,7 @@ pub enum DataType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnixFs {
     pub kind: DataType,
-    /// Content of this very node, link target, or the bit field of a shard.
+    /// The node's own content, a symlink's target, or a shard's bit field.
     pub data: Option<Bytes>,
     /// Content bytes of this node and all below.
     pub file_size: Option<u64>,
@@ -153,12 +154,12 @@ pub struct UnixFs {
     pub block_sizes: Vec<u64>,
     /// Hash function of a shard's names.
     pub hash_type: Option<u64>,
-    /// Places in a shard.
+    /// Slots in a shard.
     pub fanout: Option<u64>,
     pub attributes: Attributes,
 }
 
-/// What a file system knows of a file besides its content.
+/// Optional file metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     pub mode: Option<u32>,
@@ -178,14 +179,13 @@ impl Attributes {
         self.mtime.map(|(secs, nanos)| Timestamp { secs, nanos }.unix_nanos())
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.mode.is_none() && self.mtime.is_none()
     }
 }
 
-/// Bytes of what a block is the first of: of a file its content, of anything else all blocks below. Only a hint: it is what the
-/// writer says.
+/// The size that a root block states: the content length of a file, otherwise the size of the whole DAG. Only
+/// a hint, since it is not verified.
 pub fn size(cid: &Cid, block: &Bytes) -> Result<u64> {
     if cid.codec() != DAG_PB {
         return Ok(block.len() as u64);
@@ -296,7 +296,7 @@ impl UnixFs {
     }
 }
 
-/// A time of UnixFS's; `None` when it makes no sense.
+/// Decodes a UnixFS timestamp; `None` if it is invalid.
 fn read_time(message: &[u8]) -> Result<Option<(i64, u32)>> {
     let (mut seconds, mut nanos) = (None, 0);
     let mut fields = FieldReader::new(message);

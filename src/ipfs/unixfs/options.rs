@@ -1,4 +1,4 @@
-//! How files become blocks: what `ipfs add` lets people choose, and what holds where they say nothing.
+//! The import options of `ipfs add`, and their defaults.
 
 use super::chunk::Chunker;
 use super::hash::{self, DAG_PB, MAX_INLINE, SHA2_256};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// Links of a full node of a file; go-unixfs's default, on which every CID of a large file depends.
 const LINKS: usize = 174;
-/// Most links that a node may be told to have: with more its block could not travel.
+/// Upper limit for the configured links per node. With more, a block could be too large for Bitswap.
 const MAX_LINKS: usize = 16_384;
 
 /// The shape of a file's tree.
@@ -29,11 +29,11 @@ pub enum Layout {
 pub struct Sharding {
     /// A folder that is larger than this is sharded, bytes; `None`: its size does not matter.
     pub above: Option<usize>,
-    /// Compare the whole block with that, and not only the names and CIDs in it.
+    /// Whether `above` applies to the whole encoded block, rather than just its names and CIDs.
     pub whole_block: bool,
     /// A folder with more entries than this is sharded.
     pub links: Option<usize>,
-    /// Places in a shard, as a power of two.
+    /// A shard has `1 << bits` slots.
     pub bits: u32,
 }
 
@@ -49,7 +49,7 @@ pub struct ImportOptions {
     pub layout: Layout,
     /// Multihash code of the hash function.
     pub hash: u64,
-    /// A block of up to so many bytes becomes a part of its own CID.
+    /// Blocks up to this many bytes are inlined in their CIDs.
     pub inline: Option<usize>,
     /// Links of a full node.
     pub links: usize,
@@ -91,8 +91,8 @@ impl ImportOptions {
     }
 }
 
-/// What somebody says about it: a client with its options, or a Kubo daemon with its `Import` settings. What is `None` is
-/// left to others. Its JSON is a part of `GET /manifest`.
+/// Partial import options, from a client or from a Kubo daemon's `Import` settings. `None` means unspecified.
+/// Its JSON is part of `GET /manifest`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImportSettings {
@@ -110,9 +110,9 @@ pub struct ImportSettings {
     pub shard_by_block: Option<bool>,
     /// See [`Sharding::links`].
     pub folder_links: Option<usize>,
-    /// How many places a shard has.
+    /// Slots per shard.
     pub fanout: Option<u64>,
-    /// Modes or times are kept with the files, which raw blocks have no room for.
+    /// Whether modes or times are stored, which rules out raw leaves.
     pub attributes: bool,
 }
 
@@ -152,7 +152,7 @@ impl ImportSettings {
         }
     }
 
-    /// What follows from it, as `ipfs add` concludes.
+    /// Validates the settings, and fills in defaults as `ipfs add` does.
     pub fn settle(self) -> Result<ImportOptions> {
         let default = ImportOptions::default();
         let hash = self.hash.unwrap_or(default.hash);
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!((sha3.cid_version, sha3.raw_leaves), (1, true));
         let kept = ImportSettings { cid_version: Some(1), attributes: true, ..settings() }.settle().unwrap();
         assert!(!kept.raw_leaves);
-        // A client goes before the daemon's settings.
+        // The client's settings override the daemon's.
         let daemon = ImportSettings { cid_version: Some(1), links: Some(1_024), ..settings() };
         let both = ImportSettings { cid_version: Some(0), ..settings() }.or(daemon).settle().unwrap();
         assert_eq!((both.cid_version, both.links), (0, 1_024));

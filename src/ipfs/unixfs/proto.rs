@@ -1,4 +1,4 @@
-//! The little of protobuf's wire format that dag-pb, UnixFS and Bitswap need: varints and length-delimited fields.
+//! The subset of protobuf's wire format that dag-pb, UnixFS and Bitswap need.
 //!
 //! The reader works on borrowed bytes, never allocates, and cannot be made to read outside of them: every length is
 //! compared with what is left before it is used.
@@ -107,7 +107,7 @@ pub fn put_number(out: &mut Vec<u8>, field: u64, n: u64) {
     put_varint(out, n);
 }
 
-/// Appends a number of four bytes.
+/// Appends a `fixed32` field.
 pub fn put_fixed(out: &mut Vec<u8>, field: u64, n: u32) {
     put_varint(out, field << 3 | 5);
     out.extend_from_slice(&n.to_le_bytes());

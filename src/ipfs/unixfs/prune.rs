@@ -1,4 +1,4 @@
-//! A folder without some of its files. Only the blocks on the way to those files are written anew.
+//! Removes files from a folder. Only the blocks on the paths to those files are rewritten.
 
 use super::hamt::{self, ShardForm};
 use super::hash::{cid_of, DAG_PB};
@@ -17,10 +17,10 @@ const MAX_LEVELS: usize = 256;
 /// What is left of a folder.
 #[derive(Debug)]
 pub enum PrunedFolder {
-    /// It has no file that is not needed.
+    /// Every file is needed.
     Whole,
     Nothing,
-    /// The blocks that its root needs besides those of the folder; the root is the last.
+    /// The new blocks of the pruned folder, with its root last.
     Part(Vec<Block>),
 }
 
@@ -49,9 +49,9 @@ impl NeededCids {
 struct Pruner<'a> {
     blocks: &'a dyn BlockGetter,
     needed: NeededCids,
-    /// How many of those are not covered yet by what is kept.
+    /// Needed CIDs that have not been found yet.
     uncovered: usize,
-    /// Why the first block that was left out unread could not be read.
+    /// The error for the first unreadable block.
     unread: Option<Error>,
     written: Vec<Block>,
     dropped_files: u64,
@@ -74,7 +74,7 @@ pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> R
     })
 }
 
-/// Those of the needed files and folders that are not in a folder. Reads no more of it than it takes to find the others.
+/// Returns the `needed` CIDs that are not below `root`. Stops reading once all have been found.
 pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<NeededCids> {
     let mut search = Pruner::new(blocks, needed);
     let mut unread = if search.cover(&root) { Vec::new() } else { vec![root] };
@@ -95,7 +95,7 @@ impl<'a> Pruner<'a> {
         Pruner { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 }
     }
 
-    /// The link to what is left of its target.
+    /// Prunes the target of `link`. Returns the link to what remains, if anything does.
     fn keep(&mut self, link: PbLink, level: usize) -> BoxFuture<'_, Result<Option<PbLink>>> {
         Box::pin(async move {
             if level > MAX_LEVELS {
@@ -140,7 +140,7 @@ impl<'a> Pruner<'a> {
         })
     }
 
-    /// Whether something is needed. If so, it is kept from now on.
+    /// Returns whether `cid` is needed, and if so marks it as found.
     fn cover(&mut self, cid: &Cid) -> bool {
         let Some(is_covered) = self.needed.is_covered.get_mut(&self.needed.keys.hash_one(cid)) else {
             return false;
@@ -150,7 +150,7 @@ impl<'a> Pruner<'a> {
     }
 
     async fn readable_folder(&mut self, cid: &Cid) -> Option<(Vec<PbLink>, UnixFs)> {
-        // Each lost block costs a timeout, and nothing more is to be found.
+        // Stop reading: each lost block costs a timeout, and everything needed has been found.
         if self.unread.is_some() && self.uncovered == 0 {
             return None;
         }

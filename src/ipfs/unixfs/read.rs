@@ -1,7 +1,7 @@
 //! Paths and listings: from a root and names to a CID, and from a folder to its entries.
 //!
-//! Small folders are one block; sharded ones are walked shard by shard, holding one path of them. Everything that a
-//! block claims (names, places, depth) is checked against what the form allows.
+//! Small folders are one block. Sharded ones are walked with one path of shards in memory. The names, slots
+//! and depth found in blocks are all validated.
 
 use super::hamt::{name_hash, place, ShardForm, MAX_DEPTH};
 use super::hash::{DAG_PB, RAW};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// Entries of a listing whose blocks are fetched at once.
 const LIST_AHEAD: usize = 16;
 
-/// What a block is to UnixFS.
+/// A block interpreted as UnixFS.
 pub enum Node {
     /// A raw block: file content as it is.
     Raw(Bytes),
@@ -41,7 +41,8 @@ impl Node {
     /// Reads a block.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] for what is no UnixFS.
+    /// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] if the block is
+    /// not UnixFS.
     pub fn read(cid: &Cid, block: Bytes) -> Result<Node> {
         match cid.codec() {
             RAW => Ok(Node::Raw(block)),
@@ -95,7 +96,7 @@ impl Node {
         DirEntry { name, cid, size: self.size(), kind, target, attributes: self.attributes() }
     }
 
-    /// Mode and time of a file or folder, where they were kept.
+    /// The mode and time of a file or folder, if they were stored.
     fn attributes(&self) -> Attributes {
         match self {
             Node::File(_, unixfs) => unixfs.attributes,
@@ -111,7 +112,7 @@ impl Node {
 /// Follows a path through folders, sharded or not. Symbolic links are not followed.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::NotFound`] when a name is not there, and whatever the getter says.
+/// [`pinfold_base::Kind::NotFound`] if a name does not exist, and any error of the getter.
 pub async fn resolve(getter: &dyn BlockGetter, path: &ContentPath) -> Result<Cid> {
     let mut cid = path.root_cid().ok_or_else(|| {
         Error::invalid(format!("{path}: names under /ipns cannot be resolved here; use the /ipfs path"))
@@ -127,10 +128,10 @@ async fn step(getter: &dyn BlockGetter, folder: &Cid, name: &BStr) -> Result<Cid
     child(getter, folder, node, name).await
 }
 
-/// The entry `name` of a folder whose (first) node is at hand.
+/// Looks up `name` in a folder whose root node is already loaded.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::NotFound`] when there is none, and whatever the getter says.
+/// [`pinfold_base::Kind::NotFound`] if there is no such entry, and any error of the getter.
 pub async fn child(getter: &dyn BlockGetter, folder: &Cid, node: Node, name: &BStr) -> Result<Cid> {
     let missing = || Error::not_found(format!("no link named {name:?} under {folder}"));
     let mut node = node;
@@ -173,7 +174,8 @@ pub async fn ls(
 
 /// Why a listing lacks something.
 pub struct UnreadEntry {
-    /// The listing goes on after an entry with a name. Without one, the rest of the folder cannot be read.
+    /// The unreadable entry, after which the listing continues. `None` if the rest of the folder is
+    /// unreadable.
     pub name: Option<BString>,
     pub error: Error,
 }
@@ -223,11 +225,11 @@ pub async fn describe(getter: &dyn BlockGetter, link: PbLink) -> Result<DirEntry
     if link.cid.codec() != DAG_PB {
         let size = match getter.size(&link.cid).await? {
             Some(size) => size,
-            // Not here, and no block is that long: the link says nothing of use.
+            // The block is not stored here and the link's size is impossible, so fetch it.
             None if link.cid.codec() == RAW && !(1..=MAX_BLOCK as u64).contains(&link.size) => {
                 getter.get(&link.cid).await?.len() as u64
             }
-            // Fetching every small file to list a folder would be absurd.
+            // Trust the link rather than fetch every small file just to list a folder.
             None => link.size,
         };
         return Ok(DirEntry {

@@ -1,15 +1,15 @@
-//! Another mode or time for a file that exists: a new root above the same content.
+//! Changes an existing file's mode or time by writing a new root over the same content.
 
 use super::node::{DataType, PbNode, UnixFs};
 use super::{Attributes, BlockGetter, BlockSink, ImportOptions, ImportedDag, Node};
 use cid::{Cid, Version};
 use pinfold_base::error::{Error, Result};
 
-/// Emits the new root. What `about` leaves open stays as it is.
+/// Emits the new root. Attributes that are unset in `changes` keep their values.
 pub async fn restamp(
     blocks: &dyn BlockGetter,
     file: &Cid,
-    about: Attributes,
+    changes: Attributes,
     sink: &mut dyn BlockSink,
 ) -> Result<ImportedDag> {
     let root = Node::load(blocks, file).await?;
@@ -23,7 +23,7 @@ pub async fn restamp(
         _ => return Err(Error::invalid(format!("{file} is not a file"))),
     };
     let Attributes { mode, mtime } = unixfs.attributes;
-    unixfs.attributes = Attributes { mode: about.mode.or(mode), mtime: about.mtime.or(mtime) };
+    unixfs.attributes = Attributes { mode: changes.mode.or(mode), mtime: changes.mtime.or(mtime) };
     let node = PbNode { links, data: Some(unixfs.encode().into()) };
     let options =
         ImportOptions { cid_version: u8::from(file.version() == Version::V1), ..ImportOptions::default() };

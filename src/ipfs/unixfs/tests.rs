@@ -254,7 +254,6 @@ fn folders_have_the_cids_that_kubo_gives_them_and_read_back() {
             let mut root = import_tree(&mut memory, &tree, &options).await;
             check_tree(&memory, &tree, root.cid, format!("/ipfs/{}", root.cid)).await;
             if flags.contains(&"-w") {
-                // The recorded folder was called so.
                 let mut wrapped = Entries::default();
                 wrapped.add(WRAPPED.into(), &root).unwrap();
                 root = build_directory(&options, &wrapped, Attributes::default(), &mut memory).await.unwrap();

@@ -16,7 +16,7 @@ const RECORD_BYTES: u64 = 113;
 /// Each announced key takes 8 bytes of memory.
 pub(super) const MAX_KEYS: usize = 2_000_000;
 
-/// With half of the new connections.
+/// The keys that can be kept announced with half of the allowed new connections.
 pub(super) fn by_connections(per_minute: u32) -> usize {
     match u64::from(per_minute) * ROUND_SECS as u64 / 60 / 2 {
         DIALS_PER_ROUND.. => MAX_KEYS,
@@ -24,7 +24,7 @@ pub(super) fn by_connections(per_minute: u32) -> usize {
     }
 }
 
-/// With half of the daily upload.
+/// The keys that can be kept announced with half of the daily upload.
 pub(super) fn by_traffic(daily_upload: u64) -> usize {
     let budget = daily_upload / 2 / 24 * (ROUND_SECS as u64 / 3_600);
     let records = REPLICATION as u64 * RECORD_BYTES;

@@ -42,7 +42,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// Writes its length, its checksum and itself.
+    /// Appends the length, the checksum and the encoded change.
     fn encode(&self, out: &mut Vec<u8>) {
         let body = record::encode(FORMAT, self);
         out.extend((body.len() as u32).to_le_bytes());
@@ -75,7 +75,7 @@ struct RegionRecords {
 }
 
 impl RegionRecords {
-    /// A time in the future comes from a clock that was ahead, and says nothing.
+    /// A time in the future comes from a clock that was ahead, and counts as expired.
     fn is_valid(&self, now: i64) -> bool {
         (now - VALID_SECS..=now).contains(&self.sent_at)
     }
@@ -144,7 +144,7 @@ pub(in crate::public) struct Journal {
 }
 
 impl Journal {
-    /// Blocks.
+    /// Blocking.
     pub fn load(folder: &Path, legacy: LegacyRecords) -> Journal {
         let file = folder.join(FILE);
         let regions = vec![RegionRecords::default(); REGIONS];
@@ -165,12 +165,12 @@ impl Journal {
         Journal { file, file_size: Mutex::new(file_size), state: Mutex::new(state) }
     }
 
-    /// Whether the file is in order, so that saving is normally just an append. Blocks.
+    /// Whether the file is intact, so that saving is normally just an append. Blocking.
     pub(super) fn is_appendable(&self) -> bool {
         self.file_size.lock().is_some()
     }
 
-    /// Blocks.
+    /// Blocking.
     pub fn save(&self) -> Result<()> {
         let (mut file_size, mut state) = (self.file_size.lock(), self.state.lock());
         let unsaved = std::mem::take(&mut state.unsaved);

@@ -40,7 +40,7 @@ pub(super) fn start_of(cell: usize) -> Position {
 pub(super) struct CellKeys(Vec<u32>);
 
 impl CellKeys {
-    /// Blocks for about 80,000 hashes.
+    /// Blocking: computes about 80,000 hashes.
     pub fn search() -> CellKeys {
         let (mut numbers, mut missing, mut number) = (vec![0; CELLS], CELLS, 0);
         while missing > 0 {

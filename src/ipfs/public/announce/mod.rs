@@ -122,7 +122,8 @@ pub(super) async fn announce_new_keys(node: Arc<PublicNode>) {
             new_keys_queued.wait().await;
         }
         sender.ready().await;
-        // In this order, so that the key's owner is never looked up in a newer catalogue than its own.
+        // Get the catalogue first, so that the key's owner is never looked up in a newer catalogue than its
+        // own.
         let (blocks, key) = (node.catalogue.blocks(), queue.lock().pop_new_key());
         let (generation, at) = (journal.generation(), Timestamp::now().secs);
         let Some((blocks, key)) = blocks.zip(key).filter(|(_, key)| !journal.contains(key.position, at))

@@ -1,4 +1,4 @@
-//! What waits to be announced: a few new keys, and the regions that have any others.
+//! Pending announcements: a few individual new keys, and the regions that have other unannounced keys.
 
 use super::keyspace::{region_of, Region, REGIONS};
 use crate::public::catalogue::ContentKey;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Beyond this, sweeping is cheaper than a lookup for each key.
 const MAX_NEW_KEYS: usize = REGIONS;
-/// How many keys of such a bulk still go ahead: somebody may have added the newest ones separately.
+/// Keys that stay queued after an overflow, since the newest may have been added separately from the bulk.
 const NEW_KEYS_OF_BULK: usize = 2;
 const RETRY: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(1_800));
 

@@ -153,7 +153,7 @@ impl<'a> Sender<'a> {
         if server.addresses.is_empty() {
             return None;
         }
-        // Nor does it say anything about the server if our own limit refuses the dial.
+        // Retry if our own limiter refused the dial, which says nothing about the server.
         for _ in 0..2 {
             self.wait_to_dial(server.id).await;
             let refused = limiter.refused_dials();

@@ -46,7 +46,7 @@ pub(in crate::public) struct Announcement<'a> {
     pub multihash: &'a [u8],
     pub since: i64,
     pub is_root: bool,
-    /// It is withdrawn with this node.
+    /// The announcement is withdrawn together with this node.
     pub owner: u32,
 }
 
@@ -125,7 +125,7 @@ impl LinkStack {
 /// The part of the graph that answers strangers and the announcer, on any thread.
 #[derive(Default)]
 pub(in crate::public) struct PublicBlocks {
-    /// Secret, so that nobody can crowd one key. A key only says where to look for the whole multihash.
+    /// Secret, so that nobody can craft collisions. A key only locates rows; the full multihash is compared.
     keys: RandomState,
     shards: [Table; SHARDS],
     /// The announcements, by their position in the DHT.
@@ -189,7 +189,7 @@ struct Nodes {
     branches: RoaringBitmap,
     kept: RefCounts,
     roots: RoaringBitmap,
-    /// Roots that are only kept.
+    /// Roots that are kept but no longer served.
     withdrawn: RoaringBitmap,
     created: u32,
     forgotten: u32,
@@ -267,7 +267,7 @@ impl Graph {
         Ok(node)
     }
 
-    /// Stops serving what only the other roots reach.
+    /// Withdraws the roots that are not in `wanted`, and everything that only they reach.
     pub fn retain_roots(&mut self, wanted: &RoaringBitmap) -> Result<()> {
         let Nodes { roots, withdrawn, blocks, children, announcements, branches, to_announce, .. } =
             &mut self.nodes;
@@ -287,7 +287,7 @@ impl Graph {
         Ok(())
     }
 
-    /// Has the next steps look again for blocks that were missing.
+    /// Makes the next steps retry the blocks that were missing.
     pub fn retry_missing(&mut self) {
         self.nodes.retries_postponed = true;
     }
@@ -307,7 +307,7 @@ impl Graph {
         self.nodes.pending = LinkStack::default();
         self.nodes.postponed.0.shrink_to_fit();
         match self.spill(self.idle) {
-            // Everything is served all the same, from memory.
+            // A failed spill is harmless: the rows are still served from memory.
             Err(error) if error.kind() != Kind::Corrupt => Ok(false),
             other => other,
         }
@@ -329,7 +329,7 @@ impl Graph {
             }
             return Ok(());
         }
-        // Before the store is asked, which may cost a seek for each unchanged file of a folder.
+        // Check the graph before the store, which may cost a seek for each unchanged file of a folder.
         let name = link.name(None);
         if let Some(node) = nodes.find(&name)? {
             nodes.add_child(parent, node);
@@ -467,7 +467,7 @@ fn propagate(
 ) -> Result<RoaringBitmap> {
     let mut open = RoaringBitmap::from_iter(nodes.iter().filter(|node| count(*node)));
     let mut changed = RoaringBitmap::new();
-    // The lowest first, which is the order of the files.
+    // Lowest first, to read the files sequentially.
     while let Some(node) = open.min() {
         open.remove(node);
         changed.insert(node);

@@ -1,4 +1,4 @@
-//! Sorted rows in a file that is written once. It has no name, so nothing of it outlives the process.
+//! Sorted rows in a write-once file. The file is unlinked, so it does not outlive the process.
 //!
 //! A page holds a checksum, whole rows, and zeros. A row is the length of its value, its key, its owner and the value.
 
@@ -27,7 +27,7 @@ const WRITING: &str = "writing the list of public blocks in this peer's data fol
 pub(super) struct Row<'a> {
     /// Need not be unique.
     pub key: u32,
-    /// The node with which the row ends.
+    /// The node that owns the row. The row is dropped with it.
     pub owner: u32,
     /// From 1 to 255 bytes.
     pub value: &'a [u8],
@@ -82,7 +82,7 @@ impl RunFolder {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
         let file = rustix::fs::openat(&self.handle, NAME, flags, Mode::RUSR | Mode::WUSR)?;
         rustix::fs::unlinkat(&self.handle, NAME, AtFlags::empty())?;
-        // Otherwise a lookup in the page cache could wake the disk, to record the time.
+        // Otherwise even a cached read could wake the disk to update the access time.
         let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
         Ok(file.into())
     }
@@ -180,29 +180,29 @@ pub(super) struct RunWriter {
     run: Run,
     pages: Vec<u8>,
     /// Bytes left in the last page.
-    room: usize,
+    page_free: usize,
 }
 
 impl RunWriter {
     pub fn new(folder: &RunFolder) -> Result<RunWriter> {
         let seed = RandomState::new().hash_one(()) as u32;
         let run = Run { file: folder.create().context(WRITING)?, first_keys: Vec::new(), last_key: 0, seed };
-        Ok(RunWriter { run, pages: Vec::with_capacity(CHUNK), room: 0 })
+        Ok(RunWriter { run, pages: Vec::with_capacity(CHUNK), page_free: 0 })
     }
 
     /// Rows must come in the order of their keys.
     pub fn push(&mut self, row: Row<'_>) -> Result<()> {
-        if row.size() > self.room {
+        if row.size() > self.page_free {
             if self.pages.len() == CHUNK {
                 self.write().context(WRITING)?;
             }
             self.pages.resize(self.pages.len() + PAGE, 0);
-            self.room = PAGE - CHECKSUM;
+            self.page_free = PAGE - CHECKSUM;
             self.run.first_keys.push(row.key);
         }
-        let start = self.pages.len() - self.room;
+        let start = self.pages.len() - self.page_free;
         row.encode(&mut self.pages[start..]);
-        self.room -= row.size();
+        self.page_free -= row.size();
         self.run.last_key = row.key;
         Ok(())
     }

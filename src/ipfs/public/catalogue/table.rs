@@ -31,11 +31,12 @@ struct Parts {
 
 /// A hash table in a memory map, because the allocator would keep its megabytes after a long walk.
 ///
-/// The map begins with the offset of each bucket's latest row. Each row follows the offset of the previous one, or 0.
+/// The map begins with the offset of each bucket's latest row. Each row is preceded by the offset of the
+/// previous row in its bucket, or 0.
 #[derive(Default)]
 struct RecentRows {
     map: Option<MmapMut>,
-    /// Bytes in use behind the buckets.
+    /// Bytes in use after the buckets.
     size: usize,
 }
 

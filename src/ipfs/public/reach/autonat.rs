@@ -21,13 +21,13 @@ use std::time::Duration;
 const DIAL_REQUEST: &str = "/libp2p/autonat/2/dial-request";
 pub(super) const DIAL_BACK: &str = "/libp2p/autonat/2/dial-back";
 /// A server waits up to 3 s, and then tries for 10.
-const LIMIT: Duration = Duration::from_secs(15);
+const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_TESTERS: usize = 4;
 /// A single node may lie, or have a bad route.
-const FAILURES: usize = 2;
+const REQUIRED_FAILURES: usize = 2;
 const MAX_MESSAGE: usize = 4_096;
-/// The most that a server may ask for before it dials another address than the one that it sees.
-const MAX_PAYMENT: u64 = 100_000;
+/// The most bytes that a server may demand before it dials an address other than the one it sees.
+const MAX_DIAL_DATA: u64 = 100_000;
 
 // The fields of `Message`.
 const REQUEST: u64 = 1;
@@ -39,7 +39,7 @@ const NONCE_TAG: u8 = 2 << 3 | 1;
 const DIAL_ERROR: FieldValue<'_> = FieldValue::Varint(100);
 
 impl PublicNode {
-    /// In random order.
+    /// The connected peers that offer AutoNAT, in random order.
     pub(super) fn testers(&self) -> HashSet<PeerId> {
         let offers_it = |peer: &PeerId| {
             self.host
@@ -53,14 +53,14 @@ impl PublicNode {
     pub(super) async fn test(&self, address: &Multiaddr) -> Option<bool> {
         let mut failures = 0;
         for tester in self.testers().into_iter().take(MAX_TESTERS) {
-            match logged(runtime::timeout(LIMIT, "AutoNAT", self.test_by(tester, address)).await) {
+            match logged(runtime::timeout(TEST_TIMEOUT, "AutoNAT", self.test_by(tester, address)).await) {
                 Some(Some(true)) => return Some(true),
                 Some(Some(false)) => failures += 1,
                 Some(None) => {}
                 // Most likely the connection has died with our previous address.
                 None => self.host.disconnect(tester),
             }
-            if failures == FAILURES {
+            if failures == REQUIRED_FAILURES {
                 break;
             }
         }
@@ -81,22 +81,24 @@ impl PublicNode {
                     let _ = stream.close().await;
                 }
             });
-        let ask = async { request(self.host.open(tester, DIAL_REQUEST, LIMIT).await?, address, nonce).await };
+        let ask = async {
+            request(self.host.open(tester, DIAL_REQUEST, TEST_TIMEOUT).await?, address, nonce).await
+        };
         let has_failed = smol::future::or(ask, futures::FutureExt::map(listen, |()| Ok(false))).await?;
         Ok(if has_arrived.load(Relaxed) { Some(true) } else { has_failed.then_some(false) })
     }
 }
 
-/// Whether the server says that it dialled in vain.
+/// Requests a dial-back. Returns true if the server reports that its dial failed.
 async fn request(mut stream: Stream, address: &Multiaddr, nonce: u64) -> Result<bool> {
     let request = [&nested(1, address.as_ref())[..], &[NONCE_TAG], &nonce.to_le_bytes()].concat();
     write(&mut stream, &nested(REQUEST, &request)).await?;
     let mut answer = read(&mut stream).await?;
     if let Some(FieldValue::Bytes(demand)) = field(&answer, DATA_REQUEST)? {
-        let Some(FieldValue::Varint(bytes @ ..=MAX_PAYMENT)) = field(demand, 2)? else { return Ok(false) };
-        let payment = nested(DATA_RESPONSE, &nested(1, &vec![0; MAX_MESSAGE]));
+        let Some(FieldValue::Varint(bytes @ ..=MAX_DIAL_DATA)) = field(demand, 2)? else { return Ok(false) };
+        let dial_data = nested(DATA_RESPONSE, &nested(1, &vec![0; MAX_MESSAGE]));
         for _ in 0..bytes.div_ceil(MAX_MESSAGE as u64) {
-            write(&mut stream, &payment).await?;
+            write(&mut stream, &dial_data).await?;
         }
         answer = read(&mut stream).await?;
     }

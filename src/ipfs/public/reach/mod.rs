@@ -1,7 +1,7 @@
-//! Whether strangers can connect to this board, and making it so.
+//! Maps a port on the router, and tests whether this board is reachable from outside.
 //!
-//! Each round asks the router for the port again, from discovery on, so a router that has restarted or been replaced needs no
-//! special case. Only another node's dial-back confirms an address: a router's word does not.
+//! Each round repeats discovery and the mapping request, so a restarted or replaced router needs no special
+//! case. An address is confirmed only by another node's dial-back, not by the router's reply.
 
 mod autonat;
 mod header_case;
@@ -24,10 +24,10 @@ use std::time::{Duration, Instant};
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 const SHORTEST_LEASE: Duration = Duration::from_secs(3_600);
 /// How long a round waits for a node that can test us.
-const ENTERING: Duration = Duration::from_secs(10);
+const TESTER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A result that nothing contradicts is tested again in every sixth round.
-const RETEST: u32 = 6;
-const UNMAPPING: Duration = Duration::from_secs(1);
+const RETEST_ROUNDS: u32 = 6;
+const UNMAP_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ReachVerdict {
@@ -39,7 +39,7 @@ pub(super) enum ReachVerdict {
     Firewall(u16),
     Shared,
     SecondRouter(SocketAddr),
-    /// The router does not tell an outer address that is private.
+    /// The router reports no external address, which happens when that address is private.
     NoOuterAddress(u16),
 }
 
@@ -51,7 +51,7 @@ impl ReachVerdict {
         }
     }
 
-    /// Why nobody gets through to `own`, whose connections come from `seen`.
+    /// Diagnoses why `own` is unreachable. `seen` is the address that peers see its connections come from.
     fn unreachable(own: SocketAddr, mapping: Option<PortMapping>, seen: Option<IpAddr>) -> ReachVerdict {
         let is_carrier =
             |ip: IpAddr| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..=127, ..]));
@@ -60,7 +60,7 @@ impl ReachVerdict {
             Some(PortMapping { ip, port, .. }) if ip.is_unspecified() => {
                 ReachVerdict::NoOuterAddress(port.unwrap_or(own.port()))
             }
-            // Providers use 10/8 too, so only this range points to a router of the owner's.
+            // ISPs use 10/8 too, so only 192.168/16 indicates a second router in the home.
             Some(PortMapping { ip, port, .. }) if ip.octets()[..2] == [192, 168] => {
                 ReachVerdict::SecondRouter((ip, port.unwrap_or(own.port())).into())
             }
@@ -113,7 +113,7 @@ impl fmt::Display for ReachVerdict {
 /// What a router answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PortMapping {
-    /// Its outer address; 0.0.0.0 if it has no public one.
+    /// The router's external address; 0.0.0.0 if it has no public one.
     ip: Ipv4Addr,
     /// `None` if it refused.
     port: Option<u16>,
@@ -155,13 +155,14 @@ pub(super) async fn watch(public_node: Arc<PublicNode>) {
     }
     let (mut backoff, mut confirmed) = (Backoff::new(FIRST_RETRY.min(interval), interval), None);
     loop {
-        // In this order: a host that has just started knows only the first of its addresses.
+        // Wait before mapping: a host that has just started knows only the first of its addresses.
         public_node.until_testable().await;
         let (mapping, renewal) = public_node.map(SHORTEST_LEASE.max(interval * 2)).await;
         let mapped = Instant::now();
         let situation = (public_node.candidates(mapping), mapping);
-        confirmed
-            .take_if(|(old, at): &mut (_, Instant)| *old != situation || at.elapsed() >= interval * RETEST);
+        confirmed.take_if(|(old, at): &mut (_, Instant)| {
+            *old != situation || at.elapsed() >= interval * RETEST_ROUNDS
+        });
         if confirmed.is_none() || public_node.host.connected().is_empty() {
             let verdict = public_node.judge(&situation.0, mapping).await;
             confirmed = (!verdict.addresses().is_empty()).then(|| (situation, Instant::now()));
@@ -174,7 +175,7 @@ pub(super) async fn watch(public_node: Arc<PublicNode>) {
 }
 
 impl PublicNode {
-    /// Where the host listens on the way to the Internet.
+    /// The host's IPv4 and global IPv6 listen addresses that face the Internet.
     fn own_addresses(&self) -> [Option<SocketAddr>; 2] {
         let listening: Vec<SocketAddr> = self.host.addresses().iter().filter_map(net::socket_of).collect();
         let own = Vec::from_iter(
@@ -184,7 +185,7 @@ impl PublicNode {
             .map(Option::<&_>::copied)
     }
 
-    /// Also returns when to renew. A lease of zero removes the mappings.
+    /// Requests the port mappings. Returns the IPv4 mapping and when to renew. A lease of zero removes them.
     async fn map(&self, lease: Duration) -> (Option<PortMapping>, Duration) {
         let [four, six] = self.own_addresses().map(|own| own.filter(|_| !self.settings.disable_port_mapping));
         let (before, lease) =
@@ -207,7 +208,8 @@ impl PublicNode {
     pub(super) async fn unmap(&self) {
         if self.settings.public_announce_multiaddress.is_empty() {
             let _ =
-                runtime::timeout(UNMAPPING, "", async { Ok(Box::pin(self.map(Duration::ZERO)).await) }).await;
+                runtime::timeout(UNMAP_TIMEOUT, "", async { Ok(Box::pin(self.map(Duration::ZERO)).await) })
+                    .await;
         }
     }
 
@@ -231,8 +233,8 @@ impl PublicNode {
 
     async fn until_testable(&self) {
         let began = Instant::now();
-        while self.testers().is_empty() && began.elapsed() < ENTERING {
-            runtime::sleep(ENTERING / 50).await;
+        while self.testers().is_empty() && began.elapsed() < TESTER_TIMEOUT {
+            runtime::sleep(TESTER_TIMEOUT / 50).await;
         }
     }
 

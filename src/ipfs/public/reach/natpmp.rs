@@ -9,10 +9,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
 
 const PORT: u16 = 5351;
-/// A datagram may be lost, so each is sent twice.
-const ANSWER: Duration = Duration::from_millis(300);
+/// A request is resent once after this long, in case a datagram was lost.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The rows of one of the kernel's routing tables.
+/// Searches the rows of one of the kernel's routing tables.
 fn routes<T>(table: &str, find: fn(&[&str]) -> Option<T>) -> Option<T> {
     let table = std::fs::read_to_string(format!("/proc/self/net/{table}")).ok()?;
     table.lines().find_map(|line| find(&Vec::from_iter(line.split_whitespace())))
@@ -36,14 +36,14 @@ fn router_v6() -> Option<SocketAddr> {
 }
 
 async fn ask(from: SocketAddr, router: SocketAddr, request: &[u8]) -> Result<Vec<u8>> {
-    let attempt = || runtime::timeout(ANSWER, "NAT-PMP", exchange(Some(from.ip()), router, request));
+    let attempt = || runtime::timeout(REPLY_TIMEOUT, "NAT-PMP", exchange(Some(from.ip()), router, request));
     match attempt().await {
         Err(error) if error.kind() == Kind::Timeout => attempt().await,
         answer => answer,
     }
 }
 
-/// `outer` is the port of the mapping so far.
+/// `outer` is the external port of the existing mapping, if any.
 pub(super) async fn map(
     router: Ipv4Addr,
     own: SocketAddr,
@@ -64,7 +64,7 @@ pub(super) async fn map(
     Ok(PortMapping { ip, port, granted })
 }
 
-/// The outer port, and the lease in seconds.
+/// The external port, and the lease in seconds.
 fn read_mapping(answer: &[u8]) -> Option<(u16, u32)> {
     let [0, 130, 0, 0, _, _, _, _, _, _, high, low, a, b, c, d, ..] = *answer else { return None };
     Some((u16::from_be_bytes([high, low]), u32::from_be_bytes([a, b, c, d])))
@@ -75,7 +75,7 @@ pub(super) async fn pinhole(own: SocketAddr, id: &PeerId, lease: u32) -> Result<
     const MAP: [u8; 4] = [2, 1, 0, 0];
     const TCP: [u8; 4] = [6, 0, 0, 0];
     let (IpAddr::V6(ip), Some(router)) = (own.ip(), router_v6()) else { return Ok(lease) };
-    // Only the same nonce can renew a pinhole, also after a restart.
+    // Renewing a pinhole needs the same nonce, so derive it from the peer id to survive restarts.
     let nonce = Vec::from_iter(id.to_bytes().into_iter().rev().take(12));
     let (ip, port) = (ip.octets(), own.port().to_be_bytes());
     match ask(own, router, &[&MAP[..], &lease.to_be_bytes(), &ip, &nonce, &TCP, &port, &port, &ip].concat())

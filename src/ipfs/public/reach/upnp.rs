@@ -18,25 +18,25 @@ const SSDP: (Ipv4Addr, u16) = (Ipv4Addr::new(239, 255, 255, 250), 1900);
 const SEARCH: &str =
     "M-SEARCH * HTTP/1.1\r\nHOST: 239.255.255.250:1900\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\n\
                       ST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n\r\n";
-const ANSWER: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_BODY: usize = 64 << 10;
 /// The parser recurses, so this also bounds its stack.
 const MAX_NODES: u32 = 1_500;
-/// Other boards behind the same router may have the first ones.
-const PORTS: usize = 8;
+/// Other boards behind the same router may have taken the first ports.
+const MAX_ATTEMPTS: usize = 8;
 const PORT_TAKEN: &str = "718";
 const ONLY_PERMANENT_LEASES: &str = "725";
 /// What some routers answer instead of [`ONLY_PERMANENT_LEASES`].
 const INVALID_ARGUMENTS: &str = "402";
 
-/// `outer` is the port of the mapping so far.
+/// `outer` is the external port of the existing mapping, if any.
 pub(super) async fn map(
     router: Ipv4Addr,
     own: SocketAddr,
     outer: Option<u16>,
     lease: u32,
 ) -> Result<PortMapping> {
-    let description = runtime::timeout(ANSWER, "UPnP", discover(router, own)).await?;
+    let description = runtime::timeout(REPLY_TIMEOUT, "UPnP", discover(router, own)).await?;
     runtime::unblock(move || {
         // A router may offer several connections, of which one is up.
         let offered = UpnpService::all(&description)?
@@ -88,7 +88,7 @@ fn text<'a>(within: Node<'a, '_>, name: &str) -> Option<&'a str> {
 
 impl UpnpService {
     fn all(description: &Uri) -> Result<Vec<UpnpService>> {
-        let config = web::config().proxy(None).max_redirects(0).timeout_global(Some(ANSWER)).build();
+        let config = web::config().proxy(None).max_redirects(0).timeout_global(Some(REPLY_TIMEOUT)).build();
         let agent = ureq::Agent::with_parts(
             config,
             ().chain(TcpConnector::default()).chain(HeaderCase),
@@ -167,7 +167,7 @@ impl UpnpService {
                 && field("NewInternalPort")? == own.port().to_string())
         };
         let mut port = outer.unwrap_or(own.port());
-        for _ in 0..PORTS {
+        for _ in 0..MAX_ATTEMPTS {
             let mut arguments = key(port);
             arguments.extend([
                 ("InternalPort", own.port().to_string()),
@@ -213,7 +213,8 @@ mod tests {
         url
     }
 
-    /// It is controlled on another port, minds the case of headers, has only permanent leases, and renews nothing.
+    /// A router with its control URL on another port, case-sensitive headers, only permanent leases, and no
+    /// renewal.
     fn fussy_router() -> Uri {
         let mut clients = HashMap::new();
         let control = serve(move |request| {

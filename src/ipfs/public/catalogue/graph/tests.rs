@@ -70,7 +70,7 @@ impl Board for MemoryBoard {
     }
 }
 
-/// One that moves its rows to files almost at once.
+/// A graph that spills its rows to files almost at once.
 fn small_graph() -> (tempfile::TempDir, Graph) {
     let folder = tempfile::tempdir().unwrap();
     let mut graph = Graph::new(RunFolder::open(folder.path()).unwrap(), Provide::All);
