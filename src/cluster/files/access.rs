@@ -62,7 +62,7 @@ impl Files {
     /// Gives every user a private folder.
     pub(crate) async fn make_homes(&self) -> Result<()> {
         for (key, user) in &self.service.local.accounts().roster()?.users {
-            let arrival = match self.home(key)? {
+            let incoming = match self.home(key)? {
                 Some(node) if node.folder == REMOVED => IncomingEntry::moved(node),
                 Some(_) => continue,
                 None => {
@@ -77,7 +77,7 @@ impl Files {
                 }
             };
             // The folder may have been created, or its user removed, since the lookups above.
-            if arrival.is_new && self.home(key)?.is_some()
+            if incoming.is_new && self.home(key)?.is_some()
                 || self.service.local.accounts().roster()?.users.get(key) != Some(user)
             {
                 continue;
@@ -85,7 +85,7 @@ impl Files {
             let name = Name::new(&user.name).or_else(|_| Name::new("private"))?;
             self.place(
                 &[],
-                &arrival,
+                &incoming,
                 &WriteTarget { folder: ROOT, name: Some(name), taken: OnConflict::KeepBoth, merge: false },
             )
             .await?;

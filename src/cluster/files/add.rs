@@ -246,7 +246,7 @@ struct CurrentFile {
     attributes: Attributes,
     importer: FileImporter,
     bytes: u64,
-    told: u64,
+    reported: u64,
 }
 
 impl UploadImport {
@@ -264,10 +264,10 @@ impl UploadImport {
                     }
                     file.importer.push(&data, self.upload.sink()).await?;
                     file.bytes += data.len() as u64;
-                    if self.options.progress && file.bytes - file.told >= PROGRESS_BYTES {
-                        file.told = file.bytes;
+                    if self.options.progress && file.bytes - file.reported >= PROGRESS_BYTES {
+                        file.reported = file.bytes;
                         let line = progress(file.path.as_ref(), file.bytes);
-                        self.tell(line).await?;
+                        self.send_line(line).await?;
                     }
                 }
                 AddPart::Begin { path, kind, attributes } => {
@@ -286,7 +286,7 @@ impl UploadImport {
                     match kind {
                         PartKind::File => {
                             let importer = FileImporter::new(self.import.clone(), self.kept(attributes));
-                            current = Some(CurrentFile { path, attributes, importer, bytes: 0, told: 0 });
+                            current = Some(CurrentFile { path, attributes, importer, bytes: 0, reported: 0 });
                         }
                         PartKind::Directory => {
                             // An unnamed folder is the root of the upload and contains all later parts.
@@ -326,9 +326,9 @@ impl UploadImport {
     }
 
     async fn end_file(&mut self, listing: &mut UploadListing, file: CurrentFile) -> Result<()> {
-        if self.options.progress && (file.bytes > file.told || file.bytes == 0) {
+        if self.options.progress && (file.bytes > file.reported || file.bytes == 0) {
             let line = progress(file.path.as_ref(), file.bytes);
-            self.tell(line).await?;
+            self.send_line(line).await?;
         }
         let done = file.importer.finish(self.upload.sink()).await?;
         self.place(listing, file.path, EntryKind::File, done, file.attributes).await
@@ -351,7 +351,7 @@ impl UploadImport {
             return self.keep_for_commit(&item).await;
         }
         listing.add(&item).await?;
-        self.tell(self.line(item.path.as_ref(), &item.dag)).await
+        self.send_line(self.line(item.path.as_ref(), &item.dag)).await
     }
 
     async fn keep_for_commit(&mut self, item: &UploadItem) -> Result<()> {
@@ -388,7 +388,7 @@ impl UploadImport {
                     (line.path, line.renamed) = (Some(placed.path), placed.renamed);
                 }
             }
-            self.tell(line).await?;
+            self.send_line(line).await?;
         }
         committing.done();
         Ok(())
@@ -439,7 +439,7 @@ impl UploadImport {
         }
     }
 
-    async fn tell(&self, line: AddedOutput) -> Result<()> {
+    async fn send_line(&self, line: AddedOutput) -> Result<()> {
         self.lines.send(Ok(line)).await.map_err(|_| Error::cancelled("the client disconnected"))
     }
 }

@@ -97,10 +97,10 @@ impl ImportSummary {
         self.changed += other.changed;
         self.unchanged += other.unchanged;
         self.refused += other.refused;
-        let room = MAX_TOLD.saturating_sub(self.errors.len());
-        self.errors.extend(other.errors.into_iter().take(room));
-        let room = MAX_TOLD.saturating_sub(self.notes.len());
-        self.notes.extend(other.notes.into_iter().take(room));
+        let remaining = MAX_TOLD.saturating_sub(self.errors.len());
+        self.errors.extend(other.errors.into_iter().take(remaining));
+        let remaining = MAX_TOLD.saturating_sub(self.notes.len());
+        self.notes.extend(other.notes.into_iter().take(remaining));
     }
 
     fn refuse(&mut self, line: u64, error: &Error) {
@@ -145,12 +145,12 @@ struct ShrinkingPin {
 #[derive(Default)]
 struct CheckedBatch {
     ready: Vec<ReadyPin>,
-    asks: Vec<ShrinkingPin>,
+    shrinking: Vec<ShrinkingPin>,
     /// Lines that change added entries, by their numbers.
     repins: Vec<(u64, Cid, PinOptions)>,
     /// Whether any pin in the batch has an expiry.
     expires: bool,
-    told: ImportSummary,
+    summary: ImportSummary,
 }
 
 /// A batch whose commit is under way.
@@ -163,7 +163,7 @@ struct PendingBatch {
 /// The batches in flight, in line order, and the totals of the finished ones.
 #[derive(Default)]
 struct PendingBatches {
-    under_way: VecDeque<PendingBatch>,
+    in_flight: VecDeque<PendingBatch>,
     total: ImportSummary,
     /// Everything up to this line is done.
     upto: u64,
@@ -172,14 +172,14 @@ struct PendingBatches {
 
 impl PendingBatches {
     /// Waits until at most `left` batches are under way.
-    async fn land(&mut self, left: usize) -> Result<()> {
-        while self.under_way.len() > left {
-            let Some(flight) = self.under_way.pop_front() else { break };
-            match flight.task.await {
+    async fn drain_to(&mut self, left: usize) -> Result<()> {
+        while self.in_flight.len() > left {
+            let Some(pending_batch) = self.in_flight.pop_front() else { break };
+            match pending_batch.task.await {
                 Ok(done) => {
                     self.total.add(done);
                     if self.failed.is_none() {
-                        self.upto = flight.last;
+                        self.upto = pending_batch.last;
                     }
                 }
                 Err(error) => drop(self.failed.get_or_insert(error)),
@@ -189,7 +189,7 @@ impl PendingBatches {
     }
 
     fn have(&self, checked: &CheckedBatch) -> bool {
-        checked.cids().any(|cid| self.under_way.iter().any(|flight| flight.cids.contains(cid)))
+        checked.cids().any(|cid| self.in_flight.iter().any(|pending_batch| pending_batch.cids.contains(cid)))
     }
 }
 
@@ -215,25 +215,25 @@ impl FileService {
         self.metrics.until_settled(fewest).await;
         // Lines whose pins exist are skipped, so the state must include every acknowledged unpin.
         self.local.catch_up().await?;
-        let mut flights = PendingBatches::default();
+        let mut pending = PendingBatches::default();
         let importer = Arc::new(Importer { files: self.view(by), options });
-        let ended = self.take_all(lines, importer.clone(), &mut flights).await;
-        let landed = flights.land(0).await;
-        let PendingBatches { total, upto, .. } = flights;
+        let ended = self.take_all(lines, importer.clone(), &mut pending).await;
+        let drained = pending.drain_to(0).await;
+        let PendingBatches { total, upto, .. } = pending;
         if importer.options.is_public() && total.added + total.changed > 0 {
             let action =
                 format!("pinned a list as public ({} added, {} changed)", total.added, total.changed);
             Box::pin(importer.files.audit(&action)).await;
         }
         let first = total.errors.first().map(|r| format!("line {}: {}", r.line, r.error)).unwrap_or_default();
-        match ended.and(landed) {
+        match ended.and(drained) {
             Ok(()) if total.refused > 0 && total.refused == total.lines => {
                 Err(Error::invalid(format!("none of {} lines is a pin; {first}", total.lines)))
             }
             Ok(()) => Ok(total),
             Err(error) => {
-                let told = if first.is_empty() { first } else { format!("; first refused: {first}") };
-                Err(Error::new(error.kind(), format!("{}; {}{told}", error.message(), total.so_far(upto))))
+                let detail = if first.is_empty() { first } else { format!("; first refused: {first}") };
+                Err(Error::new(error.kind(), format!("{}; {}{detail}", error.message(), total.so_far(upto))))
             }
         }
     }
@@ -250,7 +250,7 @@ impl FileService {
         self: &Arc<Self>,
         entries: S,
         importer: Arc<Importer>,
-        flights: &mut PendingBatches,
+        pending: &mut PendingBatches,
     ) -> Result<()>
     where
         S: Stream<Item = Result<ListEntry>> + Unpin,
@@ -262,12 +262,13 @@ impl FileService {
         while let Some(batch) = reader.next().await? {
             let last = batch.last().map_or(0, ListEntry::line);
             let batch = Arc::new(
-                self.looked_up(batch, Some(&importer.files).filter(|_| importer.options.is_public())).await,
+                self.resolve_paths(batch, Some(&importer.files).filter(|_| importer.options.is_public()))
+                    .await,
             );
             let mut checked = self.check_lines(batch.clone(), importer.clone()).await?;
-            if flights.have(&checked) {
+            if pending.have(&checked) {
                 // A batch in flight changes one of these CIDs: wait for it, then check again.
-                flights.land(0).await?;
+                pending.drain_to(0).await?;
                 checked = self.check_lines(batch, importer.clone()).await?;
             }
             if checked.expires && !clocks {
@@ -278,26 +279,26 @@ impl FileService {
                 let cids = Vec::from_iter(checked.cids().copied());
                 Timers(&self.local).start_for_pins(&cids, &importer.options).await?;
             }
-            refused += checked.told.refused;
-            lines += checked.told.lines;
+            refused += checked.summary.refused;
+            lines += checked.summary.lines;
             let cids = checked.cids().copied().collect();
             let service = self.clone();
             let files = importer.files.clone();
             let task = runtime::spawn(async move { service.commit_batch(checked, files).await });
-            flights.under_way.push_back(PendingBatch { last, cids, task });
+            pending.in_flight.push_back(PendingBatch { last, cids, task });
             if refused >= MAX_REFUSED && refused > lines / 2 {
                 return Err(Error::invalid(format!(
                     "{refused} of {lines} lines were rejected: this is not a list of pins with one CID or one JSON \
                      pin per line"
                 )));
             }
-            flights.land(IN_FLIGHT - 1).await?;
+            pending.drain_to(IN_FLIGHT - 1).await?;
         }
         Ok(())
     }
 
     /// Resolves the paths in a batch to CIDs. With a `publisher`, lookups may use the public network.
-    async fn looked_up(&self, batch: Vec<ListEntry>, publisher: Option<&Files>) -> Vec<ListEntry> {
+    async fn resolve_paths(&self, batch: Vec<ListEntry>, publisher: Option<&Files>) -> Vec<ListEntry> {
         let is_path = |what: &ContentPath| what.root_cid().is_none() || !what.names.is_empty();
         if !batch.iter().any(|entry| matches!(entry, ListEntry::Pin { pin, .. } if is_path(&pin.what))) {
             return batch;
@@ -359,16 +360,16 @@ impl FileService {
                 }
                 ListEntry::Pin { pin, .. } => self.listed(pin, options),
                 ListEntry::Note { text, .. } => {
-                    checked.told.notes.push(LineNote { line, text: text.clone() });
+                    checked.summary.notes.push(LineNote { line, text: text.clone() });
                     continue;
                 }
                 ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
-            checked.told.lines += 1;
+            checked.summary.lines += 1;
             let mut pin = match wanted.and_then(|pin| files.check_claim(&pin.cid, pin.mark()).map(|()| pin)) {
                 Ok(pin) => pin,
                 Err(error) => {
-                    checked.told.refuse(line, &error);
+                    checked.summary.refuse(line, &error);
                     continue;
                 }
             };
@@ -382,7 +383,7 @@ impl FileService {
             let new = existing.is_none();
             // The line only provides the pin for the file entries that follow it.
             if is_for_files && existing.as_ref().is_some_and(|old| old.mode == PinMode::Recursive) {
-                checked.told.unchanged += 1;
+                checked.summary.unchanged += 1;
                 continue;
             }
             if let Some(old) =
@@ -393,12 +394,12 @@ impl FileService {
                 } else if overrides::apply(old, &pin, options) != *old || !files.keeps_for_good(old) {
                     checked.repins.push((line, cid, options.clone()));
                 } else {
-                    checked.told.unchanged += 1;
+                    checked.summary.unchanged += 1;
                 }
                 continue;
             }
             if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
-                let mut kept = as_it_is(old, &pin);
+                let mut kept = keep_existing(old, &pin);
                 // Upgrade a direct pin if the line asks for a recursive one. A bare CID does not specify a
                 // mode.
                 let has_mode = !matches!(entry, ListEntry::Pin { pin, .. } if pin.direct.is_none());
@@ -412,7 +413,7 @@ impl FileService {
                 }
                 pin = overrides::apply(&kept, &pin, options);
                 if pin == *old {
-                    checked.told.unchanged += 1;
+                    checked.summary.unchanged += 1;
                     continue;
                 }
                 if pin == kept {
@@ -425,21 +426,21 @@ impl FileService {
             if let Err(error) =
                 factors.and_then(|()| pin.check()).and_then(|()| crate::pins::check_expiry(&pin))
             {
-                checked.told.refuse(line, &error);
+                checked.summary.refuse(line, &error);
                 continue;
             }
             checked.expires |= !pin.expire_at.is_zero();
             let ready = ReadyPin { line, pin, new };
             // An earlier line of this batch will change this pin, and its holders are not known yet.
-            let open = checked.asks.iter().any(|asks| asks.ready.pin.cid == cid);
+            let open = checked.shrinking.iter().any(|shrinking| shrinking.ready.pin.cid == cid);
             match settle(ready, existing, open, options, &candidates) {
-                Ok(PinDecision::Unchanged) => checked.told.unchanged += 1,
+                Ok(PinDecision::Unchanged) => checked.summary.unchanged += 1,
                 Ok(PinDecision::Ready(ready)) => {
                     drafted.insert(cid, checked.ready.len());
                     checked.ready.push(*ready);
                 }
-                Ok(PinDecision::Asks(asks)) => checked.asks.push(*asks),
-                Err(error) => checked.told.refuse(line, &error),
+                Ok(PinDecision::Asks(shrinking)) => checked.shrinking.push(*shrinking),
+                Err(error) => checked.summary.refuse(line, &error),
             }
         }
         Ok(checked)
@@ -511,20 +512,20 @@ impl FileService {
 
     /// Commits a checked batch. If it conflicts with a concurrent change, its pins are retried one by one.
     async fn commit_batch(&self, checked: CheckedBatch, files: Files) -> Result<ImportSummary> {
-        let CheckedBatch { mut ready, asks, repins, mut told, .. } = checked;
+        let CheckedBatch { mut ready, shrinking, repins, mut summary, .. } = checked;
         for (line, cid, options) in repins {
             match Box::pin(files.pin(cid, options)).await {
-                Ok(_) => told.changed += 1,
-                Err(error) if error.kind().is_deterministic() => told.refuse(line, &error),
+                Ok(_) => summary.changed += 1,
+                Err(error) if error.kind().is_deterministic() => summary.refuse(line, &error),
                 Err(error) => return Err(error),
             }
         }
         let candidates = self.metrics.candidate_set();
-        for ShrinkingPin { ready: mut one, existing } in asks {
+        for ShrinkingPin { ready: mut one, existing } in shrinking {
             let current = self.placement.holders_to_keep(&existing, one.pin.replication_max).await;
             match allocated(&mut one.pin, &current, &[], &candidates) {
                 Ok(()) => ready.push(one),
-                Err(error) => told.refuse(one.line, &error),
+                Err(error) => summary.refuse(one.line, &error),
             }
         }
         // If two lines have the same CID, the later one wins.
@@ -537,12 +538,14 @@ impl FileService {
             let change =
                 if self.local.has_claims() { PinChange::Claim(pins) } else { PinChange::PutMany(pins) };
             match self.local.consensus.propose(Command::Pin(change)).await {
-                Ok(_) => now.iter().for_each(|ready| told.count(ready)),
+                Ok(_) => now.iter().for_each(|ready| summary.count(ready)),
                 Err(error) if error.kind() == Kind::Conflict => {
                     for ready in now {
                         match self.pins.commit(ready.pin.clone()).await {
-                            Ok(_) => told.count(ready),
-                            Err(error) if error.kind() == Kind::Conflict => told.refuse(ready.line, &error),
+                            Ok(_) => summary.count(ready),
+                            Err(error) if error.kind() == Kind::Conflict => {
+                                summary.refuse(ready.line, &error)
+                            }
                             Err(error) => return Err(error),
                         }
                     }
@@ -550,7 +553,7 @@ impl FileService {
                 Err(error) => return Err(error),
             }
         }
-        Ok(told)
+        Ok(summary)
     }
 }
 
@@ -566,13 +569,13 @@ impl ImportSummary {
 
 impl CheckedBatch {
     fn cids(&self) -> impl Iterator<Item = &Cid> {
-        let pins = self.ready.iter().chain(self.asks.iter().map(|asks| &asks.ready));
+        let pins = self.ready.iter().chain(self.shrinking.iter().map(|shrinking| &shrinking.ready));
         pins.map(|ready| &ready.pin.cid).chain(self.repins.iter().map(|(_, cid, _)| cid))
     }
 }
 
 /// Keeps an existing pin, but clears its expiry if the list gives none, and names it if it has no name.
-fn as_it_is(old: &Pin, wanted: &Pin) -> Pin {
+fn keep_existing(old: &Pin, wanted: &Pin) -> Pin {
     let expire_at = if wanted.expire_at.is_zero() { Timestamp::ZERO } else { old.expire_at };
     let name = if old.name.is_empty() { &wanted.name } else { &old.name };
     Pin { name: name.clone(), expire_at, only_requested: false, ..old.clone() }

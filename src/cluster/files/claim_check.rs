@@ -72,10 +72,10 @@ impl Files {
             let files = self.clone();
             let ids = runtime::unblock(move || {
                 let mut ids = Vec::new();
-                let note = |trail: NodePath| {
-                    let is_absent = trail.node.cid().is_some_and(|cid| absent.contains(&cid));
-                    if is_absent && trail.is_promised() && files.kept_by(&trail.node)? == Some(pin) {
-                        ids.push(trail.node.id);
+                let note = |path: NodePath| {
+                    let is_absent = path.node.cid().is_some_and(|cid| absent.contains(&cid));
+                    if is_absent && path.is_promised() && files.kept_by(&path.node)? == Some(pin) {
+                        ids.push(path.node.id);
                     }
                     Ok(false)
                 };
@@ -95,8 +95,8 @@ impl Files {
     }
 
     async fn mend(&self, batch: &mut OpBatch, id: EntryId, kept_by: Option<Cid>) -> Result<()> {
-        let Some(trail) = self.tree.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
-        let record = match self.own_pin(&trail)? {
+        let Some(path) = self.tree.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
+        let record = match self.own_pin(&path)? {
             Some(pin) => {
                 // If too few boards are available, allocate to all of them. The leader trims the list later.
                 let on_all = || Pin { allocations: self.service.local.holder_ids(), ..pin.clone() };
@@ -107,7 +107,7 @@ impl Files {
                         .encode(),
                 )
             }
-            None if trail.node.is_folder() => None,
+            None if path.node.is_folder() => None,
             None => return Ok(()),
         };
         log::warn!(target: "cluster", "no pin covers the entry {id:016x}: giving it one");

@@ -24,8 +24,8 @@ impl Files {
     }
 
     /// How many copies something should have.
-    pub fn copies(&self, trail: &NodePath) -> ReplicationFactors {
-        trail.copies().unwrap_or(self.default_copies())
+    pub fn copies(&self, path: &NodePath) -> ReplicationFactors {
+        path.copies().unwrap_or(self.default_copies())
     }
 
     /// About how many bytes still fit into a folder, by its quota and the boards' free space.
@@ -122,8 +122,8 @@ impl Files {
                 retrying: false,
             });
         };
-        let stands = self.summaries_of(&pins).await;
-        let worst = stands
+        let summaries = self.summaries_of(&pins).await;
+        let worst = summaries
             .into_iter()
             .min_by_key(|summary| (summary.status == RequestStatus::Pinned, summary.copies));
         Ok(worst.unwrap_or(ReplicaSummary {

@@ -21,19 +21,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest wait for a block from another board.
-const FETCH: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Entries of a folder whose first blocks are read at once.
-const AT_ONCE: usize = 16;
+const CONCURRENT_READS: usize = 16;
 /// Folder blocks per write.
-const TOGETHER: usize = 64;
+const BLOCKS_PER_WRITE: usize = 64;
 
-pub(crate) fn entry_of(name: &str, body: EntryKind, done: &ImportedDag, about: Attributes) -> Result<Entry> {
+pub(crate) fn entry_of(
+    name: &str,
+    body: EntryKind,
+    done: &ImportedDag,
+    attributes: Attributes,
+) -> Result<Entry> {
     let new = new_entry(name, body)?;
     Ok(Entry {
         content: Some(ContentRef { cid: StoredCid(done.cid), dag_size: done.dag_size }),
         size: done.file_size,
-        modified: about.nanos().unwrap_or(new.modified),
-        mode: about.mode,
+        modified: attributes.nanos().unwrap_or(new.modified),
+        mode: attributes.mode,
         ..new
     })
 }
@@ -119,7 +124,7 @@ impl Files {
                     async move { Ok((link.size, unixfs::describe(&*reader, link).await?)) }
                 },
             );
-            let mut links = futures::StreamExt::boxed(links.try_buffered(AT_ONCE));
+            let mut links = futures::StreamExt::boxed(links.try_buffered(CONCURRENT_READS));
             while let Some((dag_size, found)) = links.try_next().await? {
                 if subtree.len() >= most {
                     return Err(Error::too_large(format!(
@@ -146,7 +151,7 @@ impl BlockGetter for TimeoutGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         match inline_content(cid) {
             Some(content) => Ok(Bytes::copy_from_slice(content)),
-            None => pinfold_ipfs::slow_disk::get_within(&*self.0, cid, FETCH).await,
+            None => pinfold_ipfs::slow_disk::get_within(&*self.0, cid, FETCH_TIMEOUT).await,
         }
     }
 
@@ -175,7 +180,7 @@ impl BlockSink for LocalSink {
     async fn put(&mut self, block: Block) -> Result<()> {
         self.blocks.push(block);
         match self.blocks.len() {
-            TOGETHER.. => self.flush().await,
+            BLOCKS_PER_WRITE.. => self.flush().await,
             _ => Ok(()),
         }
     }

@@ -16,8 +16,9 @@ impl Files {
 
     /// Creates whichever folders of a path are missing.
     pub async fn make_folders(&self, path: &TreePath, form: FolderForm) -> Result<()> {
-        let exists =
-            |path: &TreePath| Ok::<_, Error>(self.find(path)?.is_some_and(|trail| trail.node.is_folder()));
+        let exists = |path: &TreePath| {
+            Ok::<_, Error>(self.find(path)?.is_some_and(|node_path| node_path.node.is_folder()))
+        };
         if exists(path)? {
             return Ok(());
         }
@@ -39,7 +40,7 @@ impl Files {
 
     pub async fn rename(&self, from: NodePath, to: &WriteTarget) -> Result<PlacedEntry> {
         self.check_movable(&from, to.folder)?;
-        let first = self.check_way(&from, to)?;
+        let first = self.check_destination(&from, to)?;
         self.place(&first, &IncomingEntry::moved(from.node), to).await
     }
 
@@ -68,7 +69,7 @@ impl Files {
     }
 
     async fn copy_once(&self, from: &NodePath, to: &WriteTarget, deep: bool) -> Result<PlacedEntry> {
-        let first = self.check_way(from, to)?;
+        let first = self.check_destination(from, to)?;
         let user = if let Viewer::User(user) = &self.principal.viewer { Some(user) } else { None };
         // A member's copy of a restricted folder shares the quota of their private folder.
         let member =
@@ -86,7 +87,7 @@ impl Files {
     }
 
     /// Refuses to move or copy an entry into itself or over an ancestor. Returns any extra operations needed.
-    fn check_way(&self, from: &NodePath, to: &WriteTarget) -> Result<Vec<Op>> {
+    fn check_destination(&self, from: &NodePath, to: &WriteTarget) -> Result<Vec<Op>> {
         let folder = self.folder_of(to)?;
         let key = to.name.as_ref().map_or(&from.node.key, |name| &name.key);
         let is_above = from.above.iter().any(|above| above.folder == to.folder && above.key == *key);

@@ -18,11 +18,11 @@ use pinfold_state::Pin;
 use std::collections::{BTreeSet, HashMap};
 
 /// Eviction starts when a store reaches the first percentage, and brings it down to the second.
-const LOW: [u64; 2] = [95, 90];
+const WATERMARKS: [u64; 2] = [95, 90];
 /// Consecutive checks at which a store must be that full: another program may need the space only briefly.
-const LOOKS: u32 = 10;
+const FULL_CHECKS: u32 = 10;
 /// How long users are notified of an early deletion, in seconds.
-const TOLD: i64 = 24 * 3_600;
+const NOTICE_SECS: i64 = 24 * 3_600;
 
 /// The number of consecutive checks at which each board was nearly full.
 pub(super) type SpacePressure = HashMap<PeerId, u32>;
@@ -55,7 +55,7 @@ impl FileService {
             .note(LeaderNote::Squeezed)?
             .and_then(|at| at.try_into().ok())
             .map(i64::from_be_bytes);
-        Ok(at.is_some_and(|at| Timestamp::now().secs.saturating_sub(at) < TOLD))
+        Ok(at.is_some_and(|at| Timestamp::now().secs.saturating_sub(at) < NOTICE_SECS))
     }
 }
 
@@ -76,7 +76,7 @@ impl Files {
         let is_releasing = !self.tree.is_empty(DISCARDED)?
             || self.tree.note(LeaderNote::Review)?.is_some()
             || !unsettled(&self.tree)?.is_empty();
-        let board = pressure.iter().find(|(_, looks)| **looks >= LOOKS).map(|(board, _)| *board);
+        let board = pressure.iter().find(|(_, checks)| **checks >= FULL_CHECKS).map(|(board, _)| *board);
         let Some(board) = board.filter(|_| !is_releasing) else { return Ok(()) };
         // Wait for running uploads: if one fails, its space is freed anyway.
         if self.service.is_receiving(board).await {
@@ -139,10 +139,12 @@ impl Files {
 
     /// The nearly full boards, each with the number of bytes to free.
     async fn low_stores(&self) -> HashMap<PeerId, u64> {
-        let is_low = |store: &StoreOf| store.limit > 0 && store.used >= store.limit / 100 * LOW[0];
+        let is_low = |store: &StoreOf| store.limit > 0 && store.used >= store.limit / 100 * WATERMARKS[0];
         let stores = self.service.placement.stores().await.into_iter().filter(is_low);
         stores
-            .filter_map(|store| Some((store.peer.parse().ok()?, store.used - store.limit / 100 * LOW[1])))
+            .filter_map(|store| {
+                Some((store.peer.parse().ok()?, store.used - store.limit / 100 * WATERMARKS[1]))
+            })
             .collect()
     }
 
@@ -232,10 +234,10 @@ impl Files {
         let (tree, now) = (self.tree.clone(), now.clone());
         runtime::unblock(move || {
             let mut needs_some = false;
-            let needs_all = tree.any_user(&pin, |trail| {
-                let stays = trail.area() != REMOVED || !trail.top().is_some_and(|top| now.may_squeeze(top));
+            let needs_all = tree.any_user(&pin, |path| {
+                let stays = path.area() != REMOVED || !path.top().is_some_and(|top| now.may_squeeze(top));
                 needs_some |= stays;
-                Ok(stays && (trail.node.cid() == Some(pin) || trail.node.preview == Some(StoredCid(pin))))
+                Ok(stays && (path.node.cid() == Some(pin) || path.node.preview == Some(StoredCid(pin))))
             })?;
             Ok((needs_some, needs_all))
         })

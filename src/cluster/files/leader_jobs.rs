@@ -17,12 +17,12 @@ use std::time::Duration;
 /// Polling interval for work that a user may be waiting for.
 const TICK: Duration = Duration::from_secs(1);
 /// Maximum interval between checks of the boards' free space.
-const MEASURE: Duration = Duration::from_secs(30);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// A job rests this many times as long as it worked, up to [`LONGEST_REST`] times its normal pause.
 const REST: u32 = 4;
 const LONGEST_REST: u32 = 100;
 /// A staged folder that has not changed for this long was left by a board that died.
-const ABANDONED: Duration = Duration::from_secs(3_600);
+const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
 
 /// One of the leader's jobs, with what it remembers between rounds.
 enum LeaderJob {
@@ -87,8 +87,8 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (LeaderJob::ConvertPins { failures: 0 }, TICK),
         (LeaderJob::ConvertLinks, TICK),
         (LeaderJob::Expire(ages.clone()), interval),
-        (LeaderJob::MakeRoom(ages, SpacePressure::new()), interval.min(MEASURE)),
-        (LeaderJob::DropAbandoned(Vec::new()), ABANDONED),
+        (LeaderJob::MakeRoom(ages, SpacePressure::new()), interval.min(SPACE_CHECK_INTERVAL)),
+        (LeaderJob::DropAbandoned(Vec::new()), ABANDONED_AFTER),
     ];
     let upkeep = |(job, pause)| LeaderWorker {
         files: service.view(Principal::board()),

@@ -68,7 +68,7 @@ impl SharedEntry {
     }
 
     pub fn find(&self, path: &TreePath) -> Result<Option<Node>> {
-        Ok(self.files.tree.descend(self.top.clone(), path)?.map(|trail| trail.node))
+        Ok(self.files.tree.descend(self.top.clone(), path)?.map(|node_path| node_path.node))
     }
 }
 

@@ -15,8 +15,8 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 /// How long a manifest waits for the holders of content that has only just been uploaded, and how often it asks.
-const PATIENCE: Duration = Duration::from_secs(3);
-const POLL: Duration = Duration::from_millis(100);
+const COPY_WAIT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The first line of a manifest.
 #[derive(Serialize, Deserialize)]
@@ -92,7 +92,7 @@ impl Files {
                 .map(ToString::to_string)
                 .collect(),
         };
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + COPY_WAIT;
         let batches = self.walk(&folder.node).try_chunks(Command::MAX_BATCH).map_err(|failed| failed.1);
         let entries = stream::try_unfold(
             (self.clone(), batches, HashSet::new()),
@@ -132,7 +132,7 @@ impl Files {
             if open.is_empty() || Instant::now() >= until {
                 return Ok(stored);
             }
-            runtime::sleep(POLL).await;
+            runtime::sleep(POLL_INTERVAL).await;
         }
     }
 

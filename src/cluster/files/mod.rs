@@ -235,10 +235,10 @@ impl Files {
         self.service.local.consensus().check_version(version::FILES)?;
         let found = self.tree.descend(self.tree.root()?, path)?;
         let window = self.window();
-        let found = found.filter(|trail| {
-            self.principal.sees(trail.access()) && trail.nodes().all(|node| window.shows(node))
+        let found = found.filter(|node_path| {
+            self.principal.sees(node_path.access()) && node_path.nodes().all(|node| window.shows(node))
         });
-        Ok(found.map(|trail| NodePath { node: window.masked(trail.node), ..trail }))
+        Ok(found.map(|node_path| NodePath { node: window.masked(node_path.node), ..node_path }))
     }
 
     pub fn get(&self, path: &TreePath) -> Result<NodePath> {
@@ -263,16 +263,16 @@ impl Files {
         runtime::unblocked(shown.map(move |found| found.map(|(path, node)| (path, mask.masked(node)))))
     }
 
-    pub fn may_write(&self, trail: &NodePath) -> Result<bool> {
-        Ok(self.right(trail)? == AccessLevel::Write)
+    pub fn may_write(&self, path: &NodePath) -> Result<bool> {
+        Ok(self.right(path)? == AccessLevel::Write)
     }
 
     /// What the caller may do with something in any area.
-    fn right(&self, trail: &NodePath) -> Result<AccessLevel> {
-        match trail.top().and_then(|top| Some((top, top.origin.as_ref()?))) {
+    fn right(&self, path: &NodePath) -> Result<AccessLevel> {
+        match path.top().and_then(|top| Some((top, top.origin.as_ref()?))) {
             Some((top, origin)) => self.right_to_set_aside(top, origin),
-            None if self.is_in_scope(trail.node.id)? => {
-                Ok(self.principal.right(self.tree.access(trail)?.as_ref()))
+            None if self.is_in_scope(path.node.id)? => {
+                Ok(self.principal.right(self.tree.access(path)?.as_ref()))
             }
             None => Ok(AccessLevel::None),
         }
@@ -287,8 +287,8 @@ impl Files {
         self.moves.get_or_init(|| self.tree.move_history()).as_ref().map_err(Error::clone)
     }
 
-    pub fn check_write(&self, trail: &NodePath) -> Result<()> {
-        if self.may_write(trail)? {
+    pub fn check_write(&self, path: &NodePath) -> Result<()> {
+        if self.may_write(path)? {
             return Ok(());
         }
         let fix = if self.principal.scope.is_some() {
@@ -296,7 +296,7 @@ impl Files {
         } else {
             "ask the folder's owner"
         };
-        Err(Error::forbidden(format!("you may not change {:?}: {fix}", trail.path())))
+        Err(Error::forbidden(format!("you may not change {:?}: {fix}", path.path())))
     }
 
     /// Catches up with a majority. Call this before reading the entries that a write depends on.

@@ -30,13 +30,13 @@ fn owner(access: Option<&FolderAccess>) -> Option<&String> {
 }
 
 /// Who could read an entry where it is, or where it was removed.
-pub(super) fn readers(trail: &NodePath) -> Option<&FolderAccess> {
-    trail.top().and_then(|top| top.origin.as_ref()).map_or(trail.access(), |origin| origin.access.as_ref())
+pub(super) fn readers(path: &NodePath) -> Option<&FolderAccess> {
+    path.top().and_then(|top| top.origin.as_ref()).map_or(path.access(), |origin| origin.access.as_ref())
 }
 
 /// The entry's retention in seconds, as configured or as recorded when it was removed.
-fn keep(trail: &NodePath) -> Option<u64> {
-    trail.keep().or(trail.top().and_then(|top| top.terms.retention.keep))
+fn keep(path: &NodePath) -> Option<u64> {
+    path.keep().or(path.top().and_then(|top| top.terms.retention.keep))
 }
 
 impl Files {

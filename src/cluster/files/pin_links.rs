@@ -128,8 +128,8 @@ impl Files {
     fn access_to(&self, pin: &Pin) -> Result<Option<FolderAccess>> {
         let mut access = None;
         if !self.tree.shows(pin, &Viewer::Other)? {
-            self.tree.any_user(&pin.cid, |trail| {
-                access = self.tree.access(&trail)?;
+            self.tree.any_user(&pin.cid, |path| {
+                access = self.tree.access(&path)?;
                 Ok(self.principal.viewer.sees(access.as_ref()))
             })?;
         }

@@ -32,8 +32,8 @@ impl Files {
             return Ok(());
         }
         for cid in super::access::forms_of(cid) {
-            if self.tree.any_user(&cid, |trail| {
-                Ok(trail.area() != DISCARDED && trail.remnant().is_none() && !self.may_write(&trail)?)
+            if self.tree.any_user(&cid, |path| {
+                Ok(path.area() != DISCARDED && path.remnant().is_none() && !self.may_write(&path)?)
             })? {
                 return Err(Error::forbidden(format!(
                     "{cid} is in a folder that you may not change: use the path of your own file"
@@ -134,7 +134,7 @@ impl Files {
         };
         let mut entries = self.added(cid).await?;
         // A pin's options are visible to everyone, so they are not applied to entries in restricted folders.
-        entries.retain(|(trail, _)| trail.area() == ROOT && trail.access().is_none());
+        entries.retain(|(path, _)| path.area() == ROOT && path.access().is_none());
         if entries.is_empty() {
             return Ok(None);
         }
@@ -149,10 +149,10 @@ impl Files {
             options.pin_update.is_some() || (options.replication_min, options.replication_max) != (0, 0);
         let is_kept = options.keep.replication_min && options.keep.replication_max;
         let mut batch = OpBatch::default();
-        for (trail, from) in entries {
+        for (path, from) in entries {
             let mut old = record.clone();
-            self.as_pin(&trail, &from)?.describe(&mut old);
-            ReplicationFactors(old.replication_min, old.replication_max) = trail.copies().unwrap_or(files);
+            self.as_pin(&path, &from)?.describe(&mut old);
+            ReplicationFactors(old.replication_min, old.replication_max) = path.copies().unwrap_or(files);
             let mut new = asked.clone();
             keep_open(&mut new, &old, options.keep);
             new.keep_mark(old.mark());
@@ -169,7 +169,7 @@ impl Files {
             let preferred = uploaded_to.unwrap_or(&options.user_allocations);
             let new = self.service.pins.placed(new, Some(&record), preferred).await?;
             let mut ops = self.claim_ops(&unmarked(new))?;
-            ops.push(Op::Repin { id: trail.node.id, from: Box::new(from), to: Box::new(to) });
+            ops.push(Op::Repin { id: path.node.id, from: Box::new(from), to: Box::new(to) });
             self.push(&mut batch, ops).await?;
         }
         self.commit(batch.take()).await?;
@@ -182,9 +182,9 @@ impl Files {
         let files = self.clone();
         runtime::unblock(move || {
             let mut found = Vec::new();
-            files.tree.any_added(&cid, |trail, added| {
-                if files.may_write(&trail)? {
-                    found.push((trail, added));
+            files.tree.any_added(&cid, |path, added| {
+                if files.may_write(&path)? {
+                    found.push((path, added));
                 }
                 Ok(false)
             })?;
@@ -194,9 +194,9 @@ impl Files {
     }
 
     /// The pin options of an added entry. If its claim is unrecorded, they come from the pin's record.
-    pub(super) fn as_pin(&self, trail: &NodePath, added: &AddedClaim) -> Result<AddedClaim> {
-        let record = self.keeper_of(&trail.node)?.filter(Pin::is_only_filed);
-        Ok(match record.filter(|_| trail.node.terms.claim == Claim::Unrecorded) {
+    pub(super) fn as_pin(&self, path: &NodePath, added: &AddedClaim) -> Result<AddedClaim> {
+        let record = self.keeper_of(&path.node)?.filter(Pin::is_only_filed);
+        Ok(match record.filter(|_| path.node.terms.claim == Claim::Unrecorded) {
             Some(record) => AddedClaim { is_presumed: true, ..AddedClaim::of(&record) },
             None => added.clone(),
         })
@@ -255,7 +255,7 @@ impl Files {
 
     /// Whether a pin is there only for files, and one of them is an added entry that does not expire.
     pub(crate) fn keeps_for_good(&self, pin: &Pin) -> bool {
-        let lasts = |trail: NodePath, added: AddedClaim| Ok(trail.area() == ROOT && added.expires.is_none());
+        let lasts = |path: NodePath, added: AddedClaim| Ok(path.area() == ROOT && added.expires.is_none());
         pin.is_only_filed() && self.tree.any_added(&pin.cid, lasts).unwrap_or(false)
     }
 

@@ -105,7 +105,7 @@ impl Files {
     pub fn target_in(&self, folder: &TreePath, taken: OnConflict) -> Result<WriteTarget> {
         let missing =
             || Error::not_found(format!("there is no folder {:?}: create it first", folder.to_string()));
-        let folder = self.find(folder)?.filter(|trail| trail.node.is_folder()).ok_or_else(missing)?;
+        let folder = self.find(folder)?.filter(|path| path.node.is_folder()).ok_or_else(missing)?;
         self.check_write(&folder)?;
         Ok(WriteTarget { folder: folder.node.id, name: None, taken, merge: false })
     }
@@ -122,15 +122,15 @@ impl Files {
     pub(super) async fn place(
         &self,
         first: &[Op],
-        arrival: &IncomingEntry,
+        incoming: &IncomingEntry,
         target: &WriteTarget,
     ) -> Result<PlacedEntry> {
         let mut attempts = 0;
         let mut remnant = None;
         loop {
-            let (mut ops, mut placed) = self.plan(arrival, target, None)?;
-            if placed.entry.id == arrival.entry.id {
-                Box::pin(self.check_arrival(arrival, target)).await?;
+            let (mut ops, mut placed) = self.plan(incoming, target, None)?;
+            if placed.entry.id == incoming.entry.id {
+                Box::pin(self.check_arrival(incoming, target)).await?;
             }
             if let Some(from) = placed.leaves.take() {
                 if remnant.is_none() {
@@ -139,22 +139,22 @@ impl Files {
                 placed.remnant = remnant.as_ref().map(|(_, id)| *id);
                 ops.extend(remnant.iter().flat_map(|(ops, _)| ops.clone()));
             }
-            let heals = self.heals(arrival, &placed, &mut HashMap::new()).await?;
-            ops.extend(heals.then_some(Op::Rekeep(placed.entry.id, arrival.entry.keeper)));
+            let heals = self.heals(incoming, &placed, &mut HashMap::new()).await?;
+            ops.extend(heals.then_some(Op::Rekeep(placed.entry.id, incoming.entry.keeper)));
             let error = match self.commit([first, &ops].concat()).await {
                 Err(error) if error.kind() == Kind::Conflict => error,
                 Err(error) => return Err(self.explain_quota(target, error)),
                 Ok(()) => {
                     if let Some(healed) = self.tree.node(placed.entry.id)?.filter(|_| heals) {
-                        self.rekeep_below(&healed, arrival.entry.keeper).await?;
+                        self.rekeep_below(&healed, incoming.entry.keeper).await?;
                     }
                     return Ok(placed);
                 }
             };
             self.service.local.catch_up().await?;
             attempts += 1;
-            let version = self.tree.node(arrival.entry.id)?.map(|node| node.version);
-            if attempts == ATTEMPTS || version != (!arrival.is_new).then_some(arrival.entry.version) {
+            let version = self.tree.node(incoming.entry.id)?.map(|node| node.version);
+            if attempts == ATTEMPTS || version != (!incoming.is_new).then_some(incoming.entry.version) {
                 return Err(error);
             }
         }
@@ -163,11 +163,11 @@ impl Files {
     /// Whether an upload repeats an entry whose own pin has no copy left.
     async fn heals(
         &self,
-        arrival: &IncomingEntry,
+        incoming: &IncomingEntry,
         placed: &PlacedEntry,
         copies: &mut HashMap<Cid, bool>,
     ) -> Result<bool> {
-        let is_other = placed.entry.id != arrival.entry.id && placed.entry.keeper != arrival.entry.keeper;
+        let is_other = placed.entry.id != incoming.entry.id && placed.entry.keeper != incoming.entry.keeper;
         let old = self.keeper_of(&placed.entry)?.filter(|_| is_other && self.service.local.has_claims());
         let Some(old) = old else { return Ok(false) };
         Ok(!self.has_copy(&old, copies).await)
@@ -185,14 +185,14 @@ impl Files {
     /// `beside`.
     pub(super) fn plan(
         &self,
-        arrival: &IncomingEntry,
+        incoming: &IncomingEntry,
         target: &WriteTarget,
         beside: Option<EntryId>,
     ) -> Result<(Vec<Op>, PlacedEntry)> {
         let folder = self.folder_of(target)?;
-        let mut entry = arrival.entry.clone();
+        let mut entry = incoming.entry.clone();
         let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
-        let repeats = |node: &Node| arrival.repeats(node) && self.principal.sees(node.access());
+        let repeats = |node: &Node| incoming.repeats(node) && self.principal.sees(node.access());
         let (name, old) = choose_name(&self.tree, &entry, &wanted, target, beside, repeats)?;
         let path = joined(&folder.path(), &name.text);
         match target.taken {
@@ -229,7 +229,7 @@ impl Files {
                     .flatten()
                     .chain(properties)
                     .map(|setting| Op::Set(old.node.id, setting));
-                let mut ops: Vec<Op> = self.renewal(&old, arrival)?.into_iter().chain(settings).collect();
+                let mut ops: Vec<Op> = self.renewal(&old, incoming)?.into_iter().chain(settings).collect();
                 // A merge does this itself, once per folder.
                 if beside.is_none() {
                     ops.extend(Files::making_ordinary(&self.folder_of(target)?));
@@ -242,9 +242,9 @@ impl Files {
             self.check_removable(&old)?;
             ops.push(self.removal(&old.node, true));
             is_private |= old.access().is_some() && entry.is_folder();
-            settings = inherit(&mut entry, &old.node, arrival);
+            settings = inherit(&mut entry, &old.node, incoming);
         }
-        let from = if arrival.is_new { None } else { self.tree.trail(entry.id)? };
+        let from = if incoming.is_new { None } else { self.tree.trail(entry.id)? };
         let mut leaves = None;
         if let Some(from) = from {
             if !existed
@@ -257,16 +257,16 @@ impl Files {
             leaves = self.judge_move(&from, &to)?.then(|| Box::new(from.clone()));
         }
         entry.name.clone_from(&name.text);
-        ops.push(if arrival.is_new {
+        ops.push(if incoming.is_new {
             Op::Put { folder: target.folder, key: name.key, entry: entry.clone(), rebuilds: false }
         } else {
             Op::moving(&entry, target.folder, name)
         });
         ops.extend(settings.into_iter().map(|setting| Op::Set(entry.id, setting)));
-        if let Some(added) = entry.terms.claim.added().filter(|_| arrival.is_upload) {
+        if let Some(added) = entry.terms.claim.added().filter(|_| incoming.is_upload) {
             ops.push(Op::Claim(entry.id, entry.terms.claim.clone()));
             // Write the client's name and metadata to the pin's record, even if the CID is already pinned.
-            if !is_private && (arrival.is_named || !added.metadata.is_empty()) {
+            if !is_private && (incoming.is_named || !added.metadata.is_empty()) {
                 ops.push(Op::Repin {
                     id: entry.id,
                     from: Box::new(added.clone()),
@@ -308,21 +308,21 @@ impl Files {
                     Some(there) if there.is_folder() && node.is_folder() => pairs.push((node.id, there.id)),
                     _ => {
                         let key = node.key.clone();
-                        let arrival = IncomingEntry { is_upload: true, ..IncomingEntry::moved(node) };
+                        let incoming = IncomingEntry { is_upload: true, ..IncomingEntry::moved(node) };
                         let (mut ops, placed) = self.plan(
-                            &arrival,
+                            &incoming,
                             &WriteTarget { folder, name: None, taken, merge: false },
                             Some(from),
                         )?;
                         if renamed.len() < RenamedPath::MAX && Name::new(&placed.entry.name)?.key != key {
                             let above = placed.path.rsplit_once('/').unwrap_or_default().0;
                             renamed.push(RenamedPath {
-                                from: joined(above, &arrival.entry.name),
+                                from: joined(above, &incoming.entry.name),
                                 to: placed.path.clone(),
                             });
                         }
-                        if self.heals(&arrival, &placed, &mut copies).await? {
-                            ops.push(Op::Rekeep(placed.entry.id, arrival.entry.keeper));
+                        if self.heals(&incoming, &placed, &mut copies).await? {
+                            ops.push(Op::Rekeep(placed.entry.id, incoming.entry.keeper));
                         }
                         self.push(&mut batch, ops).await?;
                     }
@@ -380,9 +380,9 @@ fn choose_name(
 }
 
 /// Makes an entry inherit from the node that it replaces. Returns the settings to apply once it is placed.
-pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &IncomingEntry) -> Vec<EntrySetting> {
+pub(super) fn inherit(entry: &mut Entry, old: &Node, incoming: &IncomingEntry) -> Vec<EntrySetting> {
     entry.line = old.line;
-    if arrival.is_upload && arrival.is_new && entry.body == old.body {
+    if incoming.is_upload && incoming.is_new && entry.body == old.body {
         entry.mode = entry.mode.or(old.mode);
         entry.properties =
             old.properties.clone().into_iter().chain(std::mem::take(&mut entry.properties)).collect();
@@ -390,7 +390,7 @@ pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &IncomingEntry) ->
     let mut copies = old.copies;
     let pinned = old.terms.claim.added().and_then(|added| added.copies);
     match &mut entry.terms.claim {
-        Claim::Added(added) if arrival.is_upload => added.copies = added.copies.or(pinned),
+        Claim::Added(added) if incoming.is_upload => added.copies = added.copies.or(pinned),
         _ => copies = copies.into_iter().chain(pinned).reduce(ReplicationFactors::highest),
     }
     let mut settings =

@@ -26,11 +26,9 @@ impl Files {
     pub(crate) fn marked_paths(&self) -> Result<Vec<String>> {
         let mut paths = Vec::new();
         for id in self.service.local.publicity()?.entries {
-            let trail = self
-                .tree
-                .trail(id)?
-                .filter(|trail| trail.area() == ROOT && self.principal.sees(trail.access()));
-            paths.extend(trail.map(|trail| trail.path()));
+            let path =
+                self.tree.trail(id)?.filter(|path| path.area() == ROOT && self.principal.sees(path.access()));
+            paths.extend(path.map(|path| path.path()));
         }
         paths.sort_unstable();
         Ok(paths)
@@ -142,16 +140,15 @@ impl Files {
         let files = self.clone();
         let marked = runtime::unblock(move || {
             let mut marked = Vec::new();
-            files.tree.any_user(&cid, |trail| {
-                let is_it =
-                    trail.area() == ROOT && trail.node.cid() == Some(cid) && files.is_marked(&trail)?;
-                marked.extend(is_it.then_some(trail));
+            files.tree.any_user(&cid, |path| {
+                let is_it = path.area() == ROOT && path.node.cid() == Some(cid) && files.is_marked(&path)?;
+                marked.extend(is_it.then_some(path));
                 Ok(false)
             })?;
             Ok::<_, Error>(marked)
         });
-        for trail in marked.await? {
-            self.set_mark(&trail, false).await?;
+        for path in marked.await? {
+            self.set_mark(&path, false).await?;
         }
         Ok(())
     }

@@ -44,8 +44,8 @@ impl QuotaPool {
         self.0.first()?.as_folder()?.quota
     }
 
-    fn has(&self, trail: &NodePath) -> bool {
-        trail.area() == ROOT && trail.top().is_some_and(|top| self.0.iter().any(|folder| folder.id == top.id))
+    fn has(&self, path: &NodePath) -> bool {
+        path.area() == ROOT && path.top().is_some_and(|top| self.0.iter().any(|folder| folder.id == top.id))
     }
 
     fn used(&self) -> u64 {
@@ -57,11 +57,11 @@ impl Files {
     /// How much may be written to a target. The commit enforces the quota; this only stops an oversized
     /// upload early.
     pub fn quota_budget(&self, target: &WriteTarget) -> Result<QuotaBudget> {
-        let trail = self.existing_or_folder(target)?;
-        let frees = trail.node.id != target.folder && !self.principal.is_append_only();
-        let freed = if frees { trail.node.size } else { 0 };
-        let left = trail.room().map_or(u64::MAX, |room| room.saturating_add(freed));
-        Ok(QuotaBudget { left, files: self.clone(), top: trail.top().cloned() })
+        let path = self.existing_or_folder(target)?;
+        let frees = path.node.id != target.folder && !self.principal.is_append_only();
+        let freed = if frees { path.node.size } else { 0 };
+        let left = path.room().map_or(u64::MAX, |remaining| remaining.saturating_add(freed));
+        Ok(QuotaBudget { left, files: self.clone(), top: path.top().cloned() })
     }
 
     /// The id for a top-level copy of a restricted folder by a member.
@@ -146,8 +146,8 @@ impl Files {
     }
 
     /// Refuses an incoming entry that exceeds a quota in a way that the state cannot see.
-    pub(super) async fn check_arrival(&self, arrival: &IncomingEntry, target: &WriteTarget) -> Result<()> {
-        let entry = &arrival.entry;
+    pub(super) async fn check_arrival(&self, incoming: &IncomingEntry, target: &WriteTarget) -> Result<()> {
+        let entry = &incoming.entry;
         let is_copy = entry
             .own_access()
             .and_then(|access| access.owner.as_deref())

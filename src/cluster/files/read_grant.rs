@@ -84,9 +84,9 @@ impl ReadGrant {
         }
         self.seen = applied;
         for id in self.entries.iter().chain(&self.in_scope) {
-            let Some(trail) = tree.trail(*id)? else { continue };
+            let Some(path) = tree.trail(*id)? else { continue };
             let is_readable =
-                if self.in_scope.contains(id) { self.reaches(&trail)? } else { self.sees(&trail)? };
+                if self.in_scope.contains(id) { self.reaches(&path)? } else { self.sees(&path)? };
             if !is_readable {
                 return Err(ended());
             }
@@ -122,25 +122,25 @@ impl ReadGrant {
         Ok(())
     }
 
-    fn sees(&self, trail: &NodePath) -> Result<bool> {
-        Ok(self.files.principal.sees(self.files.tree.access(trail)?.as_ref()))
+    fn sees(&self, path: &NodePath) -> Result<bool> {
+        Ok(self.files.principal.sees(self.files.tree.access(path)?.as_ref()))
     }
 
-    fn reaches(&self, trail: &NodePath) -> Result<bool> {
+    fn reaches(&self, path: &NodePath) -> Result<bool> {
         match self.shared {
-            Some(shared) => self.is_within(trail.node.id, |folder| folder == shared),
-            None => Ok(self.sees(trail)? && self.files.is_in_scope(trail.node.id)?),
+            Some(shared) => self.is_within(path.node.id, |folder| folder == shared),
+            None => Ok(self.sees(path)? && self.files.is_in_scope(path.node.id)?),
         }
     }
 
     /// Whether an entry is a folder accepted by `is_one`, is inside one, or was removed from one.
     fn is_within(&self, mut id: EntryId, is_one: impl Fn(EntryId) -> bool) -> Result<bool> {
         for _ in 0..MAX_DEPTH {
-            let Some(trail) = self.files.tree.trail(id)? else { break };
-            if trail.nodes().any(|node| is_one(node.id)) {
+            let Some(path) = self.files.tree.trail(id)? else { break };
+            if path.nodes().any(|node| is_one(node.id)) {
                 return Ok(true);
             }
-            let Some(origin) = trail.removed_from() else { break };
+            let Some(origin) = path.removed_from() else { break };
             id = origin.folder;
         }
         Ok(false)

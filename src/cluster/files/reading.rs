@@ -119,10 +119,10 @@ impl Files {
         }
         let mut is_hidden = false;
         for id in self.bundled_with(cid)? {
-            let Some(trail) = self.tree.trail(id)?.filter(|trail| has_content(&trail.node, cid)) else {
+            let Some(path) = self.tree.trail(id)?.filter(|path| has_content(&path.node, cid)) else {
                 continue;
             };
-            if self.principal.sees(self.tree.access(&trail)?.as_ref()) {
+            if self.principal.sees(self.tree.access(&path)?.as_ref()) {
                 return Ok(false);
             }
             is_hidden = true;

@@ -118,9 +118,9 @@ impl Files {
 
     /// What is directly in a folder that is in Removed.
     pub fn removed_in(&self, folder: EntryId) -> Result<BoxStream<'static, Result<RemovedItem>>> {
-        let trail = self.one_removed(folder, AccessLevel::Read)?;
-        let top = trail.top().unwrap_or(&trail.node);
-        let item = self.item(trail.removed_from().unwrap_or_default(), top)?;
+        let path = self.one_removed(folder, AccessLevel::Read)?;
+        let top = path.top().unwrap_or(&path.node);
+        let item = self.item(path.removed_from().unwrap_or_default(), top)?;
         Ok(runtime::unblocked(
             self.tree.list(folder).map(move |found| found.map(|(name, node)| item.inner(&name, node))),
         ))
@@ -139,11 +139,11 @@ impl Files {
 
     /// Something in Removed, at any depth.
     pub(super) fn one_removed(&self, id: EntryId, right: AccessLevel) -> Result<NodePath> {
-        match self.tree.trail(id)?.filter(|trail| trail.area() == REMOVED && id != REMOVED) {
-            Some(trail)
-                if self.right(&trail)? >= right && (trail.node.folder == REMOVED || trail.is_promised()) =>
+        match self.tree.trail(id)?.filter(|path| path.area() == REMOVED && id != REMOVED) {
+            Some(path)
+                if self.right(&path)? >= right && (path.node.folder == REMOVED || path.is_promised()) =>
             {
-                Ok(trail)
+                Ok(path)
             }
             _ => Err(Error::not_found(format!(
                 "nothing that you may change was removed with the id {id:016x}: list Removed again"
@@ -157,8 +157,8 @@ impl Files {
         self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
             Some(id) => {
-                let trail = self.one_removed(id, AccessLevel::Write)?;
-                stream::iter([Ok((trail.removed_from().unwrap_or_default(), trail.node))]).boxed()
+                let path = self.one_removed(id, AccessLevel::Write)?;
+                stream::iter([Ok((path.removed_from().unwrap_or_default(), path.node))]).boxed()
             }
             None => self.set_aside(REMOVED, AccessLevel::Write),
         };
@@ -191,7 +191,7 @@ impl Files {
     /// The current entry at a path, if any, and its earlier versions, newest first.
     pub async fn versions(&self, path: &TreePath) -> Result<Vec<Node>> {
         let (folder, name) = path.split()?;
-        let current = self.find(path)?.map(|trail| trail.node);
+        let current = self.find(path)?.map(|node_path| node_path.node);
         let mut latest = current.clone();
         if let (None, Some(folder)) = (&current, self.find(&folder)?) {
             let mut removed = self.removed();
@@ -219,8 +219,8 @@ impl Files {
             return Ok(pin);
         }
         let mut version = None;
-        let is_in_use = self.tree.any_user(&pin.cid, |trail| {
-            let top = trail.top().filter(|top| trail.area() == REMOVED && top.cid() == Some(pin.cid));
+        let is_in_use = self.tree.any_user(&pin.cid, |path| {
+            let top = path.top().filter(|top| path.area() == REMOVED && top.cid() == Some(pin.cid));
             let replaced = top.and_then(|top| top.origin.as_ref()).filter(|origin| origin.replaced);
             version = version.take().or(top.zip(replaced).map(|(top, origin)| PinRequest {
                 id: top.id,
@@ -229,7 +229,7 @@ impl Files {
                 created: Timestamp::from_unix_nanos(top.created),
                 replaced: Timestamp::from_unix_nanos(origin.at),
             }));
-            Ok(trail.area() == ROOT)
+            Ok(path.area() == ROOT)
         })?;
         pin.requests.extend(version.filter(|_| !is_in_use));
         Ok(pin)

@@ -22,10 +22,10 @@ pub(super) fn make_added(entry: &mut Entry, pin: &Pin, above: Option<Replication
 
 impl Files {
     /// What uploading the same content again changes about the claim of an entry.
-    pub(super) fn renewal(&self, old: &NodePath, arrival: &IncomingEntry) -> Result<Option<Op>> {
+    pub(super) fn renewal(&self, old: &NodePath, incoming: &IncomingEntry) -> Result<Option<Op>> {
         let id = old.node.id;
         let known = self.tree.claim_of(old)?.filter(|_| self.service.local.has_claims());
-        let (from, new) = match (known, arrival.added()) {
+        let (from, new) = match (known, incoming.added()) {
             (Some(known), Some(new)) => (known, new),
             (Some(_), None) => return Ok(Some(Op::Claim(id, Claim::Ordinary))),
             (None, new) => {
@@ -37,7 +37,7 @@ impl Files {
         let before = self.as_pin(old, &from)?;
         let mut to = AddedClaim { expires: None, copies: new.copies.or(before.copies), ..before.clone() };
         to.metadata.extend(new.metadata.clone());
-        if arrival.is_named {
+        if incoming.is_named {
             to.name.clone_from(&new.name);
         }
         Ok((to != before).then(|| Op::Repin { id, from: Box::new(from), to: Box::new(to) }))
@@ -47,18 +47,18 @@ impl Files {
     pub(super) async fn renew_folder(
         &self,
         folder: &NodePath,
-        arrival: &IncomingEntry,
+        incoming: &IncomingEntry,
         files: u64,
     ) -> Result<()> {
         let setting = |copies| Op::Set(folder.node.id, EntrySetting::Copies(copies));
-        let (mut ops, copies) = if arrival.repeats(&folder.node) {
-            (Vec::from_iter(self.renewal(folder, arrival)?), arrival.entry.copies)
+        let (mut ops, copies) = if incoming.repeats(&folder.node) {
+            (Vec::from_iter(self.renewal(folder, incoming)?), incoming.entry.copies)
         } else {
             // Files that were not part of the upload must not lose copies.
             let is_allowed = |own: &ReplicationFactors| {
                 folder.node.files() <= files || own.highest(self.copies(folder)) == *own
             };
-            (Vec::new(), own_copies(&arrival.entry).filter(is_allowed))
+            (Vec::new(), own_copies(&incoming.entry).filter(is_allowed))
         };
         ops.extend(copies.map(|own| setting(Some(own))));
         // A nightly merge with the same options writes nothing.
@@ -108,9 +108,9 @@ impl Files {
         if is_added {
             make_added(&mut entry, &pin, folder.copies());
         }
-        let arrival =
+        let incoming =
             IncomingEntry { is_upload: true, is_named: options.is_named(), ..IncomingEntry::created(entry) };
-        self.renew_folder(folder, &arrival, files).await?;
+        self.renew_folder(folder, &incoming, files).await?;
         if is_added && folder.node.terms.claim.added().is_some() {
             self.service.pins.lift_expiry(cid).await?;
         }

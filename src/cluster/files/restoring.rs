@@ -29,9 +29,9 @@ impl Files {
     /// Restores an entry to its original place. A folder merges with one of the same name; otherwise a taken
     /// name is numbered.
     pub async fn restore(&self, id: EntryId) -> Result<PlacedEntry> {
-        let trail = self.one_removed(id, AccessLevel::Write)?;
-        let folder = Box::pin(self.folder_for(&trail)).await?;
-        let node = trail.node;
+        let path = self.one_removed(id, AccessLevel::Write)?;
+        let folder = Box::pin(self.folder_for(&path)).await?;
+        let node = path.node;
         let target = WriteTarget { folder, name: None, taken: OnConflict::KeepBoth, merge: false };
         let mut first = vec![Op::Review];
         if let Claim::Unpinned(added) = &node.terms.claim {

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// A full board never evicts anything removed more recently than this. It refuses writes instead.
 const SAFE_FOR: Duration = Duration::from_secs(48 * 3_600);
 /// November 2026, in nanoseconds since 1970. An earlier removal time must come from an unset clock.
-const PLAUSIBLE: i64 = 1_793_491_200_000_000_000;
+const EARLIEST_REMOVAL: i64 = 1_793_491_200_000_000_000;
 
 /// The longest time in Removed that a folder can have.
 const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
@@ -168,9 +168,8 @@ impl Files {
         let mut versions = VersionsByLine::new();
         // A folder's removed files may take up as much space as its quota.
         let mut used = HashMap::<EntryId, u64>::new();
-        let is_live = |id: EntryId| {
-            self.tree.trail(id).is_ok_and(|trail| trail.is_some_and(|trail| trail.area() == ROOT))
-        };
+        let is_live =
+            |id: EntryId| self.tree.trail(id).is_ok_and(|path| path.is_some_and(|path| path.area() == ROOT));
         let is_counted = |node: &Node| {
             !node.terms.retention.is_protected
                 && !node.terms.claim.is_unpinned()
@@ -197,7 +196,7 @@ impl Files {
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
                 && now.has_passed(&node, SAFE_FOR);
             // The entry was removed by a board whose clock was unset. Stamp it with the current time.
-            if origin.at < PLAUSIBLE && super::now() >= PLAUSIBLE {
+            if origin.at < EARLIEST_REMOVAL && super::now() >= EARLIEST_REMOVAL {
                 self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])
                     .await?;
             } else if (is_surplus || is_over_quota || now.has_passed(&node, self.kept_for(&origin, &node)?))

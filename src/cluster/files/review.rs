@@ -100,24 +100,24 @@ impl Files {
 
     fn users_of(&self, cid: Cid) -> Result<PinUsage> {
         let mut users = PinUsage::default();
-        self.tree.any_user(&cid, |trail| {
-            let is_part = trail.node.cid() != Some(cid) && trail.node.preview != Some(StoredCid(cid));
+        self.tree.any_user(&cid, |path| {
+            let is_part = path.node.cid() != Some(cid) && path.node.preview != Some(StoredCid(cid));
             let is_in_flux =
-                trail.area() == STAGED || trail.top().is_some_and(|top| top.terms.claim.is_unpinned());
+                path.area() == STAGED || path.top().is_some_and(|top| top.terms.claim.is_unpinned());
             users.has_parts |= is_part;
-            users.is_whole |= !is_part && trail.area() != DISCARDED || is_in_flux;
-            if [ROOT, REMOVED].contains(&trail.area()) && trail.remnant().is_none() {
-                let access = self.tree.access(&trail)?;
+            users.is_whole |= !is_part && path.area() != DISCARDED || is_in_flux;
+            if [ROOT, REMOVED].contains(&path.area()) && path.remnant().is_none() {
+                let access = self.tree.access(&path)?;
                 users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
             }
             users.has_removed |=
-                is_part && trail.area() == REMOVED && !trail.node.is_folder() && trail.remnant().is_none();
-            if trail.area() == ROOT {
-                users.is_explicit |= trail.copies().is_some();
-                users.is_recorded |= trail.node.terms.claim != Claim::Unrecorded;
-                let requested = self.copies(&trail);
+                is_part && path.area() == REMOVED && !path.node.is_folder() && path.remnant().is_none();
+            if path.area() == ROOT {
+                users.is_explicit |= path.copies().is_some();
+                users.is_recorded |= path.node.terms.claim != Claim::Unrecorded;
+                let requested = self.copies(&path);
                 users.wanted_copies.extend((!users.wanted_copies.contains(&requested)).then_some(requested));
-                if let Some(whole) = trail.nodes().find(|node| node.cid() == Some(cid)) {
+                if let Some(whole) = path.nodes().find(|node| node.cid() == Some(cid)) {
                     users
                         .whole_folders
                         .entry(whole.id)

@@ -37,7 +37,7 @@ impl ScopePath {
 impl Files {
     /// The folder of a token, unless it is removed or cannot be read.
     fn scope_folder(&self) -> Option<NodePath> {
-        self.tree.trail(self.principal.scope?.folder).ok()?.filter(|trail| trail.area() == ROOT)
+        self.tree.trail(self.principal.scope?.folder).ok()?.filter(|path| path.area() == ROOT)
     }
 
     pub(super) fn window(&self) -> ScopePath {
@@ -57,11 +57,11 @@ impl Files {
     pub(super) fn is_in_scope(&self, mut id: EntryId) -> Result<bool> {
         let Some(scope) = self.principal.scope else { return Ok(true) };
         for _ in 0..MAX_DEPTH {
-            let Some(trail) = self.tree.trail(id)? else { break };
-            if trail.area() == ROOT {
-                return Ok(trail.nodes().any(|node| node.id == scope.folder));
+            let Some(path) = self.tree.trail(id)? else { break };
+            if path.area() == ROOT {
+                return Ok(path.nodes().any(|node| node.id == scope.folder));
             }
-            let Some(origin) = trail.top().and_then(|top| top.origin.as_ref()) else { break };
+            let Some(origin) = path.top().and_then(|top| top.origin.as_ref()) else { break };
             id = origin.folder;
         }
         Ok(false)

@@ -65,10 +65,10 @@ impl Files {
         let tree = self.tree.clone();
         runtime::unblock(move || {
             let mut needed = NeededCids::default();
-            let note = |trail: NodePath| {
-                let is_whole = |folder: &Node| folder.content.is_some() && folder.keeper == trail.node.keeper;
-                if let Some(cid) = trail.node.cid() {
-                    needed.add(&cid, trail.above.last().is_some_and(is_whole));
+            let note = |path: NodePath| {
+                let is_whole = |folder: &Node| folder.content.is_some() && folder.keeper == path.node.keeper;
+                if let Some(cid) = path.node.cid() {
+                    needed.add(&cid, path.above.last().is_some_and(is_whole));
                 }
                 Ok(false)
             };

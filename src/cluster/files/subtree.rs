@@ -142,7 +142,7 @@ impl Files {
     ) -> Result<PlacedEntry> {
         let name = target.name.clone().map_or_else(|| Name::new(&subtree.top.name), Ok)?;
         subtree.top.name.clone_from(&name.text);
-        let arrival = IncomingEntry {
+        let incoming = IncomingEntry {
             entry: subtree.kept_top(),
             is_new: subtree.len() == 0,
             is_upload,
@@ -152,9 +152,9 @@ impl Files {
         let merged = merged.filter(|there| target.merge && there.is_folder() && subtree.top.is_folder());
         // Plan before staging, to fail early and to detect an identical existing folder.
         if merged.is_none()
-            && (arrival.is_new || self.plan(&arrival, target, None)?.1.entry.id != subtree.top.id)
+            && (incoming.is_new || self.plan(&incoming, target, None)?.1.entry.id != subtree.top.id)
         {
-            return self.place(&first, &arrival, target).await;
+            return self.place(&first, &incoming, target).await;
         }
         let (last, first): (Vec<Op>, Vec<Op>) = first.into_iter().partition(|op| *op == Op::Review);
         let placing = async {
@@ -162,18 +162,18 @@ impl Files {
             batch.push(first);
             self.stage(&mut batch, subtree).await?;
             self.commit(batch.take()).await?;
-            let Some(there) = merged else { return self.place(&last, &arrival, target).await };
+            let Some(there) = merged else { return self.place(&last, &incoming, target).await };
             let there = self.folder_of(target)?.down(there);
             self.check_write(&there)?;
             // Count only the minimum growth, since some files may exist already. The state checks the
             // folder's actual size.
             let (size, files) =
-                self.tree.node(arrival.entry.id)?.map_or((0, 0), |staged| (staged.size, staged.files()));
+                self.tree.node(incoming.entry.id)?.map_or((0, 0), |staged| (staged.size, staged.files()));
             self.check_shared_quota(&there, size.saturating_sub(there.node.size)).await?;
-            let renamed = self.merge(arrival.entry.id, there.node.id, target.taken).await?;
+            let renamed = self.merge(incoming.entry.id, there.node.id, target.taken).await?;
             let there = self.tree.trail(there.node.id)?.unwrap_or(there);
             if is_upload {
-                self.renew_folder(&there, &arrival, files).await?;
+                self.renew_folder(&there, &incoming, files).await?;
             }
             Ok(PlacedEntry {
                 has_other_files: there.node.files() > files,
@@ -185,7 +185,7 @@ impl Files {
             })
         };
         let placed = Box::pin(placing).await;
-        if let Some(rest) = self.tree.node(arrival.entry.id)?.filter(|node| node.folder == STAGED) {
+        if let Some(rest) = self.tree.node(incoming.entry.id)?.filter(|node| node.folder == STAGED) {
             if let Err(error) = self.commit(vec![Op::Discard(rest.expected()), Op::Purge]).await {
                 log::debug!(target: "cluster", "the leader will clean up after an upload: {error}");
             }

@@ -30,22 +30,22 @@ impl Files {
             return ended.map_or_else(|| self.unpin_replaced(cid), |ended| Ok((ended, None)));
         };
         let pin = ended.as_ref().is_some_and(|ended| !ended.only_requested);
-        let mut went = UnpinOutcome {
+        let mut outcome = UnpinOutcome {
             pin,
             requests: ended.as_ref().map_or(0, |old| old.requests.len()),
             ..UnpinOutcome::default()
         };
         if !pin {
-            let found = self.end_added(cid, name, ClaimEnd::Unpin, &mut went).await?;
+            let found = self.end_added(cid, name, ClaimEnd::Unpin, &mut outcome).await?;
             if !found && ended.is_none() {
                 self.check_no_file_has(cid).await?;
             }
         }
-        went.still_kept = self.service.local.find(&cid)?.is_some();
-        if went.still_kept {
-            (went.links, went.only_links) = self.links_keeping(cid).await?;
+        outcome.still_kept = self.service.local.find(&cid)?.is_some();
+        if outcome.still_kept {
+            (outcome.links, outcome.only_links) = self.links_keeping(cid).await?;
         }
-        Ok((ended.unwrap_or(record), Some(went)))
+        Ok((ended.unwrap_or(record), Some(outcome)))
     }
 
     /// Like [`Files::unpin`], but it never ends an entry.
@@ -80,9 +80,9 @@ impl Files {
         let files = self.clone();
         runtime::unblock(move || {
             let (mut links, mut has_files) = (Vec::new(), false);
-            files.tree.any_user(&cid, |trail| {
-                has_files |= trail.area() != LINKED && trail.is_promised();
-                if let Some(link) = trail.top().filter(|_| trail.area() == LINKED) {
+            files.tree.any_user(&cid, |path| {
+                has_files |= path.area() != LINKED && path.is_promised();
+                if let Some(link) = path.top().filter(|_| path.area() == LINKED) {
                     let id = format!("{:016x}", link.id);
                     let is_new = links.len() < MAX_NAMED && !links.contains(&id);
                     if is_new && files.allowed(link.clone(), AccessLevel::Write)?.is_some() {
@@ -100,19 +100,19 @@ impl Files {
     /// Unpins a CID that has no pin. This succeeds without effect if it is an added folder whose pin was
     /// pruned or split.
     fn unpin_replaced(&self, cid: Cid) -> Result<(Pin, Option<UnpinOutcome>)> {
-        let went = Some(UnpinOutcome { still_kept: true, ..UnpinOutcome::default() });
+        let outcome = Some(UnpinOutcome { still_kept: true, ..UnpinOutcome::default() });
         let successor = self.tree.bundle(&cid)?.pin.0;
         if let Some(record) =
             self.service.local.find(&successor)?.filter(|record| successor != cid && self.shows(record))
         {
-            return Ok((Pin { cid, ..record }, went));
+            return Ok((Pin { cid, ..record }, outcome));
         }
         for folder in split_folders(&self.tree, &cid)? {
             let Some(folder) = self.tree.trail(folder)? else { continue };
             if self.principal.viewer.sees(self.tree.access(&folder)?.as_ref()) {
                 let mut pin = Pin::new(cid, Timestamp::from_unix_nanos(folder.node.created).trunc());
                 ReplicationFactors(pin.replication_min, pin.replication_max) = self.copies(&folder);
-                return Ok((pin, went));
+                return Ok((pin, outcome));
             }
         }
         Err(Error::not_found(NOT_PINNED))
@@ -147,20 +147,20 @@ impl Files {
         let tree = self.tree.clone();
         let found = runtime::unblock(move || {
             let mut found = None;
-            tree.any_user(&cid, |trail| {
-                let is_in_use = trail.area() == ROOT;
-                if trail.node.cid() == Some(cid) || trail.node.preview == Some(StoredCid(cid)) {
-                    found = Some(trail);
+            tree.any_user(&cid, |path| {
+                let is_in_use = path.area() == ROOT;
+                if path.node.cid() == Some(cid) || path.node.preview == Some(StoredCid(cid)) {
+                    found = Some(path);
                 }
                 Ok(found.is_some() && is_in_use)
             })
             .map(|_| found)
         });
-        let Some(trail) = found.await? else { return Ok(()) };
-        let (what, fix) = match trail.area() {
-            ROOT => (format!("the file {:?}", trail.path()), "remove that with `pinfold rm`"),
+        let Some(path) = found.await? else { return Ok(()) };
+        let (what, fix) = match path.area() {
+            ROOT => (format!("the file {:?}", path.path()), "remove that with `pinfold rm`"),
             REMOVED => (
-                format!("the removed file {:?}", trail.node.name),
+                format!("the removed file {:?}", path.node.name),
                 "`pinfold rm` has moved it to Removed, and `pinfold removed --forget` deletes it",
             ),
             _ => ("a share link or an upload".to_owned(), "`pinfold share ls` lists the links"),
@@ -180,18 +180,18 @@ impl Files {
         cid: Cid,
         name: Option<&str>,
         ending: ClaimEnd,
-        went: &mut UnpinOutcome,
+        outcome: &mut UnpinOutcome,
     ) -> Result<bool> {
         let mut attempts = 1;
         loop {
             let mut entries = self.added(cid).await?;
-            entries.retain(|(trail, _)| ending != ClaimEnd::Removal || trail.area() == ROOT);
+            entries.retain(|(path, _)| ending != ClaimEnd::Removal || path.area() == ROOT);
             if let Some(name) = name {
                 self.retain_named(&mut entries, name).await?;
             }
-            match self.end_entries(&entries, ending, went).await {
+            match self.end_entries(&entries, ending, outcome).await {
                 Err(error) if error.kind() == Kind::Conflict && attempts < ATTEMPTS => attempts += 1,
-                done => return done.map(|()| !entries.is_empty() || !went.files.is_empty()),
+                done => return done.map(|()| !entries.is_empty() || !outcome.files.is_empty()),
             }
             self.service.local.catch_up().await?;
         }
@@ -204,7 +204,7 @@ impl Files {
                 let (tree, named) = (self.tree.clone(), node.id);
                 let versions = runtime::unblock(move || tree.versions_of(&node)).await?;
                 let is_named = |id| id == named || versions.iter().any(|version| version.id == id);
-                entries.retain(|(trail, _)| is_named(trail.node.id));
+                entries.retain(|(node_path, _)| is_named(node_path.node.id));
             }
             None => entries.retain(|(_, added)| added.name == name),
         }
@@ -215,16 +215,17 @@ impl Files {
         &self,
         entries: &[(NodePath, AddedClaim)],
         ending: ClaimEnd,
-        went: &mut UnpinOutcome,
+        outcome: &mut UnpinOutcome,
     ) -> Result<()> {
-        for (trail, added) in entries {
+        for (node_path, added) in entries {
             if self.service.local.has_claims() {
-                self.end_entry(trail.node.id, ending).await?;
-            } else if trail.area() == ROOT {
-                self.commit(vec![Op::Remove { what: trail.node.expected(), replaced: false }]).await?;
+                self.end_entry(node_path.node.id, ending).await?;
+            } else if node_path.area() == ROOT {
+                self.commit(vec![Op::Remove { what: node_path.node.expected(), replaced: false }]).await?;
             }
-            let list = if added.is_presumed { &mut went.removed } else { &mut went.files };
-            let path = trail.node.origin.as_ref().map_or_else(|| trail.path(), |origin| origin.path.clone());
+            let list = if added.is_presumed { &mut outcome.removed } else { &mut outcome.files };
+            let path =
+                node_path.node.origin.as_ref().map_or_else(|| node_path.path(), |origin| origin.path.clone());
             if list.len() < MAX_NAMED && !list.contains(&path) {
                 list.push(path);
             }

@@ -25,7 +25,7 @@ use std::hash::{BuildHasher as _, RandomState};
 const ATTEMPTS: u32 = 3;
 /// Maximum entries of a converted folder. The conversion is automatic, so it must fit in a small board's
 /// memory.
-const MOST_ENTRIES: usize = 100_000;
+const MAX_CONVERTED_ENTRIES: usize = 100_000;
 
 /// A name under which a pin becomes an entry.
 struct PinName {
@@ -301,7 +301,13 @@ impl Files {
         let Some(pin) = self.service.local.find_plain(&label.cid)?.filter(is_convertible) else {
             return Ok(false);
         };
-        match Box::pin(self.outline_of_dag(pin.cid, label.request.created.unix_nanos(), MOST_ENTRIES)).await {
+        match Box::pin(self.outline_of_dag(
+            pin.cid,
+            label.request.created.unix_nanos(),
+            MAX_CONVERTED_ENTRIES,
+        ))
+        .await
+        {
             Ok(mut subtree) => {
                 let PinRequest { name, metadata, .. } = label.request.clone();
                 let copies =

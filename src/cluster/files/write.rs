@@ -40,17 +40,17 @@ impl Checksums {
 }
 
 impl Files {
-    /// Stores one file. `about` goes into the entry, and does not affect the CID. So do the `checksums`, if they are set
+    /// Stores one file. `attributes` go into the entry, and do not affect the CID. So do the `checksums`, if they are set
     /// by the end of the content.
     pub async fn write(
         &self,
         target: &WriteTarget,
         requested: ImportSettings,
-        about: Attributes,
+        attributes: Attributes,
         checksums: Option<&OnceLock<Checksums>>,
         content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<PlacedEntry> {
-        self.write_if(None, target, requested, about, checksums, content).await
+        self.write_if(None, target, requested, attributes, checksums, content).await
     }
 
     /// Like `write`, but commits `condition` with the file, and fails if the state rejects it.
@@ -59,16 +59,16 @@ impl Files {
         condition: Option<Op>,
         target: &WriteTarget,
         requested: ImportSettings,
-        about: Attributes,
+        attributes: Attributes,
         checksums: Option<&OnceLock<Checksums>>,
         mut content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<PlacedEntry> {
         let import = requested.or(self.service.import_settings().await).settle()?;
         let mut upload = BlockUpload::begin(&self.service, self.pin_options(target)?).await?;
         let mut importer = Box::new(FileImporter::new(import, Attributes::default()));
-        let mut room = self.quota_budget(target)?;
+        let mut budget = self.quota_budget(target)?;
         while let Some(data) = content.try_next().await? {
-            room.take(data.len() as u64)?;
+            budget.take(data.len() as u64)?;
             importer.push(&data, upload.sink()).await?;
         }
         let done = Box::pin(importer.finish(upload.sink())).await?;
@@ -76,7 +76,7 @@ impl Files {
             condition,
             upload,
             &done,
-            about,
+            attributes,
             checksums.and_then(OnceLock::get).cloned(),
             target,
         ))
@@ -88,14 +88,14 @@ impl Files {
         condition: Option<Op>,
         upload: BlockUpload,
         done: &unixfs::ImportedDag,
-        about: Attributes,
+        attributes: Attributes,
         checksums: Option<Checksums>,
         target: &WriteTarget,
     ) -> Result<PlacedEntry> {
         let (pin, stored) = upload.finish(done.cid).await?;
         let mut subtree = Subtree::default();
         (*subtree.top, subtree.keeper) =
-            (entry_of("", EntryKind::File, done, about)?, Some(StoredCid(done.cid)));
+            (entry_of("", EntryKind::File, done, attributes)?, Some(StoredCid(done.cid)));
         subtree.top.properties.extend(checksums.map(|sums| sums.property(&done.cid)));
         let first = condition.into_iter().chain(self.claim_ops(&pin)?).collect();
         let placed = Box::pin(self.insert_subtree(first, subtree, target, true)).await?;
@@ -119,13 +119,14 @@ impl Files {
     }
 
     /// Sets a mode or time in the UnixFS node as well as in the entry, which changes the CID as it does in Kubo.
-    pub async fn stamp(&self, what: &NodePath, about: Attributes) -> Result<()> {
+    pub async fn stamp(&self, what: &NodePath, attributes: Attributes) -> Result<()> {
         if let Some(FolderForm { cid_v1, mode, mtime }) = what.node.as_folder().map(|folder| folder.form) {
-            let form = FolderForm { cid_v1, mode: about.mode.or(mode), mtime: about.mtime.or(mtime) };
+            let form =
+                FolderForm { cid_v1, mode: attributes.mode.or(mode), mtime: attributes.mtime.or(mtime) };
             let settings = [
                 Some(EntrySetting::Form(form)),
-                about.mode.map(EntrySetting::Mode),
-                about.nanos().map(EntrySetting::Modified),
+                attributes.mode.map(EntrySetting::Mode),
+                attributes.nanos().map(EntrySetting::Modified),
             ];
             return self.set(what, settings.into_iter().flatten().collect()).await.map(drop);
         }
@@ -142,9 +143,10 @@ impl Files {
         // Prefer the current holders, which have all the file's other blocks.
         options.user_allocations = self.keeper_of(&what.node)?.map(|pin| pin.allocations).unwrap_or_default();
         let mut upload = BlockUpload::begin(&self.service, options).await?;
-        let done = unixfs::restamp(&*self.blocks()?, &cid, about, upload.sink()).await?;
-        let about = Attributes { mtime: about.mtime.or(Attributes::at(what.node.modified).mtime), ..about };
-        Box::pin(self.commit_file(None, upload, &done, about, Checksums::of(&what.node), &target))
+        let done = unixfs::restamp(&*self.blocks()?, &cid, attributes, upload.sink()).await?;
+        let attributes =
+            Attributes { mtime: attributes.mtime.or(Attributes::at(what.node.modified).mtime), ..attributes };
+        Box::pin(self.commit_file(None, upload, &done, attributes, Checksums::of(&what.node), &target))
             .await
             .map(drop)
     }

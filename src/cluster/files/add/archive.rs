@@ -85,7 +85,7 @@ impl UploadImport {
             }
             let mut line = self.line(name.as_ref(), &root);
             line.bytes = bytes;
-            self.tell(line).await?;
+            self.send_line(line).await?;
         }
         committing.done();
         Ok(())
@@ -96,11 +96,11 @@ impl UploadImport {
 fn content(parts: BoxStream<'static, Result<AddPart>>) -> BoxStream<'static, Result<Bytes>> {
     let bytes = |part: Result<AddPart>| match part? {
         AddPart::Data(data) => Ok(data),
-        AddPart::Begin { path, .. } => Err(another(&path)),
+        AddPart::Begin { path, .. } => Err(second_file(&path)),
     };
     parts.map(bytes).boxed()
 }
 
-fn another(name: &BString) -> Error {
+fn second_file(name: &BString) -> Error {
     Error::invalid(format!("\"{name}\" is a second file, but CAR files are added one at a time"))
 }

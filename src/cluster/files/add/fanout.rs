@@ -33,9 +33,9 @@ const UNRESERVED_BYTES: usize = 192 << 10;
 /// Batches waiting per holder.
 pub(super) const BATCHES_AHEAD: usize = 3;
 /// Boards that have an upload before it is acknowledged, unless fewer copies are wanted.
-const BOARDS: usize = 2;
+const ACK_BOARDS: usize = 2;
 /// How long a board may take to accept an upload that another one has accepted.
-const ANSWER: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Holders that are not needed may delay an upload by this much, and by one part in [`SLACK_SHARE`] of its time.
 const SLACK: Duration = Duration::from_millis(25);
 const SLACK_SHARE: u32 = 10;
@@ -117,7 +117,7 @@ fn machines(boards: &[Board]) -> usize {
 
 impl AckPolicy {
     fn boards(self) -> usize {
-        self.wanted.clamp(1, BOARDS).max(self.min)
+        self.wanted.clamp(1, ACK_BOARDS).max(self.min)
     }
 
     /// Whether the boards in `done` satisfy the policy, as far as the boards in `all` can.
@@ -241,7 +241,7 @@ impl BlockFanout {
                 .map(|holder| async { (holder.board, holder.accepted.recv().await.is_ok()) })
                 .collect();
             let mut refused = Vec::new();
-            let until = Instant::now() + ANSWER;
+            let until = Instant::now() + REPLY_TIMEOUT;
             while !needs.is_met(&ready, &all) {
                 // An upload that cannot do without a holder waits for as long as that takes.
                 let can_do_without = machines(&ready) >= needs.min || spares.len() + far.len() > 0;
@@ -409,7 +409,7 @@ impl BlockFanout {
         for (_, task) in tasks {
             // This holder has been sent everything. Give it a moment to finish, so that it need not fetch the
             // blocks again.
-            runtime::spawn(runtime::timeout(ANSWER, "a holder", task)).detach();
+            runtime::spawn(runtime::timeout(REPLY_TIMEOUT, "a holder", task)).detach();
         }
         self.stored.shortfall = (boards < needs.wanted).then_some(Shortfall { boards, wanted: needs.wanted });
         Ok(self.stored)
@@ -434,7 +434,7 @@ mod tests {
     #[test]
     fn a_slow_board_is_waited_for_when_the_folder_demands_it() {
         let needs = AckPolicy { wanted: 2, min: 2, all: false };
-        let holders = vec![holder(1, Duration::ZERO), holder(2, ANSWER + Duration::from_millis(500))];
+        let holders = vec![holder(1, Duration::ZERO), holder(2, REPLY_TIMEOUT + Duration::from_millis(500))];
         let mut fanout = BlockFanout::new(needs, holders, Vec::new());
         runtime::block_on(fanout.gather(needs)).expect("both have accepted");
         assert_eq!(fanout.boards().len(), 2);

@@ -55,7 +55,7 @@ impl UploadImport {
         let (body, attributes) = (folder_body(&dag.cid, kept), attributes.unwrap_or_default());
         let item = UploadItem { path, body, dag, attributes, is_root: above.is_none() };
         if let Some(above) = above {
-            self.tell(self.line(item.path.as_ref(), &item.dag)).await?;
+            self.send_line(self.line(item.path.as_ref(), &item.dag)).await?;
             above.entries.add(item.split().1, &item.dag).await?;
         }
         self.keep_for_commit(&item).await

@@ -43,9 +43,9 @@ const BLOCKS: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster
 /// Asks whether a peer is receiving an upload.
 const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
 /// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
-const UNTOLD: Duration = Duration::from_secs(600);
+const LEGACY_HOLD_TIME: Duration = Duration::from_secs(600);
 /// Initial and maximum delay between attempts to reach a majority.
-const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 /// How a holder that understands [`UploadMessage::Next`] accepts an upload. Older holders send an empty
 /// frame, and older importers ignore its content.
 const ACCEPTS_NEXT: &[u8] = &[1];
@@ -160,7 +160,7 @@ fn release_when_decided(service: &FileService, hold: GcGuard, mut pinned_at: Opt
     }
     let local = Arc::downgrade(&service.local);
     runtime::spawn(async move {
-        let mut backoff = Backoff::new(ASK_AGAIN[0], ASK_AGAIN[1]);
+        let mut backoff = Backoff::new(RETRY_DELAYS[0], RETRY_DELAYS[1]);
         while !hold.is_over() {
             let Some(local) = local.upgrade() else { return };
             let caught_up = match pinned_at.take() {
@@ -409,7 +409,7 @@ async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> 
     }
     let stored = writer.finish().await?;
     runtime::spawn(async move {
-        runtime::sleep(UNTOLD).await;
+        runtime::sleep(LEGACY_HOLD_TIME).await;
         drop(hold);
     })
     .detach();

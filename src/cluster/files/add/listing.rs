@@ -108,7 +108,7 @@ impl UploadListing {
             if self.taken.contains(TakenPath::Folder(&item.path))?
                 || !self.taken.insert(TakenPath::File(&item.path)).await?
             {
-                return Err(twice(name));
+                return Err(duplicate_name(name));
             }
         }
         self.items.insert(&sort_key(folder), item).await
@@ -125,7 +125,7 @@ impl UploadListing {
                 break;
             }
             if self.taken.contains(TakenPath::File(folder))? {
-                return Err(twice(path));
+                return Err(duplicate_name(path));
             }
             self.items
                 .insert(&sort_key(folder), &UploadItem::folder(folder.into(), Attributes::default()))
@@ -149,7 +149,7 @@ fn sort_key(folder: &BStr) -> Vec<u8> {
 }
 
 /// The error for a duplicate name, which would otherwise lose one of the two items.
-fn twice(name: &BStr) -> Error {
+fn duplicate_name(name: &BStr) -> Error {
     Error::invalid(format!(
         "the upload contains \"{name}\" twice in one folder: rename one, or add them in two calls"
     ))

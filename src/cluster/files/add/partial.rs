@@ -23,9 +23,9 @@ use std::time::Duration;
 const PAGE: usize = 4_096;
 /// How many of the blocks that the archive lacks are looked up. If all are found, the rest are assumed to
 /// exist.
-const LOOKED_FOR: usize = 16;
+const MISSING_SAMPLE: usize = 16;
 /// Time limit for fetching one of those blocks.
-const FETCH: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl UploadImport {
     /// Sends the blocks to the boards that have the earlier parts. Any other board would have to fetch those, too.
@@ -100,11 +100,13 @@ impl UploadImport {
             return Ok(());
         }
         for cid in cids {
-            slow_disk::get_within(&*slow_disk::reader(&local.ipfs)?, cid, FETCH).await.map_err(|_| {
-                Error::invalid(format!(
+            slow_disk::get_within(&*slow_disk::reader(&local.ipfs)?, cid, FETCH_TIMEOUT).await.map_err(
+                |_| {
+                    Error::invalid(format!(
                     "the CAR file lacks the block {cid}, and no board has it: export the file again, whole"
                 ))
-            })?;
+                },
+            )?;
         }
         Ok(())
     }
@@ -161,7 +163,7 @@ async fn check_rights(caller: &Files, roots: Vec<Cid>, lacking: Cids) -> Result<
     let (mut pages, mut first) = (lacking.chunks(PAGE), Vec::new());
     while let Some(page) = pages.next().await {
         let (page, files) = (page.into_iter().collect::<Result<Vec<_>>>()?, caller.clone());
-        first.extend(page.iter().take(LOOKED_FOR - first.len()));
+        first.extend(page.iter().take(MISSING_SAMPLE - first.len()));
         caller.check_without_search(page.clone()).await?;
         runtime::unblock(move || page.iter().try_for_each(|cid| files.check_cid(cid))).await?;
     }

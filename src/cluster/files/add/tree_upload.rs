@@ -61,13 +61,13 @@ impl TreeUpload {
                 (inherited.replication_min, inherited.replication_max);
         }
         pin.min_boards = inherited.min_boards;
-        let room = files.quota_budget(&target)?;
+        let budget = files.quota_budget(&target)?;
         let (folders, subtree, pictures) = Default::default();
         let is_added = options.is_added && service.local.has_claims() && files.principal().is_admin();
         Ok(Some(Box::new(TreeUpload {
             files,
             target,
-            budget: room,
+            budget,
             has_copies,
             is_added,
             folders,

@@ -47,14 +47,14 @@ impl FileService {
                 let Some(batch) = batches.next().await? else {
                     return Ok(Some((vec![PlannedPin::Sum(sum)], None)));
                 };
-                let batch = Arc::new(service.looked_up(batch, None).await);
+                let batch = Arc::new(service.resolve_paths(batch, None).await);
                 let mut checked = service.check_lines(batch, importer).await?;
                 let mut pins = checked.ready;
-                pins.extend(checked.asks.into_iter().map(|asks| asks.ready));
+                pins.extend(checked.shrinking.into_iter().map(|shrinking| shrinking.ready));
                 pins.sort_by_key(|ready| ready.line);
-                pins.iter().for_each(|ready| checked.told.count(ready));
-                checked.told.changed += checked.repins.len() as u64;
-                sum.add(checked.told);
+                pins.iter().for_each(|ready| checked.summary.count(ready));
+                checked.summary.changed += checked.repins.len() as u64;
+                sum.add(checked.summary);
                 let pins = pins.iter().map(|ready| PlannedPin::Pin(Box::new(ready.pin.to_json())));
                 Ok::<_, Error>(Some((pins.collect(), Some((batches, sum)))))
             }

@@ -40,7 +40,7 @@ fn decide(requested: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) ->
     Ok(match settled {
         PinDecision::Unchanged => ("unchanged", pin(0, -1, &[])),
         PinDecision::Ready(ready) => ("ready", ready.pin),
-        PinDecision::Asks(asks) => ("asks", asks.ready.pin),
+        PinDecision::Asks(shrinking) => ("asks", shrinking.ready.pin),
     })
 }
 
@@ -137,20 +137,20 @@ fn a_command_takes_what_fits() {
 
 #[test]
 fn what_was_done_is_told_up_to_the_first_batch_that_failed() {
-    let flight = |last, result: Result<ImportSummary>| PendingBatch {
+    let pending_batch = |last, result: Result<ImportSummary>| PendingBatch {
         last,
         cids: HashSet::new(),
         task: runtime::spawn(async move { result }),
     };
     pinfold_base::runtime::block_on(async {
-        let mut flights = PendingBatches::default();
+        let mut pending = PendingBatches::default();
         let added = || Ok(ImportSummary { lines: 5, added: 5, ..ImportSummary::default() });
-        flights.under_way.push_back(flight(5, added()));
-        flights.under_way.push_back(flight(10, Err(Error::unavailable("no majority"))));
-        flights.under_way.push_back(flight(15, added()));
-        assert_eq!(flights.land(0).await.expect_err("failed").kind(), Kind::Unavailable);
-        assert_eq!((flights.upto, flights.total.added), (5, 10));
-        assert!(flights.total.so_far(flights.upto).contains("up to line 5 is done (10 added"));
+        pending.in_flight.push_back(pending_batch(5, added()));
+        pending.in_flight.push_back(pending_batch(10, Err(Error::unavailable("no majority"))));
+        pending.in_flight.push_back(pending_batch(15, added()));
+        assert_eq!(pending.drain_to(0).await.expect_err("failed").kind(), Kind::Unavailable);
+        assert_eq!((pending.upto, pending.total.added), (5, 10));
+        assert!(pending.total.so_far(pending.upto).contains("up to line 5 is done (10 added"));
     });
     assert_eq!(ImportSummary::default().so_far(0), "nothing in the list was pinned");
 }

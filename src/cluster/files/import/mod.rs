@@ -398,20 +398,21 @@ impl TreeMerge {
     }
 
     /// The operations that give an entry a free name in a live folder.
-    async fn plan(&mut self, arrival: &IncomingEntry, to: &Destination, name: Name) -> Result<Vec<Op>> {
+    async fn plan(&mut self, incoming: &IncomingEntry, to: &Destination, name: Name) -> Result<Vec<Op>> {
         if self.files.tree.node(to.id)?.is_none() {
             self.queue.flush().await?;
         }
         let target = WriteTarget { folder: to.id, name: Some(name), taken: OnConflict::Refuse, merge: false };
-        Ok(self.files.plan(arrival, &target, None)?.0)
+        Ok(self.files.plan(incoming, &target, None)?.0)
     }
 
     async fn fits(&mut self, bytes: u64, to: &Destination) -> Result<bool> {
-        let room = |files: &Files| Ok::<_, Error>(files.tree.trail(to.id)?.and_then(|folder| folder.room()));
-        if room(&self.files)?.is_some() {
+        let remaining =
+            |files: &Files| Ok::<_, Error>(files.tree.trail(to.id)?.and_then(|folder| folder.room()));
+        if remaining(&self.files)?.is_some() {
             self.queue.flush().await?;
         }
-        Ok(room(&self.files)?.is_none_or(|room| bytes <= room))
+        Ok(remaining(&self.files)?.is_none_or(|remaining| bytes <= remaining))
     }
 
     /// Moves an entry out of Removed. It keeps its id, so its links and tokens work again.

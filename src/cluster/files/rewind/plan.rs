@@ -130,16 +130,16 @@ fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
 impl RewindPlanner<'_> {
     fn find_returning(&mut self) -> Result<()> {
         for id in self.timeline.displaced() {
-            let PastState::Kept(spot) = self.timeline.fate(id)? else { continue };
-            let Some(trip) = &spot.return_trip else { continue };
+            let PastState::Kept(place) = self.timeline.fate(id)? else { continue };
+            let Some(trip) = &place.return_trip else { continue };
             let PastState::Kept(folder) = self.timeline.fate(trip.former.folder)? else { continue };
             let wanted = self.wanted.entry(folder.node.id).or_default();
-            let best = wanted.entry(Name::new(&trip.former.name)?.key).or_insert(spot.clone());
-            if best.node.created < spot.node.created {
-                *best = spot;
+            let best = wanted.entry(Name::new(&trip.former.name)?.key).or_insert(place.clone());
+            if best.node.created < place.node.created {
+                *best = place;
             }
         }
-        self.returning = self.wanted.values().flat_map(BTreeMap::values).map(|spot| spot.node.id).collect();
+        self.returning = self.wanted.values().flat_map(BTreeMap::values).map(|place| place.node.id).collect();
         for (folder, name, path, why) in std::mem::take(&mut self.timeline.lost) {
             let is_old = |there: Node| !self.timeline.is_newer(&there) && !self.returning.contains(&there.id);
             let is_wanted = self.wanted.get(&folder).is_some_and(|wanted| wanted.contains_key(&name.key));
@@ -168,7 +168,7 @@ impl RewindPlanner<'_> {
             }
         } else if self.timeline.has_moved(id) {
             match self.timeline.fate(id)? {
-                PastState::Kept(spot) if spot.node.id != node.id => EntryVerdict::Goes,
+                PastState::Kept(place) if place.node.id != node.id => EntryVerdict::Goes,
                 PastState::Absent => EntryVerdict::Goes,
                 PastState::Kept(_) | PastState::Elsewhere => EntryVerdict::Stays,
             }
@@ -258,10 +258,10 @@ impl RewindPlanner<'_> {
                 Some(step) if step.after.is_none() => self.first.push(step),
                 Some(step) => self.steps.push(step),
                 None => {
-                    let is_same = |spot: &Rc<PastPlace>| {
+                    let is_same = |place: &Rc<PastPlace>| {
                         verdict == EntryVerdict::Stays
-                            && node.line == spot.node.line
-                            && node.created >= spot.node.created
+                            && node.line == place.node.line
+                            && node.created >= place.node.created
                     };
                     if wanted.get(&node.key).is_some_and(is_same) {
                         wanted.remove(&node.key);
@@ -273,20 +273,20 @@ impl RewindPlanner<'_> {
             }
         }
         let keys: HashSet<Vec<u8>> = wanted.keys().cloned().collect();
-        for (key, spot) in wanted {
+        for (key, place) in wanted {
             let is_free = |name: &Name| {
                 Ok(!keys.contains(&name.key) && files.tree.child(folder.id, &name.key)?.is_none())
             };
             let Some(mut name) =
-                spot.return_trip.as_ref().map(|trip| Name::new(&trip.former.name)).transpose()?
+                place.return_trip.as_ref().map(|trip| Name::new(&trip.former.name)).transpose()?
             else {
                 continue;
             };
             let blocker = blockers.remove(&key);
             if matches!(blocker, Some(None)) {
-                name = name.or_numbered(spot.node.is_folder(), is_free)?;
+                name = name.or_numbered(place.node.is_folder(), is_free)?;
             }
-            self.bring_back(&spot, name, blocker.flatten().unwrap_or_default(), folder, open)?;
+            self.bring_back(&place, name, blocker.flatten().unwrap_or_default(), folder, open)?;
         }
         Ok(())
     }
@@ -329,13 +329,13 @@ impl RewindPlanner<'_> {
     /// Adds the step that returns an entry, together with the removal of what it replaces.
     fn bring_back(
         &mut self,
-        spot: &PastPlace,
+        place: &PastPlace,
         name: Name,
         replacing: PlannedStep,
         folder: &PendingFolder,
         open: &mut Vec<PendingFolder>,
     ) -> Result<()> {
-        let (node, Some(trip)) = (&spot.node, &spot.return_trip) else { return Ok(()) };
+        let (node, Some(trip)) = (&place.node, &place.return_trip) else { return Ok(()) };
         let path = joined(&folder.path, &name.text);
         let version = node.version.wrapping_add(u64::from(self.parked.remove(&node.id).is_some()));
         let mut ops = replacing.ops;
@@ -345,16 +345,16 @@ impl RewindPlanner<'_> {
             name,
         ));
         ops.extend(trip.former.settings.iter().flat_map(|then| resetting(node, then, folder.id == ROOT)));
-        ops.extend(self.timeline.old_attributes(node, spot.mask)?);
+        ops.extend(self.timeline.old_attributes(node, place.mask)?);
         let charged =
-            node.terms.retention.charge.filter(|(top, _)| *top == spot.top).map_or(0, |(_, bytes)| bytes);
-        let is_there = trip.from.as_ref().is_some_and(|(_, top)| *top == spot.top);
+            node.terms.retention.charge.filter(|(top, _)| *top == place.top).map_or(0, |(_, bytes)| bytes);
+        let is_there = trip.from.as_ref().is_some_and(|(_, top)| *top == place.top);
         let growth =
             i128::from(if is_there { 0 } else { node.size }) - i128::from(charged) + replacing.growth.1;
-        let (top, after) = (spot.top, Some(self.steps.len()));
+        let (top, after) = (place.top, Some(self.steps.len()));
         open.extend(node.is_folder().then(|| PendingFolder {
             id: node.id,
-            mask: spot.mask,
+            mask: place.mask,
             path: path.clone(),
             top,
             is_surplus: false,
@@ -380,31 +380,32 @@ impl RewindPlanner<'_> {
         for step in self.parked.values() {
             self.steps[*step].ops.clear();
         }
-        let mut rooms = HashMap::new();
+        let mut remaining_by_top = HashMap::new();
         for (top, growth) in self.first.iter().chain(&self.steps).map(|step| step.growth) {
-            let room = match rooms.get(&top) {
-                Some(room) => *room,
+            let remaining = match remaining_by_top.get(&top) {
+                Some(remaining) => *remaining,
                 None => self
                     .files
                     .tree
                     .node(top)?
                     .and_then(|top| Some(i128::from(top.as_folder()?.quota?.saturating_sub(top.used())))),
             };
-            rooms.insert(top, room.map(|room: i128| room - growth.min(0)));
+            remaining_by_top.insert(top, remaining.map(|remaining: i128| remaining - growth.min(0)));
         }
         let mut is_dropped = Vec::with_capacity(self.steps.len());
         for step in &self.steps {
             let (top, growth) = step.growth;
             let is_top = step.returning.as_ref().is_some_and(|returning| returning.id == top);
-            let room = rooms.get_mut(&top).and_then(Option::as_mut).filter(|_| growth > 0 && !is_top);
+            let remaining =
+                remaining_by_top.get_mut(&top).and_then(Option::as_mut).filter(|_| growth > 0 && !is_top);
             let is_orphan = step.after.is_some_and(|after| is_dropped[after]);
-            let is_over = !is_orphan && room.as_ref().is_some_and(|room| growth > **room);
-            match room {
+            let is_over = !is_orphan && remaining.as_ref().is_some_and(|remaining| growth > **remaining);
+            match remaining {
                 _ if is_over => {
                     let reason = "its folder would exceed its quota: raise that, and rewind again".to_owned();
                     self.skipped.push(SkippedPath { path: step.path.clone(), reason });
                 }
-                Some(room) if !is_orphan => *room -= growth,
+                Some(remaining) if !is_orphan => *remaining -= growth,
                 _ => {}
             }
             is_dropped.push(is_orphan || is_over);

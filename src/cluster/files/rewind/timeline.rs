@@ -85,7 +85,7 @@ impl<'f> Timeline<'f> {
     pub(super) fn read(files: &'f Files, top: &NodePath, time: i64) -> Result<Timeline<'f>> {
         let top_then = files.ancestors_at(top.node.id, time)?.pop().map(|folder| folder.id);
         let (past, remnants, folder_remnants, adopted, copied_lines, lost) = Default::default();
-        let spot = PastPlace {
+        let place = PastPlace {
             node: top.node.clone(),
             mask: 0,
             path: top.path(),
@@ -95,8 +95,8 @@ impl<'f> Timeline<'f> {
             keep: top.keep(),
             depth: top.above.len(),
         };
-        let has_changed_top = top_then.is_some_and(|then| then != spot.top);
-        let fates = HashMap::from([(top.node.id, PastState::Kept(Rc::new(spot)))]);
+        let has_changed_top = top_then.is_some_and(|then| then != place.top);
+        let fates = HashMap::from([(top.node.id, PastState::Kept(Rc::new(place)))]);
         let mut timeline = Timeline {
             files,
             time,
@@ -320,9 +320,9 @@ impl<'f> Timeline<'f> {
         let mut found = Vec::new();
         for mask in [0].iter().chain(own).chain(&self.folder_remnants) {
             let is_there =
-                |trail: &NodePath| trail.is_promised() && found.iter().all(|(_, known)| known != mask);
-            let trail = self.files.tree.trail(id ^ mask)?.filter(is_there);
-            found.extend(trail.map(|trail| (trail, *mask)));
+                |path: &NodePath| path.is_promised() && found.iter().all(|(_, known)| known != mask);
+            let path = self.files.tree.trail(id ^ mask)?.filter(is_there);
+            found.extend(path.map(|path| (path, *mask)));
         }
         Ok(found)
     }
@@ -331,15 +331,15 @@ impl<'f> Timeline<'f> {
     fn place(&self, id: EntryId, candidates: &[(NodePath, EntryId)]) -> Result<Option<FormerPlace>> {
         let first = candidates.first();
         let mut former = match (self.past.get(&id), first) {
-            (_, Some((trail, _))) if self.is_newer(&trail.node) => None,
+            (_, Some((path, _))) if self.is_newer(&path.node) => None,
             (Some(past), _) => past.clone(),
-            (None, Some((trail, mask))) if trail.node.folder != REMOVED => {
-                Some(former_of(&trail.node, None, *mask))
+            (None, Some((path, mask))) if path.node.folder != REMOVED => {
+                Some(former_of(&path.node, None, *mask))
             }
             (None, _) => None,
         };
         // If the entry's folder was permanently deleted, use a restored copy of that folder.
-        let origin = first.and_then(|(trail, _)| trail.node.origin.as_ref());
+        let origin = first.and_then(|(path, _)| path.node.origin.as_ref());
         if let Some((former, origin)) =
             former.as_mut().zip(origin).filter(|(former, origin)| former.folder == origin.folder)
         {
@@ -366,38 +366,45 @@ impl<'f> Timeline<'f> {
         if is_displaced && !self.knows_name(&former, &candidates)? {
             // If the caller could not see the former name, an entry that was only renamed keeps its current
             // one.
-            match candidates.iter().find(|(trail, _)| trail.node.folder == folder.node.id) {
-                Some((trail, _)) => former.name.clone_from(&trail.node.name),
+            match candidates.iter().find(|(node_path, _)| node_path.node.folder == folder.node.id) {
+                Some((node_path, _)) => former.name.clone_from(&node_path.node.name),
                 None => return Ok(PastState::Elsewhere),
             }
         }
         let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
-        for (trail, mask) in candidates.iter().filter(|(_, mask)| is_displaced || *mask == folder.mask) {
+        for (node_path, mask) in candidates.iter().filter(|(_, mask)| is_displaced || *mask == folder.mask) {
             let is_top = folder.node.id == ROOT;
-            let own = former.settings.as_ref().map_or(trail.node.own_access(), |own| own.access.as_ref());
+            let own = former.settings.as_ref().map_or(node_path.node.own_access(), |own| own.access.as_ref());
             let access = if is_top { own.cloned() } else { folder.access.clone() };
             // Skip silently, so that nothing is revealed about a folder that the caller may not change.
             if self.files.principal.right(access.as_ref()) < AccessLevel::Write {
                 continue;
             }
-            let mut spot = PastPlace {
-                node: trail.node.clone(),
+            let mut place = PastPlace {
+                node: node_path.node.clone(),
                 mask: *mask,
                 path: joined(&folder.path, &former.name),
-                top: if is_top { trail.node.id } else { folder.top },
+                top: if is_top { node_path.node.id } else { folder.top },
                 return_trip: None,
                 access,
-                keep: former.settings.as_ref().map_or(trail.node.terms.keep, |own| own.keep).or(folder.keep),
+                keep: former
+                    .settings
+                    .as_ref()
+                    .map_or(node_path.node.terms.keep, |own| own.keep)
+                    .or(folder.keep),
                 depth: folder.depth + 1,
             };
-            if trail.node.folder == folder.node.id && trail.node.name == former.name {
-                return Ok(PastState::Kept(Rc::new(spot)));
+            if node_path.node.folder == folder.node.id && node_path.node.name == former.name {
+                return Ok(PastState::Kept(Rc::new(place)));
             }
-            match self.judge(trail, &spot, folder, has_remnant) {
+            match self.judge(node_path, &place, folder, has_remnant) {
                 Ok(leaves_remnant) => {
-                    let from = trail.top().filter(|_| trail.area() == ROOT).map(|top| (trail.path(), top.id));
-                    spot.return_trip = Some(Box::new(ReturnTrip { former, from, leaves_remnant }));
-                    return Ok(PastState::Kept(Rc::new(spot)));
+                    let from = node_path
+                        .top()
+                        .filter(|_| node_path.area() == ROOT)
+                        .map(|top| (node_path.path(), top.id));
+                    place.return_trip = Some(Box::new(ReturnTrip { former, from, leaves_remnant }));
+                    return Ok(PastState::Kept(Rc::new(place)));
                 }
                 Err(error) if error.kind().is_deterministic() => refusal = refusal.or(Some(error)),
                 Err(error) => return Err(error),
@@ -429,16 +436,16 @@ impl<'f> Timeline<'f> {
         };
         // At the top level an entry's own permissions decide.
         if former.folder == ROOT {
-            let renamed = candidates.first().filter(|(trail, _)| trail.node.name != former.name);
-            return renamed.map_or(Ok(true), |(trail, _)| saw(&trail.node));
+            let renamed = candidates.first().filter(|(path, _)| path.node.name != former.name);
+            return renamed.map_or(Ok(true), |(path, _)| saw(&path.node));
         }
         let mut was_hidden = false;
-        for (trail, _) in candidates {
-            if trail.node.name == former.name && files.right(trail)? >= AccessLevel::Read {
+        for (path, _) in candidates {
+            if path.node.name == former.name && files.right(path)? >= AccessLevel::Read {
                 return Ok(true);
             }
             // Its folder may have been opened since.
-            was_hidden |= trail.node.origin.as_ref().is_some_and(|origin| {
+            was_hidden |= path.node.origin.as_ref().is_some_and(|origin| {
                 origin.folder == former.folder && !principal.sees(origin.access.as_ref())
             });
         }
