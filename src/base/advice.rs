@@ -22,7 +22,7 @@ use std::sync::OnceLock;
 static READER: OnceLock<AdviceAudience> = OnceLock::new();
 
 /// The prefix that marks a command in a message.
-const WRITTEN: &str = "pinfold ";
+const COMMAND_PREFIX: &str = "pinfold ";
 
 /// The peer that a command targets, as shell arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl AdviceAudience {
     /// Adapts a command suggested by a peer. The peer names its own folder, which is meaningless on another
     /// machine.
     fn answer(&self, suggested: &str) -> String {
-        let words = suggested.strip_prefix(WRITTEN).map(without_folder);
+        let words = suggested.strip_prefix(COMMAND_PREFIX).map(without_folder);
         match words.filter(|words| (self.asks)(words) && matches!(self.place, CommandContext::Host(_))) {
             Some(words) => self.own(words),
             None => suggested.to_owned(),
@@ -113,7 +113,7 @@ pub fn command(folder: &Path, words: &str) -> String {
 
 /// The command line that runs `words` against the peer of this process.
 pub fn own(words: &str) -> String {
-    READER.get().map_or_else(|| format!("{WRITTEN}{words}"), |reader| reader.own(words))
+    READER.get().map_or_else(|| format!("{COMMAND_PREFIX}{words}"), |reader| reader.own(words))
 }
 
 /// Adapts a command line suggested by a peer for the local user.
@@ -131,13 +131,15 @@ pub fn answer(command: &str) -> String {
 /// Adapts a message about the peer of this process.
 pub fn here(text: impl AsRef<str>) -> String {
     let text = text.as_ref();
-    READER.get().map_or_else(|| text.to_owned(), |reader| told(text, |w| reader.own(w)))
+    READER.get().map_or_else(|| text.to_owned(), |reader| rewrite_commands(text, |w| reader.own(w)))
 }
 
 /// Adapts a message about the peer in this folder.
 pub fn of(folder: &Path, text: impl AsRef<str>) -> String {
     let (text, place) = (text.as_ref(), CommandContext::folder(folder));
-    READER.get().map_or_else(|| text.to_owned(), |reader| told(text, |w| reader.command(&place, w)))
+    READER
+        .get()
+        .map_or_else(|| text.to_owned(), |reader| rewrite_commands(text, |w| reader.command(&place, w)))
 }
 
 /// Adapts a message about a peer on another board, which is assumed to use the default folder.
@@ -146,7 +148,7 @@ pub fn elsewhere(text: impl AsRef<str>) -> String {
     let Some((reader, usual)) = READER.get().and_then(|r| Some((r, r.usual.as_ref()?))) else {
         return text.to_owned();
     };
-    told(text, |words| reader.command(usual, words))
+    rewrite_commands(text, |words| reader.command(usual, words))
 }
 
 /// Adapts a message received from a peer for the local user.
@@ -156,8 +158,8 @@ pub fn answered(text: &str) -> String {
 }
 
 /// Rewrites each command in `text` with `command`.
-fn told(text: &str, command: impl Fn(&str) -> String) -> String {
-    let parts = text.split('`').map(|part| match part.strip_prefix(WRITTEN) {
+fn rewrite_commands(text: &str, command: impl Fn(&str) -> String) -> String {
+    let parts = text.split('`').map(|part| match part.strip_prefix(COMMAND_PREFIX) {
         Some(words) if !words.starts_with('-') => command(words),
         _ => part.to_owned(),
     });
@@ -222,10 +224,10 @@ mod tests {
             ),
         ] {
             let reader = reader(program, folder(usual), folder(at));
-            let once = told(text, |words| reader.own(words));
+            let once = rewrite_commands(text, |words| reader.own(words));
             assert_eq!(once, format!("run `{cleanup}` and `{join}`, or see `ls`: pinfold waits"));
             if program == "pinfold" && at == "/x" {
-                assert_eq!(told(&once, |words| reader.command(&folder("/other"), words)), once);
+                assert_eq!(rewrite_commands(&once, |words| reader.command(&folder("/other"), words)), once);
             }
         }
     }

@@ -138,10 +138,10 @@ impl MemoryBudget {
     }
 
     /// Whether a user has waited this long for more memory than is left of the visitors' ceiling.
-    pub fn do_visitors_delay_a_user(&self, patience: Duration) -> bool {
+    pub fn do_visitors_delay_a_user(&self, min_wait: Duration) -> bool {
         let mut state = self.0.lock();
         let left = Priority::Visitor.ceiling(0).saturating_sub(state.used_by_visitors);
-        state.queue(Priority::User).iter().any(|user| user.bytes > left && user.since.elapsed() >= patience)
+        state.queue(Priority::User).iter().any(|user| user.bytes > left && user.since.elapsed() >= min_wait)
     }
 
     fn release(&'static self, bytes: usize, for_visitor: usize) {

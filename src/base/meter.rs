@@ -39,7 +39,7 @@ impl Counter {
 
 /// A histogram of durations.
 pub struct Histogram {
-    classes: [Counter; Histogram::LIMITS.len() + 1],
+    buckets: [Counter; Histogram::LIMITS.len() + 1],
     nanos: Counter,
 }
 
@@ -49,24 +49,24 @@ impl Histogram {
     pub const LIMITS: [u64; 12] = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000];
 
     const fn new() -> Self {
-        Histogram { classes: [const { Counter::new() }; Histogram::LIMITS.len() + 1], nanos: Counter::new() }
+        Histogram { buckets: [const { Counter::new() }; Histogram::LIMITS.len() + 1], nanos: Counter::new() }
     }
 
     pub fn add(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        let class = Histogram::LIMITS.partition_point(|limit| *limit * 1_000_000 < nanos);
-        self.classes[class].add(1);
+        let bucket = Histogram::LIMITS.partition_point(|limit| *limit * 1_000_000 < nanos);
+        self.buckets[bucket].add(1);
         self.nanos.add(nanos);
     }
 
     /// The cumulative count for each of [`Histogram::LIMITS`], and the total count.
     pub fn up_to(&self) -> ([u64; Histogram::LIMITS.len()], u64) {
         let (mut counts, mut sum) = ([0; Histogram::LIMITS.len()], 0);
-        for (count, class) in counts.iter_mut().zip(&self.classes) {
-            sum += class.get();
+        for (count, bucket) in counts.iter_mut().zip(&self.buckets) {
+            sum += bucket.get();
             *count = sum;
         }
-        (counts, sum + self.classes[Histogram::LIMITS.len()].get())
+        (counts, sum + self.buckets[Histogram::LIMITS.len()].get())
     }
 
     /// The sum of all durations, in seconds.

@@ -79,11 +79,11 @@ pub async fn timeout<T>(limit: Duration, what: &str, future: impl Future<Output 
 pub fn unblocked<T: Send + 'static>(
     items: impl Iterator<Item = T> + Send + 'static,
 ) -> BoxStream<'static, T> {
-    const TOGETHER: usize = 256;
+    const BATCH: usize = 256;
     let pages = stream::unfold(Some(items), |items| async move {
         let mut items = items?;
-        let (page, items) = unblock(move || (items.by_ref().take(TOGETHER).collect::<Vec<T>>(), items)).await;
-        let rest = (page.len() == TOGETHER).then_some(items);
+        let (page, items) = unblock(move || (items.by_ref().take(BATCH).collect::<Vec<T>>(), items)).await;
+        let rest = (page.len() == BATCH).then_some(items);
         Some((stream::iter(page), rest))
     });
     pages.flatten().boxed()

@@ -7,8 +7,8 @@ use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, TcpCon
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a write may stall.
-const WRITE_SILENCE: Duration = Duration::from_secs(24 * 3600);
-const READ_SILENCE: Duration = Duration::from_secs(120);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Read and write buffer of a connection.
 const BUFFER: usize = 16 << 10;
 /// Largest header block of a response.
@@ -28,8 +28,8 @@ pub fn config() -> ureq::config::ConfigBuilder<ureq::typestate::AgentScope> {
     ureq::Agent::config_builder()
         .http_status_as_error(false)
         .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_per_write(Some(WRITE_SILENCE))
-        .timeout_per_read(Some(READ_SILENCE))
+        .timeout_per_write(Some(WRITE_TIMEOUT))
+        .timeout_per_read(Some(READ_TIMEOUT))
         .input_buffer_size(BUFFER)
         .output_buffer_size(BUFFER)
         .max_response_header_size(MAX_HEADERS)

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// A temporary file that has been untouched for this long was left by an interrupted writer.
-const FORGOTTEN: Duration = Duration::from_secs(24 * 3_600);
+const STALE_AFTER: Duration = Duration::from_secs(24 * 3_600);
 
 /// Replaces a file atomically and durably, readable by the owner only. If `path` is a symbolic link, its
 /// target is replaced.
@@ -25,8 +25,8 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
 /// Like [`write_private`], but streams the content, which need not fit in memory.
 pub fn write_private_with(path: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<()> {
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let draft = PendingFile::write(&target, content)?;
-    std::fs::rename(&draft.path, &target).context(format!("writing {}", path.display()))?;
+    let pending = PendingFile::write(&target, content)?;
+    std::fs::rename(&pending.path, &target).context(format!("writing {}", path.display()))?;
     sync_folder(folder_of(&target))
 }
 
@@ -45,15 +45,15 @@ pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
         return Err(exists());
     }
     let write = |file: &mut dyn Write| file.write_all(bytes).context(format!("writing {}", path.display()));
-    let draft = PendingFile::write(path, write)?;
+    let pending = PendingFile::write(path, write)?;
     // A hard link is the only atomic no-replace operation that every kernel supports.
-    match std::fs::hard_link(&draft.path, path) {
+    match std::fs::hard_link(&pending.path, path) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => return Err(exists()),
         // FAT and some network filesystems have no hard links; the check above has to suffice.
-        Err(_) => std::fs::rename(&draft.path, path).context(format!("writing {}", path.display()))?,
+        Err(_) => std::fs::rename(&pending.path, path).context(format!("writing {}", path.display()))?,
         Ok(()) => {}
     }
-    drop(draft);
+    drop(pending);
     sync_folder(folder_of(path))
 }
 
@@ -78,17 +78,17 @@ impl PendingFile {
         };
         let mut prefix = name.to_os_string();
         prefix.push(".tmp.");
-        remove_forgotten(folder_of(of), &prefix);
+        remove_stale(folder_of(of), &prefix);
         // The process id and counter give every writer its own file.
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         prefix.push(format!("{}.{number}", std::process::id()));
-        let draft = PendingFile { path: of.with_file_name(prefix) };
+        let pending = PendingFile { path: of.with_file_name(prefix) };
         // Remove any leftover of an earlier process with the same id.
-        match std::fs::remove_file(&draft.path) {
+        match std::fs::remove_file(&pending.path) {
             Err(e) if e.kind() != ErrorKind::NotFound => return Err(Error::from_io(doing(), &e)),
             _ => {}
         }
-        let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft.path);
+        let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&pending.path);
         let file = opened.context(doing())?;
         // The umask or an ACL may have changed the mode.
         file.set_permissions(Permissions::from_mode(0o600)).context(doing())?;
@@ -97,20 +97,20 @@ impl PendingFile {
         content(&mut file)?;
         let file = file.into_inner().map_err(|e| Error::from_io(doing(), e.error()))?;
         file.sync_all().context(doing())?;
-        Ok(draft)
+        Ok(pending)
     }
 }
 
 /// Removes the temporary files of interrupted writers, which can be large.
-fn remove_forgotten(folder: &Path, prefix: &OsStr) {
-    let is_forgotten = |name: OsString| {
+fn remove_stale(folder: &Path, prefix: &OsStr) {
+    let is_stale = |name: OsString| {
         let path = folder.join(&name);
         let begins = name.as_encoded_bytes().starts_with(prefix.as_encoded_bytes());
         let touched = || path.metadata().and_then(|m| m.modified()).ok()?.elapsed().ok();
-        (begins && touched().is_some_and(|age| age > FORGOTTEN)).then_some(path)
+        (begins && touched().is_some_and(|age| age > STALE_AFTER)).then_some(path)
     };
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        if let Some(path) = is_forgotten(entry.file_name()) {
+        if let Some(path) = is_stale(entry.file_name()) {
             let _ = std::fs::remove_file(path);
         }
     }
@@ -208,7 +208,7 @@ mod tests {
         let old = [("f.tmp.77.0", 2), ("f.tmp.78.0", 0), ("f.tmpl", 2), ("ff.tmp.77.0", 2)];
         for (name, days) in old {
             let file = File::create(dir.path().join(name)).expect("a draft");
-            file.set_modified(SystemTime::now() - FORGOTTEN * days).expect("its age");
+            file.set_modified(SystemTime::now() - STALE_AFTER * days).expect("its age");
         }
         write_private(&dir.path().join("f"), b"new").expect("written");
         let left = |name: &str| dir.path().join(name).exists();

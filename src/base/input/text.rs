@@ -8,7 +8,7 @@ use bstr::ByteSlice;
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Bytes needed to detect the encoding.
-const LOOK: usize = 4;
+const SNIFF_BYTES: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 enum TextEncoding {
@@ -38,7 +38,7 @@ impl TextDecoder {
         }
         self.rest.extend_from_slice(&piece);
         match self.form {
-            None if self.rest.len() < LOOK => Ok(Bytes::new()),
+            None if self.rest.len() < SNIFF_BYTES => Ok(Bytes::new()),
             _ => self.take().map(|text| self.with_line_ends(text)),
         }
     }

@@ -31,8 +31,8 @@ impl Backoff {
     }
 
     /// [`Backoff::reset`] or [`Backoff::failed`].
-    pub fn note(&mut self, well: bool) {
-        match well {
+    pub fn note(&mut self, succeeded: bool) {
+        match succeeded {
             true => self.reset(),
             false => self.failed(),
         }
@@ -47,8 +47,8 @@ mod tests {
     fn it_doubles_up_to_the_longest_and_begins_anew() {
         let mut backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(7));
         let pauses: Vec<u64> = [false, false, false, true, false]
-            .map(|well| {
-                backoff.note(well);
+            .map(|succeeded| {
+                backoff.note(succeeded);
                 backoff.pause().as_secs()
             })
             .into();

@@ -22,13 +22,13 @@ impl<S: AsyncRead + Unpin> Read for HyperIo<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        mut room: ReadBufCursor<'_>,
+        mut cursor: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         BUFFER.with_borrow_mut(|buffer| {
-            let size = room.remaining().min(SCRATCH);
+            let size = cursor.remaining().min(SCRATCH);
             buffer.resize(size.max(buffer.len()), 0);
             let read = ready!(Pin::new(&mut self.0).poll_read(cx, &mut buffer[..size]))?;
-            room.put_slice(&buffer[..read]);
+            cursor.put_slice(&buffer[..read]);
             Poll::Ready(Ok(()))
         })
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The most threads that may block at once, unless `BLOCKING_MAX_THREADS` says otherwise; more work waits in line.
 const THREADS: usize = 16;
 /// A thread without work ends after this long.
-const KEPT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 static LIMIT: LazyLock<usize> = LazyLock::new(|| {
     let configured = std::env::var("BLOCKING_MAX_THREADS").ok().and_then(|text| text.parse().ok());
@@ -57,7 +57,7 @@ fn run() {
             MutexGuard::unlocked(&mut pool, || job.run());
         }
         pool.idle += 1;
-        let timed_out = WORK.wait_for(&mut pool, KEPT).timed_out();
+        let timed_out = WORK.wait_for(&mut pool, IDLE_TIMEOUT).timed_out();
         pool.idle -= 1;
         if timed_out && pool.jobs.is_empty() {
             pool.threads -= 1;

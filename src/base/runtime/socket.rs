@@ -98,15 +98,15 @@ impl Direction {
 /// Wakes the tasks that wait for these events.
 pub(super) fn dispatch(events: &mut Vec<Event>) {
     for Event { flags, data, .. } in events.drain(..) {
-        let Some(ways) = REGISTRY.lock().sockets.get(&data.u64()).cloned() else { continue };
+        let Some(directions) = REGISTRY.lock().sockets.get(&data.u64()).cloned() else { continue };
         let broken = flags.intersects(EventFlags::HUP | EventFlags::ERR);
         let ended = broken || flags.contains(EventFlags::RDHUP);
         let must_drain = ended || flags.contains(EventFlags::PRI);
         if must_drain || flags.contains(EventFlags::IN) {
-            ways.reading.report(must_drain);
+            directions.reading.report(must_drain);
         }
         if broken || flags.contains(EventFlags::OUT) {
-            ways.writing.report(broken);
+            directions.writing.report(broken);
         }
     }
 }
@@ -116,21 +116,21 @@ pub(super) fn dispatch(events: &mut Vec<Event>) {
 pub struct Socket {
     descriptor: OwnedFd,
     key: u64,
-    ways: Arc<Directions>,
+    directions: Arc<Directions>,
 }
 
 impl Socket {
     pub fn new(stream: impl Into<OwnedFd>) -> io::Result<Socket> {
         super::executor::start();
-        let ways = Arc::new(Directions::default());
+        let directions = Arc::new(Directions::default());
         let key = {
             let mut registry = REGISTRY.lock();
             registry.last_key += 1;
             let key = registry.last_key;
-            registry.sockets.insert(key, ways.clone());
+            registry.sockets.insert(key, directions.clone());
             key
         };
-        let socket = Socket { descriptor: stream.into(), key, ways };
+        let socket = Socket { descriptor: stream.into(), key, directions };
         let events = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::PRI;
         POLLER.register(&socket.descriptor, key, events)?;
         Ok(socket)
@@ -148,9 +148,14 @@ impl Socket {
         Ok((read > 0).then_some(byte[0]))
     }
 
-    fn poll_receive(&self, cx: &mut Context<'_>, room: &mut [u8], how: RecvFlags) -> Poll<io::Result<usize>> {
-        self.ways.reading.poll(cx, room.len(), || {
-            net::recv(&self.descriptor, &mut *room, how | RecvFlags::DONTWAIT).map(|(read, _)| read)
+    fn poll_receive(
+        &self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+        how: RecvFlags,
+    ) -> Poll<io::Result<usize>> {
+        self.directions.reading.poll(cx, buffer.len(), || {
+            net::recv(&self.descriptor, &mut *buffer, how | RecvFlags::DONTWAIT).map(|(read, _)| read)
         })
     }
 }
@@ -162,8 +167,8 @@ impl Drop for Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.poll_receive(cx, room, RecvFlags::empty())
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.poll_receive(cx, buffer, RecvFlags::empty())
     }
 }
 
@@ -172,7 +177,7 @@ impl AsyncWrite for Socket {
         let send = || net::send(&self.descriptor, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
         // A short write must not mark the socket as not ready: the kernel guarantees an event only after
         // `EAGAIN`.
-        self.ways.writing.poll(cx, 0, send)
+        self.directions.writing.poll(cx, 0, send)
     }
 
     fn poll_write_vectored(
@@ -185,7 +190,7 @@ impl AsyncWrite for Socket {
         }
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         let send = || net::sendmsg(&self.descriptor, parts, &mut SendAncillaryBuffer::default(), flags);
-        self.ways.writing.poll(cx, 0, send)
+        self.directions.writing.poll(cx, 0, send)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -242,7 +247,7 @@ mod tests {
         from.shutdown(Shutdown::Write).unwrap();
         let mut to = Socket::new(to).unwrap();
         let deadline = Instant::now() + LIMIT;
-        while !to.ways.reading.0.lock().must_drain {
+        while !to.directions.reading.0.lock().must_drain {
             testkit::assert_in_time!(Instant::now() < deadline, "the end is reported");
             std::thread::yield_now();
         }
@@ -260,39 +265,39 @@ mod tests {
         let mut to = Socket::new(to).unwrap();
         // Wait for the single event that covers all the data, so that none follows the short read.
         let deadline = Instant::now() + LIMIT;
-        while to.ways.reading.0.lock().events == 0 {
+        while to.directions.reading.0.lock().events == 0 {
             testkit::assert_in_time!(Instant::now() < deadline, "the bytes are reported");
             std::thread::yield_now();
         }
         let mut text = Vec::<u8>::new();
         while text != b"before, after" {
-            let mut room = [0; 64];
-            let read = async { Ok(futures::AsyncReadExt::read(&mut to, &mut room).await?) };
+            let mut buffer = [0; 64];
+            let read = async { Ok(futures::AsyncReadExt::read(&mut to, &mut buffer).await?) };
             let read = block_on(crate::runtime::timeout(LIMIT, "the socket", read)).unwrap();
-            text.extend(&room[..read]);
+            text.extend(&buffer[..read]);
         }
     }
 
     #[test]
     fn the_kernel_is_not_asked_again_until_it_reports_an_event() {
-        let (way, mut attempts) = (Direction::default(), 0);
+        let (direction, mut attempts) = (Direction::default(), 0);
         let mut read = |result: rustix::io::Result<usize>| {
-            let polled = way.poll(&mut Context::from_waker(Waker::noop()), 10, || {
+            let polled = direction.poll(&mut Context::from_waker(Waker::noop()), 10, || {
                 attempts += 1;
                 result
             });
             (polled.is_ready(), attempts)
         };
         assert_eq!([read(Ok(10)), read(Ok(3)), read(Ok(3))], [(true, 1), (true, 2), (false, 2)]);
-        way.report(false);
+        direction.report(false);
         assert_eq!([read(Err(Errno::AGAIN)), read(Ok(3))], [(false, 3), (false, 3)]);
     }
 
     #[test]
     fn an_event_during_an_attempt_is_not_lost() {
-        let (way, mut results) = (Direction::default(), vec![Ok(1), Err(Errno::AGAIN)]);
-        let polled = way.poll(&mut Context::from_waker(Waker::noop()), 10, || {
-            way.report(false);
+        let (direction, mut results) = (Direction::default(), vec![Ok(1), Err(Errno::AGAIN)]);
+        let polled = direction.poll(&mut Context::from_waker(Waker::noop()), 10, || {
+            direction.report(false);
             results.pop().unwrap()
         });
         assert!(matches!(polled, Poll::Ready(Ok(1))));

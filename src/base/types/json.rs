@@ -9,7 +9,7 @@ use serde_json::ser::{CompactFormatter, Formatter};
 use std::io::{self, Write};
 
 /// Initial buffer size, enough for a pin, which is the most common response.
-const USUAL: usize = 512;
+const INITIAL_CAPACITY: usize = 512;
 
 /// Appends a value and a newline.
 ///
@@ -29,7 +29,7 @@ pub fn append<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<()>
 /// # Errors
 /// Only if the value cannot be represented as JSON, which is a bug.
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
-    let mut out = Vec::with_capacity(USUAL);
+    let mut out = Vec::with_capacity(INITIAL_CAPACITY);
     append(&mut out, value)?;
     Ok(out)
 }

@@ -6,11 +6,11 @@ use crate::input::content::{exact_cid, split_name, ContentPath};
 
 /// A word is probably meant as a CID if it has one of these prefixes, or is longer than any real word. Common
 /// CIDs have at least 46 characters.
-const BEGINNINGS: [&str; 6] = ["Qm", "bafy", "bafk", "bafz", "k51q", "k2k4"];
+const CID_PREFIXES: [&str; 6] = ["Qm", "bafy", "bafk", "bafz", "k51q", "k2k4"];
 const SHORT: usize = 8;
 const LONG: usize = 32;
 /// Separators between CIDs on one line.
-const BETWEEN: [char; 4] = [',', ';', '|', '\t'];
+const SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
 const BULLETS: [&str; 10] = ["- ", "* ", "+ ", "• ", "· ", "– ", "— ", "[ ] ", "[x] ", "[X] "];
 const COMMENTS: [&str; 3] = ["#", "//", "```"];
 
@@ -35,12 +35,12 @@ pub(super) fn read(line: &str) -> ParsedRow {
         }
     }
     let (text, is_quoted) = undecorated(line.trim());
-    let is_rule = |c: char| BETWEEN.contains(&c) || "-=*_:~ ".contains(c);
+    let is_rule = |c: char| SEPARATORS.contains(&c) || "-=*_:~ ".contains(c);
     if text.chars().all(is_rule) || text.starts_with("sep=") || is_quoted && is_status(text) {
         return ParsedRow::Nothing;
     }
     let words =
-        || text.split(|c: char| c.is_whitespace() || BETWEEN.contains(&c)).filter(|word| !word.is_empty());
+        || text.split(|c: char| c.is_whitespace() || SEPARATORS.contains(&c)).filter(|word| !word.is_empty());
     let all: Option<Vec<ListedPin>> = words().map(|word| reference(word).map(ListedPin::from)).collect();
     if let Some(pins) = all {
         return ParsedRow::Pins(pins);
@@ -199,7 +199,7 @@ pub(super) fn is_meant_as_cid(word: &str) -> bool {
     // Require a digit or capital, to exclude `Qmail` and long ordinary words.
     let is_random = |text: &str| text.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase());
     word.split('/').any(|part| {
-        let begins = BEGINNINGS.iter().filter_map(|start| part.strip_prefix(start)).any(is_random);
+        let begins = CID_PREFIXES.iter().filter_map(|start| part.strip_prefix(start)).any(is_random);
         let is_long =
             part.len() >= LONG && part.chars().all(|c| c.is_ascii_alphanumeric()) && is_random(part);
         is_long || begins && part.len() >= SHORT

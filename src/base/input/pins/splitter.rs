@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 /// Longest entry, bytes: a pin at every limit, written with escapes, is shorter.
 pub const MAX_ENTRY: usize = 1 << 20;
 /// Bytes skipped in search of a newline before the rest of the input is abandoned.
-const MAX_RUBBISH: u64 = 64 << 20;
+const MAX_SKIPPED: u64 = 64 << 20;
 /// Maximum nesting of arrays and maps: an envelope, its pins, and one level to spare.
 const MAX_DEPTH: usize = 3;
 /// Keys whose value holds the pins. They are compared in their [`folded`] form.
@@ -205,7 +205,7 @@ impl ListSplitter {
         match (first, inside) {
             (b'{', None) => self.outermost(),
             (b'{', Some(Container::List)) => self.object(None, 0),
-            (b'[', None) => match self.black(1).map(|at| self.buffer[at]) {
+            (b'[', None) => match self.next_non_blank(1).map(|at| self.buffer[at]) {
                 // `[photos](ipfs://…)`
                 Some(next) if next.is_ascii_alphabetic() => self.plain(),
                 None if !self.ended && self.buffer.len() < MAX_ENTRY => SplitStep::More,
@@ -283,7 +283,7 @@ impl ListSplitter {
         let long = || format!("it has {bytes} bytes, but the limit is {MAX_ENTRY}");
         match end {
             Some(_) => bad(line, why.unwrap_or_else(long)),
-            None if bytes > MAX_RUBBISH => {
+            None if bytes > MAX_SKIPPED => {
                 let why = format!("{}, and the line has no end", why.unwrap_or_else(long));
                 SplitStep::Found(ListItem::Bad { line, why, fatal: true })
             }
@@ -314,13 +314,13 @@ impl ListSplitter {
     }
 
     /// The offset of the next byte that is not whitespace.
-    fn black(&self, from: usize) -> Option<usize> {
+    fn next_non_blank(&self, from: usize) -> Option<usize> {
         self.buffer[from..].iter().position(|b| !b.is_ascii_whitespace()).map(|at| from + at)
     }
 
     /// Parses the key at an offset, skipping whitespace.
     fn key(&self, from: usize) -> KeyToken {
-        let next = |from| self.black(from).map(|at| (at, self.buffer[at]));
+        let next = |from| self.next_non_blank(from).map(|at| (at, self.buffer[at]));
         let (name, end) = match next(from) {
             None => return KeyToken::Open,
             Some((at, b'"')) => match self.text_at(at) {
