@@ -18,13 +18,13 @@ struct PeerAddresses {
     told: Vec<Multiaddr>,
     learned: Vec<Multiaddr>,
     /// A logical timestamp of the last update to `learned`.
-    heard: u64,
+    updated_at: u64,
 }
 
 #[derive(Default)]
 pub(super) struct AddressBook {
     entries: HashMap<PeerId, PeerAddresses>,
-    lessons: u64,
+    updates: u64,
 }
 
 /// Dialable addresses without `/p2p/…`, each once, bounded.
@@ -74,12 +74,12 @@ impl AddressBook {
         if addresses.is_empty() {
             return false;
         }
-        self.lessons += 1;
-        let heard = self.lessons;
+        self.updates += 1;
+        let updated_at = self.updates;
         let entry = self.entries.entry(peer).or_default();
         let new = addresses.iter().any(|a| !entry.learned.contains(a) && !entry.told.contains(a));
         entry.learned = addresses;
-        entry.heard = heard;
+        entry.updated_at = updated_at;
         self.make_room();
         new
     }
@@ -97,7 +97,7 @@ impl AddressBook {
         if learned().count() <= LEARNED_PEERS {
             return;
         }
-        let Some(oldest) = learned().min_by_key(|(_, e)| e.heard).map(|(peer, _)| *peer) else { return };
+        let Some(oldest) = learned().min_by_key(|(_, e)| e.updated_at).map(|(peer, _)| *peer) else { return };
         if let Some(entry) = self.entries.get_mut(&oldest) {
             entry.learned.clear();
             if entry.told.is_empty() {

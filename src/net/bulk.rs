@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 pub(super) const PROTOCOL: &str = "/pinfold/bulk/1";
 /// How long the two ends may take to agree on a new connection.
-const AGREEMENT: Duration = Duration::from_secs(10);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Host {
     /// Lets peers set up connections for content.
@@ -33,7 +33,7 @@ impl Host {
                     let _ = stream.write_all(&[1]).await;
                     let _ = stream.close().await;
                 };
-                smol::future::or(agree, runtime::sleep(AGREEMENT)).await;
+                smol::future::or(agree, runtime::sleep(SETUP_TIMEOUT)).await;
             }
         })
         .detach();
@@ -46,7 +46,7 @@ impl Host {
             return;
         }
         let dial = self.inner.registry.with_connections(&peer, |all| all.bulk_dial(Instant::now()));
-        let Some(BulkDial { start, ended, patience }) = dial.flatten() else { return };
+        let Some(BulkDial { start, ended, max_wait }) = dial.flatten() else { return };
         if let Some((route, running)) = start {
             let host = self.clone();
             runtime::spawn(async move {
@@ -57,7 +57,7 @@ impl Host {
             })
             .detach();
         }
-        smol::future::or(async { ended.recv().await.unwrap_or(()) }, runtime::sleep(patience)).await;
+        smol::future::or(async { ended.recv().await.unwrap_or(()) }, runtime::sleep(max_wait)).await;
     }
 
     /// Dials the bulk connection, preferring the `route` of the first one.
@@ -79,8 +79,8 @@ impl Host {
         answer.await.map_err(|_| closed())?.map_err(|failure| failure.error)?;
 
         let registry = &self.inner.registry;
-        let agreed = runtime::timeout(AGREEMENT, "setting up a second connection", async {
-            let opened = registry.open(peer, Lane::Proposed, PROTOCOL, AGREEMENT).await;
+        let agreed = runtime::timeout(SETUP_TIMEOUT, "setting up a second connection", async {
+            let opened = registry.open(peer, Lane::Proposed, PROTOCOL, SETUP_TIMEOUT).await;
             let mut stream = opened.map_err(|_| closed())?;
             stream.read_exact(&mut [0]).await.map_err(|_| Error::unavailable("the peer declined"))
         })

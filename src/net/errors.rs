@@ -14,7 +14,7 @@ use pinfold_base::error::{Error, Kind};
 use std::io;
 
 /// Addresses of a failed dial that are listed individually. The rest are counted.
-const ADDRESSES_TOLD: usize = 4;
+const MAX_LISTED_ADDRESSES: usize = 4;
 
 /// The cause of a failed connection, without the address.
 pub(super) fn failure(failure: &HandshakeError) -> String {
@@ -146,7 +146,7 @@ pub(super) fn no_addresses(peer: Option<PeerId>) -> Error {
 fn attempts_failed(whom: &str, attempts: &[(Multiaddr, TransportError<io::Error>)]) -> Error {
     // The most informative failure decides the kind. Permanent failures rank highest.
     let mut worst = None;
-    let mut told = Vec::new();
+    let mut listed = Vec::new();
     for (address, error) in attempts {
         let (sentence, kind) = match error {
             TransportError::MultiaddrNotSupported(_) => (
@@ -167,17 +167,17 @@ fn attempts_failed(whom: &str, attempts: &[(Multiaddr, TransportError<io::Error>
         if worst.is_none_or(|w| rank(kind) > rank(w)) {
             worst = Some(kind);
         }
-        if told.len() < ADDRESSES_TOLD {
-            told.push(format!("{}: {sentence}", without_peer(address)));
+        if listed.len() < MAX_LISTED_ADDRESSES {
+            listed.push(format!("{}: {sentence}", without_peer(address)));
         }
     }
-    let more = match attempts.len().saturating_sub(ADDRESSES_TOLD) {
+    let more = match attempts.len().saturating_sub(MAX_LISTED_ADDRESSES) {
         0 => String::new(),
         n => format!(" (and {n} more addresses)"),
     };
     Error::new(
         worst.unwrap_or(Kind::Unavailable),
-        format!("cannot reach {whom} at {}{more}", told.join(" | ")),
+        format!("cannot reach {whom} at {}{more}", listed.join(" | ")),
     )
 }
 

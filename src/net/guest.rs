@@ -21,11 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum size of the request and of the response, in bytes.
-const MAX_WORDS: usize = 64 << 10;
+const MAX_MESSAGE: usize = 64 << 10;
 /// Time limit for the whole exchange, during which the admission policy consults the cluster.
-const LIMIT: Duration = Duration::from_secs(30);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the other machine may take to accept the connection.
-const DIAL: Duration = Duration::from_secs(10);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A peer that connected with an invitation's key.
 pub(super) struct Guest {
@@ -36,40 +36,40 @@ pub(super) struct Guest {
     pub(super) io: NoiseStream<CountingSocket>,
 }
 
-async fn say<S: AsyncWrite + Unpin>(io: &mut S, words: &[u8]) -> io::Result<()> {
-    io.write_all(&(words.len() as u32).to_be_bytes()).await?;
-    io.write_all(words).await?;
+async fn write_message<S: AsyncWrite + Unpin>(io: &mut S, message: &[u8]) -> io::Result<()> {
+    io.write_all(&(message.len() as u32).to_be_bytes()).await?;
+    io.write_all(message).await?;
     io.flush().await
 }
 
-async fn hear<S: AsyncRead + Unpin>(io: &mut S) -> io::Result<Vec<u8>> {
+async fn read_message<S: AsyncRead + Unpin>(io: &mut S) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     io.read_exact(&mut length).await?;
     let length = u32::from_be_bytes(length) as usize;
-    if length > MAX_WORDS {
-        let words = format!("a message of {length} bytes, but at most {MAX_WORDS} are allowed");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, words));
+    if length > MAX_MESSAGE {
+        let message = format!("a message of {length} bytes, but at most {MAX_MESSAGE} are allowed");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
-    let mut words = vec![0; length];
-    io.read_exact(&mut words).await?;
-    Ok(words)
+    let mut message = vec![0; length];
+    io.read_exact(&mut message).await?;
+    Ok(message)
 }
 
 impl Guest {
     /// Reads the request, sends the policy's response, and closes the connection.
     pub(super) async fn serve(mut self, admission: Option<Arc<dyn AdmissionPolicy>>) {
         let work = async {
-            let question = hear(&mut self.io).await?;
+            let question = read_message(&mut self.io).await?;
             let answer = match admission {
                 Some(admission) => admission.receive(self.peer, self.invitation, self.secret, question).await,
                 // There is no policy yet. An empty response means "still starting".
                 None => Vec::new(),
             };
-            say(&mut self.io, &answer).await?;
+            write_message(&mut self.io, &answer).await?;
             self.io.close().await
         };
         let late = async {
-            runtime::sleep(LIMIT).await;
+            runtime::sleep(EXCHANGE_TIMEOUT).await;
             Err(io::ErrorKind::TimedOut.into())
         };
         if let Err(error) = smol::future::or(work, late).await {
@@ -88,11 +88,11 @@ pub async fn ask(address: &Multiaddr, identity: &Keypair, key: &Key, question: &
     let broken = |error: io::Error| {
         Error::unavailable(format!("the conversation with peer {peer} at {at} broke off: {error}"))
     };
-    runtime::timeout(LIMIT, &format!("asking peer {peer} at {at} to be let in"), async {
-        let socket = transport::dial(&at, DIAL).await;
+    runtime::timeout(EXCHANGE_TIMEOUT, &format!("asking peer {peer} at {at} to be let in"), async {
+        let socket = transport::dial(&at, DIAL_TIMEOUT).await;
         let mut socket = socket.map_err(|error| unreached(HandshakeError::Tcp(error)))?;
-        let way = hello::call(&mut socket, key).await.map_err(broken)?;
-        let NegotiatedMode::Sealed { key, aes, hellos, .. } = way else {
+        let mode = hello::call(&mut socket, key).await.map_err(broken)?;
+        let NegotiatedMode::Sealed { key, aes, hellos, .. } = mode else {
             return Err(Error::forbidden(elsewhere(format!(
                 "peer {peer} at {at} does not accept this invitation: it has expired, was used up or revoked, or the \
                  cluster's secret has changed; get a new one with `pinfold invite`"
@@ -104,8 +104,8 @@ pub async fn ask(address: &Multiaddr, identity: &Keypair, key: &Key, question: &
         if obtained != peer {
             return Err(unreached(HandshakeError::WrongPeer { expected: peer, obtained }));
         }
-        say(&mut io, question).await.map_err(broken)?;
-        let answer = hear(&mut io).await.map_err(broken)?;
+        write_message(&mut io, question).await.map_err(broken)?;
+        let answer = read_message(&mut io).await.map_err(broken)?;
         match answer.is_empty() {
             true => Err(Error::unavailable(format!("peer {peer} at {at} is still starting; try again"))),
             false => Ok(answer),

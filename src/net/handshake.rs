@@ -193,11 +193,11 @@ impl Handshake {
                 None => Box::new(buffered(socket)),
             },
             Some(present) => {
-                let way = match dials {
+                let mode = match dials {
                     true => hello::call(&mut socket, present).await,
                     false => hello::answer(&mut socket, present, &ring).await,
                 };
-                match way.map_err(|error| broken(HandshakeStep::Secret, private, error))? {
+                match mode.map_err(|error| broken(HandshakeStep::Secret, private, error))? {
                     NegotiatedMode::Sealed { key, pass, aes, judged, hellos } => {
                         *step = HandshakeStep::Seal;
                         let terms =

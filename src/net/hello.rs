@@ -25,7 +25,7 @@ const TAG: usize = 16;
 const OFFERS_AES: u8 = 1;
 /// Set by a listener that is dialled with a members-only key. After authenticating the dialer, it sends one
 /// byte that admits or rejects it.
-const JUDGES: u8 = 2;
+const SENDS_VERDICT: u8 = 2;
 
 pub(super) type Hello = [u8; LENGTH];
 
@@ -51,7 +51,7 @@ pub(super) enum NegotiatedMode {
 /// Exchanges hellos as the dialer.
 pub(super) async fn call(socket: &mut CountingSocket, key: &Key) -> io::Result<NegotiatedMode> {
     let (ours, mut theirs) = (hello(key, 0, None)?, [0; LENGTH]);
-    say(socket, &ours).await?;
+    send_hello(socket, &ours).await?;
     socket.read_exact(&mut theirs).await?;
     Ok(answered(key, ours, theirs))
 }
@@ -65,12 +65,12 @@ pub(super) async fn answer(
 ) -> io::Result<NegotiatedMode> {
     let mut theirs = [0; LENGTH];
     socket.read_exact(&mut theirs).await?;
-    let (ours, way) = answer_to(theirs, present, ring)?;
-    say(socket, &ours).await?;
-    Ok(way)
+    let (ours, mode) = answer_to(theirs, present, ring)?;
+    send_hello(socket, &ours).await?;
+    Ok(mode)
 }
 
-async fn say(socket: &mut CountingSocket, hello: &Hello) -> io::Result<()> {
+async fn send_hello(socket: &mut CountingSocket, hello: &Hello) -> io::Result<()> {
     socket.write_all(hello).await?;
     socket.flush().await
 }
@@ -89,7 +89,7 @@ fn answer_to(theirs: Hello, present: &Key, ring: &Keyring) -> io::Result<(Hello,
         std::iter::once((present, KeyScope::Anyone)).chain(ring.others.iter().map(|(k, p)| (k, *p)));
     Ok(match keys.find(|(key, _)| theirs[TAG..] == tag(key, &theirs, None)) {
         Some((key, pass)) => {
-            let ours = hello(key, if pass == KeyScope::Members { JUDGES } else { 0 }, Some(&theirs))?;
+            let ours = hello(key, if pass == KeyScope::Members { SENDS_VERDICT } else { 0 }, Some(&theirs))?;
             (ours, sealed(key, pass, [theirs, ours]))
         }
         None => {
@@ -100,15 +100,15 @@ fn answer_to(theirs: Hello, present: &Key, ring: &Keyring) -> io::Result<(Hello,
 }
 
 fn sealed(key: &Key, pass: KeyScope, hellos: [Hello; 2]) -> NegotiatedMode {
-    let (aes, judged) = (hellos[0][0] & hellos[1][0] & OFFERS_AES != 0, hellos[1][0] & JUDGES != 0);
+    let (aes, judged) = (hellos[0][0] & hellos[1][0] & OFFERS_AES != 0, hellos[1][0] & SENDS_VERDICT != 0);
     NegotiatedMode::Sealed { key: *key, pass, aes, judged, hellos }
 }
 
-fn hello(key: &Key, says: u8, answers: Option<&Hello>) -> io::Result<Hello> {
+fn hello(key: &Key, flags: u8, answers: Option<&Hello>) -> io::Result<Hello> {
     let mut hello = [0; LENGTH];
     getrandom::fill(&mut hello)
         .map_err(|error| io::Error::other(format!("cannot get random bytes: {error}")))?;
-    hello[0] = says | if has_aes() { OFFERS_AES } else { 0 };
+    hello[0] = flags | if has_aes() { OFFERS_AES } else { 0 };
     let tag = tag(key, &hello, answers);
     hello[TAG..].copy_from_slice(&tag);
     Ok(hello)

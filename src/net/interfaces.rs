@@ -18,7 +18,7 @@ use std::task::{Context, Poll};
 const GROUPS: u32 = 0x10 | 0x100;
 /// Netlink messages drained before the addresses are listed, so that a burst of new containers causes only
 /// one listing.
-const AT_ONCE: usize = 256;
+const MAX_DRAINED: usize = 256;
 
 /// What has happened to an address of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl InterfaceWatcher {
         let mut interfaces =
             InterfaceWatcher { socket, known: BTreeSet::new(), stale: true, changes: VecDeque::new() };
         // List only after subscribing, so that no change is missed.
-        interfaces.look()?;
+        interfaces.rescan()?;
         Ok(interfaces)
     }
 
@@ -61,9 +61,9 @@ impl InterfaceWatcher {
             if let Some(change) = self.changes.pop_front() {
                 return Poll::Ready(Ok(change));
             }
-            self.stale |= self.heard()?;
+            self.stale |= self.drain_messages()?;
             if self.stale {
-                self.look()?;
+                self.rescan()?;
             } else if let Poll::Ready(ready) = self.socket.poll_readable(cx) {
                 ready?;
             } else {
@@ -73,20 +73,20 @@ impl InterfaceWatcher {
     }
 
     /// Drains the socket and returns whether it had any messages.
-    fn heard(&self) -> io::Result<bool> {
-        for word in 0..AT_ONCE {
+    fn drain_messages(&self) -> io::Result<bool> {
+        for drained in 0..MAX_DRAINED {
             // A one-byte buffer is enough, since the kernel discards the rest of the message.
             match recv(self.socket.get_ref(), &mut [0u8; 1], RecvFlags::DONTWAIT) {
                 // `NOBUFS` means that messages were lost, which also indicates a change.
                 Ok(_) | Err(rustix::io::Errno::NOBUFS | rustix::io::Errno::INTR) => {}
-                Err(rustix::io::Errno::WOULDBLOCK) => return Ok(word > 0),
+                Err(rustix::io::Errno::WOULDBLOCK) => return Ok(drained > 0),
                 Err(error) => return Err(error.into()),
             }
         }
         Ok(true)
     }
 
-    fn look(&mut self) -> io::Result<()> {
+    fn rescan(&mut self) -> io::Result<()> {
         let now: BTreeSet<IpAddr> = get_if_addrs()?.iter().map(if_addrs::Interface::ip).collect();
         self.changes.extend(self.known.difference(&now).map(|ip| InterfaceChange::Went(*ip)));
         self.changes.extend(now.difference(&self.known).map(|ip| InterfaceChange::Came(*ip)));
@@ -124,7 +124,7 @@ mod tests {
         // Pretend that the last listing had different addresses.
         let other = IpAddr::from([192, 0, 2, 77]);
         interfaces.known = BTreeSet::from([other]);
-        interfaces.look().expect("a look");
+        interfaces.rescan().expect("a look");
         assert_eq!(interfaces.changes[0], InterfaceChange::Went(other));
         assert_eq!(Vec::from(interfaces.changes.clone())[1..], first);
     }

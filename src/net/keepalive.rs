@@ -132,30 +132,30 @@ mod tests {
     fn a_lost_peer_is_dialled_again_until_it_is_up_or_no_longer_wanted() {
         let (a, b) = (PeerId::random(), PeerId::random());
         let start = Instant::now();
-        let mut keeper = Redialer::default();
-        keeper.set(&[a, b], start, |peer| *peer == b);
-        assert_eq!(keeper.take_due(start), [a]);
-        assert!(keeper.take_due(start).is_empty(), "a dial under way is not due again");
+        let mut redialer = Redialer::default();
+        redialer.set(&[a, b], start, |peer| *peer == b);
+        assert_eq!(redialer.take_due(start), [a]);
+        assert!(redialer.take_due(start).is_empty(), "a dial under way is not due again");
 
-        assert_eq!(keeper.failed(&a, start, 0.0, "refused").as_deref(), Some("refused"));
-        assert_eq!(keeper.next_due(), Some(start + FIRST_PAUSE));
-        assert!(keeper.take_due(start).is_empty());
+        assert_eq!(redialer.failed(&a, start, 0.0, "refused").as_deref(), Some("refused"));
+        assert_eq!(redialer.next_due(), Some(start + FIRST_PAUSE));
+        assert!(redialer.take_due(start).is_empty());
         let later = start + FIRST_PAUSE;
-        assert_eq!(keeper.take_due(later), [a]);
-        assert_eq!(keeper.failed(&a, later, 0.0, "refused"), None, "told once");
-        assert_eq!(keeper.next_due(), Some(later + FIRST_PAUSE * 2));
+        assert_eq!(redialer.take_due(later), [a]);
+        assert_eq!(redialer.failed(&a, later, 0.0, "refused"), None, "told once");
+        assert_eq!(redialer.next_due(), Some(later + FIRST_PAUSE * 2));
 
-        keeper.nudge(&a, later);
-        assert_eq!(keeper.take_due(later), [a]);
-        keeper.failed(&a, later, 0.0, "timeout");
-        assert_eq!(keeper.next_due(), Some(later + FIRST_PAUSE), "a nudge forgets the failures");
+        redialer.nudge(&a, later);
+        assert_eq!(redialer.take_due(later), [a]);
+        redialer.failed(&a, later, 0.0, "timeout");
+        assert_eq!(redialer.next_due(), Some(later + FIRST_PAUSE), "a nudge forgets the failures");
 
-        keeper.connected(&a);
-        assert_eq!(keeper.next_due(), None);
-        keeper.disconnected(&b, later, 0.0);
-        assert_eq!(keeper.take_due(later), [b]);
-        keeper.set(&[a], later, |_| true);
-        assert_eq!(keeper.failed(&b, later, 0.0, "refused"), None);
-        assert_eq!(keeper.next_due(), None);
+        redialer.connected(&a);
+        assert_eq!(redialer.next_due(), None);
+        redialer.disconnected(&b, later, 0.0);
+        assert_eq!(redialer.take_due(later), [b]);
+        redialer.set(&[a], later, |_| true);
+        assert_eq!(redialer.failed(&b, later, 0.0, "refused"), None);
+        assert_eq!(redialer.next_due(), None);
     }
 }

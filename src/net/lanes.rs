@@ -10,9 +10,9 @@ use libp2p::swarm::ConnectionId;
 use std::time::{Duration, Instant};
 
 /// How long content waits for a connection of its own. An upload gives a holder twice as long to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const BULK_WAIT: Duration = Duration::from_secs(1);
 /// Minimum interval between attempts to dial a bulk connection.
-const RETRY: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
@@ -32,7 +32,7 @@ struct Connection<T> {
 
 struct DialAttempt {
     began: Instant,
-    patience: Duration,
+    max_wait: Duration,
     ended: Receiver<()>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct BulkDial {
     /// Set only for the caller that should dial: the route, and a sender to drop when the dial ends.
     pub(super) start: Option<(ConnectedPoint, Sender<()>)>,
     pub(super) ended: Receiver<()>,
-    pub(super) patience: Duration,
+    pub(super) max_wait: Duration,
 }
 
 pub(super) struct PeerConnections<T> {
@@ -111,15 +111,19 @@ impl<T> PeerConnections<T> {
     pub(super) fn bulk_dial(&mut self, now: Instant) -> Option<BulkDial> {
         let route = self.newest(Lane::Bulk).filter(|newest| newest.lane != Lane::Bulk)?.route.clone();
         let mut start = None;
-        if self.attempt.as_ref().is_none_or(|last| last.ended.is_closed() && now >= last.began + RETRY) {
+        if self
+            .attempt
+            .as_ref()
+            .is_none_or(|last| last.ended.is_closed() && now >= last.began + RETRY_INTERVAL)
+        {
             let (running, ended) = async_channel::bounded(1);
             // Behind a firewall every attempt times out, so only the first is waited for.
-            let patience = if self.attempt.is_none() { PATIENCE } else { Duration::ZERO };
-            self.attempt = Some(DialAttempt { began: now, patience, ended });
+            let max_wait = if self.attempt.is_none() { BULK_WAIT } else { Duration::ZERO };
+            self.attempt = Some(DialAttempt { began: now, max_wait, ended });
             start = Some((route, running));
         }
-        let DialAttempt { began, patience, ended } = self.attempt.as_ref()?;
-        Some(BulkDial { start, ended: ended.clone(), patience: patience.saturating_sub(now - *began) })
+        let DialAttempt { began, max_wait, ended } = self.attempt.as_ref()?;
+        Some(BulkDial { start, ended: ended.clone(), max_wait: max_wait.saturating_sub(now - *began) })
     }
 }
 
@@ -166,10 +170,10 @@ mod tests {
     #[test]
     fn a_peer_that_cannot_be_dialled_delays_content_only_once() {
         let (mut all, now) = (connections(&[Control]), Instant::now());
-        let mut after = |time| all.bulk_dial(now + time).map(|dial| (dial.start.is_some(), dial.patience));
-        assert_eq!(after(Duration::ZERO), Some((true, PATIENCE)));
-        assert_eq!(after(PATIENCE), Some((false, Duration::ZERO)));
-        assert_eq!(after(RETRY), Some((true, Duration::ZERO)));
+        let mut after = |time| all.bulk_dial(now + time).map(|dial| (dial.start.is_some(), dial.max_wait));
+        assert_eq!(after(Duration::ZERO), Some((true, BULK_WAIT)));
+        assert_eq!(after(BULK_WAIT), Some((false, Duration::ZERO)));
+        assert_eq!(after(RETRY_INTERVAL), Some((true, Duration::ZERO)));
         assert!(connections(&[Control, Bulk]).bulk_dial(now).is_none());
     }
 }

@@ -58,11 +58,11 @@ use swarm::{Shared, SwarmCommand};
 /// How long a starting host waits for its wildcard listeners to learn the machine's addresses.
 const LISTEN_WAIT: Duration = Duration::from_secs(2);
 /// Extra time beyond the dial limits that a caller waits for the swarm's reply.
-const ANSWER_SLACK: Duration = Duration::from_secs(2);
+const REPLY_SLACK: Duration = Duration::from_secs(2);
 /// Streams that one connection may be negotiating at once; more wait in the multiplexer.
 const NEGOTIATING_STREAMS: usize = 256;
 /// DHT results buffered per query.
-const FINDINGS: usize = 64;
+const DHT_RESULT_QUEUE: usize = 64;
 
 /// A raw bidirectional byte stream to a peer (futures-io `AsyncRead + AsyncWrite`).
 pub type Stream = libp2p::Stream;
@@ -337,7 +337,7 @@ impl Host {
         let (reply, answer) = oneshot::channel();
         let command = SwarmCommand::Connect { peer, addresses, reply };
         // The swarm times out every dial itself. This limit only guards against a stalled swarm.
-        let limit = self.inner.dial_timeout * 2 + ANSWER_SLACK;
+        let limit = self.inner.dial_timeout * 2 + REPLY_SLACK;
         runtime::timeout(limit, "connecting", async {
             self.inner.commands.send(command).await.map_err(|e| gone(e.to_string()))?;
             answer.await.map_err(|e| gone(e.to_string()))
@@ -459,7 +459,7 @@ impl Host {
 
     /// Asks the DHT. Dropping the receiver ends the query.
     pub async fn query(&self, query: DhtQuery) -> async_channel::Receiver<DhtResult> {
-        let (sender, findings) = async_channel::bounded(FINDINGS);
+        let (sender, findings) = async_channel::bounded(DHT_RESULT_QUEUE);
         self.order(DhtCommand::Query(query, sender)).await;
         findings
     }

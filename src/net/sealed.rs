@@ -23,12 +23,12 @@ const MAX_FRAME: usize = 65_535;
 /// Size of a frame's length prefix.
 const HEAD: usize = 2;
 /// Size of the authentication tag.
-const SEAL: usize = 16;
+const TAG_BYTES: usize = 16;
 /// Maximum plaintext per frame. It is what yamux writes at once, so content is encrypted without being
 /// buffered.
-const TEXT: usize = 16 << 10;
+const MAX_PLAINTEXT: usize = 16 << 10;
 /// Ciphertext buffered before it is sent without a flush.
-const GATHERED: usize = 64 << 10;
+const SEND_THRESHOLD: usize = 64 << 10;
 /// The domain-separation prefix of the signed static key.
 const DOMAIN: &[u8] = b"pinfold-noise-static-key:";
 
@@ -89,7 +89,7 @@ impl NoiseCredentials {
 }
 
 /// Verifies a signature over a Noise key, and returns the signer.
-fn prover(proof: &[u8], key: &[u8]) -> io::Result<PeerId> {
+fn verify_proof(proof: &[u8], key: &[u8]) -> io::Result<PeerId> {
     let malformed = || broken("the other side's proof of identity is malformed");
     let (length, rest) = proof.split_first_chunk().ok_or_else(malformed)?;
     let (public, signature) =
@@ -101,27 +101,30 @@ fn prover(proof: &[u8], key: &[u8]) -> io::Result<PeerId> {
     }
 }
 
-async fn say<S: AsyncWrite + Unpin>(
+async fn send_handshake<S: AsyncWrite + Unpin>(
     socket: &mut S,
     noise: &mut HandshakeState,
-    words: &[u8],
+    payload: &[u8],
 ) -> io::Result<()> {
     let mut frame = vec![0; MAX_FRAME + HEAD];
-    let length = noise.write_message(words, &mut frame[HEAD..]).map_err(broken)?;
+    let length = noise.write_message(payload, &mut frame[HEAD..]).map_err(broken)?;
     frame[..HEAD].copy_from_slice(&(length as u16).to_be_bytes());
     socket.write_all(&frame[..HEAD + length]).await?;
     socket.flush().await
 }
 
-async fn hear<S: AsyncRead + Unpin>(socket: &mut S, noise: &mut HandshakeState) -> io::Result<Vec<u8>> {
+async fn receive_handshake<S: AsyncRead + Unpin>(
+    socket: &mut S,
+    noise: &mut HandshakeState,
+) -> io::Result<Vec<u8>> {
     let mut length = [0; HEAD];
     socket.read_exact(&mut length).await?;
     let mut frame = vec![0; usize::from(u16::from_be_bytes(length))];
     socket.read_exact(&mut frame).await?;
-    let mut words = vec![0; frame.len()];
-    let length = noise.read_message(&frame, &mut words).map_err(broken)?;
-    words.truncate(length);
-    Ok(words)
+    let mut payload = vec![0; frame.len()];
+    let length = noise.read_message(&frame, &mut payload).map_err(broken)?;
+    payload.truncate(length);
+    Ok(payload)
 }
 
 /// Runs the Noise handshake. Returns the remote peer and the encrypted stream.
@@ -138,21 +141,21 @@ pub(super) async fn seal<S: AsyncRead + AsyncWrite + Unpin>(
     let (noise, theirs) = match terms.dials {
         true => {
             let mut noise = builder.build_initiator().map_err(broken)?;
-            say(&mut socket, &mut noise, &[]).await?;
-            let theirs = hear(&mut socket, &mut noise).await?;
-            say(&mut socket, &mut noise, &us.proof).await?;
+            send_handshake(&mut socket, &mut noise, &[]).await?;
+            let theirs = receive_handshake(&mut socket, &mut noise).await?;
+            send_handshake(&mut socket, &mut noise, &us.proof).await?;
             (noise, theirs)
         }
         false => {
             let mut noise = builder.build_responder().map_err(broken)?;
-            hear(&mut socket, &mut noise).await?;
-            say(&mut socket, &mut noise, &us.proof).await?;
-            let theirs = hear(&mut socket, &mut noise).await?;
+            receive_handshake(&mut socket, &mut noise).await?;
+            send_handshake(&mut socket, &mut noise, &us.proof).await?;
+            let theirs = receive_handshake(&mut socket, &mut noise).await?;
             (noise, theirs)
         }
     };
     let key = noise.get_remote_static().map(<[u8]>::to_vec).unwrap_or_default();
-    let peer = prover(&theirs, &key)?;
+    let peer = verify_proof(&theirs, &key)?;
     let noise = noise.into_transport_mode().map_err(broken)?;
     Ok((peer, NoiseStream::new(socket, noise)))
 }
@@ -218,7 +221,7 @@ struct OutgoingFrames {
 
 impl OutgoingFrames {
     fn push(&mut self, noise: &mut TransportState, text: &[u8]) -> io::Result<()> {
-        let end = self.filled + HEAD + text.len() + SEAL;
+        let end = self.filled + HEAD + text.len() + TAG_BYTES;
         self.buffer.resize(end.max(self.buffer.len()), 0);
         let (head, body) = self.buffer[self.filled..end].split_at_mut(HEAD);
         let length = noise.write_message(text, body).map_err(broken)?;
@@ -249,8 +252,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for NoiseStream<S> {
             this.incoming.resize(HEAD + MAX_FRAME, 0);
             this.incoming.copy_within(this.opened..this.came, 0);
             (this.opened, this.came) = (0, this.came - this.opened);
-            let room = &mut this.incoming[this.came..];
-            match (ready!(Pin::new(&mut this.socket).poll_read(cx, room))?, this.came) {
+            let unfilled = &mut this.incoming[this.came..];
+            match (ready!(Pin::new(&mut this.socket).poll_read(cx, unfilled))?, this.came) {
                 (0, 0) => return Poll::Ready(Ok(0)),
                 (0, _) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
                 (more, _) => this.came += more,
@@ -284,14 +287,14 @@ impl<S: AsyncWrite + Unpin> NoiseStream<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for NoiseStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
-        if this.outgoing.filled >= GATHERED {
+        if this.outgoing.filled >= SEND_THRESHOLD {
             ready!(this.poll_send(cx))?;
         }
-        let text = &bytes[..bytes.len().min(TEXT)];
-        if this.written.len() + text.len() > TEXT {
+        let text = &bytes[..bytes.len().min(MAX_PLAINTEXT)];
+        if this.written.len() + text.len() > MAX_PLAINTEXT {
             this.seal_written()?;
         }
-        if text.len() == TEXT {
+        if text.len() == MAX_PLAINTEXT {
             this.outgoing.push(&mut this.noise, text)?;
         } else {
             this.written.extend_from_slice(text);
@@ -355,7 +358,8 @@ mod tests {
                 let (peers, [(listener, mut from), (dialer, mut to)]) =
                     meet([[1; 32]; 2], aes).await.expect("met");
                 assert_eq!([dialer, listener], peers);
-                for size in [1, TEXT - 1, TEXT, TEXT + 1, 3 * GATHERED + 17] {
+                for size in [1, MAX_PLAINTEXT - 1, MAX_PLAINTEXT, MAX_PLAINTEXT + 1, 3 * SEND_THRESHOLD + 17]
+                {
                     let sent: Vec<u8> = (0..size).map(|n| (n * 7 + size) as u8).collect();
                     let mut read = vec![0; size];
                     let writing = async {
@@ -415,11 +419,14 @@ mod tests {
             let public = identity.public().encode_protobuf();
             [&(public.len() as u16).to_be_bytes()[..], &public, signature].concat()
         };
-        assert_eq!(prover(&claim(&eve, &good), &keys.public).expect("her own"), eve.public().to_peer_id());
-        prover(&claim(&ann, &good), &keys.public).expect_err("ann did not sign");
-        prover(&theirs.proof, &keys.public).expect_err("signed for another key");
+        assert_eq!(
+            verify_proof(&claim(&eve, &good), &keys.public).expect("her own"),
+            eve.public().to_peer_id()
+        );
+        verify_proof(&claim(&ann, &good), &keys.public).expect_err("ann did not sign");
+        verify_proof(&theirs.proof, &keys.public).expect_err("signed for another key");
         theirs.proof.truncate(9);
-        prover(&theirs.proof, &keys.public).expect_err("cut");
-        prover(&[], &keys.public).expect_err("nothing");
+        verify_proof(&theirs.proof, &keys.public).expect_err("cut");
+        verify_proof(&[], &keys.public).expect_err("nothing");
     }
 }

@@ -37,7 +37,7 @@ use std::time::Duration;
 /// Streams of one protocol that wait for its acceptor; more are reset.
 pub(super) const ACCEPT_QUEUE: usize = 256;
 /// Commands queued per connection. When the queue is full, opening fails immediately.
-const ORDER_QUEUE: usize = 512;
+const COMMAND_QUEUE: usize = 512;
 
 /// Why a stream did not open.
 #[derive(Debug)]
@@ -69,8 +69,8 @@ type Connections = PeerConnections<mpsc::Sender<ConnectionCommand>>;
 
 #[derive(Default)]
 struct Inner {
-    takers: HashMap<StreamProtocol, async_channel::Sender<(PeerId, Stream)>>,
-    /// The keys of `takers`, shared with every connection.
+    acceptors: HashMap<StreamProtocol, async_channel::Sender<(PeerId, Stream)>>,
+    /// The keys of `acceptors`, shared with every connection.
     protocols: Arc<[StreamProtocol]>,
     connections: HashMap<PeerId, Connections>,
     /// Dials under way for the [`Lane::Bulk`].
@@ -108,13 +108,13 @@ impl StreamRegistry {
         limit: Duration,
     ) -> Result<Stream, OpenError> {
         let (reply, answer) = oneshot::channel();
-        let order =
+        let command =
             ConnectionCommand::Open(OpenRequest { protocol: StreamProtocol::new(protocol), limit, reply });
         {
             let mut inner = self.0.lock();
             let connection = inner.connections.get_mut(&peer).and_then(|all| all.choose(lane));
-            let Some(orders) = connection else { return Err(OpenError::NotConnected) };
-            orders.try_send(order).map_err(|error| {
+            let Some(commands) = connection else { return Err(OpenError::NotConnected) };
+            commands.try_send(command).map_err(|error| {
                 if error.is_full() {
                     OpenError::Busy
                 } else {
@@ -129,13 +129,13 @@ impl StreamRegistry {
     pub(super) fn accept(&self, protocol: &'static str) -> Option<async_channel::Receiver<(PeerId, Stream)>> {
         let (sender, receiver) = async_channel::bounded(ACCEPT_QUEUE);
         let mut inner = self.0.lock();
-        inner.takers.retain(|_, taker| !taker.is_closed());
+        inner.acceptors.retain(|_, acceptor| !acceptor.is_closed());
         let name = StreamProtocol::new(protocol);
-        if inner.takers.contains_key(&name) {
+        if inner.acceptors.contains_key(&name) {
             return None;
         }
-        inner.takers.insert(name, sender);
-        inner.protocols = inner.takers.keys().cloned().collect();
+        inner.acceptors.insert(name, sender);
+        inner.protocols = inner.acceptors.keys().cloned().collect();
         inner.refresh();
         Some(receiver)
     }
@@ -150,7 +150,7 @@ impl StreamRegistry {
     /// Closes the acceptors' queues, so that they learn that the host is gone.
     pub(super) fn close(&self) {
         let mut inner = self.0.lock();
-        inner.takers.clear();
+        inner.acceptors.clear();
         inner.connections.clear();
         inner.unconfirmed.clear();
     }
@@ -166,8 +166,8 @@ impl StreamRegistry {
         {
             return;
         }
-        let taker = self.0.lock().takers.get(protocol).cloned();
-        if taker.is_none_or(|taker| taker.try_send((peer, stream)).is_err()) {
+        let acceptor = self.0.lock().acceptors.get(protocol).cloned();
+        if acceptor.is_none_or(|acceptor| acceptor.try_send((peer, stream)).is_err()) {
             log::debug!("reset a stream of {protocol} from peer {peer}: its handler is gone or too slow");
         }
     }
@@ -175,9 +175,9 @@ impl StreamRegistry {
 
 impl Inner {
     fn refresh(&mut self) {
-        for orders in self.connections.values_mut().flat_map(PeerConnections::handles) {
+        for commands in self.connections.values_mut().flat_map(PeerConnections::handles) {
             // A full queue means that the task is awake anyway.
-            let _ = orders.try_send(ConnectionCommand::Refresh);
+            let _ = commands.try_send(ConnectionCommand::Refresh);
         }
     }
 }
@@ -194,9 +194,9 @@ impl Behaviour {
     }
 
     fn handler(&mut self, connection: ConnectionId, peer: PeerId) -> Handler {
-        let (sender, orders) = mpsc::channel(ORDER_QUEUE);
+        let (sender, commands) = mpsc::channel(COMMAND_QUEUE);
         self.registry.0.lock().unconfirmed.insert(connection, sender);
-        Handler { peer, connection, registry: self.registry.clone(), orders, is_public: self.is_public }
+        Handler { peer, connection, registry: self.registry.clone(), commands, is_public: self.is_public }
     }
 }
 
@@ -236,9 +236,9 @@ impl NetworkBehaviour for Behaviour {
             }) => {
                 let lane =
                     if inner.bulk_dials.remove(&connection_id) { Lane::Proposed } else { Lane::Control };
-                if let Some(orders) = inner.unconfirmed.remove(&connection_id) {
+                if let Some(commands) = inner.unconfirmed.remove(&connection_id) {
                     let all = inner.connections.entry(peer_id).or_insert_with(PeerConnections::new);
-                    all.add(connection_id, lane, endpoint.clone(), orders);
+                    all.add(connection_id, lane, endpoint.clone(), commands);
                 }
             }
             FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, .. }) => {
@@ -273,7 +273,7 @@ pub(super) struct Handler {
     peer: PeerId,
     connection: ConnectionId,
     registry: StreamRegistry,
-    orders: mpsc::Receiver<ConnectionCommand>,
+    commands: mpsc::Receiver<ConnectionCommand>,
     is_public: bool,
 }
 
@@ -300,8 +300,8 @@ impl ConnectionHandler for Handler {
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<ProtocolOffer, Self::OutboundOpenInfo, Infallible>> {
         // `Refresh` only needs to trigger this poll: libp2p compares the protocols afterwards.
-        while let Poll::Ready(Some(order)) = self.orders.poll_next_unpin(cx) {
-            let ConnectionCommand::Open(open) = order else { continue };
+        while let Poll::Ready(Some(command)) = self.commands.poll_next_unpin(cx) {
+            let ConnectionCommand::Open(open) = command else { continue };
             if open.reply.is_canceled() {
                 continue;
             }

@@ -42,7 +42,7 @@ const PROTOCOLS_PER_PEER: usize = 128;
 /// Characters of a peer's agent string that are remembered.
 const AGENT_CHARS: usize = 128;
 /// How long a closing host waits for its connections to close.
-const FAREWELL: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum interval between warnings of one kind, such as a listener out of file descriptors or dialers with
 /// another secret.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
@@ -701,7 +701,7 @@ impl SwarmTask {
         }
     }
 
-    /// Closes all connections, waiting at most [`FAREWELL`].
+    /// Closes all connections, waiting at most [`CLOSE_TIMEOUT`].
     async fn close(&mut self) {
         self.commands.close();
         let gone = || Error::unavailable("the network of this peer is shutting down");
@@ -730,7 +730,7 @@ impl SwarmTask {
             }
         };
         smol::future::or(goodbye, async {
-            runtime::sleep(FAREWELL).await;
+            runtime::sleep(CLOSE_TIMEOUT).await;
         })
         .await;
         let mut state = self.shared.lock();

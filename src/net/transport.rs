@@ -229,7 +229,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// A hint for a `.local` name that other programs can resolve but we cannot. Static executables use musl,
 /// which consults `/etc/hosts` and DNS, but not mDNS.
-fn not_asked(name: &str) -> &'static str {
+fn mdns_hint(name: &str) -> &'static str {
     let home = name.trim_end_matches('.').to_ascii_lowercase().ends_with(".local");
     match cfg!(target_env = "musl") && home {
         true => {
@@ -248,8 +248,8 @@ async fn connect(target: SocketTarget, limit: Duration, traffic: Arc<Traffic>) -
                 let resolved = runtime::unblock(move || (asked.as_str(), port).to_socket_addrs()).await;
                 // The system's error names neither the host nor a fix, and has no specific kind.
                 let resolved = resolved.map_err(|error| {
-                    let words = format!("the name {name} has no address ({error}){}", not_asked(&name));
-                    io::Error::new(io::ErrorKind::NotFound, words)
+                    let message = format!("the name {name} has no address ({error}){}", mdns_hint(&name));
+                    io::Error::new(io::ErrorKind::NotFound, message)
                 })?;
                 resolved
                     .filter(|a| family.is_none_or(|f| a.is_ipv4() == (f == IpFamily::V4)))

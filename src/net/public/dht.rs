@@ -29,7 +29,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// This many requests within this time are a flood.
 const FLOOD: (u32, Duration) = (1_200, Duration::from_secs(60));
 /// How long an overloaded server stays in client mode.
-const RETREAT: Duration = Duration::from_secs(3_600);
+const OVERLOAD_PAUSE: Duration = Duration::from_secs(3_600);
 
 pub(crate) type Kademlia = kad::Behaviour<DhtRecords>;
 
@@ -138,21 +138,22 @@ impl Dht {
                 query.finish();
             }
         }
-        let room = (self.limiter.dials_left() / DIALS_PER_QUERY).clamp(usize::from(is_calm), MAX_QUERIES);
-        while self.running.len() < room {
+        let max_running =
+            (self.limiter.dials_left() / DIALS_PER_QUERY).clamp(usize::from(is_calm), MAX_QUERIES);
+        while self.running.len() < max_running {
             let Some((query, found)) = self.waiting.pop_front() else { break };
             self.running.extend(start(kad, query).map(|id| (id, found)));
         }
         self.choose_mode(kad, now);
         let is_busy = !self.waiting.is_empty() || kad.iter_queries().next().is_some();
-        self.due = is_busy.then(|| now + TICK).or(self.overrun.map(|since| since + RETREAT));
+        self.due = is_busy.then(|| now + TICK).or(self.overrun.map(|since| since + OVERLOAD_PAUSE));
     }
 
     fn choose_mode(&mut self, kad: &mut Kademlia, now: Instant) {
         if now >= self.requests.1 + FLOOD.1 {
             self.requests = (0, now);
         }
-        self.overrun.take_if(|since| now >= *since + RETREAT);
+        self.overrun.take_if(|since| now >= *since + OVERLOAD_PAUSE);
         if kad.mode() == Mode::Server && (self.requests.0 > FLOOD.0 || self.limiter.is_crowded()) {
             log::info!(target: "public", "too many lookups from outside: not answering them for an hour");
             self.overrun = Some(now);

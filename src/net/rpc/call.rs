@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Buffered output is flushed automatically at this size.
 const FLUSH_AT: usize = 64 << 10;
 /// After a failed send, how long to wait for an error that the remote end may have sent.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const REMOTE_ERROR_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallSide {
@@ -124,7 +124,7 @@ impl Call {
                 self.outcome = Some(outcome.clone());
                 outcome.map(|()| None)
             }
-            Err(error) => Err(self.sentence(error)),
+            Err(error) => Err(self.describe(error)),
         }
     }
 
@@ -152,7 +152,7 @@ impl Call {
         match self.within_idle("sending to", |cx| channel.lock().poll_flush(cx)).await? {
             // A callee may answer and hang up without waiting for the end mark. Receiving tells how the call has ended.
             Ok(()) | Err(WireError::Gone) => Ok(()),
-            Err(error) => Err(self.sentence(error)),
+            Err(error) => Err(self.describe(error)),
         }
     }
 
@@ -181,7 +181,7 @@ impl Call {
     }
 
     fn push(&self, push: impl FnOnce(&mut FrameChannel) -> Result<(), WireError>) -> Result<()> {
-        push(&mut self.channel.lock()).map_err(|error| self.sentence(error))
+        push(&mut self.channel.lock()).map_err(|error| self.describe(error))
     }
 
     async fn flush_if_full(&mut self) -> Result<()> {
@@ -217,10 +217,10 @@ impl Call {
     /// Explains a failed send, using the error that the remote end sent before it hung up, if any.
     async fn reason(&mut self, error: WireError) -> Error {
         if self.end == CallSide::Callee || self.outcome.is_some() || !matches!(error, WireError::Gone) {
-            return self.sentence(error);
+            return self.describe(error);
         }
         let channel = self.channel.clone();
-        let last_words = poll_fn(|cx| loop {
+        let end_mark = poll_fn(|cx| loop {
             match channel.lock().poll_frame(cx) {
                 Poll::Ready(Ok(Frame::Data(_))) => {}
                 Poll::Ready(Ok(Frame::End(outcome))) => return Poll::Ready(Ok(outcome)),
@@ -228,8 +228,8 @@ impl Call {
                 Poll::Pending => return Poll::Pending,
             }
         });
-        let heard = smol::future::or(last_words, async {
-            Timer::after(LAST_WORDS).await;
+        let heard = smol::future::or(end_mark, async {
+            Timer::after(REMOTE_ERROR_WAIT).await;
             Err(error)
         })
         .await;
@@ -243,11 +243,11 @@ impl Call {
                     ))
                 })
             }
-            Err(error) => self.sentence(error),
+            Err(error) => self.describe(error),
         }
     }
 
-    fn sentence(&self, error: WireError) -> Error {
+    fn describe(&self, error: WireError) -> Error {
         let (peer, method) = (self.peer, &self.method);
         match error {
             WireError::Gone if self.end == CallSide::Callee => {

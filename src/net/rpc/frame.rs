@@ -352,11 +352,11 @@ impl FrameChannel {
                 let size = body.length.min(body.bytes.len() * 2);
                 body.bytes.resize(size, 0);
             }
-            let room = &mut body.bytes[body.filled..];
+            let unfilled = &mut body.bytes[body.filled..];
             let buffered = &self.input[self.at..self.filled];
             if !buffered.is_empty() {
-                let n = buffered.len().min(room.len());
-                room[..n].copy_from_slice(&buffered[..n]);
+                let n = buffered.len().min(unfilled.len());
+                unfilled[..n].copy_from_slice(&buffered[..n]);
                 self.at += n;
                 body.filled += n;
                 continue;
@@ -364,7 +364,7 @@ impl FrameChannel {
             if self.gone {
                 return Poll::Ready(Err(WireError::Gone));
             }
-            match self.wire.poll_read(cx, room) {
+            match self.wire.poll_read(cx, unfilled) {
                 Poll::Ready(Ok(0)) => {
                     self.gone = true;
                     return Poll::Ready(Err(WireError::Gone));

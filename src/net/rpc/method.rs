@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a call that is kept for the next request may stay unused.
-const KEPT: Duration = Duration::from_secs(120);
+const KEPT_CALL_IDLE: Duration = Duration::from_secs(120);
 
 /// An RPC method: its name, access rule, time limits and message types. `Q` is the request. `A` is a single
 /// response, a [`StreamOf`] responses, or [`Bidirectional`].
@@ -322,7 +322,7 @@ where
         while let Some(request) = call.recv().await? {
             let answer = (self.1)(&self.0, call.peer(), request).await?;
             call.send(&answer).await?;
-            call.set_idle(KEPT);
+            call.set_idle(KEPT_CALL_IDLE);
         }
         Ok(())
     }
