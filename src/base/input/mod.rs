@@ -4,7 +4,8 @@
 //! these parsers, so input that works in one place works everywhere. Ambiguous input is never guessed at: the
 //! error shows both readings.
 //!
-//! | file | what it reads | |---|---|
+//! | file | what it reads |
+//! |---|---|
 //! | `text` | the bytes of a file, as editors and spreadsheets save text |
 //! | `json` | JSON as people write it, with comments; duplicate keys are rejected |
 //! | `value` | booleans, durations, sizes, lists and maps |

@@ -1,6 +1,7 @@
 //! The file tree, shared by the web page, the command line, the network drive and `ipfs files`.
 //!
-//! | file | contents | |---|---|
+//! | file | contents |
+//! |---|---|
 //! | `place` | placing an entry and resolving name conflicts |
 //! | `moving` | how moves affect permissions and retention |
 //! | `quota` | what counts towards a quota |

@@ -1,6 +1,7 @@
 //! Merges the tree of a backup or an export into the current one. See decision 42.
 //!
-//! | file | contents | |---|---|
+//! | file | contents |
+//! |---|---|
 //! | `matching` | matching saved entries to existing ones |
 //! | `claims` | the pins that keep restored entries |
 //! | `settings` | applying saved settings to existing entries |
