@@ -81,7 +81,7 @@ const FACILITIES: &[Facility] = &[
     facility("config", &["pinfold_config"]),
     facility("shardingdags", &[]),
     facility("singledags", &[]),
-    facility("adder", &["pinfold_cluster::add", "pinfold_ipfs::unixfs"]),
+    facility("adder", &["pinfold_cluster::files::uploads::add", "pinfold_ipfs::unixfs"]),
     facility("optracker", &[]),
     facility("pstoremgr", &[]),
     facility("allocator", &["pinfold_allocator"]),

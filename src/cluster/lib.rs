@@ -67,10 +67,10 @@ pub use backup_jobs::BackupJobService;
 pub use events::{
     ClusterEvent, EventService, LogPosition, Subscription, SubscriptionStart, MAX_SUBSCRIPTIONS,
 };
-pub use files::add::{
+pub use files::pins::bulk::{ImportSummary, PlannedPin, RefusedLine};
+pub use files::uploads::add::{
     AddOptions, AddPart, PartKind, PreservedAttributes, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES,
 };
-pub use files::bulk::{ImportSummary, PlannedPin, RefusedLine};
 pub use files::FileService;
 pub use health::at_risk::{FileAtRisk, RiskFilter};
 pub use health::content::{ContentHealth, NamedPinTally, PinTally, UnfetchedPins};

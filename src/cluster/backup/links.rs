@@ -3,7 +3,7 @@
 use super::accounts::AccountsReport;
 use super::format::{ExtraLine, SavedLink};
 use super::BackupService;
-use crate::files::link_addresses::derived_proof;
+use crate::files::links::addresses::derived_proof;
 use futures::{Stream, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;

@@ -6,7 +6,7 @@
 
 use super::placement::RestorePlacement;
 use super::BackupService;
-use crate::files::add::BlockUpload;
+use crate::files::uploads::add::BlockUpload;
 use crate::files::Files;
 use crate::pins::parts::PART_OF_KEY;
 use crate::timers::Timers;

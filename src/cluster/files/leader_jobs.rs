@@ -1,8 +1,8 @@
 //! The leader's background jobs for the file tree. Pending work is read from the state, so a new leader
 //! resumes it.
 
-use super::ages::RemovalAges;
-use super::full_board::SpacePressure;
+use super::removed::ages::RemovalAges;
+use super::removed::full_board::SpacePressure;
 use super::{FileService, Files};
 use crate::Principal;
 use async_trait::async_trait;

@@ -1,107 +1,57 @@
 //! The file tree, shared by the web page, the command line, the network drive and `ipfs files`.
 //!
-//! | file | contents |
+//! | module | contents |
 //! |---|---|
+//! | [`uploads`] | new content |
+//! | [`rights`] | permissions and quotas |
+//! | [`links`] | share links |
+//! | [`removed`] | the trash, versions and rewinds |
+//! | [`pins`] | the pins behind entries |
 //! | `place` | placing an entry and resolving name conflicts |
-//! | `moving` | how moves affect permissions and retention |
-//! | `quota` | what counts towards a quota |
-//! | `edit`, `settings` | mkdir, move, copy, remove; settings |
-//! | `write`, `add` | new content; uploads |
-//! | `manifest` | what a merge need not send again |
-//! | `renewal` | what adding again, or merging, does to a claim |
-//! | `saving` | programs that save by renaming |
-//! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
 //! | `subtree` | staging a folder so that it appears atomically |
+//! | `edit`, `settings` | mkdir, move, copy, remove; settings |
 //! | `dag` | from UnixFS folders to entries, and back |
-//! | `removed`, `restoring` | who sees what in Removed, and versions; restoring |
-//! | `rewind` | taking a folder back in time |
 //! | `import` | merging the tree of a backup into this one |
-//! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
-//! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
-//! | `link_access` | what the visitor of a link may see or upload |
-//! | `token_links` | links that outlast a logout |
 //! | `thumbnails` | making and caching them |
 //! | `locks` | WebDAV locks |
-//! | `access` | private folders, and what their permissions mean for pins |
-//! | `actions` | what a caller may do with an entry |
-//! | `pin_view`, `reading` | the pin list and the blocks, filtered by the caller's permissions |
-//! | `read_grant` | whether a running download may go on |
-//! | `scope` | what a token for one folder sees |
-//! | `public` | marks for the public network |
-//! | `copies` | how many copies files have |
-//! | `upgrade` | named pins become entries |
 //! | `leader_jobs` | the leader's workers |
-//! | `review` | the leader makes pins match what their entries need |
-//! | `claim_check` | the leader verifies that a pin covers every entry |
-//! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
-//! | `retention`, `ages` | when removed entries are deleted, and how their age is measured |
-//! | `full_board` | making room on a board that is nearly full |
 //!
 //! Reads are local. A write first catches up with a majority, then proposes operations that name the versions
 //! it saw. This module must never return a [`NodePath`] that its viewer may not see, or replace something
 //! without being asked to.
 
-mod access;
-mod actions;
-pub(crate) mod add;
-mod ages;
-pub(crate) mod bulk;
-mod claim_check;
-mod copies;
 mod dag;
 mod edit;
-mod expiry;
-mod full_board;
 mod import;
 mod leader_jobs;
-mod link_access;
-pub(crate) mod link_addresses;
-mod links;
+pub(crate) mod links;
 mod locks;
-mod manifest;
-mod moving;
-mod pin_links;
-mod pin_view;
-mod pinning;
+pub(crate) mod pins;
 mod place;
-mod public;
-mod quota;
-mod read_grant;
-mod reading;
 mod removed;
-mod renewal;
-mod restoring;
-mod retention;
-mod review;
-mod rewind;
-mod saving;
-mod scope;
+mod rights;
 mod settings;
-mod split;
 mod subtree;
 mod thumbnails;
-mod token_links;
-mod unpinning;
-mod upgrade;
-mod write;
+pub(crate) mod uploads;
 
-pub use add::DagGap;
 pub(super) use dag::{entry_of, folder_body};
 pub use import::{ChangeKind, MergeChange, MergeRequest, SavedContent, SavedEntry, TreeReport, TreeRules};
-pub use link_access::{DropBox, LinkAccess, SharedEntry};
-pub use links::LinkOptions;
+pub use links::to_files::LinkOptions;
+pub(super) use links::to_pins::link_to_pin;
+pub use links::visitors::{DropBox, LinkAccess, SharedEntry};
 pub use locks::{Lock, LockRequest, Locks};
-pub use manifest::{ManifestEntry, ManifestHead};
-pub(super) use pin_links::link_to_pin;
-pub use pin_view::PinView;
-pub(super) use pinning::unmarked;
+pub(super) use pins::pinning::unmarked;
 pub use place::{OnConflict, PlacedEntry, WriteTarget};
-pub(super) use quota::QuotaBudget;
-pub use read_grant::ReadGrant;
-pub use removed::RemovedItem;
+pub use removed::items::RemovedItem;
+pub use rights::pin_view::PinView;
+pub(super) use rights::quota::QuotaBudget;
+pub use rights::read_grant::ReadGrant;
 pub(super) use subtree::Subtree;
 pub use thumbnails::{PictureOwner, PictureSource, SMALL_PICTURE};
-pub use write::Checksums;
+pub use uploads::add::DagGap;
+pub use uploads::manifest::{ManifestEntry, ManifestHead};
+pub use uploads::write::Checksums;
 
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
@@ -146,10 +96,10 @@ pub struct FileService {
     pins: Arc<PinService>,
     locks: locks::LockTable,
     thumbnails: Arc<thumbnails::Thumbnails>,
-    bundled: Mutex<reading::BundledFiles>,
+    bundled: Mutex<rights::reading::BundledFiles>,
     /// Cloned by every upload that this peer is storing.
     receiving: Arc<()>,
-    idle_upload_calls: Arc<add::IdleUploadCalls>,
+    idle_upload_calls: Arc<uploads::add::IdleUploadCalls>,
 }
 
 impl FileService {
@@ -177,11 +127,11 @@ impl FileService {
     /// Starts answering the other peers, and starts its workers.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
         let calls = self.local.rpc.answers(self.clone());
-        add::answers(&calls);
+        uploads::add::answers(&calls);
         locks::answers(&calls);
         let workers = &self.local.workers;
         let mut tasks = leader_jobs::start(self);
-        tasks.push(workers.start(expiry::ExpiryJob::new(self)));
+        tasks.push(workers.start(pins::expiry::ExpiryJob::new(self)));
         tasks.extend(thumbnails::workers::start(&self.thumbnails));
         tasks
     }

@@ -1,6 +1,6 @@
 //! Places an entry in a folder and resolves name conflicts. Every upload, move, copy and restore ends here.
 
-use super::moving::PlaceSettings;
+use super::rights::moving::PlaceSettings;
 use super::{joined, new_id, Files};
 use cid::Cid;
 use futures::TryStreamExt as _;

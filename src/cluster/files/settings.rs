@@ -1,6 +1,6 @@
 //! Changing the settings of files and folders, and what follows from that for tokens and public marks.
 
-use super::access::audited;
+use super::rights::access::audited;
 use super::{now, Files};
 use crate::Principal;
 use pinfold_base::clock::format_duration;

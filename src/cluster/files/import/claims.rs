@@ -1,7 +1,7 @@
 //! The pins that keep restored entries. Like an upload, each entry claims its pin in the commit that places it.
 
 use super::{ChangeKind, MergeChange, MergeTarget, SavedContent, SavedEntry, TreeMerge};
-use crate::files::claim_check::needs_pin;
+use crate::files::pins::claim_check::needs_pin;
 use crate::files::{unmarked, Files};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};

@@ -1,0 +1,23 @@
+//! Who may see and change what.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `access` | private folders, and what their permissions mean for pins |
+//! | `actions` | what a caller may do with an entry |
+//! | `moving` | how moves affect permissions and retention |
+//! | `scope` | what a token for one folder sees |
+//! | `pin_view` | the pin list, filtered by the caller's permissions |
+//! | `reading` | the same for blocks |
+//! | `read_grant` | whether a running download may go on |
+//! | `quota` | what counts towards a quota |
+//! | `public` | marks for the public network |
+
+pub(super) mod access;
+mod actions;
+pub(super) mod moving;
+pub(super) mod pin_view;
+mod public;
+pub(super) mod quota;
+pub(super) mod read_grant;
+pub(super) mod reading;
+mod scope;
