@@ -1,5 +1,8 @@
 //! "Did you mean" suggestions for an unknown word.
 
+// This edit distance counts a swap of two adjacent letters as one edit.
+use strsim::osa_distance as distance;
+
 /// Longer words are not compared, because the cost is quadratic in their length.
 const MAX_COMPARED: usize = 64;
 /// Words are near if their distance is at most 1, or less than their length divided by this.
@@ -22,25 +25,6 @@ pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&
 /// The length of the common prefix, in characters.
 fn common_start(a: &str, b: &str) -> usize {
     a.chars().zip(b.chars()).take_while(|(a, b)| a == b).count()
-}
-
-/// Edit distance, counting insertions, deletions, substitutions and adjacent transpositions.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let first: Vec<usize> = (0..=b.len()).collect();
-    let mut rows = vec![first];
-    for (i, ca) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, cb) in b.iter().enumerate() {
-            let mut least = (rows[i][j] + usize::from(ca != cb)).min(rows[i][j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *ca == b[j - 1] && a[i - 1] == *cb {
-                least = least.min(rows[i - 1][j - 1] + 1);
-            }
-            row.push(least);
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
 }
 
 #[cfg(test)]

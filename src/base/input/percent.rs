@@ -1,36 +1,30 @@
 //! Percent-encoding for URLs.
 
-use data_encoding::HEXUPPER;
+use bstr::ByteSlice as _;
+use percent_encoding::{percent_decode, percent_encode, AsciiSet, NON_ALPHANUMERIC};
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED.remove(b'/').remove(b':');
 
 /// Set `plus_is_space` for query strings and forms. Returns `None` if an escape is malformed.
 pub fn decode(text: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.iter().copied();
-    while let Some(byte) = bytes.next() {
-        out.push(match byte {
-            b'%' => {
-                let digit = |b: Option<u8>| char::from(b?).to_digit(16);
-                (digit(bytes.next())? << 4 | digit(bytes.next())?) as u8
-            }
-            b'+' if plus_is_space => b' ',
-            other => other,
-        });
+    let is_escape =
+        |rest: &[u8]| rest.get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+    if !text.split(|byte| *byte == b'%').skip(1).all(is_escape) {
+        return None;
     }
-    Some(out)
+    let spaced = (plus_is_space && text.contains(&b'+')).then(|| text.replace("+", " "));
+    Some(percent_decode(spaced.as_deref().unwrap_or(text)).collect())
 }
 
 /// Escapes everything but unreserved characters, so that every server reads it the same.
 pub fn encode(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    for &b in bytes {
-        if b.is_ascii_alphanumeric() || b"-_.~".contains(&b) {
-            out.push(char::from(b));
-        } else {
-            out.push('%');
-            out.push_str(&HEXUPPER.encode(&[b]));
-        }
-    }
-    out
+    percent_encode(bytes, ESCAPED).collect()
+}
+
+/// Like [`encode`], but leaves `/` and `:` readable.
+pub fn encode_path(bytes: &[u8]) -> String {
+    percent_encode(bytes, ESCAPED_IN_PATH).collect()
 }
 
 #[cfg(test)]

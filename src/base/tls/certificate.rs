@@ -1,7 +1,7 @@
 //! Reads a certificate's validity period from its DER, and describes any problem with it.
 //!
-//! rustls silently serves an expired certificate, since only clients check, so we check it here. A minimal
-//! DER reader extracts just the validity period and the extended key usage:
+//! rustls silently serves an expired certificate, since only clients check, so we check it here. Only the
+//! validity period and the extended key usage are extracted:
 //!
 //! ```text
 //! Certificate { tbsCertificate { [0] version?, serialNumber, signature, issuer,
@@ -10,6 +10,7 @@
 
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
+use asn1_der::DerObject;
 use std::time::Duration;
 use time::{Date, Month, PrimitiveDateTime, Time};
 
@@ -136,21 +137,8 @@ fn usages(der: &[u8]) -> Option<Option<Vec<&[u8]>>> {
 
 /// One element: tag, content, rest.
 fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&tag, rest) = der.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = match first {
-        n @ 0..=0x7f => (usize::from(n), rest),
-        n @ 0x81..=0x84 => {
-            let (bytes, rest) = rest.split_at_checked(usize::from(n & 0x7f))?;
-            (
-                bytes.iter().try_fold(0usize, |all, b| all.checked_mul(256)?.checked_add(usize::from(*b)))?,
-                rest,
-            )
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((tag, content, rest))
+    let object = DerObject::decode(der).ok()?;
+    Some((object.tag(), object.value(), der.get(object.raw().len()..)?))
 }
 
 fn inside(der: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {

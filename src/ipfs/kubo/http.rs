@@ -18,6 +18,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::percent;
 use pinfold_base::runtime;
 use serde::de::DeserializeOwned;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
@@ -524,17 +525,7 @@ impl JsonLines {
 
 /// `name=value` for a query, the value escaped.
 pub(super) fn arg(name: &str, value: &str) -> String {
-    let mut out = String::with_capacity(name.len() + 1 + value.len());
-    out.extend([name, "="]);
-    for byte in value.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'/' | b':' => {
-                out.push(char::from(byte));
-            }
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
+    [name, "=", &percent::encode_path(value.as_bytes())].concat()
 }
 
 #[cfg(test)]
