@@ -460,10 +460,8 @@ impl Ipfs for Kubo {
         for batch in upload::batches(&blocks) {
             let (kind, body) = upload::multipart(batch.blocks)?;
             // Kubo keeps blocks by their hash alone, so the codec does not matter and `raw` is never refused.
-            let path = format!(
-                "block/put?cid-codec=raw&mhtype={}&mhlen=-1&pin=false&allow-big-block=true",
-                batch.function
-            );
+            let path =
+                format!("block/put?cid-codec=raw&{}&pin=false&allow-big-block=true", batch.hash_options()?);
             let limit = self.config.ipfs_request_timeout;
             let mut lines = self.client.call_with(&path, Some((kind, body)), limit).await?.lines();
             for block in batch.blocks {

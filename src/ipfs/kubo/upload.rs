@@ -11,20 +11,27 @@ pub(super) const BATCH_BYTES: usize = 4 << 20;
 /// Blocks per request.
 pub(super) const BATCH_BLOCKS: usize = 1_024;
 
-/// Consecutive blocks with the same hash function.
+/// Consecutive blocks with the same hash function and digest length.
 pub(super) struct Batch<'a> {
-    /// Kubo's name of the hash function.
-    pub(super) function: &'static str,
+    function: (u64, u8),
     pub(super) blocks: &'a [Block],
 }
 
-fn function_of(block: &Block) -> Option<&'static str> {
-    match block.cid.hash().code() {
-        hash::SHA2_256 => Some("sha2-256"),
-        hash::SHA2_512 => Some("sha2-512"),
-        // Identity: the content is in the CID, there is nothing to store.
-        _ => None,
+impl Batch<'_> {
+    /// The options with which `block/put` computes the same hashes.
+    pub(super) fn hash_options(&self) -> Result<String> {
+        let (code, length) = self.function;
+        let name = hash::function_name(code)
+            .ok_or_else(|| Error::internal(format!("the hash function 0x{code:x} has no name")))?;
+        let is_whole = hash::sum(code, &[]).is_some_and(|whole| whole.size() == length);
+        Ok(format!("mhtype={name}&mhlen={}", if is_whole { -1 } else { i32::from(length) }))
     }
+}
+
+/// The multihash code and digest length; `None` if the CID carries the content, so there is nothing to store.
+fn function_of(block: &Block) -> Option<(u64, u8)> {
+    let hash = block.cid.hash();
+    (hash.code() != hash::IDENTITY).then(|| (hash.code(), hash.size()))
 }
 
 /// Cuts blocks (already verified) into batches, leaving out those that need no storing.

@@ -72,6 +72,16 @@ pub fn function(name: &str) -> Option<u64> {
     (MIN_DIGEST as u64..=most).contains(&bytes).then_some(family + bytes)
 }
 
+/// The inverse of [`function`].
+pub fn function_name(code: u64) -> Option<String> {
+    let blake2 = |name, family, most| {
+        let bytes = code.checked_sub(family).filter(|bytes| (MIN_DIGEST as u64..=most).contains(bytes))?;
+        Some(format!("{name}-{}", bytes * 8))
+    };
+    let listed = NAMES.iter().rfind(|(_, known)| *known == code).map(|(name, _)| (*name).to_owned());
+    listed.or_else(|| blake2("blake2b", BLAKE2B, 64)).or_else(|| blake2("blake2s", BLAKE2S, 32))
+}
+
 /// The multihash of some bytes by a function; `None` for one that is not known.
 pub fn sum(code: u64, data: &[u8]) -> Option<Hash> {
     #[cfg(test)]
@@ -221,6 +231,7 @@ mod tests {
             let code = function(name).expect(name);
             let hash = sum(code, b"content").expect(name);
             assert_eq!(hash.code(), code, "{name}");
+            assert_eq!(function_name(code).and_then(|name| function(&name)), Some(code), "{name}");
             assert!(matches(&hash, b"content").unwrap() && !matches(&hash, b"c0ntent").unwrap(), "{name}");
         }
         for name in ["", "md5", "murmur3-x64-64", "blake2b-8", "blake2b-257", "blake2s-512", "identity"] {

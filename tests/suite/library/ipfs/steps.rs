@@ -146,6 +146,14 @@ async fn blocks(ipfs: &dyn Ipfs) {
     for block in many.iter().step_by(50).chain(many.last()) {
         assert_eq!(ipfs.get_block(&block.cid, false).await.expect("block"), block.data);
     }
+    for (name, length) in
+        [("blake3", 32), ("sha3-512", 64), ("blake2b-256", 32), ("sha1", 20), ("sha2-256", 20)]
+    {
+        let digest = hash::cut_sum(hash::function(name).expect(name), length, name.as_bytes()).expect(name);
+        let cid = cid::Cid::new_v1(hash::RAW, digest);
+        ipfs.put_blocks(vec![Block::new(cid, name.into())]).await.expect(name);
+        assert_eq!(ipfs.get_block(&cid, false).await.expect(name), name);
+    }
     let before = ipfs.repo_stat().await.expect("stat").repo_size;
     ipfs.put_blocks(vec![raw(&content(1, 200_000))]).await.expect("stored");
     let after = ipfs.repo_stat().await.expect("stat").repo_size;
