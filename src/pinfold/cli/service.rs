@@ -107,14 +107,26 @@ impl ServiceFolder<'_> {
                 try_systemctl(&["disable", "--now", port80::UNIT]);
                 Ok(())
             }
-            Parsed::StateExport(commands::StateExport { file: Some(name) }) => {
-                let file = File::create(name).context(format!("writing {name}"))?;
-                let mut export = self.as_owner(["state", "export"]);
-                ended(export.stdout(file).status().context("starting the export")?)
-            }
+            Parsed::StateExport(commands::StateExport { file: Some(name) }) => self.export(name),
             Parsed::StateImport(args) if args.file.is_some() => self.import(args, encoding),
             _ => self.become_owner(),
         }
+    }
+
+    /// Exports as the folder's owner, who may not be allowed to write the file.
+    fn export(&self, name: &str) -> Outcome {
+        let mut child = self
+            .as_owner(["state", "export"])
+            .stdout(Stdio::piped())
+            .spawn()
+            .context("starting the export")?;
+        let (mut file, doing) = (super::state::ExportFile::new(name), format!("writing {name}"));
+        let copied = child.stdout.take().map(|mut pins| std::io::copy(&mut pins, &mut file)).transpose();
+        let status = child.wait().context("waiting for the export")?;
+        copied.context(&doing)?;
+        ended(status)?;
+        file.finish().context(&doing)?;
+        Ok(())
     }
 
     /// A command that runs this program with `words`, as the folder's owner.

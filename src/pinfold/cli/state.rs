@@ -12,11 +12,49 @@ use pinfold_config::PeerFolder;
 use pinfold_state::Pin;
 use serde_json::json;
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// Asked before `state import`.
 pub(super) const REPLACE: &str = "The pinset (state) of this peer will be replaced. Continue? [y/n]:";
+
+/// A file that is created only at the first write, so that a refused export leaves an earlier one intact.
+pub(super) struct ExportFile<'a> {
+    path: &'a str,
+    file: Option<BufWriter<File>>,
+}
+
+impl<'a> ExportFile<'a> {
+    pub(super) fn new(path: &'a str) -> Self {
+        ExportFile { path, file: None }
+    }
+
+    fn open(&mut self) -> io::Result<&mut BufWriter<File>> {
+        let named =
+            |error: io::Error| io::Error::new(error.kind(), format!("cannot create {}: {error}", self.path));
+        match &mut self.file {
+            Some(file) => Ok(file),
+            none => Ok(none.insert(BufWriter::new(File::create(self.path).map_err(named)?))),
+        }
+    }
+
+    /// Flushes the file, and creates it if the export is empty.
+    pub(super) fn finish(&mut self) -> io::Result<&File> {
+        let file = self.open()?;
+        file.flush()?;
+        Ok(file.get_ref())
+    }
+}
+
+impl Write for ExportFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.open()?.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.as_mut().map_or(Ok(()), Write::flush)
+    }
+}
 
 pub(super) fn export(folder: &PeerFolder, file: Option<&str>) -> Outcome {
     let count = match file {
@@ -28,9 +66,9 @@ pub(super) fn export(folder: &PeerFolder, file: Option<&str>) -> Outcome {
         }
         Some(name) => {
             let doing = format!("writing {name}");
-            let mut out = BufWriter::new(File::create(name).context(&doing)?);
+            let mut out = ExportFile::new(name);
             let count = daemon::state_export(folder, &mut out)?;
-            out.flush().and_then(|()| out.get_ref().sync_all()).context(&doing)?;
+            out.finish().and_then(File::sync_all).context(&doing)?;
             count
         }
     };

@@ -214,6 +214,9 @@ fn backups_and_exports_have_the_tree() {
     peer.does(&["state", "import", "-f", &export]);
     peer.does(&["state", "check"]);
     peer.start(&["daemon"]);
+    let exported = std::fs::read(&export).expect("the export");
+    assert!(!peer.ctl(&["state", "export", "-f", &export]).status.success());
+    assert!(std::fs::read(&export).expect("the export") == exported, "a refused export changed the file");
     assert_eq!(all(peer), before);
 }
 
