@@ -131,7 +131,7 @@ impl CheckReport {
 #[derive(Default)]
 struct Findings {
     all: Vec<Finding>,
-    alike: BTreeMap<(&'static str, &'static str), u64>,
+    alike: BTreeMap<(&'static str, &'static str, bool), u64>,
 }
 
 impl Findings {
@@ -144,7 +144,7 @@ impl Findings {
         what: impl Into<String>,
         fix: &'static str,
     ) {
-        let count = self.alike.entry((part, kind)).or_default();
+        let count = self.alike.entry((part, kind, note)).or_default();
         *count += 1;
         if *count <= MAX_ALIKE {
             self.all.push(Finding { part, note, what: what.into(), fix: fix.into() });
@@ -175,9 +175,9 @@ impl Findings {
 
     fn done(self) -> Vec<Finding> {
         let mut all = self.all;
-        for ((part, kind), count) in self.alike.into_iter().filter(|(_, count)| *count > MAX_ALIKE) {
+        for ((part, kind, note), count) in self.alike.into_iter().filter(|(_, count)| *count > MAX_ALIKE) {
             let what = format!("{} more like the above ({kind})", count - MAX_ALIKE);
-            all.push(Finding { part, note: false, what, fix: String::new() });
+            all.push(Finding { part, note, what, fix: String::new() });
         }
         all
     }
@@ -332,4 +332,17 @@ fn cross_check(log: &log::LogSummary, state: &state::StateSummary, findings: &mu
         }
     }
     findings.all.len() > before
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_notes_of_one_kind_are_not_damage() {
+        let mut findings = Findings::default();
+        (0..2 * MAX_ALIKE).for_each(|_| findings.note("state", "lost pages", "harmless"));
+        let notes = Vec::from_iter(findings.done().iter().map(|finding| finding.note));
+        assert_eq!(notes, [true; MAX_ALIKE as usize + 1]);
+    }
 }
