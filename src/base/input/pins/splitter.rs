@@ -246,6 +246,9 @@ impl ListSplitter {
     fn more_or_cut(&mut self) -> SplitStep {
         match self.ended {
             true => self.give_up("it has no end: the file was cut off"),
+            false if self.buffer.len() > MAX_ENTRY => {
+                self.give_up(&format!("it is longer than {MAX_ENTRY} bytes"))
+            }
             false => SplitStep::More,
         }
     }
@@ -584,6 +587,14 @@ mod tests {
         }
         let endless = [&b"{\"a\":\""[..], &vec![b'x'; MAX_ENTRY + 10], b"\"}\n{\"b\":1}"].concat();
         assert_eq!(cut(&endless), [format!("1!it is longer than {MAX_ENTRY} bytes"), "2:{\"b\":1}".into()]);
+    }
+
+    #[test]
+    fn an_endless_number_or_gap_is_refused_at_the_limit() {
+        for filler in [b'1', b' '] {
+            let text = [&b"{\"pins\":{\"a\":"[..], &vec![filler; 2 * MAX_ENTRY]].concat();
+            assert_eq!(cut_in(&text, MAX_ENTRY / 2), [format!("1!!it is longer than {MAX_ENTRY} bytes")]);
+        }
     }
 
     #[test]
