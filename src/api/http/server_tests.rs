@@ -501,16 +501,21 @@ fn what_reached_us_before_the_end_is_answered() {
 #[test]
 fn running_out_of_descriptors_is_survived() {
     const CHILD: &str = "PINFOLD_TEST_FEW_DESCRIPTORS";
-    let name = "api::server::tests::running_out_of_descriptors_is_survived";
+    let name = "http::server::tests::running_out_of_descriptors_is_survived";
     if std::env::var_os(CHILD).is_none() {
         // The limit is per process, so run in a child to leave other tests unaffected.
         let test = std::env::current_exe().expect("this test");
         let out =
             std::process::Command::new(test).args([name, "--exact"]).env(CHILD, "1").output().expect("run");
-        assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stdout));
+        let report = String::from_utf8_lossy(&out.stdout);
+        assert!(out.status.success() && report.contains("1 passed"), "{report}");
         return;
     }
     let (server, _) = start();
+    // The event loop opens its own descriptors when it first runs.
+    let mut first = TcpStream::connect(server.local_addrs()[0]).expect("connect");
+    first.write_all(get("/").as_bytes()).expect("send");
+    assert!(until_closed(&mut first).ends_with("hello"));
     let limit = rustix::process::Rlimit { current: Some(64), maximum: Some(64) };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, limit).expect("limit");
     let mut held = Vec::new();
