@@ -292,6 +292,7 @@ guides! {
     another_house: "guides/another-house.md" on 2;
     vpn: "guides/vpn.md" on 2;
     small_boards: "guides/small-boards.md" on 1;
+    api_examples: "reference/api-examples.md" on 1;
     stolen_board: "operations/stolen-board.md" on 4;
 }
 
