@@ -1,8 +1,8 @@
 //! The guard: whether copies of a pin may be given up. Pure.
 //!
-//! Whatever wants to drop a copy (removal, drain, rebalance, failover, fewer copies, the split of a folder's pin)
-//! describes that as a [`CopyRelease`] and asks [`judge`]. What counts as verified since the action was asked for is tracked
-//! in [`super::verification`].
+//! Whatever wants to drop a copy (removal, drain, rebalance, failover, fewer copies, the split of a folder's
+//! pin) describes that as a [`CopyRelease`] and asks [`judge`]. What counts as verified since the action was
+//! asked for is tracked in [`super::verification`].
 
 use super::repin::CopyState;
 use libp2p::PeerId;

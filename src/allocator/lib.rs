@@ -2,8 +2,8 @@
 //!
 //! The rules are ipfs-cluster's: holders that are alive stay, user allocations come first,
 //! the rest is spread by the `allocate_by` metrics: a partitionable metric (a tag) groups the
-//! candidates and the next copy goes to the group that has fewest; any other metric orders by weight, best first.
-//! Before all metrics, copies go to different zones and machines ([`domain`]) where that is possible.
+//! candidates and the next copy goes to the group that has fewest; any other metric orders by weight, best
+//! first. Before all metrics, copies go to different zones and machines ([`domain`]) where that is possible.
 //! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves to even out load,
 //! and [`guard`] whether a copy may be given up.
 //!

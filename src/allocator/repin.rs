@@ -93,7 +93,8 @@ pub struct CandidatePool {
     /// Live peers that take no more copies. Those that they have still count towards the spread.
     closed: Vec<Candidate>,
     has_zones: bool,
-    /// Peers that are back from an outage. Tags move copies only to these, because a user may have chosen the holders.
+    /// Peers that are back from an outage. Tags move copies only to these, because a user may have chosen the
+    /// holders.
     returned: Vec<PeerId>,
     /// No copy is moved to these for a wider spread: it would fail, be dropped, and be moved there again.
     nearly_full: Vec<PeerId>,
@@ -217,7 +218,8 @@ impl CandidatePool {
         candidate
     }
 
-    /// The best `count` of these peers: the preferred, then as copies would be placed, and those without metrics last.
+    /// The best `count` of these peers: the preferred, then as copies would be placed, and those without
+    /// metrics last.
     fn best(&self, count: usize, peers: &[PeerId], preferred: &[PeerId]) -> Vec<PeerId> {
         let mut order: Vec<PeerId> = Vec::with_capacity(peers.len());
         let known: Vec<Candidate> =
@@ -366,8 +368,8 @@ pub fn exchange(giver: PeerId, holders: &[PeerId], state_of: &dyn Fn(&PeerId) ->
     CopyRelease { fewest: holders.len() - 1, ..removal(giver, holders, state_of) }
 }
 
-/// The release by which a pin takes over content from another pin. It needs its minimum of copies, or one on each of the
-/// `members` that stay, if those are fewer.
+/// The release by which a pin takes over content from another pin. It needs its minimum of copies, or one on
+/// each of the `members` that stay, if those are fewer.
 pub fn replacement(
     pin: &PinPlacement<'_>,
     state_of: &dyn Fn(&PeerId) -> HolderState,

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 pub const WINDOW: usize = 4_096;
 /// Both the requesting peer and the holders drop a verification that has been inactive for this long.
 pub const LEASE_MS: u64 = 600_000;
-/// How long a copy that failed its verification counts as failed, which gives the holder time to repair it, or another
-/// one the chance to stay instead. Doubles with each failure up to half of [`LEASE_MS`].
+/// How long a copy that failed its verification counts as failed, which gives the holder time to repair it,
+/// or another one the chance to stay instead. Doubles with each failure up to half of [`LEASE_MS`].
 const FIRST_RETRY_MS: u64 = 3_000;
 
 #[derive(Debug)]

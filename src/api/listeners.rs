@@ -1,5 +1,5 @@
-//! The HTTP APIs of a running peer: opened at its start, reopened when `pinfold open` or `close` has changed their sections,
-//! and closed at its end.
+//! The HTTP APIs of a running peer: opened at its start, reopened when `pinfold open` or `close` has changed
+//! their sections, and closed at its end.
 
 use super::certificate::{BoardCertificate, CertificateSet};
 use super::rest::{Rest, Uploads};
@@ -130,7 +130,8 @@ impl Listeners {
         self.open.lock().iter_mut().for_each(|open| open.page = None);
     }
 
-    /// Reopens the listeners whose sections have changed in service.json. If that fails, all stay as they were.
+    /// Reopens the listeners whose sections have changed in service.json. If that fails, all stay as they
+    /// were.
     pub(super) async fn reload(self: Arc<Self>) -> Result<()> {
         let mut config = self.config.lock().await;
         let folder = self.folder.clone();

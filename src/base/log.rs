@@ -404,7 +404,8 @@ impl Log for Logger {
 
 static LOGGER: OnceLock<Logger> = OnceLock::new();
 
-/// Starts logging to stderr with these levels; an empty text means `info`. Called again, it changes the levels.
+/// Starts logging to stderr with these levels; an empty text means `info`. Called again, it changes the
+/// levels.
 pub fn init(spec: &str) -> Result<()> {
     let levels = LogLevels::parse(spec)?;
     let highest = levels.highest();

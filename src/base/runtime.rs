@@ -1,11 +1,11 @@
 //! The process's one runtime: smol's tasks on our own event loop ([decision 34]).
 //!
-//! Everything asynchronous runs here. Work that blocks (disk, name resolution) goes through [`unblock`] to a bounded
-//! pool. Nothing in pinfold may start a runtime of its own. Timers are monotonic: the wall clock never decides when work is
-//! done.
+//! Everything asynchronous runs here. Work that blocks (disk, name resolution) goes through [`unblock`] to a
+//! bounded pool. Nothing in pinfold may start a runtime of its own. Timers are monotonic: the wall clock
+//! never decides when work is done.
 //!
-//! Busy connections are [`Socket`]s of the event loop. Listeners, datagrams and signals are rare enough to be left to
-//! async-io and its thread.
+//! Busy connections are [`Socket`]s of the event loop. Listeners, datagrams and signals are rare enough to be
+//! left to async-io and its thread.
 //!
 //! [decision 34]: ../../docs/design/decisions/0034-event-loop.md
 

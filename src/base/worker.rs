@@ -1,5 +1,5 @@
-//! Background jobs. Each is a [`Worker`] that alternates between waiting and working; [`Workers`] runs them, and knows how
-//! each one is doing.
+//! Background jobs. Each is a [`Worker`] that alternates between waiting and working; [`Workers`] runs them,
+//! and knows how each one is doing.
 
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
@@ -83,7 +83,8 @@ fn record(status: &mut WorkerStatus, error: Option<Error>) {
     }
 }
 
-/// For [`Worker::wait`]: the next item of a channel. Once that is closed the peer is stopping, and no round is due any more.
+/// For [`Worker::wait`]: the next item of a channel. Once that is closed the peer is stopping, and no round
+/// is due any more.
 pub async fn next_event<T>(events: &Receiver<T>) -> T {
     match events.recv().await {
         Ok(event) => event,
@@ -91,8 +92,8 @@ pub async fn next_event<T>(events: &Receiver<T>) -> T {
     }
 }
 
-/// For [`Worker::wait`]: the first round is due at once, a failed one is repeated after a growing pause, and any other
-/// waits for `due`.
+/// For [`Worker::wait`]: the first round is due at once, a failed one is repeated after a growing pause, and
+/// any other waits for `due`.
 pub async fn retry_or<T>(last: Option<Round>, backoff: &mut Backoff, due: impl Future<Output = T>) {
     let Some(last) = last else { return };
     if last.failed {

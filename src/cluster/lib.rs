@@ -1,7 +1,7 @@
 //! What a pinfold cluster does, as services: pins, files, placement, membership, accounts and publishing.
 //!
-//! A service decides (with the allocator), proposes (to Raft), asks the other peers (by RPC) and merges their answers in
-//! bounded memory. [`Cluster`] starts the services and hands them to the APIs and the daemon.
+//! A service decides (with the allocator), proposes (to Raft), asks the other peers (by RPC) and merges their
+//! answers in bounded memory. [`Cluster`] starts the services and hands them to the APIs and the daemon.
 //!
 //! | service | owns |
 //! |---|---|

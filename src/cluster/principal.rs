@@ -53,7 +53,8 @@ impl Principal {
         })
     }
 
-    /// A number that is the same for all requests of one user, or of one token that has no user or is limited to a folder.
+    /// A number that is the same for all requests of one user, or of one token that has no user or is limited
+    /// to a folder.
     pub(crate) fn actor(&self) -> u64 {
         let name = self.author.user.as_ref().filter(|_| self.scope.is_none()).unwrap_or(&self.author.name);
         // The visitors of an upload link have no name, like programs on the board.

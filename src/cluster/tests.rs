@@ -1,4 +1,5 @@
-//! The services of a cluster of one, in process: real Raft and calls, stores in memory, and a scripted IPFS node.
+//! The services of a cluster of one, in process: real Raft and calls, stores in memory, and a scripted IPFS
+//! node.
 
 mod fixture;
 

@@ -1,5 +1,5 @@
-//! Multiaddresses as host and port, or as a path. Only plain TCP (`/ip4|ip6|dns|dns4|dns6/…/tcp/<port>`) and `/unix/…` are
-//! understood, and everything else is named in the error.
+//! Multiaddresses as host and port, or as a path. Only plain TCP (`/ip4|ip6|dns|dns4|dns6/…/tcp/<port>`) and
+//! `/unix/…` are understood, and everything else is named in the error.
 
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;

@@ -12,7 +12,8 @@
 //! them first. So a key that is no longer assigned reverts to its original value, and runs are idempotent.
 //! Writes are ordered so that the record stays valid after a power cut.
 //!
-//! This module must never show a secret, nor take one from the command line, where every user of the machine can read it.
+//! This module must never show a secret, nor take one from the command line, where every user of the machine
+//! can read it.
 
 use super::file::{self, shorten_reason, shown};
 use super::schema::{insert, lookup, remove, KeyAt, KeyFlag, KeyVisitor, Section};

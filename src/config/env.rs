@@ -3,8 +3,9 @@
 //! They are taken once, as data, so that loading a configuration is a function of its inputs and tests need
 //! not change the process. Values may be secrets: they are never shown, not even in `Debug`.
 //!
-//! systemd can hand a secret over as a *credential*, a file in `$CREDENTIALS_DIRECTORY` that only the service can read.
-//! One that has the name of a variable, alone or after `pinfold.`, stands in for that variable where it is not set.
+//! systemd can hand a secret over as a *credential*, a file in `$CREDENTIALS_DIRECTORY` that only the service
+//! can read. One that has the name of a variable, alone or after `pinfold.`, stands in for that variable
+//! where it is not set.
 
 use pinfold_base::input::text;
 use std::collections::BTreeMap;

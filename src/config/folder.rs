@@ -132,7 +132,8 @@ impl PeerFolder {
         self.path.join("cluster.lock")
     }
 
-    /// `api.sock`, by which commands of the folder's owner reach the daemon; `None` where its path is too long for a socket.
+    /// `api.sock`, by which commands of the folder's owner reach the daemon; `None` where its path is too
+    /// long for a socket.
     pub fn api_socket(&self) -> Option<PathBuf> {
         let path = std::path::absolute(self.path.join("api.sock")).ok()?;
         (path.to_str()?.len() < MAX_SOCKET_PATH).then_some(path)

@@ -62,7 +62,8 @@ pub struct InitOptions {
     pub repins: bool,
     /// Name of the peer; the host's when `None`.
     pub peername: Option<String>,
-    /// Key of the embedded node's private network, instead of the one derived from the secret; kept in the folder.
+    /// Key of the embedded node's private network, instead of the one derived from the secret; kept in the
+    /// folder.
     pub swarm_key: Option<SwarmKey>,
     /// A witness: it votes and holds no content.
     pub witness: bool,

@@ -1,9 +1,9 @@
 //! The table: every key of service.json, with its type, default, meaning and effect.
 //!
 //! The defaults and the order are those of ipfs-cluster 1.x, so that its files load unchanged and a file
-//! written here can go back. Keys of our own are in sections that ipfs-cluster lacks (`ipfs_connector.embedded`, `api.gateway`,
-//! `notifications`), or optional. [`super::keys()`] lists the table for the
-//! documentation and for the check for misspelt keys.
+//! written here can go back. Keys of our own are in sections that ipfs-cluster lacks
+//! (`ipfs_connector.embedded`, `api.gateway`, `notifications`), or optional. [`super::keys()`] lists the
+//! table for the documentation and for the check for misspelt keys.
 //!
 //! A key that ipfs-cluster has and this program does not need is kept, with `NoEffect` and the reason;
 //! setting such a key to something else than its default is answered with a warning.

@@ -44,8 +44,8 @@ pub fn plain(keys: &[&KeyInfo]) -> String {
     out
 }
 
-/// The keys as a page: one table for each section, in the order in which a fresh file has them, and one for the keys
-/// without effect.
+/// The keys as a page: one table for each section, in the order in which a fresh file has them, and one for
+/// the keys without effect.
 pub fn page(keys: &[&KeyInfo]) -> String {
     let mut sections: Vec<(&str, Vec<(&str, &KeyInfo)>)> = Vec::new();
     for key in keys.iter().filter(|key| key.no_effect.is_none()) {

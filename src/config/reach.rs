@@ -1,4 +1,5 @@
-//! Whether other machines can reach a peer: its cluster port and the port of its embedded IPFS node, together.
+//! Whether other machines can reach a peer: its cluster port and the port of its embedded IPFS node,
+//! together.
 //!
 //! The packaged service starts *closed*, on loopback, because installing a package should not expose
 //! anything. Inviting another board or joining a cluster opens it. Both ports require the cluster secret, so
@@ -71,7 +72,8 @@ pub fn open(config: &mut Config) -> Result<Vec<String>> {
 /// Opens the user-facing listeners to the cluster's users on other machines.
 pub fn open_to_users(config: &mut Config) {
     for listener in LISTENERS.iter().filter(|listener| listener.for_people) {
-        // A Unix socket cannot be opened, and a login would shut out the visitors of a web server in front of it.
+        // A Unix socket cannot be opened, and a login would shut out the visitors of a web server in front of
+        // it.
         if !listener.addresses(config).is_some_and(|all| all.iter().any(is_tcp)) {
             continue;
         }

@@ -1,4 +1,5 @@
-//! The key of a private IPFS network: `swarm.key` as Kubo reads it, and the one a cluster derives from its secret.
+//! The key of a private IPFS network: `swarm.key` as Kubo reads it, and the one a cluster derives from its
+//! secret.
 //!
 //! IPFS nodes connect only to nodes with the same 32-byte key (libp2p's pre-shared key, PSK). The file has
 //! three lines: `/key/swarm/psk/1.0.0/`, `/base16/` (or `/base64/`, or `/bin/`) and the key. The embedded
@@ -88,8 +89,8 @@ impl SwarmKey {
         })
     }
 
-    /// The key of the embedded node that this configuration asks for; `None` for a node in the public network, or
-    /// without any secret.
+    /// The key of the embedded node that this configuration asks for; `None` for a node in the public
+    /// network, or without any secret.
     ///
     /// # Errors
     /// A key file that cannot be used; Invalid when the IPFS node is not the embedded one.

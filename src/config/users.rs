@@ -1,4 +1,5 @@
-//! The users of service.json, and which of them can become users of the cluster without gaining or losing anything.
+//! The users of service.json, and which of them can become users of the cluster without gaining or losing
+//! anything.
 
 use super::{Config, LISTENERS};
 use std::collections::BTreeMap;

@@ -64,7 +64,8 @@ pub struct CarReader<S> {
     stream: S,
     buffer: BytesMut,
     ended: bool,
-    /// Bytes of a version 2 archive's data that are still to come; `None` in version 1, which ends with the stream.
+    /// Bytes of a version 2 archive's data that are still to come; `None` in version 1, which ends with the
+    /// stream.
     left: Option<u64>,
     roots: Vec<Cid>,
 }

@@ -5,12 +5,12 @@
 //!
 //! # Invariants
 //! The tracker, the API and the cluster see only [`Ipfs`]. Both implementations pass the same acceptance
-//! tests (`tests/suite/library/ipfs.rs`). Whatever comes back from either is untrusted: sizes, hashes and shapes are
-//! checked here. No call waits for ever: pinning is bounded by time *without progress*.
+//! tests (`tests/suite/library/ipfs.rs`). Whatever comes back from either is untrusted: sizes, hashes and
+//! shapes are checked here. No call waits for ever: pinning is bounded by time *without progress*.
 //!
 //! # Tasks
-//! The embedded node has a thread that writes blocks, and tasks for Bitswap, repair, garbage collection and watching its disk. A
-//! public node also searches and announces.
+//! The embedded node has a thread that writes blocks, and tasks for Bitswap, repair, garbage collection and
+//! watching its disk. A public node also searches and announces.
 
 pub mod car;
 mod damage;
@@ -188,8 +188,8 @@ pub trait Ipfs: Send + Sync + 'static {
         std::future::pending::<()>().await;
     }
     /// Pins; returns when every block is here and durable. Fails after `pin_timeout` without
-    /// progress. Dropping the future cancels the work. Pinning what is pinned already succeeds at once and changes
-    /// nothing. A crash may cost the embedded node its latest pins, but not their blocks.
+    /// progress. Dropping the future cancels the work. Pinning what is pinned already succeeds at once and
+    /// changes nothing. A crash may cost the embedded node its latest pins, but not their blocks.
     async fn pin(&self, request: PinTask, progress: PinProgress) -> Result<()>;
     /// The same, but it may leave the flush to the caller, so that many pins share one.
     async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
@@ -204,8 +204,8 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Damage to a pinned copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the
     /// copy; dropping the future cancels it.
     ///
-    /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon that serves
-    /// no blocks, are only asked whether they have the pin.
+    /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon
+    /// that serves no blocks, are only asked whether they have the pin.
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool>;
     /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
     async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
@@ -223,7 +223,8 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn pin_state(&self, cid: &Cid) -> Result<IpfsPin>;
     /// All recursive and direct pins, in no particular order.
     async fn list_pins(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>>;
-    /// Stores blocks (durable before it returns), checking each hash. Refuses with `Full` at the storage limit.
+    /// Stores blocks (durable before it returns), checking each hash. Refuses with `Full` at the storage
+    /// limit.
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()>;
     /// Starts a lease for blocks that will be pinned later. Blocks put under it are safe from garbage
     /// collection until it is dropped. `None` if the node has no leases (Kubo).

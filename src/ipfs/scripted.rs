@@ -1,7 +1,7 @@
 //! An in-memory IPFS node for unit tests, which can be scripted to fail, hang or lose content.
 //!
-//! It keeps to the contract of [`Ipfs`] otherwise, cancellation included: a pin whose future is dropped leaves nothing
-//! behind and is counted.
+//! It keeps to the contract of [`Ipfs`] otherwise, cancellation included: a pin whose future is dropped
+//! leaves nothing behind and is counted.
 
 use super::unixfs::BlockGetter;
 use super::{Block, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, StoreUnavailable};

@@ -16,7 +16,8 @@ use std::time::Duration;
 pub const SPIN_UP: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns when a read that begins now should be given up: after `limit`, or later if the block is only waiting for a disk.
+/// Returns when a read that begins now should be given up: after `limit`, or later if the block is only
+/// waiting for a disk.
 pub async fn until_overdue(blocks: &dyn BlockGetter, cid: &Cid, limit: Duration) {
     runtime::sleep(limit).await;
     let hopeless = async {

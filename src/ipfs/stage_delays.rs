@@ -1,5 +1,5 @@
-//! For tests: slows down each stage that content passes through, and records how the stages overlap. Only data
-//! that contains [`MARKER`] is affected, so other tests can run meanwhile.
+//! For tests: slows down each stage that content passes through, and records how the stages overlap. Only
+//! data that contains [`MARKER`] is affected, so other tests can run meanwhile.
 
 use bstr::ByteSlice as _;
 use parking_lot::Mutex;

@@ -44,7 +44,8 @@ pub trait ReleaseGuard: Send {
 /// Tells a node what the cluster keeps. Such content is not garbage, even if the node has no pin for it.
 #[async_trait]
 pub trait WantedContent: Send + Sync + 'static {
-    /// Everything that the cluster keeps at this moment, and the guard that may release this peer's copies of it.
+    /// Everything that the cluster keeps at this moment, and the guard that may release this peer's copies of
+    /// it.
     ///
     /// # Errors
     /// If the peer does not know, in which case nothing may be collected.

@@ -1,9 +1,9 @@
-//! A second connection to a peer, for content. Whatever shares a connection with blocks waits behind them in the socket's
-//! buffer: for seconds on a slow line, which is enough to unseat a leader.
+//! A second connection to a peer, for content. Whatever shares a connection with blocks waits behind them in
+//! the socket's buffer: for seconds on a slow line, which is enough to unseat a leader.
 //!
-//! It is dialled when first needed, and closes when idle. The dialler opens a stream of [`PROTOCOL`] on it, and the other end
-//! agrees with one byte; from then on both keep their other streams off it. Content shares the first connection if the peer is
-//! too old for this, or cannot be dialled from here.
+//! It is dialled when first needed, and closes when idle. The dialler opens a stream of [`PROTOCOL`] on it,
+//! and the other end agrees with one byte; from then on both keep their other streams off it. Content shares
+//! the first connection if the peer is too old for this, or cannot be dialled from here.
 
 use super::lanes::{BulkDial, Lane};
 use super::public::ip_of;

@@ -43,8 +43,8 @@ pub fn has_link() -> bool {
     if_addrs::get_if_addrs().map_or(true, |all| all.iter().any(is_linked))
 }
 
-/// The addresses that other machines can put into a URL. Those of the default route's interface come first, since the others
-/// often belong to containers.
+/// The addresses that other machines can put into a URL. Those of the default route's interface come first,
+/// since the others often belong to containers.
 pub fn addresses() -> Vec<IpAddr> {
     let routes = std::fs::read_to_string("/proc/self/net/route").unwrap_or_default();
     let main = routes
@@ -142,7 +142,8 @@ pub struct LocalName {
 impl LocalName {
     /// Announces the name and the page on this port. Logs a warning and returns `None` if that is impossible.
     pub fn announce(label: &str, port: u16) -> Option<LocalName> {
-        // Avahi would see a second claim to its name as a conflict, and rename the machine. The page then uses the alias.
+        // Avahi would see a second claim to its name as a conflict, and rename the machine. The page then
+        // uses the alias.
         let host = if belongs_to_avahi(label) { alias(label) } else { label.to_owned() };
         let started = MdnsResponder::start().and_then(|responder| {
             responder.announce(&[PAGE], &format!("pinfold on {label}"), &host, port)?;

@@ -1,9 +1,9 @@
 //! The libp2p host: who can reach whom, and over what.
 //!
-//! One [`Host`] is one libp2p swarm on our own TCP transport (`transport`): optional pre-shared key, encryption,
-//! yamux, identify, ping, and raw streams by protocol name. The cluster runs one host (protocols
-//! `/pinfold/rpc/1`, `/pinfold/raft/1`), the embedded IPFS node another (Bitswap). [`rpc::Rpc`] adds
-//! calls, streams, limits and authorisation on top of a host. The crate knows nothing of Raft or pins.
+//! One [`Host`] is one libp2p swarm on our own TCP transport (`transport`): optional pre-shared key,
+//! encryption, yamux, identify, ping, and raw streams by protocol name. The cluster runs one host (protocols
+//! `/pinfold/rpc/1`, `/pinfold/raft/1`), the embedded IPFS node another (Bitswap). [`rpc::Rpc`] adds calls,
+//! streams, limits and authorisation on top of a host. The crate knows nothing of Raft or pins.
 //!
 //! # Invariants
 //! - Connections, frames and calls under way are bounded, and every call has a time limit.
@@ -137,7 +137,8 @@ pub enum HostEvent {
     AddressesChanged,
 }
 
-/// A running swarm. Clone is cheap; the swarm ends when [`Host::close`] is called or the last clone is dropped.
+/// A running swarm. Clone is cheap; the swarm ends when [`Host::close`] is called or the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Host {
     inner: Arc<Inner>,
@@ -184,7 +185,8 @@ impl Host {
             // Saves a round trip per stream; see `Host::open` for the consequences.
             .with_substream_upgrade_protocol_override(Version::V1Lazy);
         if strangers.is_some() {
-            // A stranger may name any number of addresses, and each attempt takes an entry in the router's table.
+            // A stranger may name any number of addresses, and each attempt takes an entry in the router's
+            // table.
             settings = settings.with_dial_concurrency_factor(std::num::NonZeroU8::MIN);
         }
         let mut swarm = Swarm::new(transport, behaviour, peer, settings);
@@ -249,7 +251,8 @@ impl Host {
         self.inner.peer
     }
 
-    /// Addresses others can dial, without `/p2p/…` (announced ones, else real listen addresses, loopback last).
+    /// Addresses others can dial, without `/p2p/…` (announced ones, else real listen addresses, loopback
+    /// last).
     pub fn addresses(&self) -> Vec<Multiaddr> {
         if self.inner.announce.is_empty() {
             self.inner.shared.lock().listening.clone()

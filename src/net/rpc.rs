@@ -1,10 +1,10 @@
 //! Calls between peers, over one stream per call.
 //!
-//! A call ([`Method`]) is: its name, then request frames from the caller, then response frames from the callee, then
-//! an end mark with success or an [`Error`]. Frames are length-prefixed with [`MAX_FRAME`]; bodies are
-//! postcard. The protocol name carries the version. Authorisation is decided before the first frame is
-//! handed to a handler: [`MethodAccess::Members`] calls are refused to anyone who is not in the member list.
-//! Dropping either end cancels the call.
+//! A call ([`Method`]) is: its name, then request frames from the caller, then response frames from the
+//! callee, then an end mark with success or an [`Error`]. Frames are length-prefixed with [`MAX_FRAME`];
+//! bodies are postcard. The protocol name carries the version. Authorisation is decided before the first
+//! frame is handed to a handler: [`MethodAccess::Members`] calls are refused to anyone who is not in the
+//! member list. Dropping either end cancels the call.
 //!
 //! A call to ourselves runs through the same code, over an in-memory pipe.
 

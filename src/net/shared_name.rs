@@ -32,7 +32,8 @@ const FORGET: Duration = Duration::from_secs(10);
 const HAND_OVER_CONFLICTS: u32 = 3;
 /// Delay before retrying a name that another device answers. That device may be a board about to give it up.
 const RETRY: Duration = Duration::from_secs(10);
-/// Seconds between the announcements of a name. Each is sent twice, which makes the eight that RFC 6762, section 8.3, allows.
+/// Seconds between the announcements of a name. Each is sent twice, which makes the eight that RFC 6762,
+/// section 8.3, allows.
 const ANNOUNCE_AFTER: [u64; 3] = [4, 8, 16];
 
 /// A board's offer to answer for its cluster.
@@ -146,7 +147,8 @@ impl Adverts {
         self.heard.retain(|_, heard| heard.called.is_none_or(|called| called.elapsed() < FORGET));
     }
 
-    /// The adverts that have been heard. Without a refresh, those of a board that lost power linger for about two minutes.
+    /// The adverts that have been heard. Without a refresh, those of a board that lost power linger for about
+    /// two minutes.
     pub fn current(&mut self) -> Vec<Advert> {
         self.take_events();
         self.heard.values().map(|heard| heard.advert.clone()).collect()

@@ -5,8 +5,9 @@
 //! of the machine's interfaces as they come and go. Every socket is counted ([`Traffic`]).
 //!
 //! Invariants: a listener never dies of an accept error (a process that is out of file descriptors waits
-//! [`ACCEPT_PAUSE`] and goes on accepting); an IPv6 wildcard never takes the IPv4 port too; a dial ends within
-//! the limit it was given. Source ports are never reused: that only serves hole punching, which we do not do.
+//! [`ACCEPT_PAUSE`] and goes on accepting); an IPv6 wildcard never takes the IPv4 port too; a dial ends
+//! within the limit it was given. Source ports are never reused: that only serves hole punching, which we do
+//! not do.
 
 use super::interfaces::{InterfaceChange, InterfaceWatcher};
 use super::public::ConnectionLimiter;
@@ -217,7 +218,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;
-    // On Linux this only ignores connections that linger from a previous run; a live listener still conflicts.
+    // On Linux this only ignores connections that linger from a previous run; a live listener still
+    // conflicts.
     sockopt::set_socket_reuseaddr(&socket, true)?;
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, true)?;
@@ -329,7 +331,8 @@ impl Transport for TcpTransport {
         address: Multiaddr,
         options: DialOpts,
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
-        // Only our own dials ask for a new port. The DHT's stay with plain TCP, or each dead node would cost several attempts.
+        // Only our own dials ask for a new port. The DHT's stay with plain TCP, or each dead node would cost
+        // several attempts.
         let may_upgrade = self.traffic.limiter.is_some() && options.port_use == PortUse::New;
         let server = websocket::WebSocketTarget::at(&address).filter(|_| may_upgrade);
         let tcp = server.as_ref().map_or(&address, |server| &server.tcp);

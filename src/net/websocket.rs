@@ -1,4 +1,5 @@
-//! Dialling libp2p over WebSocket, which is all that some pinning services offer. Only a host of the public network does it.
+//! Dialling libp2p over WebSocket, which is all that some pinning services offer. Only a host of the public
+//! network does it.
 
 use super::handshake::Io;
 use super::transport::{self, CountingSocket};

@@ -252,8 +252,9 @@ impl Driver {
             // 1. A leader sends first, so that its followers write to disk in parallel with it.
             self.send(ready.take_messages(), out);
             self.planted_in_answers(&mut ready, out);
-            // 2. What was received or proposed becomes durable, in one commit. A snapshot's content is installed
-            //    before the log forgets what it replaces. A commit index alone is not worth a flush.
+            // 2. What was received or proposed becomes durable, in one commit. A snapshot's content is
+            //    installed before the log forgets what it replaces. A commit index alone is not worth a
+            //    flush.
             let mut batch = LogBatch { entries: ready.take_entries(), ..LogBatch::default() };
             if !ready.snapshot().is_empty() {
                 batch.reset_to = Some(self.install(ready.snapshot(), out)?);
@@ -499,7 +500,8 @@ impl Driver {
         Error::not_leader("this peer is not the leader of the cluster")
     }
 
-    // --- time -------------------------------------------------------------------------------------------------
+    // --- time
+    // -------------------------------------------------------------------------------------------------
 
     fn tick(&mut self, out: &mut dyn DriverOutput) -> Result<()> {
         self.now += 1;

@@ -1,8 +1,8 @@
 //! Decides, from the peers discovered, whether to join, wait, found a cluster or dissolve an empty one
 //! (decision 56).
 //!
-//! These rules do no I/O. They act on reports that may be outdated, which costs time but no data: the log has the last word on
-//! every admission and dissolution ([`pinfold_state::formation`]).
+//! These rules do no I/O. They act on reports that may be outdated, which costs time but no data: the log has
+//! the last word on every admission and dissolution ([`pinfold_state::formation`]).
 
 use pinfold_base::error::Result;
 use pinfold_state::formation::{Admission, Phase, Refusal, TrustProfile};
@@ -21,7 +21,8 @@ pub struct PeerReport {
     pub name: String,
     /// `None` unless it forms clusters by itself.
     pub profile: Option<TrustProfile>,
-    /// Clusters that it has left because they dissolved. A member that missed the commit learns of it this way.
+    /// Clusters that it has left because they dissolved. A member that missed the commit learns of it this
+    /// way.
     pub dissolved: Vec<u64>,
     pub stage: PeerStage,
 }
@@ -74,7 +75,8 @@ impl PeerStage {
 }
 
 impl ClusterView {
-    /// Of two clusters, the one with the higher rank stays. An empty one without a leader may never have one again.
+    /// Of two clusters, the one with the higher rank stays. An empty one without a leader may never have one
+    /// again.
     pub fn rank(&self) -> impl Ord {
         (!self.is_empty, !self.is_empty || self.can_admit, self.admission.member_count(), self.pins, self.id)
     }

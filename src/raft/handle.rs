@@ -138,9 +138,9 @@ impl Consensus {
     ///
     /// # Errors
     /// The command's own deterministic error; [`Kind::Unavailable`] without a leader or with full queues;
-    /// [`Kind::Timeout`] when it was not committed in time (it may be later); [`Kind::Conflict`] when it was sent to a
-    /// leader and nobody can tell any more whether it was committed; [`Kind::Full`] when this peer's disk is
-    /// nearly full.
+    /// [`Kind::Timeout`] when it was not committed in time (it may be later); [`Kind::Conflict`] when it was
+    /// sent to a leader and nobody can tell any more whether it was committed; [`Kind::Full`] when this
+    /// peer's disk is nearly full.
     pub async fn propose(&self, command: Command) -> Result<Outcome> {
         if let Some(why) = self.inner.state.full().filter(|_| command.takes_room()) {
             return Err(Error::full(why));
@@ -241,7 +241,8 @@ impl Consensus {
         shared.beats.fetch_add(idle, Ordering::Relaxed) + idle
     }
 
-    /// Returns after the next change of the [`RaftStatus`] other than progress of the log, counting from this call.
+    /// Returns after the next change of the [`RaftStatus`] other than progress of the log, counting from this
+    /// call.
     pub fn next_change(&self) -> impl Future<Output = ()> {
         let watch = self.inner.shared.watch();
         async move { _ = watch.recv().await }
@@ -364,12 +365,12 @@ impl Consensus {
         }
     }
 
-    /// Adds (or re-adds under a new Raft id, removing the old one) a member as learner; promoted when caught up.
-    /// Forwarded to the leader. Returns the cluster id.
+    /// Adds (or re-adds under a new Raft id, removing the old one) a member as learner; promoted when caught
+    /// up. Forwarded to the leader. Returns the cluster id.
     ///
     /// # Errors
-    /// [`Kind::Conflict`] when the Raft id is another peer's or was removed; [`Kind::Unavailable`] for a record that
-    /// not every member could read; otherwise as [`Consensus::propose`].
+    /// [`Kind::Conflict`] when the Raft id is another peer's or was removed; [`Kind::Unavailable`] for a
+    /// record that not every member could read; otherwise as [`Consensus::propose`].
     pub async fn add_member(&self, member: Member) -> Result<u64> {
         self.check_version(member.needs())?;
         let record = member.encode();
@@ -391,7 +392,8 @@ impl Consensus {
         .await
     }
 
-    /// Removes a member, ourselves and the leader included. `NotFound` when there is none, `Conflict` for the last one.
+    /// Removes a member, ourselves and the leader included. `NotFound` when there is none, `Conflict` for the
+    /// last one.
     pub async fn remove_member(&self, peer: PeerId) -> Result<()> {
         let asked = AtomicUsize::new(0);
         let result = self
@@ -485,7 +487,8 @@ impl Consensus {
         wait_closed(wait, STOP_TIMEOUT).await;
     }
 
-    // --- inside -----------------------------------------------------------------------------------------------
+    // --- inside
+    // -----------------------------------------------------------------------------------------------
 
     /// Retries `attempt` at the leader until it succeeds, fails permanently, or times out.
     async fn at_leader<T, F>(&self, attempt: impl Fn(LeaderIs, Duration) -> F) -> Result<T>

@@ -11,16 +11,17 @@
 //!
 //! The path of a write:
 //!
-//! 1. [`Consensus::propose`] checks and encodes the command, and puts [`driver::Input::Propose`] into the leader's inbox, its
-//!    own or, by [`RaftTransport::propose`] and `handle_propose`, another peer's.
+//! 1. [`Consensus::propose`] checks and encodes the command, and puts [`driver::Input::Propose`] into the
+//!    leader's inbox, its own or, by [`RaftTransport::propose`] and `handle_propose`, another peer's.
 //! 2. The Raft loop drains the inbox into [`driver::Driver::input`], which adds the proposal to a batch.
-//! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends them to the
-//!    log, which flushes. A follower does the same in its own `turn` and acknowledges.
+//! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends
+//!    them to the log, which flushes. A follower does the same in its own `turn` and acknowledges.
 //! 4. Once a majority has acknowledged them, the entries are committed: `Driver::apply` passes each to
 //!    [`pinfold_state::StateMachine::apply_entry`], and `Proposals::applied` answers the caller of `propose`.
 //! 5. The changes are published as [`Event`](pinfold_state::Event)s, to the tracker among others.
 //!
-//! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `raft_loop`, `quiescence`, `presence`, `handle`.
+//! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `raft_loop`,
+//! `quiescence`, `presence`, `handle`.
 //!
 //! # Invariants
 //! A command is answered only when it is durable on a majority and this peer has applied it. Every queue is

@@ -8,15 +8,16 @@
 //! - A witness is promoted first, even if other learners are further ahead, because its only purpose is to
 //!   break ties. It leads only while no peer with content can, as it tends to be the weakest or most remote
 //!   board.
-//! - A member that was told not to vote is not promoted, and is demoted once the other voters can do without it.
+//! - A member that was told not to vote is not promoted, and is demoted once the other voters can do without
+//!   it.
 //! - The leader is in the zone with the most voters, so that a commit need not cross a slow link.
 //! - An even number of voters is allowed. It tolerates as many failures as one voter fewer, but puts every
 //!   entry on one more disk, and growing from three to five passes through four anyway. Only the limit should
 //!   be odd.
 //! - A peer whose data directory was lost comes back under a new Raft id; its old id is removed first (it
 //!   will never answer again and must not count for the majority), then the new one added.
-//! - A leader does not remove itself: it hands over leadership and the next one removes it. Where it is the only
-//!   voter, the best learner is promoted for it first, whatever the limit.
+//! - A leader does not remove itself: it hands over leadership and the next one removes it. Where it is the
+//!   only voter, the best learner is promoted for it first, whatever the limit.
 //! - Only single steps are used, never joint configurations: raft-rs 0.7 may never leave a joint one when the
 //!   leader changes in between, and no operation here needs two steps to be one.
 //!
@@ -65,7 +66,8 @@ pub fn encode_change(id: ProposalId, change: &MemberChange) -> Vec<u8> {
 /// Reads the context of a configuration entry.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Corrupt`] when it is malformed or of a kind this version does not know: the peer cannot go on.
+/// [`pinfold_base::Kind::Corrupt`] when it is malformed or of a kind this version does not know: the peer
+/// cannot go on.
 pub fn decode_change(context: &[u8]) -> Result<(ProposalId, MemberChange)> {
     let mut r = FrameReader { rest: context };
     let id = r.fixed_u64()?;
@@ -105,8 +107,8 @@ pub fn conf_change(change: &MemberChange) -> ConfChangeV2 {
 /// The steps that make `new` a member.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Invalid`] for an impossible record, [`pinfold_base::Kind::Conflict`] when the Raft id is somebody else's
-/// or was removed.
+/// [`pinfold_base::Kind::Invalid`] for an impossible record, [`pinfold_base::Kind::Conflict`] when the Raft
+/// id is somebody else's or was removed.
 pub fn plan_add(members: &[Member], removed: bool, leader: RaftId, new: Member) -> Result<Vec<MemberChange>> {
     if new.raft_id == 0 {
         return Err(Error::invalid(format!("peer {} announces the invalid Raft id 0", new.peer_id)));
@@ -201,8 +203,8 @@ pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<
 /// answered.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Conflict`] if the change would cost the majority, [`pinfold_base::Kind::Unavailable`] if there is
-/// none to begin with.
+/// [`pinfold_base::Kind::Conflict`] if the change would cost the majority,
+/// [`pinfold_base::Kind::Unavailable`] if there is none to begin with.
 pub fn check_majority(
     members: &[Member],
     change: &MemberChange,
@@ -264,7 +266,8 @@ impl MemberProgress {
     }
 }
 
-/// The voter to demote now, if any. The others must have a majority that answers, and a leader that holds content.
+/// The voter to demote now, if any. The others must have a majority that answers, and a leader that holds
+/// content.
 pub fn next_demotion(progress: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
     let voters = || progress.iter().filter(|r| r.voter);
     voters().find(|r| r.raft_id == leader && !r.witness && !r.no_vote)?;

@@ -4,8 +4,8 @@
 //! parser never sees a byte from the network or from the log: frames are written and read here, with every
 //! count and length checked against a named limit *before* anything is allocated.
 //!
-//! One [`Frame`] goes from one Raft id to one other and carries many messages, so that a whole Ready costs one
-//! write. Integers are LEB128, byte strings are length-prefixed, everything is in declaration order.
+//! One [`Frame`] goes from one Raft id to one other and carries many messages, so that a whole Ready costs
+//! one write. Integers are LEB128, byte strings are length-prefixed, everything is in declaration order.
 //!
 //! It must never: panic on any input, allocate more than the input's own size allows, or accept a message
 //! type that only means something inside one process ([`is_remote`]).
@@ -164,7 +164,8 @@ fn finish(cluster_id: u64, from: RaftId, to: RaftId, kind: u8, count: usize, bod
 /// Reads a frame that came from another process.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Version`] for another format, [`pinfold_base::Kind::Corrupt`] for anything malformed or beyond a limit.
+/// [`pinfold_base::Kind::Version`] for another format, [`pinfold_base::Kind::Corrupt`] for anything malformed
+/// or beyond a limit.
 pub fn decode(bytes: &[u8]) -> Result<Frame> {
     if bytes.len() > MAX_FRAME_BYTES + HEAD_BYTES {
         return Err(Error::too_large(format!(

@@ -1,9 +1,9 @@
 //! An idle cluster quiesces: one heartbeat per election timeout is enough while nothing happens.
 //!
-//! Quiescence is time in which the Raft loop gives the driver no ticks, so to Raft it is a paused process, and nothing that Raft
-//! guarantees depends on it. A leader whose view of the cluster has not changed for a while follows each heartbeat with
-//! [`FrameBody::Quiesce`]. Both sides then withhold their ticks for that long, and so the follower does not count the longer pause
-//! as silence.
+//! Quiescence is time in which the Raft loop gives the driver no ticks, so to Raft it is a paused process,
+//! and nothing that Raft guarantees depends on it. A leader whose view of the cluster has not changed for a
+//! while follows each heartbeat with [`FrameBody::Quiesce`]. Both sides then withhold their ticks for that
+//! long, and so the follower does not count the longer pause as silence.
 //!
 //! Any activity ends the leader's quiescence at once. A follower's ends only on activity from its leader, or
 //! when it loses the leader: the leader would not know of any other cause, and would stay silent.

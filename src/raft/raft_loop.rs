@@ -98,8 +98,8 @@ impl RaftLoop {
     }
 
     async fn raft_loop(&mut self) -> Result<Option<StopSignal>> {
-        // A lone voter commits its first entry in this turn. A read that came before it would be dropped by raft-rs, and
-        // repeated only some ticks later.
+        // A lone voter commits its first entry in this turn. A read that came before it would be dropped by
+        // raft-rs, and repeated only some ticks later.
         runtime::in_place(|| self.work(1, Vec::new()))?;
         loop {
             // On an idle board several ticks pass at once.
@@ -191,7 +191,8 @@ impl RaftLoop {
         Ok(())
     }
 
-    /// Begins the quiescence that this leader has just announced, and ends one that is over or whose leader is gone.
+    /// Begins the quiescence that this leader has just announced, and ends one that is over or whose leader
+    /// is gone.
     fn update_quiescence(&mut self, announced: Option<(Duration, RaftId)>, now: Instant) {
         if let Some((length, leader)) = announced {
             let end = now + length.min(quiescence::LONGEST);

@@ -102,8 +102,9 @@ pub struct Recovered {
     pub given_up: Vec<Member>,
 }
 
-/// Makes the data of a new cluster of one: `state` is a copy of the survivor's state, `fresh` an empty log with a new
-/// Raft id, `log` the survivor's, which is only read. `into` is the new cluster's id. Durable when it returns.
+/// Makes the data of a new cluster of one: `state` is a copy of the survivor's state, `fresh` an empty log
+/// with a new Raft id, `log` the survivor's, which is only read. `into` is the new cluster's id. Durable when
+/// it returns.
 pub fn recover(
     survivor: &Survivor,
     log: &dyn LogStore,

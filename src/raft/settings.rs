@@ -23,7 +23,8 @@ const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 const TURN_BYTES: usize = 4 << 20;
 /// State flush delays for content changes: since the first change, and since the latest.
 const LAZY_FLUSH: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(5)];
-/// The same for other changes: a peer that restarts without a majority should know of a revoked token or a new address.
+/// The same for other changes: a peer that restarts without a majority should know of a revoked token or a
+/// new address.
 const PROMPT_FLUSH: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(300)];
 /// Election timeouts without a leader after which a peer asks whether it was removed.
 const ASK_AFTER_ELECTIONS: u64 = 5;
@@ -138,7 +139,8 @@ impl RaftSettings {
             // With batching, raft-rs may add entries to an empty append for a different log position, and the
             // receiver then rejects the whole frame. Messages to one peer share a frame anyway.
             batch_append: false,
-            // Most followers hear of a commit with the next entries; the others soon after (`Input::TellCommits`).
+            // Most followers hear of a commit with the next entries; the others soon after
+            // (`Input::TellCommits`).
             skip_bcast_commit: true,
             max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
             max_committed_size_per_ready: MAX_COMMITTED_BYTES,

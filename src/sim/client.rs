@@ -1,5 +1,5 @@
-//! Simulated callers: they ask a peer, which follows the request to the leader and tries again with the same proposal
-//! id, as the handle does in the daemon.
+//! Simulated callers: they ask a peer, which follows the request to the leader and tries again with the same
+//! proposal id, as the handle does in the daemon.
 //!
 //! Requests and replies are subject to network delay and loss, and wait in the inbox of a paused peer. The
 //! caller is answered only once the contacted peer has applied the change. There are three outcomes: done,

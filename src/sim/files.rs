@@ -1,4 +1,5 @@
-//! Changes of the file tree for a run. There are so few ids, names and versions that they collide all the time.
+//! Changes of the file tree for a run. There are so few ids, names and versions that they collide all the
+//! time.
 
 use super::client::Request;
 use super::knobs::Knobs;

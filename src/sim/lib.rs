@@ -11,15 +11,15 @@
 //!  a failure ──> shrink: the same seed with less and less of its schedule
 //! ```
 //!
-//! [`run`] runs one seed. The checks ([`check`]) look at every step, against a [`model`] of the committed log that
-//! shares no code with the state machine. Golden scripts drive a [`Sim`] by hand (`tests/suite/library/consensus_scripts.rs`);
-//! `tests/sim.rs` runs seeds on all cores.
+//! [`run`] runs one seed. The checks ([`check`]) look at every step, against a [`model`] of the committed log
+//! that shares no code with the state machine. Golden scripts drive a [`Sim`] by hand
+//! (`tests/suite/library/consensus_scripts.rs`); `tests/sim.rs` runs seeds on all cores.
 //!
 //! [`content`] simulates what lies above the log: copies, damage, and the commands that give copies up.
 //!
 //! # Invariants
-//! It has no tasks. It must never use a clock, a thread, a socket or a source of randomness of its own, nor let the order of a hash
-//! table decide anything.
+//! It has no tasks. It must never use a clock, a thread, a socket or a source of randomness of its own, nor
+//! let the order of a hash table decide anything.
 
 pub mod chaos;
 mod check;

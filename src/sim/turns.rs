@@ -1,4 +1,5 @@
-//! A turn of a simulated peer: inputs in, one turn of the driver, and its effects with the disk's time between them.
+//! A turn of a simulated peer: inputs in, one turn of the driver, and its effects with the disk's time
+//! between them.
 
 use super::check::{broken, Violation};
 use super::cluster::{PendingIo, Sim, SimNode, CLUSTER, HEARTBEAT, INBOX, SIMULATED};

@@ -1,4 +1,5 @@
-//! Changes of zones and votes for a run, so that demotions and transfers of leadership meet every other fault.
+//! Changes of zones and votes for a run, so that demotions and transfers of leadership meet every other
+//! fault.
 
 use super::client::Request;
 use super::cluster::peer_id;

@@ -1,4 +1,5 @@
-//! Where the cluster's alerts go. The settings hold passwords, so they are in the vault and the log has their fingerprint.
+//! Where the cluster's alerts go. The settings hold passwords, so they are in the vault and the log has their
+//! fingerprint.
 
 use super::codec::FORMAT_13;
 use super::draft::{ApplyResult, Transaction};

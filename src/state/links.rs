@@ -1,6 +1,7 @@
 //! Share links: each gives its bearer access to one piece of content until it expires.
 //!
-//! This list serves clusters before version 10. From then on a link is an entry of the tree, and the leader empties the list.
+//! This list serves clusters before version 10. From then on a link is an entry of the tree, and the leader
+//! empties the list.
 //!
 //! The stored link contains no secret. Its key is derived from the cluster secret and its id
 //! ([`ShareLink::key`]), so every member can compute it and nobody else can. Changing the secret invalidates

@@ -1,7 +1,7 @@
 //! What the cluster has declared public, and the names that it publishes.
 //!
-//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row, and one for [`FollowedNames`].
-//! They have no secrets: the keys of names are in the vault, like passwords.
+//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row,
+//! and one for [`FollowedNames`]. They have no secrets: the keys of names are in the vault, like passwords.
 //!
 //! These types are serialized as is: a new field requires a new format, and new variants go at the end.
 

@@ -1,7 +1,8 @@
-//! Who may use the APIs: users, named tokens, ended sessions, and the certificate authority that vouches for the boards.
+//! Who may use the APIs: users, named tokens, ended sessions, and the certificate authority that vouches for
+//! the boards.
 //!
-//! A witness has this row too, so it holds no secrets, only their [`Fingerprint`]s. The secrets are in each board's vault
-//! (`accounts::Vault`). Revoking something therefore needs nothing but the log.
+//! A witness has this row too, so it holds no secrets, only their [`Fingerprint`]s. The secrets are in each
+//! board's vault (`accounts::Vault`). Revoking something therefore needs nothing but the log.
 //!
 //! These structs are serialized as is, so a new field requires a new format.
 
@@ -34,8 +35,8 @@ const MAX_ENDED: usize = 32;
 /// The SHA-256 of a secret.
 pub type Fingerprint = [u8; 32];
 
-/// All maps are keyed by folded name (`input::login::fold`). The proposer folds, so that boards with different Unicode tables
-/// agree. Times are seconds since 1970.
+/// All maps are keyed by folded name (`input::login::fold`). The proposer folds, so that boards with
+/// different Unicode tables agree. Times are seconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
     pub users: BTreeMap<String, User>,
@@ -119,7 +120,8 @@ pub enum RosterChange {
         secret: Fingerprint,
         replace: bool,
     },
-    /// Adds the accounts of a backup. Users and tokens that exist stay; the authority is replaced. From [`version::CLAIMS`] on.
+    /// Adds the accounts of a backup. Users and tokens that exist stay; the authority is replaced. From
+    /// [`version::CLAIMS`] on.
     Merge(#[serde(with = "without_rights")] Box<Roster>),
     /// Replaces the [masks](addresses) of restored links. From [`version::CLAIMS`] on.
     SetLinkMasks(addresses::LinkMasks),
@@ -129,7 +131,8 @@ pub enum RosterChange {
         user: User,
         role: Role,
     },
-    /// With `keeps_admin`, it is refused for the last admin: two of them may demote each other at the same time.
+    /// With `keeps_admin`, it is refused for the last admin: two of them may demote each other at the same
+    /// time.
     ChangeAccount {
         key: String,
         password: Option<Fingerprint>,

@@ -142,7 +142,8 @@ fn check_count(count: usize, limit: usize) -> Result<()> {
 pub enum TimerChange {
     /// Proposed before the targets get their dates, so that no crash leaves one without its timer.
     Start(Vec<Timer>),
-    /// Replaces the timers that have these dates, and moves the expiries with them. One with nothing left is removed.
+    /// Replaces the timers that have these dates, and moves the expiries with them. One with nothing left is
+    /// removed.
     Replace(Vec<(i64, Timer)>),
     SaveUptimes(Vec<Uptime>),
 }

@@ -47,8 +47,8 @@ pub const FILES: u16 = 8;
 pub const PUBLIC: u16 = 9;
 /// From this version on pins and files are separate claims on content.
 pub const CLAIMS: u16 = 10;
-/// From this version on there are roles, scoped tokens, retention per folder, the terms of links, the audit log, and
-/// the cluster's name.
+/// From this version on there are roles, scoped tokens, retention per folder, the terms of links, the audit
+/// log, and the cluster's name.
 pub const ROLES: u16 = 11;
 /// From this version on the leader checks and repairs the claims of entries, a full board drops its own
 /// copies, only users' private folders turn added entries into ordinary files, a new user inherits nothing
@@ -109,8 +109,8 @@ pub fn spoken_by(release: &str) -> u16 {
     known.map_or(FIRST, |(_, version)| *version)
 }
 
-/// Whether a release understands a leader's announcement of quiescence. That never enters the log, so it needs no cluster
-/// version.
+/// Whether a release understands a leader's announcement of quiescence. That never enters the log, so it
+/// needs no cluster version.
 #[must_use]
 pub fn can_quiesce(release: &str) -> bool {
     major_minor(release) >= Some((0, 11))

@@ -8,8 +8,8 @@ use std::io::{self, Read as _, Write as _};
 use std::process::ExitCode;
 
 const FLAG: &str = "--make-thumbnail";
-/// A crash after this byte is the picture's fault. It is also the version of the output, since an upgrade may replace
-/// the executable under a running peer.
+/// A crash after this byte is the picture's fault. It is also the version of the output, since an upgrade may
+/// replace the executable under a running peer.
 pub const READY: u8 = 1;
 /// Leaves 4 MB of the 64 for the stack and the code.
 const MAX_HEAP_BYTES: u64 = 60_000_000;
@@ -48,7 +48,8 @@ fn run() -> io::Result<()> {
 }
 
 fn confine() -> io::Result<()> {
-    // A board that runs out of memory should kill this process, not the peer. A sandbox may forbid the request.
+    // A board that runs out of memory should kill this process, not the peer. A sandbox may forbid the
+    // request.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     // rustix calls prlimit64, which the systemd units allow although they forbid setrlimit.
     for (resource, limit) in [(Resource::Data, MAX_HEAP_BYTES), (Resource::Cpu, MAX_CPU_SECONDS)] {

@@ -33,7 +33,8 @@ pub struct PictureInfo {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thumbnail {
     pub jpeg: Vec<u8>,
-    /// Whether it comes from the small copy in the Exif data, because the picture itself could not be decoded.
+    /// Whether it comes from the small copy in the Exif data, because the picture itself could not be
+    /// decoded.
     pub is_embedded: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Shrinks a picture row by row, so that a large one need not be in memory, then turns it upright and encodes it.
+//! Shrinks a picture row by row, so that a large one need not be in memory, then turns it upright and encodes
+//! it.
 
 use crate::Failure;
 use jpeg_encoder::{Encoder, ImageBuffer, JpegColorType};
@@ -17,7 +18,8 @@ type Colour = [f32; 3];
 struct Axis {
     /// Source pixels that are cropped at the start.
     skipped: usize,
-    /// For each source pixel that is kept, the first target pixel that it overlaps, and its weight there and in the next.
+    /// For each source pixel that is kept, the first target pixel that it overlaps, and its weight there and
+    /// in the next.
     weights: Vec<(usize, [f32; 2])>,
     length: usize,
 }

@@ -19,7 +19,8 @@ const PINS_POLL: Duration = Duration::from_millis(10);
 /// all over the pin table.
 const UNPINS_GATHER: Duration = Duration::from_secs(5);
 const UNPINS_PAUSE: Duration = Duration::from_millis(100);
-/// Records wait as long as changes of content do in Raft, so that one flush serves both. Losing them only repeats the work.
+/// Records wait as long as changes of content do in Raft, so that one flush serves both. Losing them only
+/// repeats the work.
 const RECORDS_GATHER: Duration = Duration::from_secs(60);
 const RECORDS_PAUSE: Duration = Duration::from_secs(5);
 const RECORDS_POLL: Duration = Duration::from_millis(250);

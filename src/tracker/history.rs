@@ -100,7 +100,8 @@ fn dated_note(date: Timestamp) -> String {
     format!("@{}", date.secs)
 }
 
-/// Whether a note proves that nobody has left. `None` if it is outdated, so that no other peer's note can prove it either.
+/// Whether a note proves that nobody has left. `None` if it is outdated, so that no other peer's note can
+/// prove it either.
 fn judge_note(note: &str, members: &[String], date: Timestamp) -> Option<bool> {
     let nobody_left = note.split(',').all(|tag| members.iter().any(|member| member == tag));
     (nobody_left || note == dated_note(date)).then_some(nobody_left)

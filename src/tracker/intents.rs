@@ -1,8 +1,9 @@
 //! Keeps a crash before a record is flushed from leaking a pin in IPFS.
 //!
-//! Only what has a record is ever unpinned, so a CID gets the record [`AttemptOutcome::Intended`] before IPFS is asked. That usually
-//! needs no flush. While the pin's own row is unflushed, the two reach the disk together, and until then the log has the entry,
-//! from which [`restore_intents`] writes the record again. For older pins, one flush covers all that are waiting.
+//! Only what has a record is ever unpinned, so a CID gets the record [`AttemptOutcome::Intended`] before IPFS
+//! is asked. That usually needs no flush. While the pin's own row is unflushed, the two reach the disk
+//! together, and until then the log has the entry, from which [`restore_intents`] writes the record again.
+//! For older pins, one flush covers all that are waiting.
 
 use super::plan::{self, AttemptOutcome, TrackerRecord};
 use super::queue::{Job, Key, Op, PendingOp};
@@ -85,7 +86,8 @@ impl Inner {
         Ok(self.pin(key)?.is_some_and(|pin| plan::is_here(&pin, &self.me)))
     }
 
-    /// Waits until the log that this peer started with is applied or overwritten. Until then a record may be ahead of its pin.
+    /// Waits until the log that this peer started with is applied or overwritten. Until then a record may be
+    /// ahead of its pin.
     pub(super) async fn wait_for_replay(&self) {
         while self.store.applied().index < self.log_end.index
             && self.store.applied().term <= self.log_end.term

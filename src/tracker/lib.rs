@@ -6,8 +6,8 @@
 //!
 //! # Invariants
 //! The local record of each CID lives in the state environment and
-//! survives restarts, errors included. The tracker must never touch what it did not pin: pins made in IPFS by hand are
-//! left alone; and it must never block the log: it follows the state, the state never waits for it.
+//! survives restarts, errors included. The tracker must never touch what it did not pin: pins made in IPFS by
+//! hand are left alone; and it must never block the log: it follows the state, the state never waits for it.
 //!
 //! # Tasks
 //! Separate tasks follow the state's events, dispatch the queue, flush the embedded node and listen for

@@ -1,8 +1,9 @@
 //! The plan: what one peer has to do about one CID. Pure.
 //!
 //! Three facts decide: the replicated pin (or none), whether this peer must hold it, and the local
-//! [`TrackerRecord`] of what was last achieved. There is no other state: a pin that must be here and has no record
-//! is *queued* by definition, so nothing is forgotten by a restart and a queue may overflow without harm.
+//! [`TrackerRecord`] of what was last achieved. There is no other state: a pin that must be here and has no
+//! record is *queued* by definition, so nothing is forgotten by a restart and a queue may overflow without
+//! harm.
 
 use super::TrackerStatus;
 use libp2p::PeerId;

@@ -61,8 +61,8 @@ impl Tracker {
         self.inner.queue.lock().hopeful_pins()
     }
 
-    /// The status of a CID as this peer remembers it, without asking IPFS, and the blocks that a running pin has
-    /// reached: cheap enough to be asked twice a second.
+    /// The status of a CID as this peer remembers it, without asking IPFS, and the blocks that a running pin
+    /// has reached: cheap enough to be asked twice a second.
     pub fn glance(&self, cid: &Cid) -> Result<(StatusRow, u64)> {
         let key = cid::key(cid);
         let blocks = self.inner.progress_table.read(&key);

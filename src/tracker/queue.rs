@@ -271,7 +271,8 @@ impl JobQueue {
         }
     }
 
-    /// The next job, if a worker is free: unpins have workers of their own, first attempts and priority pins go first.
+    /// The next job, if a worker is free: unpins have workers of their own, first attempts and priority pins
+    /// go first.
     pub fn take(&mut self, now: u64) -> Option<Job> {
         if self.counts.running_unpins < self.limits.unpins {
             if let Some(job) = Self::next(&mut self.lines.unpins, &mut self.pending, now) {

@@ -107,8 +107,9 @@ impl RowReader {
         }
     }
 
-    /// At most `limit` rows that pass the filter, fewer or none when few pass ([`MAX_EXAMINED_PER_PAGE`]); `None` at the
-    /// end. Rows of pins that other peers hold are left out: the asking peer knows them from the state.
+    /// At most `limit` rows that pass the filter, fewer or none when few pass ([`MAX_EXAMINED_PER_PAGE`]);
+    /// `None` at the end. Rows of pins that other peers hold are left out: the asking peer knows them from
+    /// the state.
     pub fn next_page(&mut self, limit: usize) -> Result<Option<Vec<StatusRow>>> {
         let mut rows = Vec::new();
         let mut examined = 0;

@@ -910,7 +910,8 @@ impl Inner {
 
 /// Writes the record of a job that ended, unless a newer operation replaced it meanwhile.
 pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) -> Result<()> {
-    // Held until the record is written: a report of damage must not be overwritten by the job that it replaces.
+    // Held until the record is written: a report of damage must not be overwritten by the job that it
+    // replaces.
     let mut queue = inner.queue.lock();
     if !queue.is_current(job) {
         return Ok(());

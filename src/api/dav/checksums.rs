@@ -1,5 +1,5 @@
-//! The checksums of a PUT: `Content-MD5`, ownCloud's `OC-Checksum`, and `Content-Digest` or `Repr-Digest` (RFC 9530).
-//! Unknown algorithms are ignored.
+//! The checksums of a PUT: `Content-MD5`, ownCloud's `OC-Checksum`, and `Content-Digest` or `Repr-Digest`
+//! (RFC 9530). Unknown algorithms are ignored.
 
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};

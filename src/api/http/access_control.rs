@@ -284,7 +284,8 @@ impl AccessControl {
     }
 }
 
-/// Whether the request comes from a program of the user that the peer runs as, who can read its folder anyway.
+/// Whether the request comes from a program of the user that the peer runs as, who can read its folder
+/// anyway.
 pub async fn is_peers_user(headers: &HeaderMap, remote: RemoteAddress) -> bool {
     match remote.0 {
         None => true,

@@ -1,7 +1,7 @@
 //! Cross-origin requests: which web pages may talk to the API from a browser.
 //!
-//! The semantics are those of the Go library that ipfs-cluster uses (rs/cors), header for header: a preflight is
-//! always answered 204, and simply lacks the allowing headers when something is not allowed.
+//! The semantics are those of the Go library that ipfs-cluster uses (rs/cors), header for header: a preflight
+//! is always answered 204, and simply lacks the allowing headers when something is not allowed.
 
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::Method;

@@ -35,7 +35,8 @@ impl Encryption {
     /// The TLS acceptor for this connection; `None` if it is plain HTTP.
     pub(super) async fn acceptor(&self, socket: &Socket) -> Result<Option<TlsAcceptor>> {
         match (self, socket) {
-            // Our commands and ipfs-cluster-ctl speak plain HTTP to a Unix socket, where nobody can listen in.
+            // Our commands and ipfs-cluster-ctl speak plain HTTP to a Unix socket, where nobody can listen
+            // in.
             (Encryption::Configured(_), Socket::Unix(stream)) if stream.peek().await? != Some(HANDSHAKE) => {
                 Ok(None)
             }
@@ -51,8 +52,8 @@ impl Encryption {
     }
 }
 
-/// The answer to plain HTTP from another machine. People who leave out `https://` are redirected. Programs fail, so that
-/// they do not keep sending credentials in the clear unnoticed.
+/// The answer to plain HTTP from another machine. People who leave out `https://` are redirected. Programs
+/// fail, so that they do not keep sending credentials in the clear unnoticed.
 pub(crate) fn insist(request: &Parts) -> Response {
     let host = request.headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let target = host

@@ -44,7 +44,8 @@ impl BlockMemory {
 }
 
 impl RequestMemory {
-    /// Waits until the request may hold blocks of this length: the one that is being sent, and the one before.
+    /// Waits until the request may hold blocks of this length: the one that is being sent, and the one
+    /// before.
     pub async fn reserve_for_blocks(&self, length: usize) -> Result<()> {
         let (own, bytes) = (self.blocks(), (length / STEP * STEP * 2).saturating_sub(DOWNLOAD));
         if bytes <= own.bytes() {
@@ -68,7 +69,8 @@ impl RequestMemory {
         Ok(())
     }
 
-    /// Reads a block of unknown length. One for which there is no memory is dropped, and read again once there is.
+    /// Reads a block of unknown length. One for which there is no memory is dropped, and read again once
+    /// there is.
     pub async fn read_block<F: Future<Output = Result<Bytes>>>(&self, read: impl Fn() -> F) -> Result<Bytes> {
         let block = read().await?;
         let mut reserving = std::pin::pin!(self.reserve_for_blocks(block.len()));

@@ -1,7 +1,7 @@
 //! Whether a connection comes from a program of the user that this peer runs as.
 //!
-//! Such a program may read the folder anyway. Linux lists all TCP sockets of the machine with their users; the other end of a
-//! connection over the network is not among them.
+//! Such a program may read the folder anyway. Linux lists all TCP sockets of the machine with their users;
+//! the other end of a connection over the network is not among them.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};

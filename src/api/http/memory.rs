@@ -1,6 +1,8 @@
-//! A request's share of the peer's memory budget, from before its work begins until its response has been sent.
+//! A request's share of the peer's memory budget, from before its work begins until its response has been
+//! sent.
 //!
-//! The sizes here are what a request needs with its smallest buffers. Larger ones are reserved block by block.
+//! The sizes here are what a request needs with its smallest buffers. Larger ones are reserved block by
+//! block.
 
 use super::large_blocks::BlockMemory;
 use super::query::Query;

@@ -5,10 +5,12 @@ use pinfold_base::error::{Error, Result};
 
 const MAX_PREFIX: usize = 256;
 
-/// `X-Forwarded-Prefix` without a final slash; empty without that header. It needs no escaping in HTML, XML or a header.
+/// `X-Forwarded-Prefix` without a final slash; empty without that header. It needs no escaping in HTML, XML
+/// or a header.
 ///
 /// # Errors
-/// If it is not a plain path. Ignoring it would give wrong addresses, which a WebDAV client takes for an empty folder.
+/// If it is not a plain path. Ignoring it would give wrong addresses, which a WebDAV client takes for an
+/// empty folder.
 pub fn of(headers: &HeaderMap) -> Result<&str> {
     let Some(value) = headers.get("x-forwarded-prefix") else { return Ok("") };
     let prefix = value.to_str().ok().map(|text| text.trim_end_matches('/'));

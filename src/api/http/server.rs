@@ -73,7 +73,8 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection that has stalled for this long may be evicted at the connection limit.
 const STALL_THRESHOLD: Duration = Duration::from_secs(5);
-/// A connection without a request is kept this long when the server closes, for a client that is just sending one.
+/// A connection without a request is kept this long when the server closes, for a client that is just sending
+/// one.
 const LINGER: Duration = Duration::from_millis(100);
 /// Pause after a failed accept (typically: out of file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -385,8 +386,8 @@ fn admit(
     slots.taken.insert(id, ConnectionSlot { remote: address, connection, task });
 }
 
-/// Closes the connection among `which` that has been idle longest, else the one that has been stalled longest. False
-/// when there is none.
+/// Closes the connection among `which` that has been idle longest, else the one that has been stalled
+/// longest. False when there is none.
 fn make_room(slots: &mut ConnectionTable, which: impl Fn(&ConnectionSlot) -> bool) -> bool {
     let stalled = |c: &ConnectionState| c.stalled_since().filter(|since| since.elapsed() >= STALL_THRESHOLD);
     evict(slots, &which, ConnectionState::idle_since) || evict(slots, &which, stalled)

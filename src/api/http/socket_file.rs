@@ -8,7 +8,8 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-/// Whether a socket that nobody listens on is at this path, as a killed daemon leaves it; false if nothing is there.
+/// Whether a socket that nobody listens on is at this path, as a killed daemon leaves it; false if nothing is
+/// there.
 ///
 /// # Errors
 /// [`ErrorKind::AddrInUse`] for a live socket, [`ErrorKind::AlreadyExists`] for any other file.

@@ -1,9 +1,10 @@
 //! TLS for the served APIs: rustls over futures, from two PEM files, reloaded when they change.
 //!
 //! TLS 1.2 and 1.3 only, HTTP/1.1 by ALPN. Programs that renew certificates do not notify us, so we poll the
-//! files' mtime, size and inode: on a handshake (at most every [`MIN_CHECK_INTERVAL`]), and every [`POLL_INTERVAL`]
-//! regardless. New files apply to new connections only. If they fail to load, the old pair stays in use. That
-//! is logged once, and only after [`SETTLE_TIME`], because the two files are never replaced at the same moment.
+//! files' mtime, size and inode: on a handshake (at most every [`MIN_CHECK_INTERVAL`]), and every
+//! [`POLL_INTERVAL`] regardless. New files apply to new connections only. If they fail to load, the old pair
+//! stays in use. That is logged once, and only after [`SETTLE_TIME`], because the two files are never
+//! replaced at the same moment.
 //!
 //! A certificate that has expired, is about to, or is not yet valid is reported in the log at startup and
 //! daily. It is still served, so that clients that skip verification keep working.

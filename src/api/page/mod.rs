@@ -1,5 +1,5 @@
-//! The page that a browser gets at the address of the REST API. It is made of a few files, asks that API like any other
-//! client, and loads nothing from elsewhere.
+//! The page that a browser gets at the address of the REST API. It is made of a few files, asks that API like
+//! any other client, and loads nothing from elsewhere.
 //!
 //! The page loads its files from `assets/VERSION/`, where the version is a hash of them all. Browsers keep
 //! those for good, so a second visit asks only whether the page itself has changed.

@@ -1,8 +1,9 @@
 //! The pinning service API (port 9097), version 1.0.0 of its specification: the API that `ipfs pin remote`,
 //! IPFS Desktop and other programs use to pin content.
 //!
-//! Every request has an id of its own, and a pin stays as long as one of them is left (see [`pinfold_state::RequestChange`]). What
-//! was pinned or added in another way is listed, too, under its CID as the id, as ipfs-cluster has it. Ordinary files are not.
+//! Every request has an id of its own, and a pin stays as long as one of them is left (see
+//! [`pinfold_state::RequestChange`]). What was pinned or added in another way is listed, too, under its CID
+//! as the id, as ipfs-cluster has it. Ordinary files are not.
 //!
 //! | file | what |
 //! |---|---|

@@ -9,8 +9,8 @@
 //! and both are relayed. There is no timeout beyond the client's own and the connection's keep-alive, because
 //! `pubsub sub`, or `cat` of something nobody has yet, may take hours.
 //!
-//! It must never: hold a body, send a request twice that may have been acted upon, or take the daemon's silence
-//! for an answer.
+//! It must never: hold a body, send a request twice that may have been acted upon, or take the daemon's
+//! silence for an answer.
 
 use crate::http::{long_query, streamed, Body, Request, Response, ResponseBody};
 use bytes::Bytes;
@@ -68,7 +68,8 @@ impl Upstream {
     /// Passes a request on, and its answer back.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Unavailable`] when the daemon cannot be reached or breaks off before its answer began.
+    /// [`pinfold_base::Kind::Unavailable`] when the daemon cannot be reached or breaks off before its answer
+    /// began.
     pub(super) async fn forward(&self, request: Request) -> Result<Response> {
         let (parts, body) = request.into_parts();
         match body.is_empty() {

@@ -24,8 +24,8 @@
 //! status codes and messages are the recorded ones. When the daemon is down the proxy says so (502) and keeps
 //! running.
 //!
-//! It must never: pin anywhere but through the cluster, hold an upload or a download, or let a page of the web
-//! do what the daemon would not let it do.
+//! It must never: pin anywhere but through the cluster, hold an upload or a download, or let a page of the
+//! web do what the daemon would not let it do.
 
 mod add;
 mod allowlist;

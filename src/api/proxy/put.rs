@@ -1,7 +1,7 @@
 //! `block/put` and `dag/put` with `pin=true`: stored by the IPFS side, pinned by the cluster.
 //!
-//! The IPFS side is told not to pin (its own pins are not the cluster's), and every CID that its answer names is
-//! pinned in the cluster before the line goes on to the client.
+//! The IPFS side is told not to pin (its own pins are not the cluster's), and every CID that its answer names
+//! is pinned in the cluster before the line goes on to the client.
 
 use super::{responses, Proxy, ProxyBackend, ProxyCall};
 use crate::http::stream::{ndjson, OnSuccess};

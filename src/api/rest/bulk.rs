@@ -1,9 +1,10 @@
 //! `POST /pins` (pinfold's own): many pins in one request.
 //!
-//! The body is a list of pins in any form that [`pinfold_base::input::pins`] reads. It is read as it comes and committed batch by
-//! batch (see [`pinfold_cluster`]'s `bulk`), however long it is; reading waits for committing, so that a fast client is
-//! slowed down and never buffered. The query has the options of `POST /pins/CID`, for the lines that are a CID alone. The
-//! answer is one object, [`pinfold_cluster::ImportSummary`].
+//! The body is a list of pins in any form that [`pinfold_base::input::pins`] reads. It is read as it comes
+//! and committed batch by batch (see [`pinfold_cluster`]'s `bulk`), however long it is; reading waits for
+//! committing, so that a fast client is slowed down and never buffered. The query has the options of
+//! `POST /pins/CID`, for the lines that are a CID alone. The answer is one object,
+//! [`pinfold_cluster::ImportSummary`].
 //!
 //! Clients of the pinning service API that were given the wrong port also post here, and get an explanation.
 //!

@@ -1,4 +1,5 @@
-//! `GET /ipfs/<cid>[/path]`: reading content, which ipfs-cluster's API lacks. `pinfold get`, `cat` and `ls` use it.
+//! `GET /ipfs/<cid>[/path]`: reading content, which ipfs-cluster's API lacks. `pinfold get`, `cat` and `ls`
+//! use it.
 //!
 //! | what | answer |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! `POST /ipfs/gc`. Its answer is one JSON object that names every removed block, so it is written while they are removed.
+//! `POST /ipfs/gc`. Its answer is one JSON object that names every removed block, so it is written while they
+//! are removed.
 
 use super::{as_json, Rest, RestCall};
 use crate::http::Response;

@@ -4,7 +4,8 @@
 use super::{backup, manifest, RestCall, MAX_PACKAGE};
 use crate::http::memory::{body_length, for_add, for_upload, times, ARCHIVE, DOWNLOAD};
 
-/// Saved entries are streamed. This is for those that wait for a numbered name, and for the report, as a list and as JSON.
+/// Saved entries are streamed. This is for those that wait for a numbered name, and for the report, as a list
+/// and as JSON.
 const RESTORED_TREE: usize = 28 << 20;
 /// A page of a pinning service as text and parsed, and the hashes of what it has listed.
 const SERVICE_IMPORT: usize = 16 << 20;

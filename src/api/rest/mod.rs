@@ -1,7 +1,8 @@
 //! The REST API of ipfs-cluster 1.1.6 (port 9094), route for route, and pinfold's own reading of content.
 //!
-//! A request comes through [`Middleware`] and is answered as the table of [`routes`] says. Handlers take a [`RestCall`], check what
-//! it says, ask [`Cluster`], and give an answer or an [`Error`], which becomes `{"code":…,"message":…}`.
+//! A request comes through [`Middleware`] and is answered as the table of [`routes`] says. Handlers take a
+//! [`RestCall`], check what it says, ask [`Cluster`], and give an answer or an [`Error`], which becomes
+//! `{"code":…,"message":…}`.
 //!
 //! It must never: send a partial answer, act on a request that it then rejects as invalid, or decide anything
 //! that is [`Cluster`]'s to decide.
@@ -72,7 +73,8 @@ pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 /// Largest body with a name and a password, bytes.
 const MAX_FORM: usize = 16 << 10;
 
-/// The routes of the file tree and its backups, which go by paths, not by CIDs, and are not bound to ipfs-cluster's statuses.
+/// The routes of the file tree and its backups, which go by paths, not by CIDs, and are not bound to
+/// ipfs-cluster's statuses.
 const TREE_ROUTES: [&str; 7] = ["backups", "dav", "files", "previews", "removed", "rewind", "tree"];
 
 pub struct Rest {

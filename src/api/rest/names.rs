@@ -105,7 +105,8 @@ impl Rest {
         answer(&meant)
     }
 
-    /// The file or folder that a word names: as a path below the outermost folder that is pinned as a whole, if there is one.
+    /// The file or folder that a word names: as a path below the outermost folder that is pinned as a whole,
+    /// if there is one.
     async fn meant_file(&self, call: &RestCall) -> Result<Option<NameMatch>> {
         let (files, path) = (self.files(call), call.tree_path().unwrap_or_default());
         if path.0.is_empty() || !self.cluster.local().has_tree() {

@@ -200,7 +200,8 @@ fn posted(pin: &Pin, options: &PinOptions, call: &RestCall) -> PinJson {
 struct TypeFilter([bool; PIN_TYPES.len()]);
 
 impl TypeFilter {
-    /// A comma list of type names and `all`. Unknown names are ignored unless none is known, as in ipfs-cluster.
+    /// A comma list of type names and `all`. Unknown names are ignored unless none is known, as in
+    /// ipfs-cluster.
     fn parse(text: &str) -> Result<Self> {
         let names: Vec<&str> = text.split(',').map(str::trim).collect();
         if text.is_empty() || names.contains(&"all") {

@@ -132,7 +132,8 @@ impl Rest {
         Ok(response)
     }
 
-    /// Links by address rather than by name: that works through a VPN too, and for clients without multicast DNS.
+    /// Links by address rather than by name: that works through a VPN too, and for clients without multicast
+    /// DNS.
     pub(super) fn with_urls(&self, links: Vec<LinkInfo>) -> Result<Vec<LinkInfo>> {
         let page = self.listeners()?.reachable().into_iter().find(OpenListener::is_page);
         let base = page.as_ref().and_then(|page| page.by_address.first());

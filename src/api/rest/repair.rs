@@ -1,4 +1,5 @@
-//! Repairs of this board: continuing without the others, joining them again, leftovers, and the diagnostics file.
+//! Repairs of this board: continuing without the others, joining them again, leftovers, and the diagnostics
+//! file.
 
 use super::{form, no_content, Rest, RestCall};
 use crate::http::middleware::RoutedApi as _;

@@ -1,7 +1,8 @@
 //! One page of a folder or a search in a chosen order, with folders first.
 //!
-//! The tree is stored by name only, so each page reads all entries and keeps the first few. It must never: hold more than a
-//! page. A page ends with the sort key of its last entry, so the next one neither skips nor repeats when entries come and go.
+//! The tree is stored by name only, so each page reads all entries and keeps the first few. It must never:
+//! hold more than a page. A page ends with the sort key of its last entry, so the next one neither skips nor
+//! repeats when entries come and go.
 
 use crate::query::Query;
 use crate::serving::category::extension;
@@ -111,7 +112,8 @@ impl PageRequest {
     }
 }
 
-/// Appends a name as people sort it: without regard to case and accents, 2 before 10, and `a.txt` before `a (2).txt`.
+/// Appends a name as people sort it: without regard to case and accents, 2 before 10, and `a.txt` before
+/// `a (2).txt`.
 pub(super) fn push_name(key: &mut Vec<u8>, name: &str) {
     let name = simplified(name);
     for run in name.as_bytes().chunk_by(|one, next| one.is_ascii_digit() && next.is_ascii_digit()) {

@@ -8,8 +8,8 @@
 //! | `GET /uploads/ID` | returns the result of `POST /add`, repeatably; 202 until it is ready |
 //! | `DELETE /uploads/ID` | cancels it |
 //!
-//! An upload is one file, which `Upload-Metadata` may name. With the `Content-Type` of a form it is the body of a `POST /add`,
-//! which may hold many.
+//! An upload is one file, which `Upload-Metadata` may name. With the `Content-Type` of a form it is the body
+//! of a `POST /add`, which may hold many.
 //!
 //! Each piece streams straight into the import that `POST /add` uses, which then waits for the next
 //! ([`incoming`]); nothing is staged separately. If a piece is interrupted, the bytes that arrived still

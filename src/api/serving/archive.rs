@@ -12,8 +12,8 @@ pub(super) trait ArchiveWriter: Send + 'static {
     /// Writes until the output has [`GATHER`] bytes, or the archive has ended.
     fn fill(&mut self) -> impl Future<Output = Result<()>> + Send;
     fn output(&mut self) -> &mut BytesMut;
-    /// After an error, makes the output end inside a member. Programs that unpack from a pipe take an archive that ends
-    /// between two members for a whole one.
+    /// After an error, makes the output end inside a member. Programs that unpack from a pipe take an archive
+    /// that ends between two members for a whole one.
     fn break_off(&mut self);
 }
 

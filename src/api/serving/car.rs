@@ -47,7 +47,8 @@ pub(crate) async fn archive(
     blocks.begin(encode(&[cid], before.chain(content).boxed())).await
 }
 
-/// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still leads to its files.
+/// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still
+/// leads to its files.
 pub(crate) async fn salvage(
     files: Files,
     pin: Cid,

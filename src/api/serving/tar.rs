@@ -61,8 +61,8 @@ pub(crate) struct TarExtensions {
     pax: bool,
     /// Send larger files as empty ones, with their size as `PINFOLD.omitted`.
     omit_above: Option<u64>,
-    /// Go on after an entry of a folder that cannot be read. What is missing of its content is sent as zeros, and an empty
-    /// file of its name follows, with the reason as `PINFOLD.lost`.
+    /// Go on after an entry of a folder that cannot be read. What is missing of its content is sent as zeros,
+    /// and an empty file of its name follows, with the reason as `PINFOLD.lost`.
     skip_lost: bool,
 }
 
@@ -207,7 +207,8 @@ impl TarWriter {
                     Some(entries) => entries,
                     None => self.source.ls(&entry.cid).await?,
                 };
-                // Without a slash at the end: the type says it, and the `ipfs` command refuses a root of two components.
+                // Without a slash at the end: the type says it, and the `ipfs` command refuses a root of two
+                // components.
                 self.entry_header(path, &entry, Some(0));
                 self.levels.push(OpenFolder { path: path.clone(), entries });
             }
@@ -500,7 +501,8 @@ mod tests {
         ended.map(|()| all)
     }
 
-    /// A folder with a large file, a lost one, one that ends early, a lost folder, a bad name, and a small file.
+    /// A folder with a large file, a lost one, one that ends early, a lost folder, a bad name, and a small
+    /// file.
     fn damaged() -> (Fake, DirEntry) {
         let mut fake = Fake::default();
         let (first, last) = (fake.file("first", vec![1; GATHER], GATHER), fake.file("last", vec![2], 1));

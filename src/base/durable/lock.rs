@@ -17,7 +17,8 @@ impl FileLock {
 }
 
 impl Drop for FileLock {
-    /// Closing is not enough: a child process shares the descriptor, and with it the lock, between fork and exec.
+    /// Closing is not enough: a child process shares the descriptor, and with it the lock, between fork and
+    /// exec.
     fn drop(&mut self) {
         let _ = flock(&self.0, FlockOperation::Unlock);
     }

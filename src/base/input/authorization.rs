@@ -4,8 +4,8 @@ use crate::error::{Error, Result};
 use data_encoding::BASE64;
 use hyper::header::HeaderValue;
 
-/// The `Authorization` header for a secret: `bearer:TOKEN`, `basic:USER:PASSWORD`, `basic:` and base64, or a bare token.
-/// `None` without a secret.
+/// The `Authorization` header for a secret: `bearer:TOKEN`, `basic:USER:PASSWORD`, `basic:` and base64, or a
+/// bare token. `None` without a secret.
 ///
 /// # Errors
 /// [`crate::Kind::Invalid`] if the secret is not a valid header value. The message omits the secret.

@@ -1,6 +1,7 @@
 //! Names of users and tokens, and new passwords.
 //!
-//! Keyboards disagree on how to encode an umlaut, and phones capitalise the first letter. Neither may lock anyone out.
+//! Keyboards disagree on how to encode an umlaut, and phones capitalise the first letter. Neither may lock
+//! anyone out.
 
 use crate::error::{Error, Result};
 use icu_normalizer::ComposingNormalizerBorrowed;

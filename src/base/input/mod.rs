@@ -20,8 +20,8 @@
 //! | `percent` | percent-encoding |
 //! | `nearest` | what was probably meant by an unknown word |
 //!
-//! This module must never: fail on a form that another API takes; hold more of a list than one entry; show a secret in a
-//! message.
+//! This module must never: fail on a form that another API takes; hold more of a list than one entry; show a
+//! secret in a message.
 
 pub mod authorization;
 pub mod content;

@@ -1,7 +1,7 @@
 //! Names and paths in the file tree.
 //!
-//! A name is stored as given and compared by its key, its bytes in Unicode NFC: Macs decompose accents and Linux does not. Any
-//! name that Linux can hold is allowed, including bytes that are not text (see [`raw`]).
+//! A name is stored as given and compared by its key, its bytes in Unicode NFC: Macs decompose accents and
+//! Linux does not. Any name that Linux can hold is allowed, including bytes that are not text (see [`raw`]).
 
 use super::login::{composed, quoted};
 use super::raw;

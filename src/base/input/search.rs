@@ -2,7 +2,8 @@
 
 use icu_normalizer::DecomposingNormalizerBorrowed;
 
-/// The text in lower case and without accents. Marks that make another letter in their script, as in Japanese, stay.
+/// The text in lower case and without accents. Marks that make another letter in their script, as in
+/// Japanese, stay.
 pub fn simplified(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
@@ -26,8 +27,8 @@ pub fn simplified(text: &str) -> String {
     simple
 }
 
-/// Words that must all occur, in any order. A word with `*` or `?` may also be a pattern for the name, or for a word of it. A
-/// text with a slash is a piece of a path, and must occur as it is.
+/// Words that must all occur, in any order. A word with `*` or `?` may also be a pattern for the name, or for
+/// a word of it. A text with a slash is a piece of a path, and must occur as it is.
 #[derive(Clone, Debug)]
 pub struct NameSearch(Vec<SearchTerm>);
 

@@ -205,7 +205,8 @@ impl ParsedDate {
     }
 }
 
-/// `2027-08-01`, the same with a time in UTC, or RFC 3339. The year comes first, because other orders are ambiguous.
+/// `2027-08-01`, the same with a time in UTC, or RFC 3339. The year comes first, because other orders are
+/// ambiguous.
 pub fn date(text: &str) -> Option<ParsedDate> {
     let text = text.trim().replacen(' ', "T", 1);
     let completed = |rest: &str| Timestamp::parse(&format!("{text}{rest}")).ok();

@@ -1,12 +1,14 @@
 //! The threads of the event loop, and their one queue of tasks.
 //!
-//! Idle threads sleep in the [poller](super::poller). The one that an event wakes runs every task that follows from it,
-//! without waking another: a request is read, decided and answered on one thread. A second thread joins in when
+//! Idle threads sleep in the [poller](super::poller). The one that an event wakes runs every task that
+//! follows from it, without waking another: a request is read, decided and answered on one thread. A second
+//! thread joins in when
 //!
 //! - another event arrives meanwhile,
 //! - the first has been busy for a [`SLICE`] and tasks are still waiting,
 //! - the first is about to block and says so ([`share_queue`]), or
-//! - the first is stuck without having said so, on a page fault for example; the [timers](super::timer) notice that.
+//! - the first is stuck without having said so, on a page fault for example; the [timers](super::timer)
+//!   notice that.
 
 use super::poller::POLLER;
 use super::{heap, socket, timer};

@@ -1,8 +1,9 @@
-//! A cache of small blocks for each thread of the event loop and the pool, in front of the static executables' allocator.
+//! A cache of small blocks for each thread of the event loop and the pool, in front of the static
+//! executables' allocator.
 //!
-//! That allocator takes one lock for every call, and a request makes hundreds of calls ([decision 17]). The cache keeps
-//! freed blocks by size and hands them out again without any lock. Other threads have none, because a global
-//! allocator cannot clean up after a thread.
+//! That allocator takes one lock for every call, and a request makes hundreds of calls ([decision 17]). The
+//! cache keeps freed blocks by size and hands them out again without any lock. Other threads have none,
+//! because a global allocator cannot clean up after a thread.
 //!
 //! [decision 17]: ../../docs/design/decisions/0017-allocator.md
 
@@ -49,7 +50,8 @@ pub(super) fn with_cache(work: impl FnOnce()) {
     CACHE.with(|cache| cache.is_on.set(false));
     for class in (0..CLASSES).map(SizeClass) {
         while let Some(block) = class.take() {
-            // SAFETY: blocks get into a cache only through the global allocator, with the layout of their class.
+            // SAFETY: blocks get into a cache only through the global allocator, with the layout of their
+            // class.
             unsafe { std::alloc::dealloc(block.as_ptr(), class.layout()) };
         }
     }
@@ -104,8 +106,9 @@ impl SizeClass {
 /// one.
 pub struct CachingAllocator<A>(pub A);
 
-// SAFETY: a small block is always allocated from and returned to `A` with the layout of its class, which covers the layout
-// that was asked for. In between it belongs either to its user or to one list of one thread.
+// SAFETY: a small block is always allocated from and returned to `A` with the layout of its class, which
+// covers the layout that was asked for. In between it belongs either to its user or to one list of one
+// thread.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for CachingAllocator<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         match SizeClass::of(layout) {

@@ -11,8 +11,8 @@ use std::task::{ready, Context, Poll};
 const SCRATCH: usize = 64 << 10;
 
 thread_local! {
-    /// hyper offers uninitialised memory, and polls far more often than anything arrives. Copying what did arrive from
-    /// here is cheaper than clearing that memory each time.
+    /// hyper offers uninitialised memory, and polls far more often than anything arrives. Copying what did
+    /// arrive from here is cheaper than clearing that memory each time.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 

@@ -1,7 +1,8 @@
 //! The kernel's side of the event loop: one epoll instance that all of its threads wait on.
 //!
-//! Everything is registered once and edge-triggered, so an event wakes one thread and costs no further system call. The
-//! counters of the eventfd and the timerfd are never read: each write and each expiry is a new edge.
+//! Everything is registered once and edge-triggered, so an event wakes one thread and costs no further system
+//! call. The counters of the eventfd and the timerfd are never read: each write and each expiry is a new
+//! edge.
 
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};

@@ -1,7 +1,7 @@
 //! Threads for blocking work, started when needed.
 //!
-//! smol's own pool wakes each of its threads twice a second for as long as the process lives, which would be most of
-//! what an idle peer does.
+//! smol's own pool wakes each of its threads twice a second for as long as the process lives, which would be
+//! most of what an idle peer does.
 
 use super::heap;
 use async_task::Runnable;
@@ -10,7 +10,8 @@ use std::collections::VecDeque;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-/// The most threads that may block at once, unless `BLOCKING_MAX_THREADS` says otherwise; more work waits in line.
+/// The most threads that may block at once, unless `BLOCKING_MAX_THREADS` says otherwise; more work waits in
+/// line.
 const THREADS: usize = 16;
 /// A thread without work ends after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! Connected stream sockets on the event loop.
 //!
-//! A socket is registered once and remembers whether it is ready. Layers above it poll it many times for each message,
-//! and none of these polls reaches the kernel unless something has arrived.
+//! A socket is registered once and remembers whether it is ready. Layers above it poll it many times for each
+//! message, and none of these polls reaches the kernel unless something has arrived.
 
 use super::poller::{NO_SOCKET, POLLER};
 use futures::{AsyncRead, AsyncWrite};
@@ -42,8 +42,8 @@ struct Readiness {
     events: u64,
     /// The value of `events` when an attempt last found that the socket would block.
     exhausted_at: Option<u64>,
-    /// A short read no longer proves that another would have to wait: the stream has ended or failed, or has urgent data,
-    /// at which the kernel cuts reads short. No further event will say so.
+    /// A short read no longer proves that another would have to wait: the stream has ended or failed, or has
+    /// urgent data, at which the kernel cuts reads short. No further event will say so.
     must_drain: bool,
     waker: Option<Waker>,
 }

@@ -18,7 +18,8 @@ const COARSE: Duration = Duration::from_secs(1);
 const GRAIN: Duration = Duration::from_millis(100);
 /// How early a periodic job may be, at most.
 const EARLIEST: Duration = Duration::from_secs(1);
-/// While a thread is awake, the alarm is never further away than this. If that thread gets stuck, the alarm wakes another.
+/// While a thread is awake, the alarm is never further away than this. If that thread gets stuck, the alarm
+/// wakes another.
 const WATCHDOG: Duration = Duration::from_millis(100);
 
 /// When the window opens, and a number that tells timers apart.
@@ -122,7 +123,8 @@ impl Timer {
         Timer { window: Some((at, at)), number: None }
     }
 
-    /// Like [`Timer::after`], but a wait of a second or longer may be up to a tenth shorter, if that saves a wake-up.
+    /// Like [`Timer::after`], but a wait of a second or longer may be up to a tenth shorter, if that saves a
+    /// wake-up.
     pub fn about(wait: Duration) -> Timer {
         let early = if wait >= COARSE { (wait / 10).min(EARLIEST) } else { Duration::ZERO };
         Timer::between(wait - early, wait.saturating_add(grain(wait)))

@@ -1,6 +1,8 @@
-//! Collections that grow with a request, and move to temporary files instead of outgrowing its memory. See decision 52.
+//! Collections that grow with a request, and move to temporary files instead of outgrowing its memory. See
+//! decision 52.
 //!
-//! Small ones touch neither the disk nor another thread. The files have no names, so a crash leaves nothing behind.
+//! Small ones touch neither the disk nor another thread. The files have no names, so a crash leaves nothing
+//! behind.
 
 mod numbers;
 mod run;

@@ -14,7 +14,8 @@ const READ_BUFFER: usize = 4 << 10;
 /// A key and its value.
 pub type Record = (Vec<u8>, Vec<u8>);
 
-/// Takes records in any order and returns them by key. Equal keys keep their order, so without keys it is a queue.
+/// Takes records in any order and returns them by key. Equal keys keep their order, so without keys it is a
+/// queue.
 #[derive(Default)]
 pub struct Sorter {
     recent: PackedRecords,

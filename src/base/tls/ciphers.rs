@@ -9,7 +9,8 @@ const CHACHA20_SUITES: [CipherSuite; 3] = [
     CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 ];
 
-/// Whether the processor has AES instructions. Without them, as on a Pi 3 or 4, ChaCha20 is several times faster.
+/// Whether the processor has AES instructions. Without them, as on a Pi 3 or 4, ChaCha20 is several times
+/// faster.
 pub fn has_aes() -> bool {
     #[cfg(target_arch = "x86_64")]
     return std::arch::is_x86_feature_detected!("aes") && std::arch::is_x86_feature_detected!("pclmulqdq");

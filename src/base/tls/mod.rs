@@ -285,7 +285,8 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// What `openssl req -x509 -newkey ec -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost` makes …
+    /// What `openssl req -x509 -newkey ec -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost`
+    /// makes …
     const WEB: &str = "\
 -----BEGIN CERTIFICATE-----\n\
 MIIBlDCCATugAwIBAgIUNiMCSdhyVCR7Gj0MADv8TlvcUe0wCgYIKoZIzj0EAwIw\n\

@@ -28,7 +28,8 @@ pub enum FileAction {
     Manage,
 }
 
-/// Who may use a top-level folder, by folded user name. Part of the replicated state: a new field means a new format.
+/// Who may use a top-level folder, by folded user name. Part of the replicated state: a new field means a new
+/// format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FolderAccess {

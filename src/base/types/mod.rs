@@ -1,7 +1,8 @@
 //! Shared JSON types: pins, statuses, peers, errors.
 //!
-//! Server, command line, calls between peers and files of pins share these shapes. Field order is the order on the wire; `null`
-//! and `[]` are as ipfs-cluster writes them. Nothing here knows where the values come from.
+//! Server, command line, calls between peers and files of pins share these shapes. Field order is the order
+//! on the wire; `null` and `[]` are as ipfs-cluster writes them. Nothing here knows where the values come
+//! from.
 
 mod accounts;
 mod content;

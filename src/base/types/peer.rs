@@ -88,7 +88,8 @@ pub struct ConnectGraph {
     pub cluster_trust_links: BTreeMap<String, bool>,
     /// Peer → its IPFS node.
     pub cluster_to_ipfs: BTreeMap<String, String>,
-    /// Peers that are witnesses: they vote and have no IPFS node. Not shown when there is none. Pinfold's own.
+    /// Peers that are witnesses: they vote and have no IPFS node. Not shown when there is none. Pinfold's
+    /// own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub witnesses: Vec<String>,
 }
@@ -181,7 +182,8 @@ pub struct ConsensusHealth {
     pub cluster_version: u16,
     /// All members, sorted by peer id.
     pub members: Vec<MemberHealth>,
-    /// Whether a witness knows the key to the content, as it joined while the cluster ran a release before 0.6.
+    /// Whether a witness knows the key to the content, as it joined while the cluster ran a release before
+    /// 0.6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness_has_key: bool,
     /// Other reachable clusters with the same secret.

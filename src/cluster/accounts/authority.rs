@@ -1,8 +1,9 @@
 //! The cluster's certificate authority.
 //!
-//! People install it on their phones, and its key is on every board with content. Name constraints limit the harm that a
-//! stolen key can do: it can vouch for local names and private addresses, and nothing else. Java and Android ignore the
-//! constraints of a root, so that key is an intermediate's, and the root's is discarded once it has signed the intermediate.
+//! People install it on their phones, and its key is on every board with content. Name constraints limit the
+//! harm that a stolen key can do: it can vouch for local names and private addresses, and nothing else. Java
+//! and Android ignore the constraints of a root, so that key is an intermediate's, and the root's is
+//! discarded once it has signed the intermediate.
 
 use data_encoding::HEXLOWER;
 use futures_rustls::rustls::pki_types::{pem::PemObject as _, CertificateDer};
@@ -17,8 +18,8 @@ use sha2::{Digest as _, Sha256};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use time::OffsetDateTime;
 
-/// Zones that only a local network answers for (RFC 6761, 6762, 8375; `internal` is reserved by ICANN, and `lan` is
-/// what home routers use and the public DNS does not have).
+/// Zones that only a local network answers for (RFC 6761, 6762, 8375; `internal` is reserved by ICANN, and
+/// `lan` is what home routers use and the public DNS does not have).
 pub const LOCAL_ZONES: [&str; 5] = ["localhost", "local", "home.arpa", "internal", "lan"];
 /// Networks that are not on the Internet, with their prefix lengths. Tailscale uses 100.64.0.0/10.
 const PRIVATE: [(IpAddr, u8); 8] = [

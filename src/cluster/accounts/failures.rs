@@ -1,7 +1,7 @@
 //! Failed logins at this board: a log line for each, and an alarm for many in a row.
 //!
-//! A successful login forgives only the failures of that name from that address. Otherwise a script that logs in every minute
-//! would hide an attack.
+//! A successful login forgives only the failures of that name from that address. Otherwise a script that logs
+//! in every minute would hide an attack.
 
 use parking_lot::Mutex;
 use pinfold_base::input::login;
@@ -44,7 +44,8 @@ impl LoginFailures {
             last: Instant::now(),
         });
         drop(streak);
-        // Passwords are rate-limited and tokens are not, so only the lines for tokens may be folded as repetitions.
+        // Passwords are rate-limited and tokens are not, so only the lines for tokens may be folded as
+        // repetitions.
         match name {
             Some(_) => log::warn!("{line} ({count} in a row)"),
             None => log::warn!("{line}"),

@@ -1,7 +1,8 @@
 //! The cluster's users, tokens and certificate authority, as this board knows them.
 //!
-//! The replicated [`Roster`] says who exists, and the [`Vault`] has the secrets that it refers to. [`Accounts`] joins the two
-//! for the APIs, which read it, and for the services here, which change it. See decision 30.
+//! The replicated [`Roster`] says who exists, and the [`Vault`] has the secrets that it refers to.
+//! [`Accounts`] joins the two for the APIs, which read it, and for the services here, which change it. See
+//! decision 30.
 //!
 //! | file | contents |
 //! |---|---|

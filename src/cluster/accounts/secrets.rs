@@ -1,8 +1,8 @@
 //! Keeps the vault of every board with content in step with the roster.
 //!
-//! Secrets travel like the content key: the log has their fingerprints, and boards ask each other for those they lack. A new
-//! secret is on its proposer's disk before the log refers to it, and a change is answered only after the boards within reach
-//! have fetched it.
+//! Secrets travel like the content key: the log has their fingerprints, and boards ask each other for those
+//! they lack. A new secret is on its proposer's disk before the log refers to it, and a change is answered
+//! only after the boards within reach have fetched it.
 
 use super::fingerprint;
 use crate::local::LocalPeer;

@@ -1,7 +1,7 @@
 //! The certificate that all boards show for the cluster's name and its floating address.
 //!
-//! A browser without the authority accepts one certificate for each name, byte for byte, so the boards cannot each sign their
-//! own. It names nothing that belongs to one board, and travels like the other secrets.
+//! A browser without the authority accepts one certificate for each name, byte for byte, so the boards cannot
+//! each sign their own. It names nothing that belongs to one board, and travels like the other secrets.
 
 use super::authority::{CertificateAuthority, IssuedCertificate};
 use super::fingerprint;

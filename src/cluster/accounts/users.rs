@@ -184,8 +184,8 @@ impl AccountService {
         self.secrets.save_vault().await
     }
 
-    /// Ends the user's sessions and tokens. Everyone may change their own password. Returns the names of the named
-    /// tokens that have ended.
+    /// Ends the user's sessions and tokens. Everyone may change their own password. Returns the names of the
+    /// named tokens that have ended.
     pub async fn change_user(
         &self,
         by: &Principal,

@@ -1,6 +1,8 @@
-//! Secrets that must stay out of the log: password hashes, token hashes and the key of the certificate authority.
+//! Secrets that must stay out of the log: password hashes, token hashes and the key of the certificate
+//! authority.
 //!
-//! A secret is found by its fingerprint, so one that was damaged on disk or forged by a peer is simply missing.
+//! A secret is found by its fingerprint, so one that was damaged on disk or forged by a peer is simply
+//! missing.
 
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::durable::write_private;
@@ -17,8 +19,8 @@ pub fn fingerprint(secret: &str) -> Fingerprint {
     Sha256::digest(secret).into()
 }
 
-/// Changes apply in memory at once, and reach the disk with [`Vault::save`]: a board with a full disk still learns a new
-/// password.
+/// Changes apply in memory at once, and reach the disk with [`Vault::save`]: a board with a full disk still
+/// learns a new password.
 pub struct Vault {
     path: PathBuf,
     entries: RwLock<BTreeMap<Fingerprint, Entry>>,
@@ -28,8 +30,8 @@ pub struct Vault {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Entry {
     secret: String,
-    /// For a user who had a plain password in service.json: that password, because it signed their earlier tokens. It never
-    /// leaves this board.
+    /// For a user who had a plain password in service.json: that password, because it signed their earlier
+    /// tokens. It never leaves this board.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token_key: Option<String>,
 }

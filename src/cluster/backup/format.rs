@@ -1,5 +1,5 @@
-//! What a backup holds besides the pin list. These types are stored as JSON: a change that an older release would misread
-//! needs a new [`FORMAT`].
+//! What a backup holds besides the pin list. These types are stored as JSON: a change that an older release
+//! would misread needs a new [`FORMAT`].
 
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 /// would not find that content.
 pub const FORMAT_WITH_SHARED_ARCHIVES: u32 = 3;
 pub const FORMAT: u32 = 2;
-/// The format of a backup without members, guests, scoped tokens and restricted links. Older releases would lift their limits.
+/// The format of a backup without members, guests, scoped tokens and restricted links. Older releases would
+/// lift their limits.
 pub const FORMAT_WITHOUT_LIMITS: u32 = 1;
 
 /// Refuses what a newer release wrote.

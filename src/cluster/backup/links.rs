@@ -78,7 +78,8 @@ fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result
 }
 
 impl BackupService {
-    /// Adds the entries of links to files that the tree lacks. Returns how many were skipped for lack of their pin.
+    /// Adds the entries of links to files that the tree lacks. Returns how many were skipped for lack of
+    /// their pin.
     pub async fn restore_linked(
         &self,
         mut extras: impl Stream<Item = Result<ExtraLine>> + Unpin,

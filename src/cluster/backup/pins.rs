@@ -1,8 +1,8 @@
 //! Restores pins together with their content.
 //!
-//! A request has up to [`MAX_PINS`] lines of a pin list, each followed by its CAR archive if the backup has one. As in an upload,
-//! the blocks go to the pin's own holders, which keep them from garbage collection until the pin is committed. A pin that
-//! fails does not stop the others.
+//! A request has up to [`MAX_PINS`] lines of a pin list, each followed by its CAR archive if the backup has
+//! one. As in an upload, the blocks go to the pin's own holders, which keep them from garbage collection
+//! until the pin is committed. A pin that fails does not stop the others.
 
 use super::placement::RestorePlacement;
 use super::BackupService;
@@ -55,7 +55,8 @@ pub struct PinRules {
     pub provisional: bool,
     /// Whether pins get their public marks back.
     pub public: bool,
-    /// Whether the requests in the lines are those of the pinning service. In 0.7 they were versions of names too.
+    /// Whether the requests in the lines are those of the pinning service. In 0.7 they were versions of names
+    /// too.
     pub requests: bool,
     /// Whether an archive that lacks blocks is stored and pinned all the same.
     pub partial: bool,

@@ -38,7 +38,8 @@ const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
 
 impl BackupService {
-    /// The lines of a backup with what the caller may see: a [`BackupHeader`], the pin list, and [`ExtraLine`]s.
+    /// The lines of a backup with what the caller may see: a [`BackupHeader`], the pin list, and
+    /// [`ExtraLine`]s.
     pub async fn backup(
         self: &Arc<Self>,
         by: &Principal,

@@ -1,4 +1,5 @@
-//! Starting, watching and stopping a board's job. It has one at a time, so no backup drops what a restore is reading.
+//! Starting, watching and stopping a board's job. It has one at a time, so no backup drops what a restore is
+//! reading.
 
 use super::schedule::parse_board;
 use super::{BackupJobService, JobProgress, RestoreSummary, SharedProgress};

@@ -1,4 +1,5 @@
-//! Backups and restores that a board runs by itself: on the cluster's schedule, or for an admin on any board. See decision 55.
+//! Backups and restores that a board runs by itself: on the cluster's schedule, or for an admin on any board.
+//! See decision 55.
 //!
 //! | file | contents |
 //! |---|---|

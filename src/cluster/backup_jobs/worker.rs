@@ -19,7 +19,8 @@ use std::time::{Duration, Instant};
 const CLOCK_CHECK: Duration = Duration::from_secs(60);
 /// How often to check whether a missing disk is back.
 const DISK_CHECK: Duration = Duration::from_secs(15 * 60);
-/// How long after a start a backup waits for its disk and for the other boards, which a power cut restarts too.
+/// How long after a start a backup waits for its disk and for the other boards, which a power cut restarts
+/// too.
 const STARTUP_GRACE: Duration = Duration::from_secs(5 * 60);
 const RETRY: Duration = Duration::from_secs(5);
 /// A job that shows no progress for this long is aborted. Otherwise a hanging disk would never raise an

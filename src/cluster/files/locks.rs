@@ -1,6 +1,8 @@
-//! WebDAV locks. They are in the leader's memory, because Explorer and Finder take one for every file they write.
+//! WebDAV locks. They are in the leader's memory, because Explorer and Finder take one for every file they
+//! write.
 //!
-//! A new leader starts without any. Tokens name their term, so that a client whose lock went with the old leader can still save.
+//! A new leader starts without any. Tokens name their term, so that a client whose lock went with the old
+//! leader can still save.
 
 use super::{FileService, Files};
 use crate::rpc::Handlers;

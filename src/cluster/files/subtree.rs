@@ -15,7 +15,8 @@ use pinfold_state::tree::{
     Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, STAGED,
 };
 
-/// Large subtrees take turns, one log entry each. Many at once would delay every other write beyond its time limit.
+/// Large subtrees take turns, one log entry each. Many at once would delay every other write beyond its time
+/// limit.
 static STAGING: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
 /// A subtree with at least this many entries counts as large.
 const LARGE: usize = 256;

@@ -1,7 +1,7 @@
 //! Files that have no copy, or too few, by path.
 //!
-//! Copies are counted per pin, but one pin may keep a whole folder, and a lost block affects few of its files. So for a
-//! pin that lacks copies, its holders are asked which of its files they have complete.
+//! Copies are counted per pin, but one pin may keep a whole folder, and a lost block affects few of its
+//! files. So for a pin that lacks copies, its holders are asked which of its files they have complete.
 
 use super::HealthService;
 use crate::placement::copies::{CopyCounts, CopyVerdict};
@@ -113,8 +113,8 @@ impl HealthService {
         Ok(files.try_flatten().try_filter(is_listed).boxed())
     }
 
-    /// Of pins that no board holds yet, those that keep files and whose root block is on no reachable board. A file had
-    /// a copy when it entered the tree, so such a pin is lost, not on its way.
+    /// Of pins that no board holds yet, those that keep files and whose root block is on no reachable board.
+    /// A file had a copy when it entered the tree, so such a pin is lost, not on its way.
     pub(super) async fn lost_among(&self, mut awaited: Vec<Cid>) -> Result<Vec<Cid>> {
         let tree = self.local.tree();
         awaited = runtime::unblock(move || {

@@ -93,7 +93,8 @@ pub struct ContentHealth {
     /// What has a copy, but not yet in all the zones that it can be in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone_backlog: Option<ZoneBacklog>,
-    /// In a cluster whose tags differ and that has no zones: how many pins are in fewer groups than they can be.
+    /// In a cluster whose tags differ and that has no zones: how many pins are in fewer groups than they can
+    /// be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ungrouped: Option<u64>,
     /// Pins that nobody has although all holders have tried for a day. They also count as lost or awaited.
@@ -101,7 +102,8 @@ pub struct ContentHealth {
     pub failed: NamedPinTally,
     /// Whether the scan covered all pins and all connected boards within its time limit.
     pub complete: bool,
-    /// The names of the connected boards that did not answer. Pins that depend on their copies are in none of the groups.
+    /// The names of the connected boards that did not answer. Pins that depend on their copies are in none of
+    /// the groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unanswered: Vec<String>,
     /// For each nearly full board that has one, a part of a lost pin that takes up its space.

@@ -1,4 +1,5 @@
-//! The whole cluster on one screen: boards, content, and what needs attention, each with the command that helps.
+//! The whole cluster on one screen: boards, content, and what needs attention, each with the command that
+//! helps.
 
 use super::HealthService;
 use crate::backup_jobs::BackupStatus;

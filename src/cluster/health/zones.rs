@@ -1,4 +1,5 @@
-//! Whether copies are spread over machines, groups and zones, and how long the rest will take to reach the other zones.
+//! Whether copies are spread over machines, groups and zones, and how long the rest will take to reach the
+//! other zones.
 
 use super::HealthService;
 use crate::StoreOf;

@@ -42,8 +42,8 @@ impl LocalPeer {
         self.clocks_of(self.consensus.members()).await
     }
 
-    /// The members that answer a call right now, this peer included. The connection to an unplugged board lingers, so being
-    /// connected is not enough.
+    /// The members that answer a call right now, this peer included. The connection to an unplugged board
+    /// lingers, so being connected is not enough.
     pub(crate) async fn answering_members(&self) -> Vec<PeerId> {
         let connected = self.consensus.members().into_iter().filter(|member| self.consensus.answers(member));
         let asked = connected.map(|Member { peer_id, .. }| async move {

@@ -1,4 +1,5 @@
-//! Reads of the replicated state and of the IPFS node. They may be a moment old, unless the caller has caught up.
+//! Reads of the replicated state and of the IPFS node. They may be a moment old, unless the caller has caught
+//! up.
 
 use super::LocalPeer;
 use crate::pins::NOT_PINNED;

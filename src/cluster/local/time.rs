@@ -1,4 +1,5 @@
-//! What time it is, by the clocks of the members: small boards have no battery, and one of them may be a year off.
+//! What time it is, by the clocks of the members: small boards have no battery, and one of them may be a year
+//! off.
 //!
 //! Nothing replicated depends on a clock; but the leader decides *when* to propose that a pin has expired,
 //! and a contacted peer turns "in 24 hours" into a date. Both use the median of all clocks in reach, so that

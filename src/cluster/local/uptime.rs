@@ -1,4 +1,5 @@
-//! How long the members' machines have been running. Setting the date does not change that, nor does restarting pinfold.
+//! How long the members' machines have been running. Setting the date does not change that, nor does
+//! restarting pinfold.
 
 use super::LocalPeer;
 use crate::accounts::fingerprint;

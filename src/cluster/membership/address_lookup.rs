@@ -1,8 +1,9 @@
 //! Finds members whose address has changed, by asking the boards that are still reachable.
 //!
-//! Addresses are part of the replicated membership, so a new one becomes known through the leader. When two boards get new
-//! addresses at the same moment (a new router) and one of them leads, neither can find the other, and the one that follows
-//! never hears of the change. Any third board that both of them found again knows where they are.
+//! Addresses are part of the replicated membership, so a new one becomes known through the leader. When two
+//! boards get new addresses at the same moment (a new router) and one of them leads, neither can find the
+//! other, and the one that follows never hears of the change. Any third board that both of them found again
+//! knows where they are.
 
 use super::MembershipService;
 use crate::rpc::Handlers;

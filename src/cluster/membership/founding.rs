@@ -36,8 +36,8 @@ const TICK: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// Extra time past the limit once enough peers are present, since they are about to agree.
 const AGREEMENT_GRACE: Duration = Duration::from_secs(20);
-/// How long a peer that could join a cluster waits for the answers of the other listed peers: several probes, because
-/// the first one fails for a peer whose address has yet to be discovered.
+/// How long a peer that could join a cluster waits for the answers of the other listed peers: several probes,
+/// because the first one fails for a peer whose address has yet to be discovered.
 const ALL_REPLIES_TIMEOUT: Duration = Duration::from_millis(5 * founding::PROBE);
 /// The maximum size of a record, in bytes. The longest peer list needs a tenth of it.
 const MAX_FILE: u64 = 1 << 20;

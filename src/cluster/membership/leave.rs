@@ -1,8 +1,9 @@
 //! Removing a member, and leaving voluntarily.
 //!
-//! A live member goes only once the guard has agreed that the others can do without its copies. A removal waits for that
-//! in the background ([`removal`]); a peer that leaves as it stops has only seconds, and stays a member if they are not
-//! enough. A dead member is removed at once: nothing can be saved from it, and the caller is told what is lost.
+//! A live member goes only once the guard has agreed that the others can do without its copies. A removal
+//! waits for that in the background ([`removal`]); a peer that leaves as it stops has only seconds, and stays
+//! a member if they are not enough. A dead member is removed at once: nothing can be saved from it, and the
+//! caller is told what is lost.
 
 use super::removal::{self, DrainOrigin};
 use super::MembershipService;
@@ -166,7 +167,8 @@ impl MembershipService {
         let (admission, id) = (Admission::read(&*self.local.state)?, peer.to_string());
         let member = self.local.consensus.members().into_iter().find(|member| member.peer_id == peer);
         if let (Some(member), Some(profile)) = (member, admission.profile_of(&id).cloned()) {
-            // An unfinished attempt to leave or to rejoin would make this removal look like the peer's own doing.
+            // An unfinished attempt to leave or to rejoin would make this removal look like the peer's own
+            // doing.
             let reset =
                 FormationChange::Declare { peer: id, raft_id: member.raft_id, profile: Some(profile) };
             self.local.consensus.propose(Command::Formation(reset)).await?;

@@ -1,8 +1,9 @@
 //! The removal of a live peer, which runs in the background on the peer that was asked for it.
 //!
-//! The leaving peer is drained first, so that it gets nothing new and nobody relies on its copies. It is removed once they
-//! are [handed over](crate::placement::repin). The removals under way are kept in a file and resumed after a restart. Undoing the
-//! drain cancels a removal, from any board. A removal that the guard refuses undoes its own drain.
+//! The leaving peer is drained first, so that it gets nothing new and nobody relies on its copies. It is
+//! removed once they are [handed over](crate::placement::repin). The removals under way are kept in a file
+//! and resumed after a restart. Undoing the drain cancels a removal, from any board. A removal that the guard
+//! refuses undoes its own drain.
 
 use super::MembershipService;
 use crate::monitor::PING;
@@ -108,8 +109,8 @@ pub(super) async fn resume(service: &Arc<MembershipService>) {
 }
 
 impl MembershipService {
-    /// Starts the removal of a live peer unless it is running already. Yields its progress, up to an error or a report
-    /// that is `done`; the removal does not depend on anyone reading that.
+    /// Starts the removal of a live peer unless it is running already. Yields its progress, up to an error or
+    /// a report that is `done`; the removal does not depend on anyone reading that.
     pub(super) async fn start_removal(
         self: &Arc<Self>,
         peer: PeerId,

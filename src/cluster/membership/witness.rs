@@ -34,7 +34,8 @@ struct JoinAs {
 /// Asks a peer to let us in as a witness; it asks the leader.
 ///
 /// # Errors
-/// As [`joining::join`]; [`Kind::Version`](pinfold_base::Kind::Version) when a peer of the cluster runs a pinfold that knows no witnesses.
+/// As [`joining::join`]; [`Kind::Version`](pinfold_base::Kind::Version) when a peer of the cluster runs a
+/// pinfold that knows no witnesses.
 pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<JoinReply> {
     let ask = JoinAs { request: request.clone(), witness: true };
     rpc.ask(peer, &JOIN_AS, &ask).await.map_err(|error| {

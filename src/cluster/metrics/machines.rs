@@ -1,8 +1,8 @@
 //! What placement knows about a member besides its metrics: its failure domain, and whether it is full.
 //!
-//! A machine is identified by the kernel's boot id. Unlike /etc/machine-id, it differs between cards written from one
-//! image, and containers share it with their host. Where it is wrong, as for virtual machines on one host, the tag
-//! `machine` in `informer.tags` takes its place.
+//! A machine is identified by the kernel's boot id. Unlike /etc/machine-id, it differs between cards written
+//! from one image, and containers share it with their host. Where it is wrong, as for virtual machines on one
+//! host, the tag `machine` in `informer.tags` takes its place.
 
 use super::MetricsService;
 use crate::monitor::{machine_id, Monitor, CONTENT_AWAY, STORE_OPENING};

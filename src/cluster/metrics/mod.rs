@@ -1,4 +1,5 @@
-//! What the members report about themselves: this peer measures and broadcasts its metrics, and keeps those of the others.
+//! What the members report about themselves: this peer measures and broadcasts its metrics, and keeps those
+//! of the others.
 //!
 //! | file | contents |
 //! |---|---|
@@ -72,7 +73,8 @@ pub struct MetricsService {
     /// When a certificate of our HTTP APIs expires, if that is soon; Unix time.
     pub(crate) certificate_ends: Mutex<Option<i64>>,
     pub(crate) undelivered: Mutex<String>,
-    /// For each [`AlertGroup`](crate::monitor::AlertGroup), whether a test alert has reached it since the notifier last asked.
+    /// For each [`AlertGroup`](crate::monitor::AlertGroup), whether a test alert has reached it since the
+    /// notifier last asked.
     passed_tests: Mutex<[bool; 2]>,
 }
 

@@ -215,8 +215,8 @@ impl Monitor {
         reported.unwrap_or_else(|| machine_id(&peer.to_bytes()))
     }
 
-    /// The free space that a peer last reported, in bytes. A full peer reports 0 once and then nothing, so the reading
-    /// counts even after it has expired.
+    /// The free space that a peer last reported, in bytes. A full peer reports 0 once and then nothing, so
+    /// the reading counts even after it has expired.
     pub fn free_space(&self, peer: &PeerId) -> Option<u64> {
         self.readings.get(&(FREE_SPACE.to_string(), *peer))?.reading.value.parse().ok()
     }
@@ -238,7 +238,8 @@ impl Monitor {
         found
     }
 
-    /// Raises an alert for each reading of a member that has expired since the last check. Returns the new ones.
+    /// Raises an alert for each reading of a member that has expired since the last check. Returns the new
+    /// ones.
     pub fn check(&mut self, members: &[PeerId], now_ms: u64, wall: Timestamp) -> Vec<Alert> {
         let mut new = Vec::new();
         for ((name, peer), stored) in &mut self.readings {

@@ -1,8 +1,9 @@
-//! Which board answers the cluster's name on each network: one that can take uploads, if there is any. Among equals, the board
-//! that has the name keeps it, and otherwise the one that has waited longest gets it. No clocks are compared.
+//! Which board answers the cluster's name on each network: one that can take uploads, if there is any. Among
+//! equals, the board that has the name keeps it, and otherwise the one that has waited longest gets it. No
+//! clocks are compared.
 //!
-//! It needs no majority, so that files stay readable at their address without one. A board that wrongly takes another for
-//! dead does no harm, because its probe finds the name in use.
+//! It needs no majority, so that files stay readable at their address without one. A board that wrongly takes
+//! another for dead does no harm, because its probe finds the name in use.
 
 use super::label::{free_label, is_outranked, UNSETTLED};
 use super::NameService;
@@ -247,7 +248,8 @@ impl NameElection {
         }
         let has_link = lan::has_link();
         if !has_link {
-            // Once it is plugged in again, it listens and probes like a board that has just started (RFC 6762, section 8).
+            // Once it is plugged in again, it listens and probes like a board that has just started (RFC
+            // 6762, section 8).
             (self.waiting_since, self.last_ready) = (Instant::now(), None);
         }
         has_link

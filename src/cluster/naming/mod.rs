@@ -1,7 +1,7 @@
 //! One address for the cluster: its name under `.local`, and where the boards' pages are.
 //!
-//! The name is replicated, so that it survives the board that answers it. `election` decides which board that is, and `label`
-//! which name is free. See `docs/design/decisions/0040-cluster-name.md`.
+//! The name is replicated, so that it survives the board that answers it. `election` decides which board that
+//! is, and `label` which name is free. See `docs/design/decisions/0040-cluster-name.md`.
 
 mod election;
 mod label;
@@ -76,7 +76,8 @@ pub struct NameService {
     pub(crate) changed: Notify,
     /// Whether another device keeps this board from answering the name.
     is_taken: AtomicBool,
-    /// Whether this board has heard the other clusters' adverts since its page was opened, and has acted on them.
+    /// Whether this board has heard the other clusters' adverts since its page was opened, and has acted on
+    /// them.
     has_listened: AtomicBool,
 }
 

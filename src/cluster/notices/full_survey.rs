@@ -19,7 +19,8 @@ pub(super) struct FullSurvey {
 }
 
 impl FullSurvey {
-    /// The result of a survey that has just ended, if it is complete. Otherwise begins `survey` when that is due.
+    /// The result of a survey that has just ended, if it is complete. Otherwise begins `survey` when that is
+    /// due.
     pub(super) fn poll(
         &mut self,
         survey: impl Future<Output = Result<ContentHealth>> + Send + 'static,

@@ -77,7 +77,8 @@ impl Recipients {
         true
     }
 
-    /// Forgets failures once a test has reached these people, and retries an undelivered alert without the pause.
+    /// Forgets failures once a test has reached these people, and retries an undelivered alert without the
+    /// pause.
     pub(super) fn follow_tests(&mut self) {
         if self.cluster.metrics().take_passed_test(self.group) {
             (self.undelivered, self.failed) = (None, Vec::new());

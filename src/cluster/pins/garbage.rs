@@ -59,7 +59,8 @@ impl WantedContent for ClusterContent {
         let local = &service.local;
         match local.consensus.read_index().await {
             Ok(()) => self.caught_up.store(true, Ordering::Relaxed),
-            // What was acknowledged since is kept by the leases of its uploads, which wait for a majority too.
+            // What was acknowledged since is kept by the leases of its uploads, which wait for a majority
+            // too.
             Err(_) if self.caught_up.load(Ordering::Relaxed) => {}
             Err(error) => {
                 return Err(Error::new(
@@ -170,7 +171,8 @@ impl PinService {
         }
     }
 
-    /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while some must stay.
+    /// An IPFS daemon cannot be told to spare blocks that it has not pinned, so it does not collect while
+    /// some must stay.
     async fn check_no_last_copies(&self) -> Result<()> {
         let mut guard = CollectionGuard::new(&self.placement, VERIFY_TIMEOUT);
         let mut pages = self.local.pages_of_pins(PAGE, |pins| pins);

@@ -2,8 +2,8 @@
 //! This lets a cluster act as a single IPFS daemon for a parent cluster.
 //!
 //! A holder that cannot be asked counts neither way while another one has the content: the loss of one peer
-//! is this cluster's own business (failover will see to it), not its client's. A holder that failed counts against
-//! the pin unless enough others (`replication_min`) have it.
+//! is this cluster's own business (failover will see to it), not its client's. A holder that failed counts
+//! against the pin unless enough others (`replication_min`) have it.
 //!
 //! It must never mistake an earlier attempt's error for one of the current attempt, poll the IPFS nodes twice
 //! a second, or wait for a peer that is known to be dead.
@@ -115,8 +115,8 @@ impl PinHealth {
 }
 
 impl PinService {
-    /// Whether a pin of the shared state is kept, asking every holder to compare with its IPFS node; `None` for
-    /// what is not in the state.
+    /// Whether a pin of the shared state is kept, asking every holder to compare with its IPFS node; `None`
+    /// for what is not in the state.
     pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, PinHealth)>> {
         let Some(pin) = self.local.find(cid)? else { return Ok(None) };
         let holding = PinHealth::of(&pin, &self.status(cid, false).await?);

@@ -1,7 +1,8 @@
 //! Pins that keep the parts of a DAG while the rest is still being uploaded.
 //!
-//! The pin of the root cannot keep blocks whose parents have not arrived, and Kubo keeps nothing for a pin that it has not
-//! finished. Such a part gets an ordinary pin, which the leader ends once the root has its copies or is unpinned.
+//! The pin of the root cannot keep blocks whose parents have not arrived, and Kubo keeps nothing for a pin
+//! that it has not finished. Such a part gets an ordinary pin, which the leader ends once the root has its
+//! copies or is unpinned.
 
 use super::PinService;
 use crate::placement::copies::CopyVerdict;

@@ -89,7 +89,8 @@ impl GcFailures {
 }
 
 impl PinService {
-    /// Sizes and limits of all repositories, added up. Peers that cannot be asked are left out, as in ipfs-cluster.
+    /// Sizes and limits of all repositories, added up. Peers that cannot be asked are left out, as in
+    /// ipfs-cluster.
     pub async fn repo_stat(&self) -> RepoStat {
         let sizes: Vec<(PeerId, (u64, u64))> = self.ask_repos(&STAT).await;
         sizes.into_iter().fold(RepoStat::default(), |sum, (_, (size, limit))| RepoStat {
@@ -119,8 +120,8 @@ impl PinService {
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Garbage collection on all peers, one after the other; yields what was removed while it happens. A peer that
-    /// fails is one error in the stream, the others follow.
+    /// Garbage collection on all peers, one after the other; yields what was removed while it happens. A peer
+    /// that fails is one error in the stream, the others follow.
     pub fn gc_stream(self: &Arc<Self>) -> BoxStream<'static, Result<String>> {
         let keys = self.collect(false).flat_map(|(member, removed)| {
             let keys: Vec<Result<String>> = match removed {

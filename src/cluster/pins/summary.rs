@@ -65,8 +65,8 @@ impl ReplicaSummary {
         ReplicaSummary { status, copies: number(copies.there), wanted: number(wanted), retrying }
     }
 
-    /// The status by which people filter. A pin counts as failed until an attempt succeeds, so that it does not leave
-    /// their list at every retry.
+    /// The status by which people filter. A pin counts as failed until an attempt succeeds, so that it does
+    /// not leave their list at every retry.
     pub fn steady_status(self) -> RequestStatus {
         if self.retrying {
             RequestStatus::Failed

@@ -1,7 +1,8 @@
 //! Pins that no board has ever had, and why.
 //!
-//! Calling lost content "never fetched" would invite its owner to give it up. So every board must answer that it never had the
-//! pin, and one must know that no member has left since. In any doubt the pin counts as lost.
+//! Calling lost content "never fetched" would invite its owner to give it up. So every board must answer that
+//! it never had the pin, and one must know that no member has left since. In any doubt the pin counts as
+//! lost.
 
 use super::PinService;
 use crate::local::LocalPeer;

@@ -57,7 +57,8 @@ impl PinService {
     /// The request that currently has this name, if any: the expected value for `replace`.
     ///
     /// # Errors
-    /// [`Kind::Conflict`] when several pins have it; [`Kind::Unavailable`] without a majority, or until every member knows versions.
+    /// [`Kind::Conflict`] when several pins have it; [`Kind::Unavailable`] without a majority, or until every
+    /// member knows versions.
     pub async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {
         if name.is_empty() {
             return Err(Error::invalid("replacing needs a name"));

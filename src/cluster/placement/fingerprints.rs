@@ -1,4 +1,5 @@
-//! A set of keys in a file, at eight bytes each. Losing some or all of it is harmless to its users: content then stays.
+//! A set of keys in a file, at eight bytes each. Losing some or all of it is harmless to its users: content
+//! then stays.
 
 use pinfold_base::error::{Context as _, Result};
 use sha2::{Digest as _, Sha256};

@@ -1,12 +1,12 @@
 //! The scrub: every board reads and hashes all that it stores, once a month or when asked.
 //!
-//! In the background a pass is cut into daily slices, and within a slice the disk rests most of the time. Between
-//! slices it can sleep. The position is kept in `scrub.json`, so a pass continues after a restart. The scrub only finds
-//! damage: the node and the tracker repair it, as they do when a read finds it. At its end, it asks the leader to check
-//! the claims of all files.
+//! In the background a pass is cut into daily slices, and within a slice the disk rests most of the time.
+//! Between slices it can sleep. The position is kept in `scrub.json`, so a pass continues after a restart.
+//! The scrub only finds damage: the node and the tracker repair it, as they do when a read finds it. At its
+//! end, it asks the leader to check the claims of all files.
 //!
-//! The embedded node is scrubbed one block file after the other, and its pins are then walked for missing blocks. Kubo cannot list its
-//! blocks from a position, so it is scrubbed pin by pin.
+//! The embedded node is scrubbed one block file after the other, and its pins are then walked for missing
+//! blocks. Kubo cannot list its blocks from a position, so it is scrubbed pin by pin.
 
 mod ledger;
 
@@ -37,7 +37,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 /// Damage often comes in bursts, which are saved together.
 const GATHER_DAMAGE: Duration = Duration::from_secs(1);
-/// How long the end of a pass waits for repairs, so that its result is final where other boards have the blocks.
+/// How long the end of a pass waits for repairs, so that its result is final where other boards have the
+/// blocks.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 const REPAIR_POLL: Duration = Duration::from_millis(200);
 
@@ -297,7 +298,8 @@ impl PlacementService {
         };
         let due = scrubber.state.lock().ledger.pass.begin_slice(total);
         if is_first_ever && due > Some(0) {
-            // Earlier releases dropped damaged blocks without a record. Those should not wait for the end of the pass.
+            // Earlier releases dropped damaged blocks without a record. Those should not wait for the end of
+            // the pass.
             self.walk_pins().await?;
         }
         loop {
@@ -336,7 +338,8 @@ impl PlacementService {
         }
     }
 
-    /// Verifies the next block file or pin. Returns the position after it and its number of keys; `None` at the end.
+    /// Verifies the next block file or pin. Returns the position after it and its number of keys; `None` at
+    /// the end.
     async fn scrub_step(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {
         if let Some(node) = self.local.ipfs.embedded() {
             return node.scrub_blocks(after, pace).await;

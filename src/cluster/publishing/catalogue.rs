@@ -1,4 +1,5 @@
-//! Tells the [`PublicNode`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
+//! Tells the [`PublicNode`] what to serve, whenever the pins, the tree, the marks or the public boards have
+//! changed.
 
 use super::policy::{has_private_files, PublishingPolicy};
 use super::{PublicNetwork, PublishingService};

@@ -1,6 +1,6 @@
-//! Pins that follow a name. One public board pins each new version like the previous one, and releases the older ones only once
-//! the new one is held. The pins and the highest sequence number of each name are replicated, so any board can continue at any
-//! point.
+//! Pins that follow a name. One public board pins each new version like the previous one, and releases the
+//! older ones only once the new one is held. The pins and the highest sequence number of each name are
+//! replicated, so any board can continue at any point.
 
 use super::names::ResolvedPath;
 use super::{PublicNetwork, PublishingService};
@@ -25,8 +25,8 @@ fn followed(pin: &Pin) -> Option<&str> {
 }
 
 impl PublicNetwork {
-    /// For a new pin that follows `name`. If no pin follows it yet, earlier records are forgotten: its publisher may have
-    /// started counting again.
+    /// For a new pin that follows `name`. If no pin follows it yet, earlier records are forgotten: its
+    /// publisher may have started counting again.
     pub(super) async fn begin_following(&self, name: &str, target: &ResolvedPath) -> Result<()> {
         self.local.catch_up().await?;
         let reset = self.refuse_stale(target).is_err() && !self.has_follower(name).await?;
@@ -59,7 +59,8 @@ impl PublicNetwork {
         }
     }
 
-    /// Commits the sequence numbers of the records that led to `target`. Lower ones are refused, unless they `reset`.
+    /// Commits the sequence numbers of the records that led to `target`. Lower ones are refused, unless they
+    /// `reset`.
     async fn note_sequences(&self, target: &ResolvedPath, reset: bool) -> Result<()> {
         if self.local.cluster_version() < version::CLAIMS {
             return Ok(());

@@ -1,5 +1,5 @@
-//! The cluster's own IPNS names. Every board with content has the keys and the log has the values, so any public board can keep
-//! a name alive. A record goes outside only while its target is public.
+//! The cluster's own IPNS names. Every board with content has the keys and the log has the values, so any
+//! public board can keep a name alive. A record goes outside only while its target is public.
 
 use super::{PublicNetwork, PublishingService};
 use crate::accounts::fingerprint;

@@ -124,8 +124,8 @@ impl PublicNetwork {
         self.requested.lock().as_ref().map_or(PublicScope::Off, |settings| settings.public)
     }
 
-    /// Everything is public only if both the board and the cluster say so: a pinning node that joins a family must not
-    /// publish its photos.
+    /// Everything is public only if both the board and the cluster say so: a pinning node that joins a family
+    /// must not publish its photos.
     fn scope(&self) -> PublicScope {
         match self.requested_scope() {
             PublicScope::All if !self.local.publicity().is_ok_and(|row| row.everything == Some(true)) => {

@@ -1,5 +1,5 @@
-//! From `/ipns/…` to content. The cluster's own names resolve on every board, also without the Internet; for the others, a
-//! private board asks a public one.
+//! From `/ipns/…` to content. The cluster's own names resolve on every board, also without the Internet; for
+//! the others, a private board asks a public one.
 
 use super::PublicNetwork;
 use crate::rpc::{cid_of, Handlers};
@@ -70,7 +70,8 @@ fn fixed(name: &str) -> Option<NameTarget> {
 }
 
 impl PublicNetwork {
-    /// `Qm…` is also the form of an RSA key's name, so typing /ipns/ for /ipfs/ would send a private CID outside.
+    /// `Qm…` is also the form of an RSA key's name, so typing /ipns/ for /ipfs/ would send a private CID
+    /// outside.
     fn refuse_content(&self, name: &str) -> Result<()> {
         let Some(cid) = ipns::parse(name).and_then(|key| Cid::new_v0(key.as_ref().resize().ok()?).ok())
         else {

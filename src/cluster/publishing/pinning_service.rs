@@ -1,7 +1,7 @@
 //! Lists the pins of a server that speaks the pinning service API.
 //!
-//! The API pages by time of creation, newest first. Several pins can share a time, and ipfs-cluster does not sort at all, so
-//! this cuts the time line into overlapping spans until each fits into one page.
+//! The API pages by time of creation, newest first. Several pins can share a time, and ipfs-cluster does not
+//! sort at all, so this cuts the time line into overlapping spans until each fits into one page.
 
 use libp2p::Multiaddr;
 use pinfold_base::clock::Timestamp;
@@ -124,7 +124,8 @@ pub fn bare_token(text: &str) -> Option<&str> {
         .then_some(token)
 }
 
-/// A pin as `POST /pins` reads it. A board dials any origin, so a service on the Internet must not name local ones.
+/// A pin as `POST /pins` reads it. A board dials any origin, so a service on the Internet must not name local
+/// ones.
 pub fn line(Request { pin, delegates, .. }: Request, is_local: bool) -> Value {
     let is_usable = |text: &String| {
         let address = text.parse::<Multiaddr>();
@@ -243,7 +244,8 @@ impl<'a> RemoteService<'a> {
         Some(format!(", saying \"{}\"", self.quote(text)))
     }
 
-    /// Makes the service's words safe for a terminal and for the log. Some services repeat the token that they refuse.
+    /// Makes the service's words safe for a terminal and for the log. Some services repeat the token that
+    /// they refuse.
     fn quote(&self, text: &str) -> String {
         let text =
             if self.token.len() < MIN_SECRET { text.to_owned() } else { text.replace(self.token, "(token)") };

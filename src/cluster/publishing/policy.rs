@@ -15,7 +15,8 @@ use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 pub(crate) struct PublishingPolicy {
     pub scope: PublicScope,
     me: PeerId,
-    /// The boards that strangers get content from: of those with this scope, the reachable ones if there are any.
+    /// The boards that strangers get content from: of those with this scope, the reachable ones if there are
+    /// any.
     servers: Vec<PeerId>,
 }
 
@@ -67,7 +68,8 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
     Ok(!has_private && (!pin.is_only_filed() || is_used_whole || is_used && !has_removed))
 }
 
-/// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary file.
+/// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary
+/// file.
 fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     let shares = ClaimShares::of(tree, pin)?;
     let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));

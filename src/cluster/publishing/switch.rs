@@ -18,7 +18,8 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl PublishingService {
-    /// `pinfold public` and `pinfold private`. Becoming private needs neither a majority nor room on the disk to take effect.
+    /// `pinfold public` and `pinfold private`. Becoming private needs neither a majority nor room on the disk
+    /// to take effect.
     pub async fn switch_public(self: &Arc<Self>, scope: PublicScope) -> Result<PublicStatus> {
         let folder = self.local.settings.folder.clone();
         let (planned, folder) =
@@ -66,7 +67,8 @@ impl PublishingService {
             }
             *network.public_node.lock() = None;
             if let Some(node) = &node {
-                // Without a key, the node's own port would serve everything to whoever has learnt the board's address.
+                // Without a key, the node's own port would serve everything to whoever has learnt the board's
+                // address.
                 node.host().keys().set_admission(self.metrics.content_admission());
                 node.host().keys().restrict(requested.is_some());
             }

@@ -189,7 +189,8 @@ impl RecoveryService {
         let mut peers: BTreeMap<_, _> =
             self.former.peers().filter(|(peer, _)| !members.contains(peer)).collect();
         if self.local.consensus.status().superseded.is_some() {
-            // A board that has continued without this one may have been removed here since. It dials this one.
+            // A board that has continued without this one may have been removed here since. It dials this
+            // one.
             peers.extend(host.connected().into_iter().map(|peer| (peer, Vec::new())));
             peers.extend(self.others().into_iter().map(|member| (member.peer_id, member.addresses)));
         }

@@ -37,7 +37,8 @@ impl ClockReadings {
         let elapsed = match timer.elapsed(&self.uptimes) {
             Some(elapsed) if has_target => elapsed,
             Some(elapsed) if elapsed < GRACE => return (None, GRACE - elapsed),
-            // Nobody knows how long the boards were off. In doubt, content stays, and access ends by its date.
+            // Nobody knows how long the boards were off. In doubt, content stays, and access ends by its
+            // date.
             None if has_target && matches!(timer.target, TimerTarget::Pin(_)) => {
                 timer.elapsed(&self.saved).unwrap_or_default()
             }

@@ -139,7 +139,8 @@ impl EmbeddedNode {
         self.node.store.losses().count()
     }
 
-    /// Verifies the next block file. Returns the position after it and how many blocks it has; `None` at the end.
+    /// Verifies the next block file. Returns the position after it and how many blocks it has; `None` at the
+    /// end.
     pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, pace: Pace) -> Result<Option<(Vec<u8>, u64)>> {
         if after.is_none() {
             self.node

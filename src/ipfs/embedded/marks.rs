@@ -4,8 +4,8 @@ use super::blocks::BlockId;
 use crate::unixfs::LINKING;
 use roaring::RoaringTreemap;
 
-/// One visit of a block. The same bytes can have other links under each codec, so following them under one says nothing about
-/// the others.
+/// One visit of a block. The same bytes can have other links under each codec, so following them under one
+/// says nothing about the others.
 #[derive(Clone, Copy)]
 pub(super) struct Visit {
     pub(super) id: BlockId,

@@ -7,9 +7,9 @@
 //!
 //! [`local`] has the operations beyond the trait, on which the Kubo-compatible RPC API is built.
 //!
-//! No Internet is needed: neighbours are those of the (by default private) swarm. A pin is recorded only when every
-//! block of its DAG is durable. Reading something that is not here asks the neighbours, without storing it: only pins
-//! and puts fill the disk, and never beyond `storage_max`.
+//! No Internet is needed: neighbours are those of the (by default private) swarm. A pin is recorded only when
+//! every block of its DAG is durable. Reading something that is not here asks the neighbours, without storing
+//! it: only pins and puts fill the disk, and never beyond `storage_max`.
 //!
 //! The node must never: serve or keep a block that does not match its hash; wait indefinitely for a block;
 //! collect a block that is reachable from a pin or is being added.

@@ -1,4 +1,5 @@
-//! The embedded node without its network: pins, reads and collections over a block store and *some* [`Exchange`].
+//! The embedded node without its network: pins, reads and collections over a block store and *some*
+//! [`Exchange`].
 //!
 //! Tests run this code with an in-memory exchange; [`super::EmbeddedNode`] uses Bitswap.
 
@@ -549,7 +550,8 @@ impl Node {
         Ok(())
     }
 
-    /// One block, from here or from the exchange. What is fetched for reading is not stored: only pins fill the disk.
+    /// One block, from here or from the exchange. What is fetched for reading is not stored: only pins fill
+    /// the disk.
     pub(super) async fn get_block(&self, cid: Cid, fetch: bool) -> Result<Bytes> {
         match self.blocking(move |node| node.store.get(&cid)).await {
             Ok(Some(block)) => Ok(block),

@@ -1,4 +1,5 @@
-//! All pins in the order of their roots on the disk. Walking them in that order takes one seek for each file instead of three.
+//! All pins in the order of their roots on the disk. Walking them in that order takes one seek for each file
+//! instead of three.
 
 use super::blocks::{BlockStore, PageNumber};
 use super::pins::PinTable;

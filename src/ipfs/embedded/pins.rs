@@ -1,7 +1,8 @@
 //! Which CIDs are pinned, and how: a table beside the block index.
 //!
-//! A pin reaches the disk after its last block, never before, so a recorded pin is complete. Pins are kept by CID
-//! as it was given, so that version 0 and 1 of the same content are two pins of one set of blocks, as in Kubo.
+//! A pin reaches the disk after its last block, never before, so a recorded pin is complete. Pins are kept by
+//! CID as it was given, so that version 0 and 1 of the same content are two pins of one set of blocks, as in
+//! Kubo.
 
 use super::blocks::{BlockStore, PendingWrite};
 use crate::IpfsPin;

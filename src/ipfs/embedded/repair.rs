@@ -132,7 +132,8 @@ impl Node {
         let mut pins = pins_in_disk_order(&self.store);
         while let Some(page) = pins.try_next().await? {
             for (root, mode) in page {
-                // Only complete DAGs count as visited: every pin that shares a missing block must come across it.
+                // Only complete DAGs count as visited: every pin that shares a missing block must come across
+                // it.
                 walk.attempt();
                 let (walked, whole) = self.walk_copy(walk, root, mode, OnMissing::Record, pace).await?;
                 walk = walked;

@@ -1,7 +1,9 @@
-//! Pinning without reading what is known to be here: a fresh [upload](super::uploaded), or the rest of a pinned folder.
+//! Pinning without reading what is known to be here: a fresh [upload](super::uploaded), or the rest of a
+//! pinned folder.
 //!
-//! A walk protects each block that it visits from a running collection. Blocks that are skipped have no such protection, so the
-//! pin is recorded only if no collection has begun, and no block has been lost, since they were known to be here.
+//! A walk protects each block that it visits from a running collection. Blocks that are skipped have no such
+//! protection, so the pin is recorded only if no collection has begun, and no block has been lost, since they
+//! were known to be here.
 
 use super::blocks::LeaseId;
 use super::node::Node;
@@ -78,8 +80,8 @@ impl Node {
             && self.pin_state(root).await? == IpfsPin::Recursive)
     }
 
-    /// Whether `root` is the pinned folder `base` without some of its files. Reads, and if need be fetches, only the folder blocks
-    /// in which the two differ.
+    /// Whether `root` is the pinned folder `base` without some of its files. Reads, and if need be fetches,
+    /// only the folder blocks in which the two differ.
     pub(super) async fn is_part_of(
         &self,
         [root, base]: [Cid; 2],

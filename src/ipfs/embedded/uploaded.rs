@@ -1,7 +1,9 @@
-//! Which DAGs are complete because all their blocks have just been put, so that pinning an upload reads nothing back.
+//! Which DAGs are complete because all their blocks have just been put, so that pinning an upload reads
+//! nothing back.
 //!
-//! A block is complete if all its links are, as read from its own bytes. An importer sends children first, and a parent replaces
-//! its children here, so a file takes a few hundred entries whatever its size. Forgetting an entry is always safe.
+//! A block is complete if all its links are, as read from its own bytes. An importer sends children first,
+//! and a parent replaces its children here, so a file takes a few hundred entries whatever its size.
+//! Forgetting an entry is always safe.
 
 use super::shortcuts::Epoch;
 use crate::unixfs::hash::inline_content;

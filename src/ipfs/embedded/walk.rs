@@ -162,7 +162,8 @@ impl DagWalk {
         }
     }
 
-    /// Whether a block, or what it links to, is here and has not been visited under this CID's codec. Reads only the index.
+    /// Whether a block, or what it links to, is here and has not been visited under this CID's codec. Reads
+    /// only the index.
     pub(super) fn is_here_unvisited(&self, store: &BlockStore, cid: &Cid) -> Result<bool> {
         if self.visited.contains(&self.fingerprint_of(cid)) {
             return Ok(false);
@@ -200,8 +201,8 @@ impl DagWalk {
             || codecs.any(|codec| self.visited.contains(&self.fingerprint(hash, codec)))
     }
 
-    /// Visits what is stored, until `want` missing blocks are found or a step is over; returns the missing ones. Under
-    /// a lease everything visited is protected from a collection first.
+    /// Visits what is stored, until `want` missing blocks are found or a step is over; returns the missing
+    /// ones. Under a lease everything visited is protected from a collection first.
     pub(super) fn advance(
         &mut self,
         store: &BlockStore,
@@ -273,7 +274,8 @@ impl DagWalk {
         self.follow_unmarked(cid, block)
     }
 
-    /// Follows a block that is remembered by its fingerprint, and forgets the oldest such leaf once there are too many.
+    /// Follows a block that is remembered by its fingerprint, and forgets the oldest such leaf once there are
+    /// too many.
     fn follow_unmarked(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
         let (is_leaf, fingerprint) = (self.follow(cid, block)? == 0, self.fingerprint_of(cid));
         if let Some(recent) = self.recent_leaves.as_mut().filter(|_| is_leaf) {

@@ -1,4 +1,5 @@
-//! dag-json: compact, names sorted by their bytes, links as `{"/":"<cid>"}`, bytes as `{"/":{"bytes":"<base64>"}}`.
+//! dag-json: compact, names sorted by their bytes, links as `{"/":"<cid>"}`, bytes as
+//! `{"/":{"bytes":"<base64>"}}`.
 //!
 //! It has its own parser instead of serde_json's, because duplicate keys must be rejected, a long integer
 //! must not turn into a float, and the number of values must be limited during parsing.

@@ -1,8 +1,9 @@
 //! IPLD: the values inside of blocks, whatever codec they were written in.
 //!
-//! A block of dag-cbor, dag-json, dag-pb, cbor, json or raw becomes one [`Value`] and goes back to bytes; `dag get`, `dag put` and
-//! paths through such blocks (`<cid>/a/0/b`) need nothing else. The encoders write the one canonical form, because a
-//! CID is a hash of exactly these bytes; the decoders take what Kubo takes, within limits.
+//! A block of dag-cbor, dag-json, dag-pb, cbor, json or raw becomes one [`Value`] and goes back to bytes;
+//! `dag get`, `dag put` and paths through such blocks (`<cid>/a/0/b`) need nothing else. The encoders write
+//! the one canonical form, because a CID is a hash of exactly these bytes; the decoders take what Kubo takes,
+//! within limits.
 //!
 //! This module must never: recurse deeper than [`MAX_DEPTH`], hold more than [`MAX_VALUES`] values of one
 //! block, trust a length in a block, or panic on any input.

@@ -1,7 +1,7 @@
 //! Kubo's response types.
 //!
-//! Only the fields that are used, lenient where Go is (`null` for an empty list, missing for zero), strict where a
-//! wrong value would do harm (CIDs, peer ids).
+//! Only the fields that are used, lenient where Go is (`null` for an empty list, missing for zero), strict
+//! where a wrong value would do harm (CIDs, peer ids).
 
 use crate::unixfs::hash::function;
 use crate::unixfs::{Chunker, ImportSettings, Layout};

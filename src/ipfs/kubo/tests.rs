@@ -1,4 +1,5 @@
-//! The connector against a daemon that misbehaves in every way we could think of. The real Kubo is in `tests/suite/library/ipfs.rs`.
+//! The connector against a daemon that misbehaves in every way we could think of. The real Kubo is in
+//! `tests/suite/library/ipfs.rs`.
 
 use super::fake::{FakeDaemon, ScriptedReply};
 use super::http::{MAX_JSON, MAX_LINE, QUICK_FAILURES};

@@ -1,8 +1,9 @@
 //! Verifying and repairing a copy through Kubo's API.
 //!
-//! Kubo does not check what it reads, so every block is requested offline and hashed here. Its API has no way to bypass
-//! the page cache, and it reports no damage by itself. Asked for a missing block, Kubo fetches and stores it. A damaged
-//! one has to be dropped first, which only `repo verify --drop` can do to a pinned block.
+//! Kubo does not check what it reads, so every block is requested offline and hashed here. Its API has no way
+//! to bypass the page cache, and it reports no damage by itself. Asked for a missing block, Kubo fetches and
+//! stores it. A damaged one has to be dropped first, which only `repo verify --drop` can do to a pinned
+//! block.
 
 use super::http::arg;
 use super::Kubo;

@@ -1,7 +1,7 @@
 //! Derives the blocks to serve and announce from the roots that the cluster declares public. See decision 32.
 //!
-//! A review compares the roots with the [`graph`], and walks only what is new. A long walk is spread over many reviews, so
-//! that no withdrawal has to wait for its end.
+//! A review compares the roots with the [`graph`], and walks only what is new. A long walk is spread over
+//! many reviews, so that no withdrawal has to wait for its end.
 
 mod counts;
 mod graph;
@@ -29,7 +29,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long new roots are walked before old ones are withdrawn, so that what two versions share is served without a gap.
+/// How long new roots are walked before old ones are withdrawn, so that what two versions share is served
+/// without a gap.
 const HANDOVER: Duration = Duration::from_millis(500);
 /// A review walks this many times as long as it took to compare the roots, within these bounds.
 const WALK: (u32, Duration, Duration) = (4, Duration::from_millis(500), Duration::from_secs(20));

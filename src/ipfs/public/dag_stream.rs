@@ -1,8 +1,9 @@
-//! A whole DAG from a gateway in one request, as a CAR in depth-first order, which is also the order of a pin's walk.
+//! A whole DAG from a gateway in one request, as a CAR in depth-first order, which is also the order of a
+//! pin's walk.
 //!
-//! A block is passed on only when the walk asks for it, so memory holds one block, and a gateway cannot make the board store
-//! anything else. Whatever goes wrong ends the stream, and the rest is fetched block by block. Time that the
-//! board spends on its own disk is not held against the gateway.
+//! A block is passed on only when the walk asks for it, so memory holds one block, and a gateway cannot make
+//! the board store anything else. Whatever goes wrong ends the stream, and the rest is fetched block by
+//! block. Time that the board spends on its own disk is not held against the gateway.
 
 use super::web::{WebClient, WebResponse};
 use crate::car;
@@ -22,8 +23,8 @@ use std::time::{Duration, Instant};
 
 const MEDIA: &str = "application/vnd.ipld.car; version=1; order=dfs; dups=n";
 const READ_SIZE: usize = 64 << 10;
-/// A block is out of order, or no part of the DAG, if the walk waits this long for others instead, and as long again once
-/// the disk has caught up.
+/// A block is out of order, or no part of the DAG, if the walk waits this long for others instead, and as
+/// long again once the disk has caught up.
 const UNREQUESTED_TIMEOUT: Duration = Duration::from_millis(1_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest wait for the next useful block.

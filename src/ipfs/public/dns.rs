@@ -71,7 +71,8 @@ pub(super) async fn exchange(from: Option<IpAddr>, to: SocketAddr, request: &[u8
     Ok(answer)
 }
 
-/// Asks with EDNS, since many home routers do not answer by TCP, and again without if the server rejects that.
+/// Asks with EDNS, since many home routers do not answer by TCP, and again without if the server rejects
+/// that.
 async fn ask(server: SocketAddr, name: &str) -> Result<Vec<u8>> {
     let edns = OPT { opt_codes: Vec::new(), udp_packet_size: EDNS_SIZE, version: 0 };
     let answer = ask_with(server, name, Some(edns)).await?;

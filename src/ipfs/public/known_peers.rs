@@ -1,6 +1,8 @@
-//! DHT servers that this board has dialled, so that it can enter the network again when no bootstrap node answers.
+//! DHT servers that this board has dialled, so that it can enter the network again when no bootstrap node
+//! answers.
 //!
-//! The file has one address per line, the most recent first. Losing it only costs relying on the bootstrap nodes again.
+//! The file has one address per line, the most recent first. Losing it only costs relying on the bootstrap
+//! nodes again.
 
 use libp2p::Multiaddr;
 use parking_lot::Mutex;

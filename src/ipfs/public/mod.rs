@@ -1,4 +1,5 @@
-//! A board on the public IPFS network: a second host, with its own port and identity, beside the embedded node's private one.
+//! A board on the public IPFS network: a second host, with its own port and identity, beside the embedded
+//! node's private one.
 //!
 //! | file | contents |
 //! |---|---|
@@ -12,8 +13,8 @@
 //! | `upkeep`, `probe` | connections and the daily limit; tests of the configured services |
 //! | `saved_state`, `known_peers` | what survives a restart |
 //!
-//! The cluster decides what is public. This module must never send a CID that was not declared public, or dial a local address
-//! because a stranger named it. See decision 32.
+//! The cluster decides what is public. This module must never send a CID that was not declared public, or
+//! dial a local address because a stranger named it. See decision 32.
 
 mod announce;
 mod catalogue;
@@ -92,7 +93,8 @@ pub struct PublicNode {
 }
 
 impl PublicNode {
-    /// Joins the public network, until [`PublicNode::close`]. Nothing is served before the first [`PublicNode::review`].
+    /// Joins the public network, until [`PublicNode::close`]. Nothing is served before the first
+    /// [`PublicNode::review`].
     pub async fn open(
         settings: EmbeddedSection,
         folder: PathBuf,

@@ -1,4 +1,5 @@
-//! Tests each bootstrap node, router and gateway of service.json, for `doctor`. The requests reveal nothing about the cluster.
+//! Tests each bootstrap node, router and gateway of service.json, for `doctor`. The requests reveal nothing
+//! about the cluster.
 
 use super::routers::EMPTY_FOLDER;
 use super::PublicNode;

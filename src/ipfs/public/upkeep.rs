@@ -201,7 +201,8 @@ impl PublicNode {
         outcome
     }
 
-    /// The addresses behind a `/dnsaddr`, only those of its peer if it names one. Any other address stands for itself.
+    /// The addresses behind a `/dnsaddr`, only those of its peer if it names one. Any other address stands
+    /// for itself.
     pub(super) async fn resolve(&self, address: Multiaddr) -> Result<Vec<Multiaddr>> {
         let peer_of = |address: &Multiaddr| split_p2p(address).ok().map(|(peer, _)| peer);
         let (peer, mut queries) = (peer_of(&address), 0..MAX_DNS_QUERIES);

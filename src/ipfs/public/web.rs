@@ -1,5 +1,5 @@
-//! HTTP requests to routers and gateways. Each runs on a thread of its own, so that a server that hangs takes nothing from the
-//! blocking pool, which the cluster needs.
+//! HTTP requests to routers and gateways. Each runs on a thread of its own, so that a server that hangs takes
+//! nothing from the blocking pool, which the cluster needs.
 
 use super::routers::logged;
 use futures::channel::oneshot;

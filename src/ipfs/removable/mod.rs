@@ -58,7 +58,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const PROBE_TIMEOUT: Duration = SPIN_UP;
 /// An opening that takes longer is reported, and the peer starts without waiting for it.
 const SLOW_OPENING: Duration = Duration::from_millis(500);
-/// An opening without progress for this long counts as a disk that hangs. One commit of a large index can take minutes.
+/// An opening without progress for this long counts as a disk that hangs. One commit of a large index can
+/// take minutes.
 const STALLED_OPENING: Duration = Duration::from_secs(600);
 /// How long a node whose disk is gone may take to close before it is abandoned.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,4 +1,5 @@
-//! What the system says about mounts: what should be mounted and is not, what went read-only, which device is gone.
+//! What the system says about mounts: what should be mounted and is not, what went read-only, which device is
+//! gone.
 //!
 //! Nothing here touches a disk, so these checks neither wake a sleeping disk nor block on a hung one.
 //!

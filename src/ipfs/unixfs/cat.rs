@@ -1,9 +1,10 @@
 //! Streams a file's content in order, in constant memory.
 //!
-//! The reader keeps a queue of pieces that are still to come, each with the range of content that its parent says it
-//! holds. The first few are being fetched ([`READ_AHEAD`] blocks, [`READ_AHEAD_BYTES`] of content) if the memory
-//! budget allows; when the front is an inner node its children take its place. Pieces outside of the wanted range are never
-//! fetched. A piece that does not hold exactly as many bytes as its parent said is damage, not a shorter file.
+//! The reader keeps a queue of pieces that are still to come, each with the range of content that its parent
+//! says it holds. The first few are being fetched ([`READ_AHEAD`] blocks, [`READ_AHEAD_BYTES`] of content) if
+//! the memory budget allows; when the front is an inner node its children take its place. Pieces outside of
+//! the wanted range are never fetched. A piece that does not hold exactly as many bytes as its parent said is
+//! damage, not a shorter file.
 
 use super::hash::RAW;
 use super::node::MAX_BLOCK;
@@ -39,7 +40,8 @@ struct FilePart {
 }
 
 impl FilePart {
-    /// Its length, if it is likely to be one block. A short inner node looks the same, but is at the end of a file.
+    /// Its length, if it is likely to be one block. A short inner node looks the same, but is at the end of a
+    /// file.
     fn leaf_length(&self) -> Option<usize> {
         let length = usize::try_from(self.span.end - self.span.start).ok()?;
         (length <= MAX_BLOCK && (self.span.start == 0 || self.cid.codec() == RAW)).then_some(length)

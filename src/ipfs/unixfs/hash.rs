@@ -180,7 +180,8 @@ pub fn matches(hash: &Hash, data: &[u8]) -> Result<bool> {
 /// Checks that `data` is the block that `cid` names.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Corrupt`] when it is not, [`pinfold_base::Kind::Invalid`] for an unknown hash function.
+/// [`pinfold_base::Kind::Corrupt`] when it is not, [`pinfold_base::Kind::Invalid`] for an unknown hash
+/// function.
 pub fn verify(cid: &Cid, data: &[u8]) -> Result<()> {
     if matches(cid.hash(), data).map_err(|e| e.context(cid))? {
         Ok(())

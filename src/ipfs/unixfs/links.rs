@@ -1,7 +1,8 @@
 //! What a block links to, for every codec whose content a recursive pin can follow.
 //!
-//! raw has no links, dag-pb lists them, and dag-cbor hides them in its values under tag 42: a small scanner walks the
-//! CBOR without building anything (dag-json, which is rare, is read as a value). Depth, lengths and the number of links are bounded by the block itself.
+//! raw has no links, dag-pb lists them, and dag-cbor hides them in its values under tag 42: a small scanner
+//! walks the CBOR without building anything (dag-json, which is rare, is read as a value). Depth, lengths and
+//! the number of links are bounded by the block itself.
 
 use super::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use super::hash::{DAG_JOSE, GIT_RAW};
@@ -21,7 +22,8 @@ const LINKLESS: [u64; 3] = [JSON, CBOR, 0x72];
 /// The CIDs that a block links to, in stored order, repeated where the block repeats them.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] for a codec that cannot be followed.
+/// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] for a codec that
+/// cannot be followed.
 pub fn links_of(cid: &Cid, block: &Bytes) -> Result<Vec<Cid>> {
     let links = match cid.codec() {
         RAW => Ok(Vec::new()),

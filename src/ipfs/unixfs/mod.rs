@@ -1,9 +1,10 @@
 //! UnixFS: files and folders to blocks and back, with the CIDs that `ipfs add` gives.
 //!
-//! Sans-IO in the middle: the importer ([`FileImporter`], [`build_directory`], [`build_symlink`]) turns bytes into
-//! [`Block`]s handed to a sink; the reader ([`resolve()`], [`cat()`], [`ls()`]) asks for blocks by CID through
-//! [`BlockGetter`]. The same importer serves the embedded node and the cluster's `add` (which streams the blocks to
-//! every allocated peer), so that the two can never disagree on a CID; the same reader serves Kubo's blocks and ours.
+//! Sans-IO in the middle: the importer ([`FileImporter`], [`build_directory`], [`build_symlink`]) turns bytes
+//! into [`Block`]s handed to a sink; the reader ([`resolve()`], [`cat()`], [`ls()`]) asks for blocks by CID
+//! through [`BlockGetter`]. The same importer serves the embedded node and the cluster's `add` (which streams
+//! the blocks to every allocated peer), so that the two can never disagree on a CID; the same reader serves
+//! Kubo's blocks and ours.
 //!
 //! | file | contents |
 //! |---|---|

@@ -1,8 +1,8 @@
 //! Encodes and decodes dag-pb nodes and the UnixFS message inside them.
 //!
-//! Encoding is go-merkledag's canonical form (links before data, every link with hash, name and size), because a CID
-//! is a hash of exactly these bytes. Decoding takes both field orders that exist in the wild, refuses everything that
-//! the format forbids, and never keeps more than the block it was given.
+//! Encoding is go-merkledag's canonical form (links before data, every link with hash, name and size),
+//! because a CID is a hash of exactly these bytes. Decoding takes both field orders that exist in the wild,
+//! refuses everything that the format forbids, and never keeps more than the block it was given.
 
 use super::hash::{cid_len, varint_len, DAG_PB};
 use super::proto::{put_bytes, put_bytes_head, put_fixed, put_number, FieldReader, FieldValue};

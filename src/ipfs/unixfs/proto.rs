@@ -1,7 +1,7 @@
 //! The subset of protobuf's wire format that dag-pb, UnixFS and Bitswap need.
 //!
-//! The reader works on borrowed bytes, never allocates, and cannot be made to read outside of them: every length is
-//! compared with what is left before it is used.
+//! The reader works on borrowed bytes, never allocates, and cannot be made to read outside of them: every
+//! length is compared with what is left before it is used.
 
 use pinfold_base::error::{Error, Result};
 

@@ -59,8 +59,8 @@ struct Pruner<'a> {
 
 /// Leaves out the files of a folder that are neither needed nor in a folder that is.
 ///
-/// A block that cannot be read may be a lost file, or a folder with needed ones. It is left out only if all that is needed
-/// has been found elsewhere.
+/// A block that cannot be read may be a lost file, or a folder with needed ones. It is left out only if all
+/// that is needed has been found elsewhere.
 pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<PrunedFolder> {
     let mut pruning = Pruner::new(blocks, needed);
     let left = pruning.keep(PbLink { cid: root, name: Default::default(), size: 0 }, 0).await?;

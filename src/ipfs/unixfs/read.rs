@@ -219,8 +219,8 @@ pub fn links(getter: Arc<dyn BlockGetter>, node: Node) -> BoxStream<'static, Res
     }
 }
 
-/// The entry that a listing shows for a link; only dag-pb is looked into. The size of a raw block that is not here is
-/// what the link says, which may be wrong.
+/// The entry that a listing shows for a link; only dag-pb is looked into. The size of a raw block that is not
+/// here is what the link says, which may be wrong.
 pub async fn describe(getter: &dyn BlockGetter, link: PbLink) -> Result<DirEntry> {
     if link.cid.codec() != DAG_PB {
         let size = match getter.size(&link.cid).await? {

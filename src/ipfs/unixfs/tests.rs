@@ -269,7 +269,8 @@ const WRAPPED: &str = "d";
 
 #[test]
 fn a_folder_is_sharded_exactly_where_kubo_shards_it() {
-    // Kubo 0.42: 4,096 names of 28 bytes with CIDs of 36 are 262,144 bytes and one block; one byte more is a tree.
+    // Kubo 0.42: 4,096 names of 28 bytes with CIDs of 36 are 262,144 bytes and one block; one byte more is a
+    // tree.
     let cases = [
         ("", "bafybeiemyrfu35hzbgu6fpkcfqkxvyo3ih55mg3ulcwosgolpmo7vcxhdq"),
         ("x", "bafybeihd3uto23kum52ik22psvixugr3ob4fbjf6fvddlllqcrpdieckte"),

@@ -1,8 +1,9 @@
 //! Bounds what strangers can make this process buffer.
 //!
-//! yamux buffers 256 KiB for each stream that nobody reads, and a peer may open hundreds. So every byte from a peer counts
-//! against it until Bitswap has processed it, and when the total is too high the peer with the largest share is dropped. The
-//! bytes of other protocols are never credited, which costs a long-lived peer an occasional reconnection.
+//! yamux buffers 256 KiB for each stream that nobody reads, and a peer may open hundreds. So every byte from
+//! a peer counts against it until Bitswap has processed it, and when the total is too high the peer with the
+//! largest share is dropped. The bytes of other protocols are never credited, which costs a long-lived peer
+//! an occasional reconnection.
 
 use crate::swarm::Shared;
 use futures::{AsyncRead, AsyncWrite};

@@ -1,4 +1,5 @@
-//! The DHT, on libp2p-kad: queries for the rest of the program, paced by the [`ConnectionLimiter`], and the choice between client and server.
+//! The DHT, on libp2p-kad: queries for the rest of the program, paced by the [`ConnectionLimiter`], and the
+//! choice between client and server.
 
 use super::records::DhtRecords;
 use super::{ConnectionLimiter, PublicHostState};

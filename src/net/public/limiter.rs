@@ -1,7 +1,7 @@
 //! Which new connections a public host makes and accepts, and how many in a minute.
 //!
-//! Home routers run out of NAT entries because of new connections, not open ones. And an address that a stranger names must
-//! never lead into the home network.
+//! Home routers run out of NAT entries because of new connections, not open ones. And an address that a
+//! stranger names must never lead into the home network.
 
 use crate::handshakes::network_of;
 use libp2p::multiaddr::{Multiaddr, Protocol};

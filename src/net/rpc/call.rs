@@ -150,7 +150,8 @@ impl Call {
         self.channel.lock().push_end(&Ok(()));
         let channel = self.channel.clone();
         match self.within_idle("sending to", |cx| channel.lock().poll_flush(cx)).await? {
-            // A callee may answer and hang up without waiting for the end mark. Receiving tells how the call has ended.
+            // A callee may answer and hang up without waiting for the end mark. Receiving tells how the call
+            // has ended.
             Ok(()) | Err(WireError::Gone) => Ok(()),
             Err(error) => Err(self.describe(error)),
         }

@@ -1,5 +1,5 @@
-//! The USB disk that takes the scheduled backups. The card knows it by the UUID of its file system, so a disk that no admin
-//! has chosen never gets the cluster's files, whatever its label.
+//! The USB disk that takes the scheduled backups. The card knows it by the UUID of its file system, so a disk
+//! that no admin has chosen never gets the cluster's files, whatever its label.
 
 use crate::card::board::Board;
 use crate::card::devices::{self, Device};
@@ -54,7 +54,8 @@ pub fn state(places: &CardPaths, devices: &[Device]) -> BackupDiskState {
     }
 }
 
-/// A chosen disk that is plugged in, and its partition. No other takes the place of a released one until that is unplugged.
+/// A chosen disk that is plugged in, and its partition. No other takes the place of a released one until that
+/// is unplugged.
 fn chosen<'a>(places: &CardPaths, devices: &'a [Device]) -> Option<(&'a Device, &'a Device)> {
     let uuids = paths::note(&places.state(CHOSEN))?;
     let is_chosen = |part: &&Device| uuids.lines().any(|uuid| part.uuid.as_deref() == Some(uuid));

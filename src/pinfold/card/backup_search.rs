@@ -1,5 +1,5 @@
-//! Finds the backups on a disk, wherever they were put. The search runs in a process of its own, which alone has the disk
-//! mounted, and which a damaged disk may crash or keep busy.
+//! Finds the backups on a disk, wherever they were put. The search runs in a process of its own, which alone
+//! has the disk mounted, and which a damaged disk may crash or keep busy.
 
 use crate::card::devices::Device;
 use crate::card::paths::CardPaths;

@@ -127,7 +127,8 @@ impl Board {
         self.places.at("/run/systemd/timesync/synchronized").exists()
     }
 
-    /// Takes the time from a browser or another board, in seconds since 1970, unless a time server has set the clock.
+    /// Takes the time from a browser or another board, in seconds since 1970, unless a time server has set
+    /// the clock.
     pub fn set_clock(&self, seconds: i64) -> Result<()> {
         let now = Timestamp::now().secs;
         if self.has_time_server() || now.abs_diff(seconds) < CLOCK_TOLERANCE {

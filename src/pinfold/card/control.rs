@@ -1,4 +1,5 @@
-//! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins through.
+//! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins
+//! through.
 
 use crate::card::backup_disk::{self, BackupDiskOffer, BackupDiskState};
 use crate::card::board::{Board, Job};

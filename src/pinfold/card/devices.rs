@@ -59,7 +59,8 @@ impl Device {
         self.parts().iter().any(|part| part.label.as_deref() == Some(CONTENT_LABEL))
     }
 
-    /// Whether it is a disk that the board does not use. Another card's disk for content is mounted without being used.
+    /// Whether it is a disk that the board does not use. Another card's disk for content is mounted without
+    /// being used.
     pub fn is_spare(&self, is_content_on_disk: bool) -> bool {
         self.kind == "disk"
             && self.size >= MIN_SIZE

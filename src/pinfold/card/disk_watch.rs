@@ -1,5 +1,5 @@
-//! Notices disks that come and go: mounts the backup disk, and searches each spare disk for backups once, so that it can
-//! sleep afterwards.
+//! Notices disks that come and go: mounts the backup disk, and searches each spare disk for backups once, so
+//! that it can sleep afterwards.
 
 use crate::card::backup_search::{self, DiskFindings};
 use crate::card::board::Board;

@@ -87,7 +87,8 @@ pub fn is_on_disk(places: &CardPaths) -> bool {
     peer::setting(places, KEY).is_some_and(|folder| folder == CONTENT)
 }
 
-/// The disks that the board does not use. One that has not been searched yet is left out, so that nobody takes it for empty.
+/// The disks that the board does not use. One that has not been searched yet is left out, so that nobody
+/// takes it for empty.
 pub fn spare(board: &Board, devices: &[Device]) -> Vec<Disk> {
     searched(devices, is_on_disk(&board.places), |device| board.disks.findings(device))
 }

@@ -1,5 +1,5 @@
-//! `pinfold-card`: what makes a Debian system with pinfold an appliance. It is a role of the executable, reached through
-//! a link of that name that only the card image has, and it runs as root.
+//! `pinfold-card`: what makes a Debian system with pinfold an appliance. It is a role of the executable,
+//! reached through a link of that name that only the card image has, and it runs as root.
 //!
 //! | file | contents |
 //! |---|---|
@@ -16,8 +16,8 @@
 //!
 //! Partitions, file systems and apt are left to the scripts in `packaging/image/system`.
 //!
-//! It must never: let anyone set up a board that is set up, erase content that nobody asked it to erase, or depend on a step
-//! that a power cut could leave half done.
+//! It must never: let anyone set up a board that is set up, erase content that nobody asked it to erase, or
+//! depend on a step that a power cut could leave half done.
 
 mod backup_disk;
 mod backup_search;

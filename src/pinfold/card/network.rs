@@ -13,8 +13,9 @@ use std::process::Command;
 /// How WPA2 derives its key from a password (IEEE 802.11, annex J).
 const WPA_ROUNDS: NonZeroU32 = NonZeroU32::new(4_096).expect("not zero");
 
-/// The .network files by name. A fixed address goes to Wi-Fi if there is one, so that a cable still works after a mistake.
-/// `id` is the board's own number, which keeps its link-local address the same from boot to boot.
+/// The .network files by name. A fixed address goes to Wi-Fi if there is one, so that a cable still works
+/// after a mistake. `id` is the board's own number, which keeps its link-local address the same from boot to
+/// boot.
 pub fn networkd(settings: &CardSettings, id: u16) -> [(&'static str, String); 2] {
     let [high, low] = id.to_be_bytes();
     let file = |kind: &str, metric: u16, link_local: Ipv4Addr, is_main: bool| {

@@ -1,5 +1,5 @@
-//! The board's peer, through its unit, its commands and its API. It may be a newer release than this program, so its files
-//! are only ever changed by its own commands.
+//! The board's peer, through its unit, its commands and its API. It may be a newer release than this program,
+//! so its files are only ever changed by its own commands.
 
 use crate::card::paths::{self, CardPaths};
 use crate::card::programs::{self, systemctl};

@@ -1,4 +1,5 @@
-//! Early in each boot, before the network and the peer start: turns the boot partition's files into files under /run.
+//! Early in each boot, before the network and the peer start: turns the boot partition's files into files
+//! under /run.
 
 use crate::card::paths::{self, CardPaths};
 use crate::card::settings::CardSettings;

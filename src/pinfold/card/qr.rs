@@ -1,5 +1,5 @@
-//! Reading an invitation from a photo of its QR code. Browsers give the camera only to pages with TLS, but any page may ask
-//! for a photo.
+//! Reading an invitation from a photo of its QR code. Browsers give the camera only to pages with TLS, but
+//! any page may ask for a photo.
 //!
 //! A picture is its width (two bytes, big endian), then a byte of brightness for each pixel, row by row.
 

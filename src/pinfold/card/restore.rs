@@ -85,7 +85,8 @@ fn unplugged() -> Error {
     Error::not_found("the disk with that backup is no longer plugged in: plug it in, and restore again")
 }
 
-/// Empties the board, unless this continues the same restore: the admins of one backup must not get the files of another.
+/// Empties the board, unless this continues the same restore: the admins of one backup must not get the files
+/// of another.
 fn prepare(board: &Board, backup: &RestorableBackup) -> Result<()> {
     let places = &board.places;
     let begun = restore_choices::begun(places)?;

@@ -1,4 +1,5 @@
-//! What the set-up page can restore, and where to. Anyone on the network may read it, so it has no names from a backup.
+//! What the set-up page can restore, and where to. Anyone on the network may read it, so it has no names from
+//! a backup.
 
 use crate::card::backup_search::{BackupFacts, FoundBackup};
 use crate::card::board::Board;

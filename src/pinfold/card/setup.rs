@@ -124,8 +124,8 @@ pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
     })
 }
 
-/// Starts the peer, and opens its page once `admit` has named a user. If that fails, the peer is stopped again, unless a
-/// cluster may be counting on its vote.
+/// Starts the peer, and opens its page once `admit` has named a user. If that fails, the peer is stopped
+/// again, unless a cluster may be counting on its vote.
 pub fn open(board: &Board, admit: impl FnOnce(&CardPaths) -> Result<String>) -> Result<Option<String>> {
     let places = &board.places;
     let opened = peer::start(places).and_then(|()| admit(places)).and_then(|user| {

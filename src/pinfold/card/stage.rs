@@ -20,8 +20,8 @@ pub enum SetupStage {
         token: String,
         kept: bool,
     },
-    /// A part of a backup may be on the board, without the accounts that guard it. Only the restore of the backup with this
-    /// id may keep that; with `None`, it is being deleted.
+    /// A part of a backup may be on the board, without the accounts that guard it. Only the restore of the
+    /// backup with this id may keep that; with `None`, it is being deleted.
     Restoring {
         backup: Option<String>,
     },
@@ -55,7 +55,8 @@ impl SetupStage {
         matches!(self, SetupStage::Restoring { .. })
     }
 
-    /// A reset that keeps the files leaves the peer running: people still read them, and other boards count on its vote.
+    /// A reset that keeps the files leaves the peer running: people still read them, and other boards count
+    /// on its vote.
     pub fn runs_peer(&self) -> bool {
         *self == SetupStage::Ready || self.has_kept_files()
     }

@@ -1,4 +1,5 @@
-//! `backup --content`: what pins keep, as CAR archives beside the lists, or in a tar archive on standard output.
+//! `backup --content`: what pins keep, as CAR archives beside the lists, or in a tar archive on standard
+//! output.
 //!
 //! ```text
 //! FOLDER/content/blocks-N-TAG.car   blocks of any pins, each once for all backups of the folder
@@ -6,7 +7,8 @@
 //! FOLDER/index/                     where each block is and what it links to; can be rebuilt
 //! ```
 //!
-//! A stream is restored as it arrives, so it has an archive for each pin, as the folders of releases before 0.21 do:
+//! A stream is restored as it arrives, so it has an archive for each pin, as the folders of releases before
+//! 0.21 do:
 //!
 //! ```text
 //! content/CID.car                   what one pin keeps

@@ -1,4 +1,5 @@
-//! `backup`: a snapshot of a running peer as one more numbered backup in a folder, or as a tar archive on standard output.
+//! `backup`: a snapshot of a running peer as one more numbered backup in a folder, or as a tar archive on
+//! standard output.
 //!
 //! | file | contents |
 //! |---|---|
@@ -78,8 +79,8 @@ fn is_witness(client: &Client) -> bool {
 /// Runs `backup`.
 ///
 /// # Errors
-/// The API does not answer, or the folder cannot be written; older backups then stay as they are. [`Failure::Found`] when no
-/// board can supply some of the content.
+/// The API does not answer, or the folder cannot be written; older backups then stay as they are.
+/// [`Failure::Found`] when no board can supply some of the content.
 pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encoding: Encoding) -> Outcome {
     let wrong = |why: &str| Err(Failure::argument("parsing flags", why));
     let is_stream = args.folder.as_deref() == Some(STANDARD_STREAM);
@@ -186,8 +187,8 @@ fn report(
     outcome(copied.as_ref())
 }
 
-/// The list comes before the archives, so that a restore can pin each as it arrives. The manifest comes first and, with content,
-/// again at the end: a stream that was cut off says that it is unfinished.
+/// The list comes before the archives, so that a restore can pin each as it arrives. The manifest comes first
+/// and, with content, again at the end: a stream that was cut off says that it is unfinished.
 fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, encoding: Encoding) -> Outcome {
     if io::stdout().is_terminal() {
         let why = "standard output is a terminal: redirect it to a file or program, as in `pinfold backup --content \

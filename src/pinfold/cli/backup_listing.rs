@@ -27,7 +27,8 @@ pub fn backups_in(folder: &Path) -> Result<Vec<ListedBackup>> {
     Ok(numbers.into_iter().rev().filter_map(|number| describe(folder, number).ok()).collect())
 }
 
-/// First backups that were interrupted. They have no number yet, but may be all that is left of their cluster.
+/// First backups that were interrupted. They have no number yet, but may be all that is left of their
+/// cluster.
 pub fn unfinished_in(folder: &Path) -> Result<Vec<ListedBackup>> {
     let unfinished = fs::read_dir(folder).context(LISTING)?.flatten().filter_map(|entry| {
         let name = entry.file_name();

@@ -5,7 +5,8 @@
 //! `error <doing>: <error>` (exit 1). Local commands print to standard error and exit with the code of the
 //! error's kind, or always with 1 under the name ipfs-cluster-service.
 //!
-//! Under the name pinfold the exit codes and JSON are the same, but every error in text is `pinfold: …` on standard error.
+//! Under the name pinfold the exit codes and JSON are the same, but every error in text is `pinfold: …` on
+//! standard error.
 
 use super::output::{self, Encoding};
 use super::program_name::ProgramName;

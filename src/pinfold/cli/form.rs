@@ -1,4 +1,5 @@
-//! The body of an upload: a form whose parts are files, written in pieces of bounded size as the connection takes them.
+//! The body of an upload: a form whose parts are files, written in pieces of bounded size as the connection
+//! takes them.
 
 use super::client::stream::{UploadBody, UPLOAD_PIECES};
 use super::failure::{Failure, Outcome};

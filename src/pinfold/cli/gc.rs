@@ -10,8 +10,8 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use serde::Deserialize;
 use std::io::BufReader;
 
-/// A peer's error belongs in its heading but arrives last, so this much of its list is held back. After a longer list, the
-/// heading is repeated with the error.
+/// A peer's error belongs in its heading but arrives last, so this much of its list is held back. After a
+/// longer list, the heading is repeated with the error.
 const MAX_HELD: usize = 8 << 20;
 
 impl Ctl<'_> {

@@ -1,8 +1,9 @@
 //! `get` and `cat`: content out of the cluster, through the API of one peer.
 //!
-//! `get` unpacks a tar stream beside the destination and moves it into place at the end, so that a download that breaks off
-//! leaves nothing that looks finished. No local content is replaced unless `--force` says so. Even then only files of the same
-//! name are: folders are merged. An entry that cannot be read or written is named and left out, and the command then fails.
+//! `get` unpacks a tar stream beside the destination and moves it into place at the end, so that a download
+//! that breaks off leaves nothing that looks finished. No local content is replaced unless `--force` says so.
+//! Even then only files of the same name are: folders are merged. An entry that cannot be read or written is
+//! named and left out, and the command then fails.
 
 mod attributes;
 mod destination;

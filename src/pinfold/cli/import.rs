@@ -59,8 +59,8 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
     send(ctl, &query, ListUpload { source, name, total }, args.dry_run)
 }
 
-/// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which become files unless
-/// options have made other pins of them.
+/// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which
+/// become files unless options have made other pins of them.
 fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_options: bool) -> Outcome {
     let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
     let end = end_of_pins(BufReader::new(&file)).map_err(failed)?;

@@ -1,7 +1,7 @@
 //! A command that a peer has started as its job (`daemon/backup_jobs`).
 //!
-//! It reports its progress as lines on standard error, and ends when its standard input is closed, which also happens when the
-//! peer is killed.
+//! It reports its progress as lines on standard error, and ends when its standard input is closed, which also
+//! happens when the peer is killed.
 
 use pinfold_base::error::{Context as _, Kind, Result};
 use pinfold_cluster::backup_jobs::JobProgress;

@@ -1,4 +1,5 @@
-//! `add --merge` into existing folders: uploads only what differs, and reports the CIDs of everything. See decision 46.
+//! `add --merge` into existing folders: uploads only what differs, and reports the CIDs of everything. See
+//! decision 46.
 
 mod results;
 mod scan;

@@ -1,6 +1,7 @@
 //! `config upgrade --users`: the users of service.json become users of the cluster.
 //!
-//! A user leaves the file only after the cluster has them, so an interrupted run locks nobody out and can be repeated.
+//! A user leaves the file only after the cluster has them, so an interrupted run locks nobody out and can be
+//! repeated.
 
 use super::failure::Outcome;
 use super::open::{peer, reload, rewrite};

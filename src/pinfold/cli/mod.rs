@@ -243,7 +243,8 @@ impl Invocation {
     }
 }
 
-/// `-l` is short for `--host` everywhere, but people type `ls -l` from habit. Unless an address follows, it means `--long`.
+/// `-l` is short for `--host` everywhere, but people type `ls -l` from habit. Unless an address follows, it
+/// means `--long`.
 fn with_long_listing(
     program_name: ProgramName,
     words: &[String],

@@ -1,8 +1,8 @@
 //! `drain`, `rebalance` and `peers rm`: the peer does the work and streams its progress, which is printed
 //! here.
 //!
-//! In text, a line appears when the numbers have changed, so that a log of the output reads well; in JSON every line
-//! that the peer sends.
+//! In text, a line appears when the numbers have changed, so that a log of the output reads well; in JSON
+//! every line that the peer sends.
 
 use super::client::{Client, Query};
 use super::commands;
@@ -29,7 +29,8 @@ pub fn rebalance(ctl: &mut Ctl<'_>, args: &commands::Rebalance) -> Outcome {
     follow(ctl, &query.on("/rebalance"))
 }
 
-/// Makes the call of `peers rm`. Its progress, and what is lost, go to standard error: the command has no output.
+/// Makes the call of `peers rm`. Its progress, and what is lost, go to standard error: the command has no
+/// output.
 pub fn remove(client: &Client, path: &str) -> Outcome {
     let mut answer = client.open(&Method::DELETE, path)?;
     let mut last = String::new();

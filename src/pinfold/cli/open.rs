@@ -249,7 +249,8 @@ fn show(
     )?)
 }
 
-/// Two rows of modules in each line. Light ones are drawn, in white on black whatever the terminal's own colours are.
+/// Two rows of modules in each line. Light ones are drawn, in white on black whatever the terminal's own
+/// colours are.
 fn qr_code(text: &str, coloured: bool) -> String {
     let Ok(code) = QrCode::encode_text(text, QrCodeEcc::Low) else { return String::new() };
     let (begin, end) = if coloured { ("\x1b[97;40m", "\x1b[0m") } else { ("", "") };

@@ -1,5 +1,5 @@
-//! Port 80, so that typing the cluster's name leads to the page. A peer that may bind the port does so itself. The packaged
-//! service may not, and gets it from a socket unit.
+//! Port 80, so that typing the cluster's name leads to the page. A peer that may bind the port does so
+//! itself. The packaged service may not, and gets it from a socket unit.
 
 use super::failure::Outcome;
 use pinfold_base::advice::here;

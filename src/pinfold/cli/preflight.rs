@@ -146,7 +146,8 @@ impl Preflight {
         Ok(())
     }
 
-    /// Opens one entry, or notes why it cannot be added. A folder comes without the hidden names that are left out.
+    /// Opens one entry, or notes why it cannot be added. A folder comes without the hidden names that are
+    /// left out.
     pub fn open(
         &mut self,
         path: &Path,

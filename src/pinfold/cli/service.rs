@@ -92,7 +92,8 @@ impl ServiceFolder<'_> {
                 self.become_owner()
             }
             Parsed::Open(args) if self.is_managed() => {
-                // Only the ports between boards need root's restart; the running peer opens the page by itself.
+                // Only the ports between boards need root's restart; the running peer opens the page by
+                // itself.
                 let is_done = self.open()? && *args == commands::Open::default() && !questions::is_attended();
                 if !is_done || encoding != Encoding::Text {
                     self.run_as_owner()?;
@@ -162,7 +163,8 @@ impl ServiceFolder<'_> {
         )
     }
 
-    /// Enables the socket unit if the page is open to users and the port is free, unless the owner has masked the unit.
+    /// Enables the socket unit if the page is open to users and the port is free, unless the owner has masked
+    /// the unit.
     fn take_port_80(&self) {
         if self.unit == MAIN_UNIT
             && port80::is_free()

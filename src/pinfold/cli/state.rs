@@ -1,4 +1,5 @@
-//! `state export`, `import` and `upgrade`: the pinset of a folder whose peer does not run, and the format of its data.
+//! `state export`, `import` and `upgrade`: the pinset of a folder whose peer does not run, and the format of
+//! its data.
 
 use super::commands;
 use super::failure::{Failure, Outcome};

@@ -1,7 +1,8 @@
 //! The command tree, and which programs offer each command.
 //!
-//! Everything that knows commands and flags reads them from here: [`super::normalise`], help texts, `commands`, manual pages and
-//! completions. The commands themselves are declared in [`super::commands`], the flags around them in [`super::globals`].
+//! Everything that knows commands and flags reads them from here: [`super::normalise`], help texts,
+//! `commands`, manual pages and completions. The commands themselves are declared in [`super::commands`], the
+//! flags around them in [`super::globals`].
 //!
 //! One executable has three *program names*, chosen by the name it is started under: `pinfold` shows
 //! everything, `ipfs-cluster-service` and `ipfs-cluster-ctl` show what the programs of that name show. A
@@ -412,7 +413,8 @@ pub const COMMANDS: &[Command] = &[
     HELP,
 ];
 
-/// The global flags that `program_name` shows for commands of `side` ([`CommandSide::Both`]: all of the program).
+/// The global flags that `program_name` shows for commands of `side` ([`CommandSide::Both`]: all of the
+/// program).
 pub fn globals(program_name: ProgramName, side: CommandSide) -> impl Iterator<Item = &'static Flag> {
     GLOBALS
         .iter()

@@ -5,7 +5,8 @@
 //! changed `cluster.peers` contradicts the membership. A fresh peer uses the first of these that applies:
 //!
 //! 1. `--bootstrap` or an invitation: join through those peers;
-//! 2. `cluster.peers` / `consensus.raft.init_peerset`: found a cluster with those, or join what they have founded;
+//! 2. `cluster.peers` / `consensus.raft.init_peerset`: found a cluster with those, or join what they have
+//!    founded;
 //! 3. `cluster.bootstrap`: join through those;
 //! 4. a `crdt` section: look for its peers, and join or found a cluster with them ([`super::formation`]);
 //! 5. a peerstore: the members of the cluster that this peer was in before its data was lost: join it again;

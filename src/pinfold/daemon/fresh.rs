@@ -98,7 +98,8 @@ async fn make_ready(
     env: &Env,
 ) -> Result<PreparedFolder> {
     let invite = InviteToken::parse(&asked.token)?;
-    // Not for a peer that is a member already: a service may be started with its token again after `pinfold close`.
+    // Not for a peer that is a member already: a service may be started with its token again after
+    // `pinfold close`.
     let open_page = |is_new| match invite.opens_page && !asked.closed {
         true => invited_page::open(folder, env, is_new),
         false => Ok(()),

@@ -59,11 +59,12 @@ pub struct ImportOutcome {
 pub type ExpiryResolver<'a> = dyn FnMut(&mut dyn Iterator<Item = Result<Pin>>) -> Result<bool> + 'a;
 
 /// Replaces the state of this peer by the pins read, all or nothing: a one-peer cluster with exactly these
-/// pins. The present data is rotated away, not deleted. `judge` is asked if ipfs-cluster seems to have copied expiries.
+/// pins. The present data is rotated away, not deleted. `judge` is asked if ipfs-cluster seems to have copied
+/// expiries.
 ///
 /// # Errors
-/// The file or the folder cannot be read or written, there is no pin in the file, or the folder is in use; nothing has
-/// changed then.
+/// The file or the folder cannot be read or written, there is no pin in the file, or the folder is in use;
+/// nothing has changed then.
 pub fn state_import(
     folder: &PeerFolder,
     input: &mut dyn Read,
@@ -154,8 +155,8 @@ fn judge_expiries(data: &Path, leaks: &transfer::LeakDetector, judge: &mut Expir
     seed(&*state, for_good, &members, &conf_state, machine.cluster_version(), at).map(drop)
 }
 
-/// Builds the file tree from its records, and lets the log begin after that. A list without a tree in which names have versions
-/// is from 0.7, and the peer converts its named pins once it runs.
+/// Builds the file tree from its records, and lets the log begin after that. A list without a tree in which
+/// names have versions is from 0.7, and the peer converts its named pins once it runs.
 fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_versions: bool) -> Result<()> {
     let has_tree = records.stream_position().context(SPOOLING)? > 0;
     if !has_tree && !has_versions {

@@ -9,7 +9,8 @@ use pinfold_state::store::{LogStore, StateStore, WriteBatch};
 use pinfold_state::{Applied, StateMachine};
 use std::sync::Arc;
 
-/// Returns the log's last entry. The end of the log may be uncommitted, so it is applied to a scratch state. Blocks.
+/// Returns the log's last entry. The end of the log may be uncommitted, so it is applied to a scratch state.
+/// Blocks.
 pub(super) fn restore(log: &dyn LogStore, state: &Arc<dyn StateStore>, me: PeerId) -> Result<Applied> {
     let (end, store) = (recover::last_entry(log, state.applied())?, state.clone());
     if end != state.applied() {

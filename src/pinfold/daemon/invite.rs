@@ -26,7 +26,8 @@ use std::time::{Duration, Instant};
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The head start of each address of a token over the next one.
 const STAGGER: Duration = Duration::from_millis(100);
-/// How long the other boards get to answer after one has refused: it may not have heard of the invitation yet.
+/// How long the other boards get to answer after one has refused: it may not have heard of the invitation
+/// yet.
 const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! Opening the page of a board that was invited from an open one, so that the cluster stays in reach when a board fails.
+//! Opening the page of a board that was invited from an open one, so that the cluster stays in reach when a
+//! board fails.
 
 use crate::cli::port80;
 use pinfold_base::advice::here;

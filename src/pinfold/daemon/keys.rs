@@ -72,8 +72,8 @@ pub(super) fn at_start(config: &mut Config, state: &dyn StateStore) -> Result<Ke
     Ok(ring)
 }
 
-/// The keys of the embedded node at its start, and whether they follow the cluster's: a network with a key file of its own,
-/// and the public one, do not.
+/// The keys of the embedded node at its start, and whether they follow the cluster's: a network with a key
+/// file of its own, and the public one, do not.
 pub(super) fn of_node(
     config: &Config,
     folder: &PeerFolder,

@@ -68,8 +68,8 @@ pub(super) fn refuse(folder: &PeerFolder, data: &Path) -> Result<()> {
     )))
 }
 
-/// Before the stores are opened: refuses as [`refuse`] does, or, when this peer joins a cluster that has the pins, moves
-/// what is in the way aside.
+/// Before the stores are opened: refuses as [`refuse`] does, or, when this peer joins a cluster that has the
+/// pins, moves what is in the way aside.
 pub(super) fn before_start(folder: &PeerFolder, data: &Path, keep: usize, joins: bool) -> Result<()> {
     if !joins {
         return refuse(folder, data);

@@ -43,7 +43,8 @@ pub(super) fn watchdog_interval() -> Option<Duration> {
     (for_us && micros > 0).then(|| Duration::from_micros(micros / 2))
 }
 
-/// Something that may take long before the peer is ready, or after it was told to stop. Drop it when it is done.
+/// Something that may take long before the peer is ready, or after it was told to stop. Drop it when it is
+/// done.
 pub(super) struct LongOperation(#[allow(dead_code)] Option<smol::Task<()>>);
 
 impl LongOperation {

@@ -26,7 +26,8 @@ pub(super) struct RecoveryOrder {
 }
 
 impl RecoveryOrder {
-    /// Carries out the order that this process was restarted with, if any. A failure leaves the data as it was.
+    /// Carries out the order that this process was restarted with, if any. A failure leaves the data as it
+    /// was.
     pub(super) async fn carry_out(folder: &PeerFolder) -> Option<Result<RecoveryOrder>> {
         let order: RecoveryOrder = serde_json::from_str(&std::env::var(ORDER).ok()?).ok()?;
         let _stage = notify::LongOperation::begin("continuing without the other boards", RECOVERY_LIMIT);

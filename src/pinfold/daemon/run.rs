@@ -149,8 +149,8 @@ struct RunningPeer {
     _lock: FolderLock,
     /// Monitoring, notifications and backup jobs. These are stopped first.
     tasks: Vec<smol::Task<()>>,
-    /// These keep the members within reach, so they run until the peer has left or handed over. Empty once the services
-    /// have stopped.
+    /// These keep the members within reach, so they run until the peer has left or handed over. Empty once
+    /// the services have stopped.
     network_workers: Vec<smol::Task<()>>,
 }
 
@@ -718,7 +718,8 @@ impl RunningPeer {
                 here("this peer was removed from the cluster; its data was moved aside, and `pinfold join TOKEN` or \
                     `daemon --bootstrap ADDRESS` lets it back in"),
             )),
-            // The peerstore stays: it is the way into the recovered cluster. Not a conflict: systemd starts it again.
+            // The peerstore stays: it is the way into the recovered cluster. Not a conflict: systemd starts
+            // it again.
             StopReason::Superseded(into) => Err(Error::unavailable(format!(
                 "the cluster lost its majority and was recovered without this peer, as {into:016x}, which includes \
                  everything this peer knew. Its data was moved aside (raft.old.0): start it again, and it joins as \

@@ -34,8 +34,8 @@ enum ExistingData {
     Cluster { members: usize, pins: u64 },
 }
 
-/// A folder that has been made ready for another cluster. What was there before comes back on drop, unless the peer
-/// [has joined](SwitchedFolder::joined).
+/// A folder that has been made ready for another cluster. What was there before comes back on drop, unless
+/// the peer [has joined](SwitchedFolder::joined).
 pub(super) struct SwitchedFolder {
     folder: PeerFolder,
     service: Vec<u8>,

@@ -47,7 +47,8 @@ impl DaemonReport {
     }
 }
 
-/// Who holds the folder's lock, without touching it: taking it even for a moment could make a daemon fail to start.
+/// Who holds the folder's lock, without touching it: taking it even for a moment could make a daemon fail to
+/// start.
 pub(super) fn running(folder: &PeerFolder) -> Option<RunningDaemon> {
     let path = folder.lock_file();
     let text = std::fs::read_to_string(&path).ok()?;

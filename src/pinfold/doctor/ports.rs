@@ -1,7 +1,8 @@
 //! The ports and Unix sockets that the configuration names: free, held by our own daemon, or by whom.
 //!
-//! A port is tried by binding it for a moment, as a fresh start does. Who holds a taken one is read from `/proc`: the
-//! kernel lists listening sockets by inode, and each process its open sockets (those of other users only to root).
+//! A port is tried by binding it for a moment, as a fresh start does. Who holds a taken one is read from
+//! `/proc`: the kernel lists listening sockets by inode, and each process its open sockets (those of other
+//! users only to root).
 
 use super::daemon::RunningDaemon;
 use super::{quoted, Finding};
@@ -137,7 +138,8 @@ fn listening_on(port: u16) -> BTreeSet<u64> {
     inodes
 }
 
-/// Inodes of the Unix sockets with this path. Their lines are `Num RefCount Protocol Flags Type St Inode Path`.
+/// Inodes of the Unix sockets with this path. Their lines are
+/// `Num RefCount Protocol Flags Type St Inode Path`.
 fn bound_to(path: &Path) -> BTreeSet<u64> {
     let (table, end) = (std::fs::read("/proc/net/unix").unwrap_or_default(), format!(" {}", path.display()));
     let inode = |line: &str| line.strip_suffix(&end)?.split_whitespace().nth(6)?.parse().ok();
@@ -172,7 +174,8 @@ fn start_of(pid: u32) -> Option<u64> {
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
 }
 
-/// The oldest process that has one of these sockets, and its name. Children inherit sockets, and process ids wrap around.
+/// The oldest process that has one of these sockets, and its name. Children inherit sockets, and process ids
+/// wrap around.
 fn holder(inodes: &BTreeSet<u64>) -> Option<(u32, String)> {
     let pids = std::fs::read_dir("/proc")
         .ok()?

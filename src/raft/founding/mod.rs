@@ -10,8 +10,8 @@
 //! - A [`FoundingRecord`] is durable before any reply that depends on it is sent: the caller takes it with
 //!   [`Founding::unsaved`] after every call, and saves it first.
 //! - Peers with different lists never count towards each other's majority. The refusal shows both lists.
-//! - A configuration is proposed only while no listed peer that answers is a member of a cluster; if one is, the
-//!   outcome is to join it ([`FoundingOutcome::Join`]) or to refuse ([`FoundingOutcome::Refuse`]).
+//! - A configuration is proposed only while no listed peer that answers is a member of a cluster; if one is,
+//!   the outcome is to join it ([`FoundingOutcome::Join`]) or to refuse ([`FoundingOutcome::Refuse`]).
 //! - A late peer learns the chosen plan from any peer that knows it. If it is in the plan it starts with it,
 //!   otherwise it joins.
 //!
@@ -166,8 +166,8 @@ impl Founding {
         }
     }
 
-    /// The record, if it changed since it was last taken. It must be durable before anything that the last call
-    /// returned is sent.
+    /// The record, if it changed since it was last taken. It must be durable before anything that the last
+    /// call returned is sent.
     pub fn unsaved(&mut self) -> Option<FoundingRecord> {
         std::mem::take(&mut self.dirty).then(|| self.record.clone())
     }

@@ -1,7 +1,7 @@
 //! The initial configuration that founders agree on, and the Paxos state that each of them persists.
 //!
-//! Both are written as text into `founding.json` and travel between peers; peer ids and addresses are text here
-//! and become [`Member`]s when Raft starts. Whatever comes from the wire or the disk goes through
+//! Both are written as text into `founding.json` and travel between peers; peer ids and addresses are text
+//! here and become [`Member`]s when Raft starts. Whatever comes from the wire or the disk goes through
 //! [`FoundingPlan::check`] before it is used.
 
 use libp2p::PeerId;

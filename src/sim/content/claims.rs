@@ -1,4 +1,5 @@
-//! Plain pins and files as claims on the same content. What was asked for is kept in a map, and the state has to agree.
+//! Plain pins and files as claims on the same content. What was asked for is kept in a map, and the state has
+//! to agree.
 
 use super::board::Board;
 use super::{blocks, cid_of, CheckResult, Content, ContentSim};

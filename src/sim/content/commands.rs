@@ -146,7 +146,8 @@ impl ContentSim {
         Ok(())
     }
 
-    /// Gives the folder's files pins with at least its number of copies. Its own pin goes when the guard agrees.
+    /// Gives the folder's files pins with at least its number of copies. Its own pin goes when the guard
+    /// agrees.
     fn begin_split(&mut self) -> CheckResult {
         let folder = self.claims.get(&(FOLDER, Claim::File)).copied();
         let Some(factors) = folder.filter(|_| self.split.is_none()) else { return Ok(()) };

@@ -1,8 +1,9 @@
-//! The content of a cluster: claims, holders, damaged copies, full disks, and every command that gives up a copy.
+//! The content of a cluster: claims, holders, damaged copies, full disks, and every command that gives up a
+//! copy.
 //!
-//! The log is taken as given (the rest of the simulator tests it), so there is one state machine. That, the allocator,
-//! the guard with its verifications and the tracker's plan are the code that ships; `leader` calls them in the order in
-//! which a peer does, and `board` stands in for disks and IPFS.
+//! The log is taken as given (the rest of the simulator tests it), so there is one state machine. That, the
+//! allocator, the guard with its verifications and the tracker's plan are the code that ships; `leader` calls
+//! them in the order in which a peer does, and `board` stands in for disks and IPFS.
 //!
 //! The invariant: claimed content with an intact copy on a live board never loses its last copy, and returns
 //! to its replication factor in as many zones as possible. The one exception is a fault that hits the

@@ -1,7 +1,8 @@
 //! Peers that find each other, in any order of starts, crashes, lost disks, partitions and writes.
 //!
-//! The rules ([`Survey`]) and the state machines are those that ship. Raft is reduced to its contract: an entry commits if its
-//! proposer reaches a majority, and the other members apply it later, or never. Peers act on the survey of their previous turn.
+//! The rules ([`Survey`]) and the state machines are those that ship. Raft is reduced to its contract: an
+//! entry commits if its proposer reaches a majority, and the other members apply it later, or never. Peers
+//! act on the survey of their previous turn.
 
 mod tests;
 

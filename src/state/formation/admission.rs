@@ -133,7 +133,8 @@ impl Profiles {
 
     pub(super) fn remove(&mut self, member: &Member) {
         let peer = member.peer_id.to_string();
-        // A peer that returns with an empty folder is admitted under its new Raft id before the old one is removed.
+        // A peer that returns with an empty folder is admitted under its new Raft id before the old one is
+        // removed.
         let is_returning = self.peers.get(&peer).is_some_and(|record| record.raft_id != member.raft_id);
         if self.peers.is_empty() || is_returning {
             return;

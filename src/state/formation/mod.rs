@@ -120,7 +120,8 @@ pub(super) fn after_recovery(txn: &mut Transaction) -> Result<()> {
 pub enum FormationChange {
     /// A member records its configuration; without a `crdt` section it has no profile.
     Declare { peer: String, raft_id: RaftId, profile: Option<TrustProfile> },
-    /// Checks a newcomer before it is added. Its profile counts at once, so that two newcomers are checked against each other.
+    /// Checks a newcomer before it is added. Its profile counts at once, so that two newcomers are checked
+    /// against each other.
     Admit { peer: String, raft_id: RaftId, profile: TrustProfile },
     /// The member is leaving voluntarily, so its removal does not bar it from rejoining.
     Leave(String),

@@ -32,8 +32,8 @@ pub fn recoveries(store: &dyn StateStore) -> Result<Vec<Recovery>> {
 }
 
 impl StateMachine {
-    /// Makes `us` the only member and voter, remembers every other Raft id as removed, and writes down what this state
-    /// was recovered from.
+    /// Makes `us` the only member and voter, remembers every other Raft id as removed, and writes down what
+    /// this state was recovered from.
     ///
     /// # Errors
     /// A disk error; nothing was written.

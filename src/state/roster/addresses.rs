@@ -1,8 +1,8 @@
 //! The addresses of share links that were restored from a backup.
 //!
-//! A link's address is derived from its id and the cluster's secret, and a restored cluster has another secret. So the state
-//! holds, for each such link, the XOR of its old proof and the one that it would have here. That reveals neither, and
-//! changing the secret still ends every address.
+//! A link's address is derived from its id and the cluster's secret, and a restored cluster has another
+//! secret. So the state holds, for each such link, the XOR of its old proof and the one that it would have
+//! here. That reveals neither, and changing the secret still ends every address.
 
 use crate::codec::FORMAT;
 use crate::draft::Transaction;

@@ -60,7 +60,8 @@ impl Roster {
         Some(self.rights.roles.get(key).copied().unwrap_or(Role::of(user.read_only)))
     }
 
-    /// The role of a token, which is never more than that of its user, and its scope. `None` if there is no such token.
+    /// The role of a token, which is never more than that of its user, and its scope. `None` if there is no
+    /// such token.
     pub fn token_rights(&self, key: &str) -> Option<(Role, Option<TokenScope>)> {
         let token = self.tokens.get(key)?;
         let role = token.user.as_ref().map_or(Some(Role::Admin), |(user, _)| self.role(user))?;

@@ -1,10 +1,12 @@
-//! A snapshot as a read-only [`StateStore`], so that whatever reads the state can read it at one position of the log.
+//! A snapshot as a read-only [`StateStore`], so that whatever reads the state can read it at one position of
+//! the log.
 
 use super::{Applied, RowState, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 
-/// The replicated tables as they were at one moment. It holds a read transaction, so keep it no longer than necessary.
+/// The replicated tables as they were at one moment. It holds a read transaction, so keep it no longer than
+/// necessary.
 pub struct FrozenState {
     source: Mutex<Box<dyn SnapshotSource>>,
     counts: [u64; Table::ALL.len()],

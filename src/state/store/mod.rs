@@ -1,10 +1,10 @@
 //! All durable state of the cluster, in two LMDB environments.
 //!
-//! *log*: Raft entries, hard state, snapshot mark, this directory's Raft id; every [`LogStore::append`] is one
-//! durable commit (two flushes). *state*: pins, members, local tracker records, applied index in the same
-//! transaction; committed lazily, with what is not yet committed kept in an in-memory overlay that every
-//! read sees. The state may lag the log, never lead it; the log is truncated only below the state's
-//! *durable* applied index, so a crash costs a replay, never a pin.
+//! *log*: Raft entries, hard state, snapshot mark, this directory's Raft id; every [`LogStore::append`] is
+//! one durable commit (two flushes). *state*: pins, members, local tracker records, applied index in the same
+//! transaction; committed lazily, with what is not yet committed kept in an in-memory overlay that every read
+//! sees. The state may lag the log, never lead it; the log is truncated only below the state's *durable*
+//! applied index, so a crash costs a replay, never a pin.
 //!
 //! The traits here have two implementations: `lmdb` for production, and `memory` for the simulator.
 
@@ -132,7 +132,8 @@ pub trait SnapshotSource: Send {
     fn applied(&self) -> Applied;
     /// The next rows, at most about `max_bytes`; empty at the end.
     fn next(&mut self, max_bytes: usize) -> Result<Vec<(Table, Vec<u8>, Vec<u8>)>>;
-    /// At most `limit` rows of one table, from the key `start` on. Not to be mixed with [`SnapshotSource::next`].
+    /// At most `limit` rows of one table, from the key `start` on. Not to be mixed with
+    /// [`SnapshotSource::next`].
     fn rows_from(&self, table: Table, start: &[u8], limit: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>>;
 }
 

@@ -152,8 +152,9 @@ impl Overlay {
         self.durable
     }
 
-    /// Rows and bytes (about) waiting in the active layer. Those of [`Table::Meta`] count three times: the ids of a large tree are
-    /// scattered over its pages, and a commit holds every page that it changes in memory.
+    /// Rows and bytes (about) waiting in the active layer. Those of [`Table::Meta`] count three times: the
+    /// ids of a large tree are scattered over its pages, and a commit holds every page that it changes in
+    /// memory.
     pub(super) fn waiting(&self) -> (usize, usize) {
         (self.active.rows + 2 * self.active.tables[slot(Table::Meta)].len(), self.active.bytes)
     }

@@ -361,8 +361,8 @@ impl PageFile {
         &self.path
     }
 
-    /// Verifies everything and hands out the rows: table, key, value. `first` are the tables that come first, in this
-    /// order; others follow by name.
+    /// Verifies everything and hands out the rows: table, key, value. `first` are the tables that come first,
+    /// in this order; others follow by name.
     pub fn walk(&self, first: &[&str], rows: &mut dyn FnMut(&str, &[u8], &[u8])) -> PageReport {
         self.walk_only(first, &|_| true, rows)
     }

@@ -1,5 +1,5 @@
-//! The bytes of every command, outcome and row. Peers of other releases read them, and the digest is taken over them: a line
-//! of `bytes.txt` may be added and is never changed.
+//! The bytes of every command, outcome and row. Peers of other releases read them, and the digest is taken
+//! over them: a line of `bytes.txt` may be added and is never changed.
 
 use super::*;
 use data_encoding::HEXLOWER;

@@ -46,8 +46,8 @@ pub struct ImportOptions {
     pub allocations: Option<Vec<PeerId>>,
     /// Fewest and most copies where the file says nothing (or 0): the cluster's default.
     pub default_replication: (i32, i32),
-    /// Only these holders are taken over from the file, when given; a pin that has none of them left is allocated
-    /// anew by the cluster.
+    /// Only these holders are taken over from the file, when given; a pin that has none of them left is
+    /// allocated anew by the cluster.
     pub keep_holders: Option<BTreeSet<PeerId>>,
     /// Continue after an invalid pin, and list it in the report instead of failing.
     pub keep_going: bool,

@@ -188,7 +188,8 @@ impl<'d> TreeEditor<'d> {
         self.attach(Node { folder: REMOVED, ..node }, false)
     }
 
-    /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full folder.
+    /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full
+    /// folder.
     pub(super) fn finish(mut self) -> ApplyResult<Vec<Event>> {
         for (id, before) in &self.sizes {
             let Some(node) = self.txn.node(*id)?.filter(|node| node.used() > *before) else { continue };

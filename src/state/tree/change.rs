@@ -1,4 +1,5 @@
-//! The tree's command: a list of operations that succeed or fail together. Replacing a file is a `Remove` and a `Put`.
+//! The tree's command: a list of operations that succeed or fail together. Replacing a file is a `Remove` and
+//! a `Put`.
 //!
 //! These types are serialized as is, so new variants must go at the end.
 
@@ -43,7 +44,8 @@ pub struct ExpectedEntry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
-    /// Adds an entry under a free name. `rebuilds` means that its folder is being reassembled, and keeps its CID and time.
+    /// Adds an entry under a free name. `rebuilds` means that its folder is being reassembled, and keeps its
+    /// CID and time.
     Put {
         folder: EntryId,
         key: Vec<u8>,
@@ -70,7 +72,8 @@ pub enum Op {
     Purge,
     /// Creates the pin of this record for the entries that follow, unless it exists.
     Keep(Vec<u8>),
-    /// Before [`version::CLAIMS`]: deletes a batch of the entries that need this pin, which is about to be removed.
+    /// Before [`version::CLAIMS`]: deletes a batch of the entries that need this pin, which is about to be
+    /// removed.
     Erase(StoredCid),
     /// Gives a batch of the files that a folder's pin keeps pins of their own.
     Split(StoredCid),
@@ -103,15 +106,16 @@ pub enum Op {
     End(EntryId, ClaimEnd),
     /// Gives an entry another pin, or none.
     Rekeep(EntryId, Option<StoredCid>),
-    /// Changes the pins behind a keeper, if they are still `from`, and if [`LeaderNote::Review`] is still `review` where that is given.
+    /// Changes the pins behind a keeper, if they are still `from`, and if [`LeaderNote::Review`] is still
+    /// `review` where that is given.
     Rebundle {
         keeper: StoredCid,
         from: Box<Bundle>,
         to: Box<Bundle>,
         review: Option<Vec<u8>>,
     },
-    /// Sets the number of copies that the entries of a pin need, and adds holders. It lowers the number only if
-    /// [`LeaderNote::Review`] is still `review`.
+    /// Sets the number of copies that the entries of a pin need, and adds holders. It lowers the number only
+    /// if [`LeaderNote::Review`] is still `review`.
     Recount {
         cid: StoredCid,
         factors: ReplicationFactors,
@@ -124,10 +128,11 @@ pub enum Op {
         request: u64,
         is_replaced: bool,
     },
-    /// Takes a link off the list of [`links`](crate::links()) for the entry that replaces it. Refused if it was revoked.
+    /// Takes a link off the list of [`links`](crate::links()) for the entry that replaces it. Refused if it
+    /// was revoked.
     AdoptLink(EntryId),
-    /// What the rest of this command removes is [protected](Retention::is_protected). This and the following need
-    /// [`version::ROLES`].
+    /// What the rest of this command removes is [protected](Retention::is_protected). This and the following
+    /// need [`version::ROLES`].
     Protect,
     /// Takes bytes off the allowance of an upload link.
     Spend(EntryId, u64),

@@ -185,7 +185,8 @@ impl TreeEditor<'_> {
         self.restrict(&mut path)
     }
 
-    /// In a restricted folder an added entry has no public mark, and in a private one it becomes an ordinary file.
+    /// In a restricted folder an added entry has no public mark, and in a private one it becomes an ordinary
+    /// file.
     pub(super) fn restrict(&mut self, path: &mut NodePath) -> ApplyResult<()> {
         if path.area() != ROOT || path.access().is_none() || path.node.terms.claim.added().is_none() {
             return Ok(());

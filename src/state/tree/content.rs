@@ -1,7 +1,8 @@
 //! The tree as a reason to keep a pin.
 //!
-//! A pin that only the tree needs is an ordinary record with `only_requested` set and no requests, so allocation, failover and
-//! status treat it like any other. From cluster version 10 on, the entries of a pin are one of its [claims](crate::ClaimShares).
+//! A pin that only the tree needs is an ordinary record with `only_requested` set and no requests, so
+//! allocation, failover and status treat it like any other. From cluster version 10 on, the entries of a pin
+//! are one of its [claims](crate::ClaimShares).
 
 use super::apply::{refuse, TreeEditor};
 use super::{

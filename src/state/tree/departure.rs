@@ -1,5 +1,6 @@
-//! What the removal of a user does to the tree. It happens in the same log entry, so that the next user of that name inherits
-//! nothing. Adding a user does the same, since a restore or an earlier release may have left the name behind.
+//! What the removal of a user does to the tree. It happens in the same log entry, so that the next user of
+//! that name inherits nothing. Adding a user does the same, since a restore or an earlier release may have
+//! left the name behind.
 
 use super::{rows, Entry, EntryKind, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
 use crate::draft::Transaction;

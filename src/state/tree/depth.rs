@@ -1,7 +1,7 @@
 //! Whether the contents of a folder stay within [`MAX_DEPTH`] at another place.
 //!
-//! A folder's recorded height is only an upper bound, because keeping it exact would have every removal read all its siblings.
-//! Folders are read only where that bound is too high.
+//! A folder's recorded height is only an upper bound, because keeping it exact would have every removal read
+//! all its siblings. Folders are read only where that bound is too high.
 
 use super::{Lookup, Node};
 use crate::version;

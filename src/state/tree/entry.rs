@@ -53,8 +53,8 @@ pub struct Entry {
     pub body: EntryKind,
     /// A folder has it only while it is exactly as it was added.
     pub content: Option<ContentRef>,
-    /// The pin that keeps the content: its own, or that of the folder it was added with. [`Lookup::bundle`](super::Lookup::bundle)
-    /// tells whether another pin has taken over.
+    /// The pin that keeps the content: its own, or that of the folder it was added with.
+    /// [`Lookup::bundle`](super::Lookup::bundle) tells whether another pin has taken over.
     pub keeper: Option<StoredCid>,
     /// A preview image with its own pin. Only the CID is stored here, because witnesses have these records.
     pub preview: Option<StoredCid>,

@@ -1,4 +1,5 @@
-//! Moving the expiries of entries, which a [timer](crate::timers) does after a clock has been set. Dates are seconds since 1970.
+//! Moving the expiries of entries, which a [timer](crate::timers) does after a clock has been set. Dates are
+//! seconds since 1970.
 
 use super::apply::TreeEditor;
 use super::{Claim, Entry, EntryId, Lookup as _, LINKED};

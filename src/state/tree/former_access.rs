@@ -1,7 +1,8 @@
-//! The permissions that a top-level folder had before they were changed. They tell who has seen the former names in it.
+//! The permissions that a top-level folder had before they were changed. They tell who has seen the former
+//! names in it.
 //!
-//! They are recorded as the move of an entry that does not exist, so they expire with the moves that they concern, and
-//! every release can apply them.
+//! They are recorded as the move of an entry that does not exist, so they expire with the moves that they
+//! concern, and every release can apply them.
 
 use super::{EntryId, FormerPlace, MoveHistory, Node, Op, OwnSettings, Tree, ROOT};
 use pinfold_base::error::Result;

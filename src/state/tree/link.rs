@@ -1,4 +1,5 @@
-//! What a share link has besides its target: its author, a password, an allowance for uploads, and the entry that it follows.
+//! What a share link has besides its target: its author, a password, an allowance for uploads, and the entry
+//! that it follows.
 //!
 //! These types are serialized as is, so their fields must not change.
 

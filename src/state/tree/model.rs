@@ -1,5 +1,5 @@
-//! The shape of the tree as one plain map, against which the simulator checks every peer. It covers where entries are, and
-//! which changes are refused; [`TreeAudit`] covers totals and indexes.
+//! The shape of the tree as one plain map, against which the simulator checks every peer. It covers where
+//! entries are, and which changes are refused; [`TreeAudit`] covers totals and indexes.
 
 use super::{is_area, EntryId, ExpectedEntry, Op, TreeAudit, TreeChange, DISCARDED, REMOVED, ROOT};
 use crate::store::{StateStore, Table};

@@ -294,8 +294,8 @@ pub trait Lookup {
         Ok((!self.is_private(path)?).then_some(added))
     }
 
-    /// Whether something is in a user's private folder, or may have come from one. Before cluster version 12, every
-    /// restricted folder counts as that.
+    /// Whether something is in a user's private folder, or may have come from one. Before cluster version 12,
+    /// every restricted folder counts as that.
     fn is_private(&self, path: &NodePath) -> Result<bool> {
         if !self.is_restricted(path)? {
             return Ok(false);

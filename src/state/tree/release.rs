@@ -10,7 +10,8 @@ use cid::Cid;
 use libp2p::PeerId;
 
 impl NodePath {
-    /// Whether its content must be kept: it is in the tree, in a link, or in Removed without having been unpinned.
+    /// Whether its content must be kept: it is in the tree, in a link, or in Removed without having been
+    /// unpinned.
     pub fn is_promised(&self) -> bool {
         [ROOT, REMOVED, LINKED].contains(&self.area())
             && !self.nodes().any(|node| node.terms.claim.is_unpinned())

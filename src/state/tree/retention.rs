@@ -1,6 +1,7 @@
 //! How long something stays in Removed, and whose quota it counts towards there.
 //!
-//! The time is recorded when an entry is removed, so that a shorter setting affects only what is removed later.
+//! The time is recorded when an entry is removed, so that a shorter setting affects only what is removed
+//! later.
 
 use super::apply::TreeEditor;
 use super::{EntryId, Lookup as _, NodePath};
@@ -54,8 +55,8 @@ impl TreeEditor<'_> {
         Ok(self.write(&folder)?)
     }
 
-    /// Counts what a restore has put into Removed in the history of its folder, even beyond the quota. Returns the charge,
-    /// unless that folder is gone.
+    /// Counts what a restore has put into Removed in the history of its folder, even beyond the quota.
+    /// Returns the charge, unless that folder is gone.
     pub(super) fn charge_restored(&mut self, stay: Retention) -> ApplyResult<Option<(EntryId, u64)>> {
         let Some((id, bytes)) = stay.charge else { return Ok(None) };
         let Some(mut folder) = self.txn.node(id)? else { return Ok(None) };

@@ -50,7 +50,8 @@ fn last_place(removed: &NodePath) -> Option<RemovalOrigin> {
     Some(RemovalOrigin { folder, ..removed.removed_from()? })
 }
 
-/// Whether `new` continues the entry `old`. If that is deleted for good, `shared_at` stands for its last place.
+/// Whether `new` continues the entry `old`. If that is deleted for good, `shared_at` stands for its last
+/// place.
 pub fn continues(
     state: &impl Lookup,
     new: &NodePath,

@@ -1,7 +1,8 @@
 //! The tree in an export.
 //!
-//! ipfs-cluster and older releases read exports too, and refuse any line that is not a pin. So the tree's records travel in an
-//! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
+//! ipfs-cluster and older releases read exports too, and refuse any line that is not a pin. So the tree's
+//! records travel in an extra field, `tree`, of the first lines, folders before their contents. If the pins
+//! run out first, the last one is repeated.
 
 use super::{
     Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
@@ -69,7 +70,8 @@ impl EntryRecord {
         Ok(entry.is_folder() || entry.content.is_some())
     }
 
-    /// The operations that give the entry its [`EntryTerms`] once it has been put, as far as the cluster version has them.
+    /// The operations that give the entry its [`EntryTerms`] once it has been put, as far as the cluster
+    /// version has them.
     pub fn terms(&self, tree: &Tree) -> Result<Vec<Op>> {
         let id = self.entry.id;
         let mut ops = Vec::new();

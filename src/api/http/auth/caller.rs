@@ -1,6 +1,7 @@
 //! An authenticated caller, and whether their login is still valid.
 //!
-//! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a [`LoginLease`].
+//! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a
+//! [`LoginLease`].
 
 use super::token::{self, RevocationStamp, Session, TokenPayload};
 use super::{Account, LoginState};

@@ -1,4 +1,5 @@
-//! Who may talk to an API: the cluster's users and named tokens, and the users of the API's own section of service.json.
+//! Who may talk to an API: the cluster's users and named tokens, and the users of the API's own section of
+//! service.json.
 //!
 //! A request with valid [`credentials`] yields a [`Caller`]. Passwords are compared in constant time, behind
 //! a flood-resistant [`throttle`]. Sessions and the tokens of `POST /token` are JWTs ([`token`]), which a
@@ -53,7 +54,8 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthError {
     pub error: Error,
-    /// The status to answer with: 401, 403, 429 when too many passwords are being checked, or 503 when this board cannot tell.
+    /// The status to answer with: 401, 403, 429 when too many passwords are being checked, or 503 when this
+    /// board cannot tell.
     pub status: StatusCode,
     /// The refused user, if authenticated.
     pub user: Option<String>,
@@ -216,8 +218,9 @@ impl Auth {
         self.logins.is_suspended.load(Ordering::Relaxed)
     }
 
-    /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a Kubo behind the
-    /// proxy, must get through where no login is required. With `any_user`, unknown names count too.
+    /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a
+    /// Kubo behind the proxy, must get through where no login is required. With `any_user`, unknown names
+    /// count too.
     pub fn recognises(&self, presented: &PresentedCredentials, any_user: bool) -> bool {
         let is_user = |name: &str| {
             any_user || self.logins.accounts.roster().is_ok_and(|all| all.users.contains_key(&fold(name)))

@@ -11,8 +11,8 @@
 //!
 //! Requests with the same credentials from one address share a check.
 //!
-//! It must never: keep a password, remember a wrong one, or end a check because the client hung up (an attacker who
-//! hangs up would otherwise have as many checks at once as connections).
+//! It must never: keep a password, remember a wrong one, or end a check because the client hung up (an
+//! attacker who hangs up would otherwise have as many checks at once as connections).
 
 use futures::channel::oneshot;
 use futures::future::{FutureExt as _, Shared, WeakShared};

@@ -1,4 +1,5 @@
-//! `cat`, `get`, `ls`: files and folders, read by the same code that serves `GET /ipfs/…` ([`unixfs`], [`TarWriter`]).
+//! `cat`, `get`, `ls`: files and folders, read by the same code that serves `GET /ipfs/…` ([`unixfs`],
+//! [`TarWriter`]).
 
 use super::call::NodeCall;
 use super::path::{follow, resolve, Path};

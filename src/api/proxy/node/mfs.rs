@@ -1,6 +1,7 @@
 //! `ipfs files` on the cluster's file tree, with Kubo's CIDs, and its messages where programs match on them.
 //!
-//! Every change is committed before it is answered, so `flush` only computes a CID. What is replaced or removed can be restored.
+//! Every change is committed before it is answered, so `flush` only computes a CID. What is replaced or
+//! removed can be restored.
 
 use super::call::{Form, NodeCall};
 use super::reply::Reply;

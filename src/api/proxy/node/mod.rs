@@ -19,8 +19,8 @@
 //! real one. Anything that Kubo supports and this node does not (unverifiable hashes, oversized blocks,
 //! pubsub, raw DHT queries) gets a one-sentence error in Kubo's format, and is never silently ignored.
 //!
-//! It must never: pin or unpin (that is the cluster's), hold a file, an archive or a DAG in memory, wait without the
-//! client's deadline or the node's own, or panic on anything a client sends.
+//! It must never: pin or unpin (that is the cluster's), hold a file, an archive or a DAG in memory, wait
+//! without the client's deadline or the node's own, or panic on anything a client sends.
 
 pub(super) mod archive;
 mod block;

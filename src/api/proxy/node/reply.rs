@@ -1,9 +1,9 @@
 //! Kubo's response formats.
 //!
 //! One object (`application/json`, the body a chunk and a newline), lines (`X-Chunked-Output: 1`) or bytes
-//! (`X-Stream-Output: 1`, with `X-Content-Length` where it is known). An error before the first byte is status 500 and
-//! `{"Message":…,"Code":0,"Type":"error"}`; a later one ends the body with the trailer `X-Stream-Error`. What a client
-//! got wrong is plain text, 400, 404 or 405.
+//! (`X-Stream-Output: 1`, with `X-Content-Length` where it is known). An error before the first byte is
+//! status 500 and `{"Message":…,"Code":0,"Type":"error"}`; a later one ends the body with the trailer
+//! `X-Stream-Error`. What a client got wrong is plain text, 400, 404 or 405.
 //!
 //! Lines that are ready are batched, up to [`BATCH_BYTES`] bytes. Nothing else is buffered, and the source is
 //! polled only as the client reads, which provides back-pressure.

@@ -1,5 +1,5 @@
-//! The parts of an uploaded form, one at a time: whole when they are small (a block), as a stream when they are not (an
-//! archive).
+//! The parts of an uploaded form, one at a time: whole when they are small (a block), as a stream when they
+//! are not (an archive).
 
 use super::call::Form;
 use crate::multipart::{boundary, is_form, parts};

@@ -1,4 +1,5 @@
-//! The members of an archive. They are listed once, so that a folder may change while its archive is being sent.
+//! The members of an archive. They are listed once, so that a folder may change while its archive is being
+//! sent.
 
 use super::{names, records};
 use crate::http::memory::{times, RequestMemory, ARCHIVE};

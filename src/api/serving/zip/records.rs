@@ -1,7 +1,8 @@
 //! The records of a ZIP archive, as in PKWARE's APPNOTE 6.3. ZIP64 is used only where a number needs it.
 //!
-//! Content is deflated into *stored blocks* (RFC 1951, 3.2.4), which compress nothing. Their length is known in advance, and
-//! they mark their own end, so that a program can read the archive from a pipe although sizes follow the content.
+//! Content is deflated into *stored blocks* (RFC 1951, 3.2.4), which compress nothing. Their length is known
+//! in advance, and they mark their own end, so that a program can read the archive from a pipe although sizes
+//! follow the content.
 
 use super::plan::ZipMember;
 use bstr::ByteSlice as _;

@@ -114,7 +114,8 @@ pub struct PinListReader {
     /// An item that the splitter returned while a row was still open.
     behind: Option<ListItem>,
     table: Option<CsvTable>,
-    /// Lines before the first pin, with what is wrong with them. Those without a fault are a title if a pin follows.
+    /// Lines before the first pin, with what is wrong with them. Those without a fault are a title if a pin
+    /// follows.
     above: Vec<(NumberedLine, Option<String>)>,
     /// Whether the title is over: a pin was found, or too many other lines.
     begun: bool,

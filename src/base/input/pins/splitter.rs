@@ -477,8 +477,8 @@ mod tests {
 
     const CID: &str = "QmegC4srqQjb99iuoL7fzcUeXG6TYPeXUsW2WXEbpmVa7o";
 
-    /// What is found in a list that comes in pieces of `step` bytes: `line:bytes`, `line:key=bytes`, `line~text` or
-    /// `line!why`.
+    /// What is found in a list that comes in pieces of `step` bytes: `line:bytes`, `line:key=bytes`,
+    /// `line~text` or `line!why`.
     fn cut_in(text: &[u8], step: usize) -> Vec<String> {
         let (mut cutter, mut found) = (ListSplitter::default(), Vec::new());
         let mut pieces = text.chunks(step);

@@ -1,7 +1,7 @@
 //! Tables, as spreadsheets and databases save them.
 //!
-//! A table has one separator, and its columns mean the same in each row. Both come from the heading, if that has a column for
-//! CIDs, else from the first row with a CID.
+//! A table has one separator, and its columns mean the same in each row. Both come from the heading, if that
+//! has a column for CIDs, else from the first row with a CID.
 //!
 //! RFC 4180 parsing is left to csv-core. The `csv` crate on top of it does not fit: it reads from a blocking
 //! source and keeps reading while a quote is open. Our input arrives in chunks, and an unclosed quote must

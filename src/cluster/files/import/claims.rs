@@ -1,4 +1,5 @@
-//! The pins that keep restored entries. Like an upload, each entry claims its pin in the commit that places it.
+//! The pins that keep restored entries. Like an upload, each entry claims its pin in the commit that places
+//! it.
 
 use super::{ChangeKind, MergeChange, MergeTarget, SavedContent, SavedEntry, TreeMerge};
 use crate::files::pins::claim_check::needs_pin;

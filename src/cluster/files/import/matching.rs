@@ -42,7 +42,8 @@ fn is_twin(saved: &Entry, present: &Entry, has_its_name: bool) -> bool {
 }
 
 impl Files {
-    /// Whether a backup is of this cluster. A recovery changes the id, on either side, but keeps the accounts.
+    /// Whether a backup is of this cluster. A recovery changes the id, on either side, but keeps the
+    /// accounts.
     fn is_own_backup(&self, rules: &TreeRules) -> Result<bool> {
         let ids = self.service.local.cluster_ids()?;
         Ok(ids.iter().any(|id| *id == rules.cluster || rules.ancestors.contains(id)))

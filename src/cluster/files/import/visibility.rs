@@ -1,4 +1,5 @@
-//! Which entries of a backup may be named to an admin: those that they could read then, and can read wherever they are now.
+//! Which entries of a backup may be named to an admin: those that they could read then, and can read wherever
+//! they are now.
 
 use super::{MergeTarget, TreeMerge};
 use crate::files::Files;

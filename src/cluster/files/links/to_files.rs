@@ -1,5 +1,5 @@
-//! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to an entry, or a copy, which
-//! keeps its content until the link ends.
+//! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to an
+//! entry, or a copy, which keeps its content until the link ends.
 
 use super::addresses::check_life;
 use crate::files::rights::access::audited;

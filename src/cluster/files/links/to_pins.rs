@@ -1,4 +1,5 @@
-//! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and reads none of it.
+//! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and
+//! reads none of it.
 
 use crate::files::{Files, LinkOptions};
 use pinfold_base::clock::Timestamp;

@@ -2,8 +2,8 @@
 //! pin of their own. Content that no board has any more is then reported as lost, like the content of any
 //! other pin.
 //!
-//! Every scrub asks for a check, and so does the upgrade to the first cluster version that has it. It reads each entry once
-//! or twice, and the folder blocks of added folders that have changed, but no file.
+//! Every scrub asks for a check, and so does the upgrade to the first cluster version that has it. It reads
+//! each entry once or twice, and the folder blocks of added folders that have changed, but no file.
 
 use crate::files::Files;
 use cid::Cid;

@@ -91,7 +91,8 @@ impl Files {
         entry.keeper.map_or(Ok(None), |keeper| self.service.local.find(&self.tree.bundle(&keeper.0)?.pin.0))
     }
 
-    /// The pins behind a node, or some of them for a large folder that has changed; `None` if a file there has no pin.
+    /// The pins behind a node, or some of them for a large folder that has changed; `None` if a file there
+    /// has no pin.
     fn pins_of(&self, node: &Node) -> Result<Option<Vec<Pin>>> {
         let mut keepers = BTreeSet::new();
         let below = self.tree.walk(node.id).take(if node.content.is_some() { 0 } else { SAMPLE });
@@ -145,7 +146,8 @@ impl Files {
         has_copy
     }
 
-    /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each board.
+    /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each
+    /// board.
     pub(in crate::files) async fn summaries_of(&self, pins: &[Pin]) -> Vec<ReplicaSummary> {
         let (consensus, mut asked) = (self.service.local.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
         let members = consensus.members();

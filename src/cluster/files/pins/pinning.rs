@@ -19,7 +19,8 @@ use pinfold_state::{mark_in, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 pub(in crate::files) const ATTEMPTS: usize = 10;
 
 impl Files {
-    /// Refuses to pin what the viewer may not see, or to give a public mark to what the viewer may not change. Blocks.
+    /// Refuses to pin what the viewer may not see, or to give a public mark to what the viewer may not
+    /// change. Blocks.
     pub(crate) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
         self.check_cid(cid)?;
         self.check_bundled(cid)?;
@@ -64,8 +65,8 @@ impl Files {
         }
     }
 
-    /// Pins as the REST API does: it changes the plain pin if there is one, or else the added entries of the CID, or else makes
-    /// a plain pin.
+    /// Pins as the REST API does: it changes the plain pin if there is one, or else the added entries of the
+    /// CID, or else makes a plain pin.
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
         self.service.local.check_writable()?;
         if self.service.local.has_claims()
@@ -108,8 +109,9 @@ impl Files {
         self.service.network.resolve_for_pin(path, options).await
     }
 
-    /// Changes the added entries of a CID that has no plain pin; `None` if there are none that the viewer may change. After an
-    /// upload, which never shortens an expiry, `uploaded_to` names the boards that have received it.
+    /// Changes the added entries of a CID that has no plain pin; `None` if there are none that the viewer may
+    /// change. After an upload, which never shortens an expiry, `uploaded_to` names the boards that have
+    /// received it.
     pub(crate) async fn repin(
         &self,
         cid: Cid,

@@ -1,4 +1,5 @@
-//! The leader makes pins match what their entries need: their numbers of copies, and no content that was deleted for good.
+//! The leader makes pins match what their entries need: their numbers of copies, and no content that was
+//! deleted for good.
 
 use crate::files::Files;
 use cid::Cid;
@@ -18,7 +19,8 @@ struct PinRequirement {
     pin: Box<Pin>,
     /// The required number of copies, if it differs from the current one.
     factors: Option<ReplicationFactors>,
-    /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a restricted folder.
+    /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a
+    /// restricted folder.
     is_mixed: bool,
     /// It is the pin of a folder that has changed, and may keep files that are gone.
     is_outdated: bool,
@@ -41,7 +43,8 @@ struct PinUsage {
     has_strays: bool,
     /// One of its files is in Removed.
     has_removed: bool,
-    /// The folders that have all of the pin's content, each with its number of copies unless that differs within it.
+    /// The folders that have all of the pin's content, each with its number of copies unless that differs
+    /// within it.
     whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
 }
 
@@ -150,8 +153,8 @@ impl Files {
         let is_mixed =
             may_change && (users.wanted_copies.len() > 1 && !is_all_needed || is_scattered || is_withheld);
         let is_outdated = may_change && !users.is_whole;
-        // The default is a setting of whichever board leads, so it never lowers a number. Nor does it overrule a `pin add` that
-        // an earlier release applied to the file.
+        // The default is a setting of whichever board leads, so it never lowers a number. Nor does it
+        // overrule a `pin add` that an earlier release applied to the file.
         let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {
             requested
         } else if users.is_explicit || is_own || users.is_recorded {

@@ -28,8 +28,8 @@ impl Files {
         keepers.into_iter().map(|keeper| Ok((StoredCid(keeper), self.tree.bundle(&keeper)?))).collect()
     }
 
-    /// Whether a pin is being replaced by one other, or is replacing one. A pin that waits to be split can still be pruned,
-    /// since the deleted file may be the damaged one that holds up the split.
+    /// Whether a pin is being replaced by one other, or is replacing one. A pin that waits to be split can
+    /// still be pruned, since the deleted file may be the damaged one that holds up the split.
     pub(in crate::files) fn is_being_replaced(&self, pin: &Cid) -> Result<bool> {
         Ok(self.bundles_of(pin)?.iter().any(|(_, bundle)| !bundle.is_settled() && !bundle.is_splitting()))
     }

@@ -21,8 +21,8 @@ use pinfold_state::{Pin, RequestId};
 const MAX_NAMED: usize = 100;
 
 impl Files {
-    /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the entries of that name.
-    /// Returns the pin as it was and, if it has files, what became of them.
+    /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the
+    /// entries of that name. Returns the pin as it was and, if it has files, what became of them.
     pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<UnpinOutcome>)> {
         let ended = self.end_pin_and_requests(cid).await?;
         // The answer may have come from the leader, but this peer has applied the unpin.
@@ -75,7 +75,8 @@ impl Files {
         }
     }
 
-    /// The ids of the links that keep a pin, as far as the viewer may know them; and whether no file keeps it too.
+    /// The ids of the links that keep a pin, as far as the viewer may know them; and whether no file keeps it
+    /// too.
     async fn links_keeping(&self, cid: Cid) -> Result<(Vec<String>, bool)> {
         let files = self.clone();
         runtime::unblock(move || {
@@ -141,7 +142,8 @@ impl Files {
         }
     }
 
-    /// Refuses an unpin that has nothing to end, unless the CID is that of a folder that has changed since it was added.
+    /// Refuses an unpin that has nothing to end, unless the CID is that of a folder that has changed since it
+    /// was added.
     async fn check_no_file_has(&self, cid: Cid) -> Result<()> {
         self.check_pin(cid).await?;
         let tree = self.tree.clone();

@@ -2,9 +2,10 @@
 //! cluster gets its tree, when a backup without a tree is restored, when a list with versions is imported,
 //! and when an upload replaces a name that a pin still holds.
 //!
-//! A pin stays only a pin if it expires, is direct, is not UnixFS, is a huge folder, has no copy, or has a name that no file can
-//! have. A name with versions can be a path, whose folders are then created. Requests of the pinning service stay requests. Each entry takes over its pin in the same commit, which is refused if
-//! the pin has changed since, so none is made twice or from an outdated version.
+//! A pin stays only a pin if it expires, is direct, is not UnixFS, is a huge folder, has no copy, or has a
+//! name that no file can have. A name with versions can be a path, whose folders are then created. Requests
+//! of the pinning service stay requests. Each entry takes over its pin in the same commit, which is refused
+//! if the pin has changed since, so none is made twice or from an outdated version.
 
 use crate::files::rights::access::derived_id;
 use crate::files::{joined, Files, Subtree};

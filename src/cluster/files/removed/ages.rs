@@ -1,9 +1,9 @@
 //! Measures how long entries have been in Removed without the wall clock, so that a wrong date cannot delete
 //! them early.
 //!
-//! An entry records the log index of its removal. The leader notes which index it had applied at which moment of its monotonic
-//! clock, and now and then saves these marks for its successors. Time that no leader has measured does not count, so an age is
-//! never too high.
+//! An entry records the log index of its removal. The leader notes which index it had applied at which moment
+//! of its monotonic clock, and now and then saves these marks for its successors. Time that no leader has
+//! measured does not count, so an age is never too high.
 
 use crate::files::Files;
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
-//! Making room on a board that is nearly full. It gives up its own copies of the oldest removed files, once other boards have
-//! verified theirs. Only what no other board holds is deleted early.
+//! Making room on a board that is nearly full. It gives up its own copies of the oldest removed files, once
+//! other boards have verified theirs. Only what no other board holds is deleted early.
 
 use super::ages::RemovalAges;
 use super::retention::RetentionClock;

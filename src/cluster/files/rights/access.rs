@@ -262,7 +262,8 @@ impl Files {
         Err(private_content(cid))
     }
 
-    /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing records whose they were.
+    /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing
+    /// records whose they were.
     pub(in crate::files) async fn before_collection(&self) -> bool {
         if let Err(error) = self.service.view(Principal::board()).forget_unpinned().await {
             log::debug!(target: "cluster", "unpinned files stay listed in Removed: {error}");

@@ -24,7 +24,8 @@ const STATUSES_AT_ONCE: usize = 16;
 
 type Statuses = BoxStream<'static, Result<GlobalPinInfo>>;
 
-/// Lists leave out the pins of other users' private files, and calls that name one are refused. Clone is cheap.
+/// Lists leave out the pins of other users' private files, and calls that name one are refused. Clone is
+/// cheap.
 #[derive(Clone)]
 pub struct PinView(Files);
 
@@ -90,7 +91,8 @@ impl PinView {
         self.reading().pins_with_summaries(move |pin| make(pin).filter(|_| files.shows(pin))).await
     }
 
-    /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_summaries`] is the cheaper way.
+    /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_summaries`] is
+    /// the cheaper way.
     pub async fn plain_with_summaries(&self) -> Result<Option<Vec<(Pin, ReplicaSummary)>>> {
         let Some(mut pins) = self.reading().plain_pins().await? else { return Ok(None) };
         pins.retain(|pin| self.0.shows(pin));
@@ -259,7 +261,8 @@ impl PinView {
         self.changing()?.hold_collections()
     }
 
-    /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it had one.
+    /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it
+    /// had one.
     pub async fn collect_garbage(
         &self,
         local: bool,

@@ -1,5 +1,6 @@
-//! What counts towards a quota. The state checks a folder's own size and history when it applies a change. The rest is checked
-//! here, before the change is proposed: a member's restricted copies, and deleted content that links keep.
+//! What counts towards a quota. The state checks a folder's own size and history when it applies a change.
+//! The rest is checked here, before the change is proposed: a member's restricted copies, and deleted content
+//! that links keep.
 
 use super::access::derived_id;
 use crate::files::place::IncomingEntry;

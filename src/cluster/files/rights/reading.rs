@@ -46,7 +46,8 @@ impl Files {
         Ok(self.service.local.ipfs().clone())
     }
 
-    /// As [`Files::check_named`], but also for what is inside uploaded folders. That can take a walk through the tree.
+    /// As [`Files::check_named`], but also for what is inside uploaded folders. That can take a walk through
+    /// the tree.
     pub async fn check_contents(&self, texts: &[String]) -> Result<()> {
         for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
             self.check_content(cid).await?;
@@ -54,7 +55,8 @@ impl Files {
         Ok(())
     }
 
-    /// Refuses CIDs that [`Files::check_contents`] would have to search the tree for, which is too slow for every block of a pin.
+    /// Refuses CIDs that [`Files::check_contents`] would have to search the tree for, which is too slow for
+    /// every block of a pin.
     pub async fn check_without_search(&self, cids: Vec<Cid>) -> Result<()> {
         let files = self.clone();
         let check =
@@ -62,7 +64,8 @@ impl Files {
         runtime::unblock(move || cids.iter().try_for_each(check)).await
     }
 
-    /// Reads the blocks of these CIDs for a backup. It gives up on a block as soon as no reachable board has it.
+    /// Reads the blocks of these CIDs for a backup. It gives up on a block as soon as no reachable board has
+    /// it.
     pub async fn backup_reader(&self, cids: &[String]) -> Result<Arc<dyn BlockGetter>> {
         let blocks = self.ipfs_for(cids).await?.block_reader(true)?;
         Ok(self.service.placement.only_stored(blocks))
@@ -99,7 +102,8 @@ impl Files {
         runtime::unblock(move || files.check_bundled(&cid)).await
     }
 
-    /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content somewhere. Blocks.
+    /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content
+    /// somewhere. Blocks.
     pub(in crate::files) fn check_bundled(&self, cid: &Cid) -> Result<()> {
         if !self.needs_search(cid)? {
             return Ok(());
@@ -112,7 +116,8 @@ impl Files {
         Err(private_content(cid))
     }
 
-    /// Whether a CID is inside an uploaded folder that is hidden from the viewer, and not known to be visible elsewhere. Blocks.
+    /// Whether a CID is inside an uploaded folder that is hidden from the viewer, and not known to be visible
+    /// elsewhere. Blocks.
     fn needs_search(&self, cid: &Cid) -> Result<bool> {
         if self.principal.viewer == Viewer::Board {
             return Ok(false);

@@ -1,4 +1,5 @@
-//! The thumbnails that this board makes: one at a time, starting with those that somebody is waiting for. See decision 58.
+//! The thumbnails that this board makes: one at a time, starting with those that somebody is waiting for. See
+//! decision 58.
 //!
 //! | file | contents |
 //! |---|---|

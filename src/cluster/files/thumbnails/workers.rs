@@ -1,4 +1,5 @@
-//! Makes thumbnails for what was uploaded through this board, and deletes those of files that are gone for good.
+//! Makes thumbnails for what was uploaded through this board, and deletes those of files that are gone for
+//! good.
 
 use super::cache::CacheKey;
 use super::{PictureOwner, PictureSource, Thumbnails, QUEUE_TIMEOUT};
@@ -16,7 +17,8 @@ const EXTENSIONS: [&str; 5] = [".jpg", ".jpeg", ".png", ".webp", ".gif"];
 /// Many programs upload under a temporary name, and rename the file afterwards.
 const UPLOAD_DELAY: Duration = Duration::from_secs(2);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A clean-up lists the whole cache, so the next one waits this many times as long as it took, within these bounds.
+/// A clean-up lists the whole cache, so the next one waits this many times as long as it took, within these
+/// bounds.
 const CLEANUP_PAUSE: (u32, Duration, Duration) = (100, Duration::from_secs(3), Duration::from_secs(60));
 
 pub(in crate::files) fn start(thumbnails: &Arc<Thumbnails>) -> [smol::Task<()>; 2] {

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-/// How long a manifest waits for the holders of content that has only just been uploaded, and how often it asks.
+/// How long a manifest waits for the holders of content that has only just been uploaded, and how often it
+/// asks.
 const COPY_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -1,7 +1,8 @@
 //! Support for programs that save by renaming a new file into place. The new file continues the versions and
 //! links of the old.
 //!
-//! The two are joined only when the old file is deleted. One that is renamed and kept is a file of its own, and keeps its links.
+//! The two are joined only when the old file is deleted. One that is renamed and kept is a file of its own,
+//! and keeps its links.
 
 use crate::files::place::{inherit, IncomingEntry};
 use crate::files::{now, Files};
@@ -78,7 +79,8 @@ impl Files {
         Ok(former.filter(|former| former.left_at() >= ago(RENAMED_WITHIN)))
     }
 
-    /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it did.
+    /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it
+    /// did.
     pub(in crate::files) async fn remove_as_version(&self, old: &NodePath) -> Result<bool> {
         if !has_versions(&old.node) {
             return Ok(false);

@@ -40,8 +40,8 @@ impl Checksums {
 }
 
 impl Files {
-    /// Stores one file. `attributes` go into the entry, and do not affect the CID. So do the `checksums`, if they are set
-    /// by the end of the content.
+    /// Stores one file. `attributes` go into the entry, and do not affect the CID. So do the `checksums`, if
+    /// they are set by the end of the content.
     pub async fn write(
         &self,
         target: &WriteTarget,
@@ -118,7 +118,8 @@ impl Files {
         self.commit(ops).await.map(|()| stored.done())
     }
 
-    /// Sets a mode or time in the UnixFS node as well as in the entry, which changes the CID as it does in Kubo.
+    /// Sets a mode or time in the UnixFS node as well as in the entry, which changes the CID as it does in
+    /// Kubo.
     pub async fn stamp(&self, what: &NodePath, attributes: Attributes) -> Result<()> {
         if let Some(FolderForm { cid_v1, mode, mtime }) = what.node.as_folder().map(|folder| folder.form) {
             let form =

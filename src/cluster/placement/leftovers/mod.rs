@@ -1,7 +1,7 @@
 //! Leftovers: what a board's IPFS node still holds for a membership that has ended.
 //!
-//! The tracker's records go with the Raft data, so nothing would ever unpin that content. When the board is a member again,
-//! each pin on its [`list`] is settled:
+//! The tracker's records go with the Raft data, so nothing would ever unpin that content. When the board is a
+//! member again, each pin on its [`list`] is settled:
 //!
 //! | the cluster | the pin |
 //! |---|---|
@@ -140,8 +140,8 @@ impl PlacementService {
         Ok(self.local.find(cid)?.is_some_and(|pin| pin.is_allocated_to(&self.local.me)))
     }
 
-    /// Lists the untracked pins of the embedded node, which only pinfold can have made. They are left when the Raft data is
-    /// lost, or was set aside by a release before 0.18.
+    /// Lists the untracked pins of the embedded node, which only pinfold can have made. They are left when
+    /// the Raft data is lost, or was set aside by a release before 0.18.
     async fn find_leftovers(self: &Arc<Self>) -> Result<()> {
         if let Some(away) = self.local.ipfs.away() {
             return Err(Error::unavailable(away.cause));

@@ -1,7 +1,9 @@
-//! The guard for garbage collection: whether this board may drop what it has of content that the cluster keeps.
+//! The guard for garbage collection: whether this board may drop what it has of content that the cluster
+//! keeps.
 //!
-//! It may if a holder has verified its copy for that purpose and still reports it as whole. Verifying can take hours, so it goes
-//! on in the background, and a later collection finds the result in the [release log](super::released).
+//! It may if a holder has verified its copy for that purpose and still reports it as whole. Verifying can
+//! take hours, so it goes on in the background, and a later collection finds the result in the [release
+//! log](super::released).
 
 use super::pass::{MovablePin, PAGE, REPLY_TIMEOUT};
 use super::verifier::VerifyRequest;
@@ -42,7 +44,8 @@ enum Provenance {
     Unknown,
 }
 
-/// Whether content has entered the cluster from the public network and was never whole in it, given every board's answer.
+/// Whether content has entered the cluster from the public network and was never whole in it, given every
+/// board's answer.
 fn is_only_from_outside(boards: &[Provenance]) -> bool {
     boards.contains(&Provenance::PublicNetwork) && !boards.contains(&Provenance::Unknown)
 }

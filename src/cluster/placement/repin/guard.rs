@@ -1,7 +1,8 @@
-//! Gathers the evidence for the guard ([`pinfold_allocator::guard`]) from the holders, a page of pins at a time.
+//! Gathers the evidence for the guard ([`pinfold_allocator::guard`]) from the holders, a page of pins at a
+//! time.
 //!
-//! Records are asked for first, because that is cheap. Copies are read only once the records allow a release. A peer
-//! before 0.12 cannot read its copies on request, so its records are taken as proof.
+//! Records are asked for first, because that is cheap. Copies are read only once the records allow a release.
+//! A peer before 0.12 cannot read its copies on request, so its records are taken as proof.
 
 use super::pass::{MovablePin, PAGE};
 use super::released::release_key;
@@ -70,12 +71,12 @@ fn reported(reports: &HolderReports, peer: &PeerId, cid: &Cid) -> CopyEvidence {
 }
 
 impl PlacementService {
-    /// True once a pin has its minimum of copies (or one on every live board, if those are fewer), and every live holder has read
-    /// and hashed its own. Content that the pin covers may then be released elsewhere. Nothing is read if the pin `replaces`
-    /// another one on all of that one's holders.
+    /// True once a pin has its minimum of copies (or one on every live board, if those are fewer), and every
+    /// live holder has read and hashed its own. Content that the pin covers may then be released elsewhere.
+    /// Nothing is read if the pin `replaces` another one on all of that one's holders.
     ///
-    /// Takes as long as copies are being fetched, repaired or read, which can be hours; dropping the future gives up.
-    /// False if the pin does not exist, or if nothing has advanced for some seconds.
+    /// Takes as long as copies are being fetched, repaired or read, which can be hours; dropping the future
+    /// gives up. False if the pin does not exist, or if nothing has advanced for some seconds.
     pub(crate) async fn confirm_copies(&self, cid: Cid, replaces: Option<Cid>) -> Result<bool> {
         let choose = |pin: &MovablePin, known: &HolderEvidence<'_>| {
             let members = self.local.holder_ids();
@@ -88,8 +89,8 @@ impl PlacementService {
             && self.local.find(&cid)?.is_some())
     }
 
-    /// Asks the guard whether a board may give up its copies of these pins. Returns those for which it may, each with the
-    /// holders that have verified theirs.
+    /// Asks the guard whether a board may give up its copies of these pins. Returns those for which it may,
+    /// each with the holders that have verified theirs.
     pub(crate) async fn verify_other_copies(
         &self,
         board: PeerId,
@@ -113,8 +114,8 @@ impl PlacementService {
         Ok(relied_on.into_inner().into_iter().collect())
     }
 
-    /// Consults the guard about at most [`PAGE`] pins until it has agreed to all that exist and still `matter`. Returns
-    /// those that are stuck.
+    /// Consults the guard about at most [`PAGE`] pins until it has agreed to all that exist and still
+    /// `matter`. Returns those that are stuck.
     pub(super) async fn until_agreed(
         &self,
         mut cids: Vec<Cid>,
@@ -160,8 +161,8 @@ impl PlacementService {
         }
     }
 
-    /// One round for at most [`PAGE`] pins: asks the holders, lets `choose` name a release for each pin, and has the
-    /// copies verified that it relies on.
+    /// One round for at most [`PAGE`] pins: asks the holders, lets `choose` name a release for each pin, and
+    /// has the copies verified that it relies on.
     pub(super) async fn consult(
         &self,
         verifications: &Mutex<Verifications>,

@@ -1,8 +1,8 @@
 //! Making sure that the cluster can do without a live peer's copies, before that peer is removed or leaves.
 //!
-//! The leader moves what it can. What the peer still holds after that is content on every board, and pins for which there
-//! is no other holder. For each of those, the guard has to agree, as it has for content that is allocated to others
-//! and that only this peer still has. Pins that change meanwhile are checked again.
+//! The leader moves what it can. What the peer still holds after that is content on every board, and pins for
+//! which there is no other holder. For each of those, the guard has to agree, as it has for content that is
+//! allocated to others and that only this peer still has. Pins that change meanwhile are checked again.
 
 use super::guard::{HolderEvidence, PendingCounts};
 use super::pass::{MovablePin, PAGE};
@@ -88,7 +88,8 @@ impl Handover<'_> {
         Ok(())
     }
 
-    /// Of pins that are allocated to others, those that no holder has whole, and of which the peer has something.
+    /// Of pins that are allocated to others, those that no holder has whole, and of which the peer has
+    /// something.
     async fn last_copies_among(&self, cids: &[Cid]) -> Result<Vec<Cid>> {
         let copies = self.service.whole_copies(cids, self.peer).await?.into_iter();
         let cids = Vec::from_iter(copies.filter(|(_, holders)| holders.is_empty()).map(|(cid, _)| cid));
@@ -156,10 +157,12 @@ fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
 }
 
 impl PlacementService {
-    /// Returns when everything that `peer` holds has verified copies on other boards, however long that takes.
+    /// Returns when everything that `peer` holds has verified copies on other boards, however long that
+    /// takes.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Conflict`] when that cannot be achieved; others when the leader cannot be reached.
+    /// [`pinfold_base::Kind::Conflict`] when that cannot be achieved; others when the leader cannot be
+    /// reached.
     pub(crate) async fn hand_over_copies(
         self: &Arc<Self>,
         peer: PeerId,

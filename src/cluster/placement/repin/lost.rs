@@ -25,7 +25,8 @@ struct LostContent {
     names: Vec<String>,
 }
 
-/// A board's part of a pin that no board in reach has whole. Collections spare it, so only removing the pin frees its space.
+/// A board's part of a pin that no board in reach has whole. Collections spare it, so only removing the pin
+/// frees its space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrandedPart {
     pub peer: String,

@@ -1,8 +1,9 @@
 //! Which holders should keep a pin whose number of copies is lowered: those that the user named, or that the
 //! response listed.
 //!
-//! The pin's record has no place for that preference, so the leader is told, and remembers it until it has trimmed the pin. A preference
-//! that is lost with the leader costs no copy: those with the most free space stay instead.
+//! The pin's record has no place for that preference, so the leader is told, and remembers it until it has
+//! trimmed the pin. A preference that is lost with the leader costs no copy: those with the most free space
+//! stay instead.
 
 use crate::placement::PlacementService;
 use crate::rpc::{cid_of, Handlers};

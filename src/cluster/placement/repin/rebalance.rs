@@ -1,4 +1,5 @@
-//! Rebalancing, the leader's side: executes what [`RebalancePlanner`] says, a bounded number of pins at a time.
+//! Rebalancing, the leader's side: executes what [`RebalancePlanner`] says, a bounded number of pins at a
+//! time.
 //!
 //! Each copy moves in two steps: the target is added, and the source is dropped once the guard agrees, so
 //! there are never fewer copies than before. The passes skip pins that are in flight. If the rebalance is

@@ -1,7 +1,7 @@
 //! The copies on this board that the guard has released and that are not collected yet.
 //!
-//! Whoever consulted the guard tells the boards that give up a copy which holders have verified theirs. A collection then need
-//! not have them read again. If that message is lost, it costs one more verification.
+//! Whoever consulted the guard tells the boards that give up a copy which holders have verified theirs. A
+//! collection then need not have them read again. If that message is lost, it costs one more verification.
 
 use super::pass::{PAGE, REPLY_TIMEOUT};
 use super::verifier::VerifyRequest;

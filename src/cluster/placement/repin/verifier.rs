@@ -1,7 +1,8 @@
 //! The holder's side of the guard: reads and hashes copies on request.
 //!
-//! A large pin takes hours, so a request only queues the work, and the caller repeats it until it gets the result. A
-//! result is reported once and then forgotten; so is work that nobody has asked about for [`LEASE`].
+//! A large pin takes hours, so a request only queues the work, and the caller repeats it until it gets the
+//! result. A result is reported once and then forgotten; so is work that nobody has asked about for
+//! [`LEASE`].
 
 use super::pass::{PAGE, REPLY_TIMEOUT};
 use crate::placement::PlacementService;
@@ -197,7 +198,8 @@ impl PlacementService {
             && self.local.ipfs.away().is_none()
     }
 
-    /// How many copies a member is reading for the guard, if any; another member's count is that of its last ping.
+    /// How many copies a member is reading for the guard, if any; another member's count is that of its last
+    /// ping.
     pub(crate) fn verifying(&self, peer: &PeerId) -> Option<u64> {
         if *peer == self.local.me {
             let count = self.repin.verifier.jobs.lock().unfinished().count() as u64;

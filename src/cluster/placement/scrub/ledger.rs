@@ -10,7 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 
 const FORMAT: u32 = 1;
-/// Running time that a pass in the background is spread over. It leaves two days of the month for the last slice.
+/// Running time that a pass in the background is spread over. It leaves two days of the month for the last
+/// slice.
 const PERIOD: Duration = Duration::from_secs(28 * 24 * 3_600);
 /// Running time between two slices of such a pass.
 const SLICE: Duration = Duration::from_secs(24 * 3_600);
@@ -135,15 +136,16 @@ impl ScrubPass {
 
     /// How many of `total` keys should be verified by now; `None` when the pass has to end.
     pub(super) fn begin_slice(&mut self, total: u64) -> Option<u64> {
-        // `done` includes keys that were deleted since. Against a smaller total, the rest would pile up in the last slice.
+        // `done` includes keys that were deleted since. Against a smaller total, the rest would pile up in
+        // the last slice.
         self.most_keys = self.most_keys.max(total);
         (!self.must_end()).then(|| self.most_keys.saturating_mul(self.seconds) / PERIOD.as_secs())
     }
 
     /// The pace for a walk of the pins; `None` to skip it.
     ///
-    /// A walk takes hours and has no position to resume from. On a board that is switched off every night a gentle one
-    /// might never end, and no block would be verified again.
+    /// A walk takes hours and has no position to resume from. On a board that is switched off every night a
+    /// gentle one might never end, and no block would be verified again.
     pub(super) fn begin_walk(&mut self) -> Option<Pace> {
         if self.requested {
             return Some(Pace::Full);

@@ -127,8 +127,8 @@ impl Bitswap {
     /// is cancelled when the last of them is dropped.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Invalid`] for a hash that cannot be verified, [`pinfold_base::Kind::Unavailable`] when Bitswap
-    /// is closed.
+    /// [`pinfold_base::Kind::Invalid`] for a hash that cannot be verified,
+    /// [`pinfold_base::Kind::Unavailable`] when Bitswap is closed.
     pub async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         self.fetch_in(COMMON, cid).await
     }

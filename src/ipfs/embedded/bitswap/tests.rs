@@ -459,7 +459,8 @@ fn what_cannot_be_verified_is_refused_and_what_is_in_the_cid_needs_nobody() {
     });
 }
 
-/// `PINFOLD_MEASURE=1 cargo test --profile dist -p pinfold-ipfs throughput -- --ignored --nocapture`: two hosts in one process, store in memory.
+/// `PINFOLD_MEASURE=1 cargo test --profile dist -p pinfold-ipfs throughput -- --ignored --nocapture`: two
+/// hosts in one process, store in memory.
 #[test]
 #[ignore = "a measurement, not a test"]
 fn throughput() {

@@ -10,8 +10,8 @@
 //! that is mostly live, or whose copies would not fit, has holes punched instead. Gaps smaller than a file
 //! system page then stay allocated until the segment can be copied.
 //!
-//! Damage must not spread: holes are made only if the entries of a segment add up to its account, and a segment from which a
-//! lost block may yet be read is left alone.
+//! Damage must not spread: holes are made only if the entries of a segment add up to its account, and a
+//! segment from which a lost block may yet be read is left alone.
 
 use super::accounts::SegmentUsage;
 use super::free_space::WritePurpose;
@@ -38,7 +38,8 @@ const START: u64 = FILE_HEADER as u64;
 pub(super) enum CopyPolicy {
     Roomy,
     Tight,
-    /// btrfs frees an extent, of up to 128 MiB, only when none of it is in use. Holes seldom free anything there.
+    /// btrfs frees an extent, of up to 128 MiB, only when none of it is in use. Holes seldom free anything
+    /// there.
     NoHoles,
 }
 

@@ -1,4 +1,5 @@
-//! A checksum over all of `data.mdb`. LMDB has none, and a changed key would make a stored block look like garbage.
+//! A checksum over all of `data.mdb`. LMDB has none, and a changed key would make a stored block look like
+//! garbage.
 //!
 //! It is a sum over the rows, so a transaction can update it incrementally. It is stored after the mark, in
 //! the same row. Releases before 0.14 overwrite that row without the sum, so their index counts as unchecked

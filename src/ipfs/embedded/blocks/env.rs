@@ -1,4 +1,5 @@
-//! The LMDB environment of the embedded node: pins, segment accounts, and the changing [part](super::index::rows) of the index.
+//! The LMDB environment of the embedded node: pins, segment accounts, and the changing
+//! [part](super::index::rows) of the index.
 //!
 //! It uses LMDB's default flags, so a commit is durable when it returns. The map is large and never resized:
 //! it costs only address space, and resizing would require stopping all readers.
@@ -75,7 +76,8 @@ pub(crate) fn lmdb(doing: &str) -> impl Fn(heed::Error) -> Error + '_ {
 }
 
 impl Tables {
-    /// Opens or makes the environment in a folder. LMDB trusts its file, so that is [verified](super::rebuild) first.
+    /// Opens or makes the environment in a folder. LMDB trusts its file, so that is
+    /// [verified](super::rebuild) first.
     pub(super) fn open(dir: &Arc<DirHandle>, map_size: u64) -> Result<Tables> {
         let folder = dir.path();
         // Releases up to 0.7 reserve space in this separate file.
@@ -220,9 +222,9 @@ fn open_tables(env: &Env<WithoutTls>) -> Result<([Table; 7], Table)> {
 fn open_env(folder: &Path, size: usize) -> heed::Result<Env<WithoutTls>> {
     let mut options = EnvOpenOptions::new().read_txn_without_tls();
     options.map_size(size).max_readers(MAX_READERS).max_dbs(8);
-    // SAFETY: the memory map is sound while nobody else changes or truncates the file. The folder is held by an
-    // exclusive file lock for as long as the environment lives (`BlockStore::open`), and no code of ours touches the
-    // file but through this environment.
+    // SAFETY: the memory map is sound while nobody else changes or truncates the file. The folder is held by
+    // an exclusive file lock for as long as the environment lives (`BlockStore::open`), and no code of ours
+    // touches the file but through this environment.
     unsafe { options.open(folder) }
 }
 

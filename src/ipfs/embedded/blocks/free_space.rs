@@ -24,7 +24,8 @@ pub(super) enum WritePurpose {
 }
 
 impl StoreConfig {
-    /// The reserve of a store in this folder, which exists: [`StoreConfig::RESERVE`], or less on a small disk.
+    /// The reserve of a store in this folder, which exists: [`StoreConfig::RESERVE`], or less on a small
+    /// disk.
     pub(crate) fn reserve_in(folder: &Path) -> u64 {
         rustix::fs::statvfs(folder).map_or(Self::RESERVE, |stat| {
             Self::RESERVE.min(stat.f_blocks.saturating_mul(stat.f_frsize) / RESERVE_DIVISOR)

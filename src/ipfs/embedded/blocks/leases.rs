@@ -24,7 +24,8 @@ const MAX_TRACKED: usize = 1 << 21;
 /// 0 means no lease.
 pub(crate) type LeaseId = u64;
 
-/// A set that takes little more than four bytes for each member, and never needs a second copy of itself to grow.
+/// A set that takes little more than four bytes for each member, and never needs a second copy of itself to
+/// grow.
 #[derive(Default)]
 struct Fingerprints {
     /// Maps the top 12 bits of a fingerprint to a sorted list of the low 32 bits.

@@ -1,7 +1,7 @@
 //! Which blocks are dag-pb leaves, so that a walk need not read them.
 //!
-//! That is judged by a block's own verified bytes, and holds only under dag-pb: the same bytes can have links as dag-json. A
-//! migrated entry lacks the flag, so it gets a bit in `data.mdb` once its block has been read.
+//! That is judged by a block's own verified bytes, and holds only under dag-pb: the same bytes can have links
+//! as dag-json. A migrated entry lacks the flag, so it gets a bit in `data.mdb` once its block has been read.
 
 use super::env::{lmdb, PLENTY};
 use super::index::rows::{bit_of, bitmap_key};
@@ -43,7 +43,8 @@ impl Shared {
 }
 
 impl BlockStore {
-    /// Whether a block is here, and the index or its first bytes show a dag-pb node without links. Those bytes are not verified.
+    /// Whether a block is here, and the index or its first bytes show a dag-pb node without links. Those
+    /// bytes are not verified.
     pub(crate) fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
         let is_leaf = |entry: Entry| {
             self.shared.is_leaf(&entry) == Ok(true) || self.shared.looks_like_leaf(&entry.record)

@@ -1,5 +1,5 @@
-//! The index of format 1: a row of `data.mdb` for each block, keyed by its multihash. It is read until it has been
-//! [migrated](super::migrate), and never changed: removals are recorded in the new index.
+//! The index of format 1: a row of `data.mdb` for each block, keyed by its multihash. It is read until it has
+//! been [migrated](super::migrate), and never changed: removals are recorded in the new index.
 
 use super::digest::DigestedTable;
 use super::env::{lmdb, Tables};
@@ -17,9 +17,11 @@ const BATCH: usize = 2_048;
 
 /// Derives an id from a record's position, so that a collection can mark it with about a bit.
 ///
-/// Records of at least 2ⁿ bytes differ in their position divided by 2ⁿ. The highest bit that is set tells the sizes apart.
+/// Records of at least 2ⁿ bytes differ in their position divided by 2ⁿ. The highest bit that is set tells the
+/// sizes apart.
 pub(super) fn entry_of(record: Record) -> Entry {
-    // Offsets in a block file of the usual size have 28 bits. The others go to the top, to keep the ids dense.
+    // Offsets in a block file of the usual size have 28 bits. The others go to the top, to keep the ids
+    // dense.
     const USUAL: u32 = 28;
     let (segment, offset) = (u64::from(record.at.segment), u64::from(record.at.offset));
     let position = (offset >> USUAL << (32 + USUAL)) | (segment << USUAL) | (offset % (1 << USUAL));

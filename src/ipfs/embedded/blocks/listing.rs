@@ -1,4 +1,5 @@
-//! Listing the stored blocks, or those of one block file, in batches. Outside a migration they come in the order of writing.
+//! Listing the stored blocks, or those of one block file, in batches. Outside a migration they come in the
+//! order of writing.
 
 use super::accounts::SegmentUsage;
 use super::index::{BlockId, Entry};
@@ -46,7 +47,8 @@ impl Listing {
         Listing { shared: shared.clone(), sources, file: None }
     }
 
-    /// Listings that include the blocks of these files. They may be damaged, so the legacy index is read once for all of them.
+    /// Listings that include the blocks of these files. They may be damaged, so the legacy index is read once
+    /// for all of them.
     pub(super) fn including(shared: &Arc<Shared>, files: &[(u32, SegmentUsage)]) -> Vec<Listing> {
         if shared.index.is_migrating() && files.len() > 1 {
             return vec![Listing::all(shared)];

@@ -140,7 +140,8 @@ impl Shared {
         row.map(LossRecord::decode).transpose()
     }
 
-    /// The segments from which a lost block may yet be read. That includes those which recovery could not read through.
+    /// The segments from which a lost block may yet be read. That includes those which recovery could not
+    /// read through.
     pub(super) fn segments_with_losses(&self) -> Result<BTreeSet<u32>> {
         let error = lmdb("reading the lost blocks");
         let txn = self.tables.read()?;

@@ -1,8 +1,9 @@
 //! Migrating the [legacy index](super::legacy), while the store is in use. No block file is read or changed.
 //!
-//! The rows are read once, verified, and sorted into the disk's order in a temporary file. The writer then adopts them in batches.
-//! Each commit records the location that it has reached, so an interrupted migration repeats only the sorting. The old rows take
-//! up room until the next opening [rewrites](super::rewrite) `data.mdb`.
+//! The rows are read once, verified, and sorted into the disk's order in a temporary file. The writer then
+//! adopts them in batches. Each commit records the location that it has reached, so an interrupted migration
+//! repeats only the sorting. The old rows take up room until the next opening [rewrites](super::rewrite)
+//! `data.mdb`.
 
 use super::free_space::WritePurpose;
 use super::index::entry;
@@ -178,7 +179,8 @@ impl BlockStore {
         self.shared.migration.read().await
     }
 
-    /// Returns when the index has the current format. After a failure it tries again when garbage has been collected.
+    /// Returns when the index has the current format. After a failure it tries again when garbage has been
+    /// collected.
     pub(crate) async fn keep_migrating(&self) {
         while let Err(error) = self.migrate().await {
             let cause = if error.kind() == Kind::Full { "needs more room" } else { "has failed" };

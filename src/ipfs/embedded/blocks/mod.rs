@@ -129,7 +129,8 @@ impl StoreConfig {
         }
     }
 
-    /// The recent entries of the index are written to a table when there are this many: four segments of ordinary blocks.
+    /// The recent entries of the index are written to a table when there are this many: four segments of
+    /// ordinary blocks.
     fn table_entries(&self) -> usize {
         (self.segment_size / (64 << 10)).clamp(16, 4_096) as usize
     }
@@ -207,8 +208,8 @@ struct Shared {
     /// The first write error other than a full disk.
     trouble: Mutex<Option<Error>>,
     collection: Mutex<Option<CollectionProgress>>,
-    /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it every minute, which
-    /// must not wake the disk.
+    /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it
+    /// every minute, which must not wake the disk.
     incident: OnceLock<Vec<u8>>,
     tables: Tables,
     index: Index,
@@ -296,7 +297,8 @@ impl BlockStore {
     /// Stores all of the blocks or none. The caller must have verified their hashes.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::TooLarge`] for an oversized block, [`pinfold_base::Kind::Full`] at a limit, [`pinfold_base::Kind::Io`].
+    /// [`pinfold_base::Kind::TooLarge`] for an oversized block, [`pinfold_base::Kind::Full`] at a limit,
+    /// [`pinfold_base::Kind::Io`].
     pub async fn put(&self, blocks: Vec<(Cid, Bytes)>, durability: Durability) -> Result<()> {
         self.put_under(0, blocks, durability).await
     }
@@ -586,7 +588,8 @@ impl BlockSource for BlockStore {
     }
 }
 
-/// Whether a read failed because of what is on the disk: a bad sector, a file system's checksum, a file cut short.
+/// Whether a read failed because of what is on the disk: a bad sector, a file system's checksum, a file cut
+/// short.
 fn is_bad_medium(error: &std::io::Error) -> bool {
     error.kind() == std::io::ErrorKind::UnexpectedEof
         || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))

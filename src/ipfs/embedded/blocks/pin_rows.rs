@@ -1,8 +1,8 @@
 //! The rows of the pin table, which are committed with the block index and wait in memory until then.
 //!
-//! The writer flushes the segment before each commit, so a pin on the disk is complete. A crash may lose the latest pins, but
-//! not their blocks: the cluster's log has the claims, and the tracker pins them again. Nothing would repeat a lost removal, so
-//! its [`PendingWrite`] waits for the commit.
+//! The writer flushes the segment before each commit, so a pin on the disk is complete. A crash may lose the
+//! latest pins, but not their blocks: the cluster's log has the claims, and the tracker pins them again.
+//! Nothing would repeat a lost removal, so its [`PendingWrite`] waits for the commit.
 
 use super::env::lmdb;
 use super::writer::WriterOp;

@@ -1,7 +1,7 @@
 //! Read transactions that are reused until the index changes.
 //!
-//! Beginning or ending one writes to LMDB's lock file, which lies on the content disk. Without reuse, even a lookup that the page
-//! cache can answer would wake that disk.
+//! Beginning or ending one writes to LMDB's lock file, which lies on the content disk. Without reuse, even a
+//! lookup that the page cache can answer would wake that disk.
 
 use heed::{Env, RoTxn, WithoutTls};
 use parking_lot::Mutex;

@@ -18,8 +18,8 @@ use rustix::fs::OFlags;
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
-/// Exists while the store is open, and has the kernel's boot id. If that is still the same at the next opening, the process
-/// has crashed; after a power cut it differs.
+/// Exists while the store is open, and has the kernel's boot id. If that is still the same at the next
+/// opening, the process has crashed; after a power cut it differs.
 const RUNNING: &str = "running";
 /// Follows the boot id when the next opening has to verify the index.
 const SUSPECT: &str = "suspect";

@@ -32,8 +32,8 @@ const FORMAT: &[u8] = &[2];
 /// The format that is [migrated](super::migrate).
 const LEGACY_FORMAT: &[u8] = &[1];
 const START: u64 = FILE_HEADER as u64;
-/// Reading a header takes a seek, so only the newest files have theirs checked. The others are judged by their length: blocks can be
-/// read without the header, and the scrub finds those that are damaged.
+/// Reading a header takes a seek, so only the newest files have theirs checked. The others are judged by
+/// their length: blocks can be read without the header, and the scrub finds those that are damaged.
 const CHECKED_HEADERS: usize = 16;
 
 /// What is in the folder, compared with what the index expects.
@@ -214,7 +214,8 @@ impl TailSegment {
 }
 
 impl BlockWriter {
-    /// Brings the index up to date with what is on disk. `index_fault` says why it is empty, if it was replaced.
+    /// Brings the index up to date with what is on disk. `index_fault` says why it is empty, if it was
+    /// replaced.
     pub(super) fn recover(shared: Arc<Shared>, index_fault: Option<String>) -> Result<BlockWriter> {
         let mut found = Inventory::take(&shared)?;
         let is_rebuilt = found.mark == (0, 0) && found.lengths.values().any(|length| *length > START);
@@ -317,7 +318,8 @@ fn open_segment(folder: &DirHandle, number: u32) -> Result<Segment> {
         .ok_or_else(|| Error::io(format!("block file {number} has just been emptied")))
 }
 
-/// Refuses a newer format, and raises an older one before anything is written that earlier releases would misread.
+/// Refuses a newer format, and raises an older one before anything is written that earlier releases would
+/// misread.
 pub(super) fn claim_format(tables: &Tables, folder: &DirHandle) -> Result<()> {
     let txn = tables.read()?;
     match tables.meta.get(&txn, VERSION).map_err(lmdb("reading the block index"))? {

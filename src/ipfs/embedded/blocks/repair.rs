@@ -1,5 +1,6 @@
-//! Repairing the index's files when the store opens. Maps are rebuilt from the tables. A damaged table is dropped, and the block
-//! files that it described are noted as unread, so that [recovery](super::recover) indexes them again.
+//! Repairing the index's files when the store opens. Maps are rebuilt from the tables. A damaged table is
+//! dropped, and the block files that it described are noted as unread, so that [recovery](super::recover)
+//! indexes them again.
 
 use super::accounts::SegmentUsage;
 use super::digest::{DigestedTable, SummedTxn};

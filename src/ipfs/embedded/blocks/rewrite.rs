@@ -1,5 +1,6 @@
-//! Copying `data.mdb` row by row before it is opened: to convert one of the other word size, and to leave out the rows that have
-//! been migrated, since an LMDB file never shrinks. The copy replaces the file when it is complete.
+//! Copying `data.mdb` row by row before it is opened: to convert one of the other word size, and to leave out
+//! the rows that have been migrated, since an LMDB file never shrinks. The copy replaces the file when it is
+//! complete.
 
 use super::digest::DigestedTable;
 use super::dir_handle::DirHandle;

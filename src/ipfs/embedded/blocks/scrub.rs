@@ -17,8 +17,8 @@ use std::time::Instant;
 const STEP: u64 = 2 << 20;
 
 impl BlockStore {
-    /// Verifies the block file that follows `previous`, and lists its damaged blocks as lost. Returns its number and how many blocks it
-    /// has; `None` after the last.
+    /// Verifies the block file that follows `previous`, and lists its damaged blocks as lost. Returns its
+    /// number and how many blocks it has; `None` after the last.
     pub(crate) async fn scrub_file(&self, previous: u32, pace: Pace) -> Result<Option<(u32, u64)>> {
         let _paused = self.pause_migration().await;
         self.commit().await?;

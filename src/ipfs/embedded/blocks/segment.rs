@@ -115,7 +115,8 @@ pub(super) fn record_len(hash: &Hash, data: usize) -> u64 {
     (RECORD_HEADER + hash_len(hash) + data).next_multiple_of(8) as u64
 }
 
-/// The bytes of all pages that a record touches. Linux does not evict a page that a range covers only in part.
+/// The bytes of all pages that a record touches. Linux does not evict a page that a range covers only in
+/// part.
 fn pages_of(hash: &Hash, at: BlockLocation) -> Range<u64> {
     let start = u64::from(at.offset);
     start / PAGE * PAGE..(start + record_len(hash, at.len as usize)).next_multiple_of(PAGE)
@@ -280,8 +281,8 @@ impl Segment {
         Ok(locations)
     }
 
-    /// Allocates room beyond the end, where the file system can. Flushes then need not journal its allocation tables, which on
-    /// ext4 saves 12 KiB each.
+    /// Allocates room beyond the end, where the file system can. Flushes then need not journal its allocation
+    /// tables, which on ext4 saves 12 KiB each.
     pub(super) fn preallocate(&self, range: Range<u64>) {
         let _ = rustix::fs::fallocate(
             &self.file,
@@ -293,7 +294,8 @@ impl Segment {
 
     /// Starts writeback of this range without waiting for it.
     pub(super) fn write_ahead(&self, range: Range<u64>) {
-        // Linux starts the writeback, and keeps the pages that are still being written. Errors come with the flush.
+        // Linux starts the writeback, and keeps the pages that are still being written. Errors come with the
+        // flush.
         let _ = fadvise(&self.file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
     }
 
@@ -342,7 +344,8 @@ impl Segment {
         let _ = fadvise(&self.file, 0, NonZeroU64::new(end), Advice::DontNeed);
     }
 
-    /// Reads a record from the disk into the page cache. Without read-ahead, which the next eviction would only throw away.
+    /// Reads a record from the disk into the page cache. Without read-ahead, which the next eviction would
+    /// only throw away.
     pub(super) fn reload(&self, hash: &Hash, at: BlockLocation) {
         self.evict(hash, at);
         // Linux reads no more than the device's largest request for one call.
@@ -456,7 +459,8 @@ impl Segment {
         Ok(hashes)
     }
 
-    /// The next place where a record may begin, or `end`. Reads page by page, so that a bad sector hides no other.
+    /// The next place where a record may begin, or `end`. Reads page by page, so that a bad sector hides no
+    /// other.
     fn next_record(&self, from: u64, end: u64, scan: &mut SegmentScan) -> Result<u64> {
         let mut buffer = [0; PAGE as usize];
         let mut at = from.next_multiple_of(8);

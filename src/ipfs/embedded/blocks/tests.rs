@@ -387,7 +387,8 @@ fn compaction_loses_nothing_at_any_power_cut() {
         let compaction = scope.spawn(|| block_on(store.compact()));
         let mut cuts = Vec::new();
         while !compaction.is_finished() && cuts.len() < 50 {
-            // A copy taken while files come and go may be unusable as a whole; a real power cut sees one moment.
+            // A copy taken while files come and go may be unusable as a whole; a real power cut sees one
+            // moment.
             let number = |p: &Path| std::fs::read_dir(p).unwrap().count();
             let before = number(folder.path());
             let to = tempfile::tempdir().unwrap();

@@ -29,7 +29,8 @@ use std::time::{Duration, Instant};
 
 /// Blocks that the index may lag behind: they are held in memory until then.
 const INDEX_BLOCKS: usize = 8_192;
-/// Bytes that the index may lag behind: they are read again after a crash, within a second on the slowest board.
+/// Bytes that the index may lag behind: they are read again after a crash, within a second on the slowest
+/// board.
 const INDEX_BYTES: u64 = 64 << 20;
 /// Bytes that an entry may take in the index; counted against the limit before it is written.
 const INDEX_ENTRY: u64 = 128;
@@ -37,7 +38,8 @@ const INDEX_ENTRY: u64 = 128;
 const IDLE_COMMIT_DELAY: Duration = Duration::from_secs(4);
 /// How long the index may lag behind. Pins from this window have to be redone after a crash.
 const INDEX_AGE: Duration = Duration::from_secs(60);
-/// Pins in one commit while the disk is nearly full: each may copy a page, and all must fit into the spare room.
+/// Pins in one commit while the disk is nearly full: each may copy a page, and all must fit into the spare
+/// room.
 const PINS_WHEN_SHORT: usize = 64;
 /// The longest backoff between failed attempts to write the index.
 const MAX_PAUSE: Duration = Duration::from_secs(64);
@@ -45,8 +47,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(64);
 const GROUP_BYTES: usize = 32 << 20;
 /// Writeback starts every this many bytes, so that the disk writes while more data is received and hashed.
 const WRITE_AHEAD: u64 = 4 << 20;
-/// Appended bytes leave the page cache once this many more have followed. A long transfer then reuses the same
-/// pages, instead of pushing the index and the databases out of memory.
+/// Appended bytes leave the page cache once this many more have followed. A long transfer then reuses the
+/// same pages, instead of pushing the index and the databases out of memory.
 const CACHED_TAIL: u64 = 32 << 20;
 /// Room that is allocated ahead of small appends.
 const PREALLOCATE: u64 = 128 << 10;

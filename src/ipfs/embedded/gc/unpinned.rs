@@ -66,7 +66,8 @@ pub(super) async fn mark(
     Ok((live, Some(guard)))
 }
 
-/// Leaves out the roots that the node holds by a pin. Pins that are allocated elsewhere can go at any moment, so they do not count.
+/// Leaves out the roots that the node holds by a pin. Pins that are allocated elsewhere can go at any moment,
+/// so they do not count.
 fn without_pin(node: &Node, roots: Vec<Result<WantedRoot>>) -> Result<Vec<WantedRoot>> {
     let mut unpinned = Vec::new();
     for root in roots {
@@ -147,7 +148,8 @@ impl Marker<'_> {
     }
 }
 
-/// Whether the first block of a root, or of one of its files, is here and about to be collected. Reads only the index.
+/// Whether the first block of a root, or of one of its files, is here and about to be collected. Reads only
+/// the index.
 fn has_unmarked_block(
     store: &BlockStore,
     wanted: &dyn WantedContent,

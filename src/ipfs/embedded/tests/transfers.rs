@@ -87,7 +87,8 @@ impl BlockSink for async_channel::Sender<Block> {
     }
 }
 
-/// Imports one file that is delayed at every stage. Returns its root, and its batches as a holder receives them.
+/// Imports one file that is delayed at every stage. Returns its root, and its batches as a holder receives
+/// them.
 async fn import(node: &EmbeddedNode) -> (Cid, Vec<Vec<Block>>) {
     let (mut sink, blocks) = async_channel::bounded(3 * BATCH);
     let importing = async move {

@@ -9,7 +9,8 @@ use pinfold_net::public::DIALS_PER_QUERY;
 /// What a round takes when it has keys for every server, if each dead one has two addresses to try.
 pub(super) const DIALS_PER_ROUND: u64 = 22_000;
 pub(super) const REQUESTS_PER_ROUND: u64 = 30_000;
-/// Bytes sent for a handshake with identify, for a request without records, and for a record with two addresses.
+/// Bytes sent for a handshake with identify, for a request without records, and for a record with two
+/// addresses.
 const DIAL_BYTES: u64 = 1_000;
 const REQUEST_BYTES: u64 = 200;
 const RECORD_BYTES: u64 = 113;

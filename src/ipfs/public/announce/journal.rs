@@ -1,7 +1,7 @@
 //! Which keys are announced, and when each region is due for renewal.
 //!
-//! A region has one time for all its keys, so renewing it appends a few bytes however many it has. Appends are not
-//! flushed: losing the end of the file, or all of it, only costs announcing those keys again.
+//! A region has one time for all its keys, so renewing it appends a few bytes however many it has. Appends
+//! are not flushed: losing the end of the file, or all of it, only costs announcing those keys again.
 
 use super::keyspace::{region_of, Position, Region, REGIONS};
 use libp2p::Multiaddr;
@@ -138,7 +138,8 @@ impl State {
 /// Times are in seconds since 1970.
 pub(in crate::public) struct Journal {
     file: PathBuf,
-    /// `None` if the file is missing or its end is damaged, so that it must be rewritten. Locked during a write.
+    /// `None` if the file is missing or its end is damaged, so that it must be rewritten. Locked during a
+    /// write.
     file_size: Mutex<Option<usize>>,
     state: Mutex<State>,
 }
@@ -210,8 +211,8 @@ impl Journal {
         self.state.lock().regions[usize::from(region)].keys.clone()
     }
 
-    /// Whether the region's turn has come since its records were sent. The turns are spread evenly over a round, and
-    /// shifted by `phase` seconds.
+    /// Whether the region's turn has come since its records were sent. The turns are spread evenly over a
+    /// round, and shifted by `phase` seconds.
     pub(super) fn is_due(&self, region: Region, phase: i64, now: i64) -> bool {
         let offset = phase + i64::from(region) * ROUND_SECS / REGIONS as i64;
         let last_turn = now - (now - offset).rem_euclid(ROUND_SECS);

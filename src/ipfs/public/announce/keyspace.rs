@@ -1,9 +1,11 @@
-//! Positions in the DHT, and the two ways in which they are grouped: regions for the schedule, cells for lookups.
+//! Positions in the DHT, and the two ways in which they are grouped: regions for the schedule, cells for
+//! lookups.
 
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
 
-/// The first 64 bits of a key's or a server's place in the DHT. The distance between two positions is their XOR.
+/// The first 64 bits of a key's or a server's place in the DHT. The distance between two positions is their
+/// XOR.
 pub(in crate::public) type Position = u64;
 
 /// The first byte of a position. On a network of 10,000 servers, a region has about 40.
@@ -36,7 +38,8 @@ pub(super) fn start_of(cell: usize) -> Position {
     (cell as Position) << (Position::BITS - CELL_BITS)
 }
 
-/// A key in every cell. Servers hash the key of a request themselves, so a position cannot be asked for directly.
+/// A key in every cell. Servers hash the key of a request themselves, so a position cannot be asked for
+/// directly.
 pub(super) struct CellKeys(Vec<u32>);
 
 impl CellKeys {

@@ -1,7 +1,7 @@
 //! Tells the DHT which content this board provides. See decision 57.
 //!
-//! One task announces new keys, one at a time. Another sweeps the key space region by region: it renews each region when
-//! its turn comes, and catches up on keys that came in bulk, have failed or have expired.
+//! One task announces new keys, one at a time. Another sweeps the key space region by region: it renews each
+//! region when its turn comes, and catches up on keys that came in bulk, have failed or have expired.
 //!
 //! | file | contents |
 //! |---|---|
@@ -83,7 +83,8 @@ impl Announcer {
         self.queue.lock().retain_new_keys(is_served);
     }
 
-    /// Sends no key until the next review has ended, because the catalogue may list something that has become private.
+    /// Sends no key until the next review has ended, because the catalogue may list something that has become
+    /// private.
     pub fn suspend(&self) {
         self.suspensions.fetch_add(1, SeqCst);
     }
@@ -183,7 +184,8 @@ impl PublicNode {
         }
     }
 
-    /// Sends the region's missing records, or all of them for a renewal. Returns whether every one was announced.
+    /// Sends the region's missing records, or all of them for a renewal. Returns whether every one was
+    /// announced.
     async fn sweep_region(
         self: &Arc<Self>,
         sender: &mut Sender<'_>,
@@ -210,7 +212,8 @@ impl PublicNode {
             let dropped =
                 Vec::from_iter(before.iter().copied().filter(|key| announced.binary_search(key).is_err()));
             if !dropped.is_empty() {
-                // One of them may have been published again meanwhile, and not queued because it was still announced.
+                // One of them may have been published again meanwhile, and not queued because it was still
+                // announced.
                 queue.lock().mark(region);
             }
             self.record_announced(generation, Change::Renewed { region, at, dropped }).await;
@@ -225,7 +228,8 @@ impl PublicNode {
     async fn record_announced(self: &Arc<Self>, generation: u64, change: Change) {
         self.announcer.journal.record(generation, change);
         let node = self.clone();
-        // After a failed write only the periodic save tries again, so that a full disk does not flood the log.
+        // After a failed write only the periodic save tries again, so that a full disk does not flood the
+        // log.
         if runtime::unblock(move || node.announcer.journal.is_appendable()).await {
             self.save_journal().await;
         }

@@ -51,7 +51,8 @@ impl<'a> Sender<'a> {
         Sender { node, priority, survey: None, dials: smol::lock::Mutex::default() }
     }
 
-    /// Waits until the board is reachable, connected and within its daily limit, and announcing is not suspended.
+    /// Waits until the board is reachable, connected and within its daily limit, and announcing is not
+    /// suspended.
     pub async fn ready(&self) {
         let node = self.node;
         while node.reach.verdict().addresses().is_empty()
@@ -132,7 +133,8 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Sends a request that ends with `FIND_NODE`. It is encoded only once the connection is up, which can take minutes.
+    /// Sends a request that ends with `FIND_NODE`. It is encoded only once the connection is up, which can
+    /// take minutes.
     async fn ask(
         &self,
         server: &Server,
@@ -212,7 +214,8 @@ struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    /// `ADD_PROVIDER` has no answer. Servers read a stream in order, so the answer to a final `FIND_NODE` is the receipt.
+    /// `ADD_PROVIDER` has no answer. Servers read a stream in order, so the answer to a final `FIND_NODE` is
+    /// the receipt.
     fn encode(&self, keys: &[usize], cell: usize) -> Vec<u8> {
         let (mut request, mut target) = (Vec::new(), &self.cell_keys.get(cell)[..]);
         for (index, key) in keys.iter().map(|index| (*index, &self.keys[*index])) {

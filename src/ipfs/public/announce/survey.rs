@@ -1,7 +1,9 @@
-//! Finds the servers closest to a batch of neighbouring keys, and sends each server all of its records at once.
+//! Finds the servers closest to a batch of neighbouring keys, and sends each server all of its records at
+//! once.
 //!
-//! A [`Survey`] remembers the servers that it has heard of, which of them are dead, and in which cells it knows them all.
-//! A key needs a lookup only if an unexplored cell is closer to it than its twentieth live server.
+//! A [`Survey`] remembers the servers that it has heard of, which of them are dead, and in which cells it
+//! knows them all. A key needs a lookup only if an unexplored cell is closer to it than its twentieth live
+//! server.
 
 use super::keyspace::{by_distance, cell_of, position_of, start_of, Position, CELLS};
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
@@ -11,8 +13,8 @@ use std::collections::{BTreeMap, HashSet};
 
 /// How many servers get each record, and how many a server names in an answer.
 pub(super) const REPLICATION: usize = 20;
-/// A lookup asks this many of the closest servers, and ends once [`LOOKUP_QUORUM`] of them have answered, so that it
-/// seldom waits for a dead one.
+/// A lookup asks this many of the closest servers, and ends once [`LOOKUP_QUORUM`] of them have answered, so
+/// that it seldom waits for a dead one.
 const LOOKUP_WIDTH: usize = 5;
 const LOOKUP_QUORUM: usize = 3;
 const PARALLEL_REQUESTS: usize = 20;
@@ -88,7 +90,8 @@ impl Survey {
 
     /// Sends the records of these keys, which should be sorted, and returns for each whether it is announced.
     ///
-    /// Each wave of requests reveals dead servers, and sometimes closer ones. The next wave makes up for them.
+    /// Each wave of requests reveals dead servers, and sometimes closer ones. The next wave makes up for
+    /// them.
     pub async fn announce(&mut self, network: &impl Network, keys: &[Position]) -> Result<Vec<bool>> {
         for (_, known) in self.servers.iter_mut().filter(|(_, known)| known.liveness == Liveness::Alive) {
             known.liveness = Liveness::Unknown;
@@ -200,7 +203,8 @@ impl Survey {
         let live =
             Vec::from_iter(self.candidates(key).take(REPLICATION).map(|(server, _)| has_record(&server)));
         let received = live.iter().filter(|has_record| **has_record).count();
-        // A short outage of our own makes the closest servers look dead, and nobody would ask those that replaced them.
+        // A short outage of our own makes the closest servers look dead, and nobody would ask those that
+        // replaced them.
         let is_near = by_distance(&self.servers, key).take(REPLICATION).any(|(server, _)| has_record(server));
         is_near && received * 4 >= live.len() * 3
     }

@@ -1,11 +1,12 @@
 //! The public DAGs, with reference counts.
 //!
-//! Each root and each block with links is a numbered *node*, which owns a row for every block that it links to. A block is
-//! public while the owner of one of its rows is *served*. So a withdrawal only lowers counts in memory: it writes nothing, and
-//! needs no block, which may have been collected already.
+//! Each root and each block with links is a numbered *node*, which owns a row for every block that it links
+//! to. A block is public while the owner of one of its rows is *served*. So a withdrawal only lowers counts
+//! in memory: it writes nothing, and needs no block, which may have been collected already.
 //!
-//! A withdrawn node is still *kept* for a while, so that the next version of a folder finds what it shares with the last.
-//! Numbers are never used again. After [`pinfold_base::Kind::Corrupt`] the counts are wrong, and the graph must be cleared.
+//! A withdrawn node is still *kept* for a while, so that the next version of a folder finds what it shares
+//! with the last. Numbers are never used again. After [`pinfold_base::Kind::Corrupt`] the counts are wrong,
+//! and the graph must be cleared.
 
 use super::counts::RefCounts;
 use super::run::{Row, RunFolder};
@@ -26,7 +27,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Tables of blocks. Only one is merged at a time, which bounds the extra space, and how long a withdrawal waits.
+/// Tables of blocks. Only one is merged at a time, which bounds the extra space, and how long a withdrawal
+/// waits.
 const SHARDS: usize = 8;
 /// Few writes during a walk; little memory and few files to search afterwards.
 const BUSY: SpillPolicy = SpillPolicy { memory: 2 << 20, merge_percent: 700 };
@@ -149,7 +151,8 @@ impl PublicBlocks {
         table.any(key, |row| row.value == multihash && self.is_served(row.owner))
     }
 
-    /// The keys to announce in a region of the DHT, sorted. If there are more than `limit`, roots are preferred.
+    /// The keys to announce in a region of the DHT, sorted. If there are more than `limit`, roots are
+    /// preferred.
     pub fn keys_in(&self, region: RangeInclusive<Position>, limit: usize) -> Result<Vec<ContentKey>> {
         let mut chosen = BTreeMap::new();
         self.by_position.each_in(row_key(*region.start())..=row_key(*region.end()), |row| {
@@ -292,7 +295,8 @@ impl Graph {
         self.nodes.retries_postponed = true;
     }
 
-    /// Follows one link or writes one file; returns whether there may be more to do. It can be repeated after a failed write.
+    /// Follows one link or writes one file; returns whether there may be more to do. It can be repeated after
+    /// a failed write.
     pub fn step(&mut self, board: &dyn Board) -> Result<bool> {
         if self.spill(self.busy)? {
             return Ok(true);
@@ -366,7 +370,8 @@ impl Graph {
         };
         if from.cid.codec() == DAG_PB {
             let links = PbNode::decode(block)?.links;
-            // The chunks of a file lie together in the store, and most are leaves, which need no lookup in the graph.
+            // The chunks of a file lie together in the store, and most are leaves, which need no lookup in
+            // the graph.
             let leaves =
                 Vec::from_iter(links.iter().map(|link| link.name.is_empty() && board.is_leaf(&link.cid)));
             links
@@ -458,7 +463,8 @@ impl Nodes {
     }
 }
 
-/// Applies `count` to these nodes, and to the children of every node for which it returns true. Returns all such nodes.
+/// Applies `count` to these nodes, and to the children of every node for which it returns true. Returns all
+/// such nodes.
 fn propagate(
     children: &Table,
     branches: &RoaringBitmap,

@@ -1,6 +1,7 @@
 //! Sorted rows in a write-once file. The file is unlinked, so it does not outlive the process.
 //!
-//! A page holds a checksum, whole rows, and zeros. A row is the length of its value, its key, its owner and the value.
+//! A page holds a checksum, whole rows, and zeros. A row is the length of its value, its key, its owner and
+//! the value.
 
 use pinfold_base::error::{Context as _, Error, Result};
 use rustix::fs::{AtFlags, Mode, OFlags};
@@ -17,7 +18,8 @@ const CHECKSUM: usize = 4;
 const CHUNK: usize = 32 * PAGE;
 /// Pages between two flushes. A backlog would delay the flushes of the Raft log on the same card.
 const FLUSH_PAGES: usize = 1024;
-/// Bytes that stay free for the Raft log and the state, or an eighth of a small disk. Blocks leave more than that.
+/// Bytes that stay free for the Raft log and the state, or an eighth of a small disk. Blocks leave more than
+/// that.
 const KEPT_FREE: u64 = 128 << 20;
 /// A file's name between its creation and its removal. Not every file system has `O_TMPFILE`.
 const NAME: &str = "catalogue.tmp";

@@ -1,7 +1,8 @@
-//! A multimap of recent rows in memory and older ones in sorted files. One thread writes, and never makes readers wait for
-//! the disk.
+//! A multimap of recent rows in memory and older ones in sorted files. One thread writes, and never makes
+//! readers wait for the disk.
 //!
-//! Rows are not deleted one by one. Readers check their owners, and merges leave out those whose owner has gone.
+//! Rows are not deleted one by one. Readers check their owners, and merges leave out those whose owner has
+//! gone.
 
 use super::counts::RefCounts;
 use super::run::{Row, Run, RunFolder, RunWriter};

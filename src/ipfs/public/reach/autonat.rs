@@ -1,6 +1,7 @@
 //! A client of AutoNAT v2: another node dials one of our addresses, and proves it with our nonce.
 //!
-//! libp2p-autonat tests an address only once, so it would notice neither a newly forwarded port nor a lost one.
+//! libp2p-autonat tests an address only once, so it would notice neither a newly forwarded port nor a lost
+//! one.
 
 use crate::embedded::bitswap::wire::{read_body, read_length};
 use crate::public::routers::logged;

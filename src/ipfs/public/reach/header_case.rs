@@ -1,4 +1,5 @@
-//! Spells the header names of UPnP requests as the standard prints them. ureq sends lower case, which some routers refuse.
+//! Spells the header names of UPnP requests as the standard prints them. ureq sends lower case, which some
+//! routers refuse.
 
 use ureq::unversioned::transport::{Buffers, ConnectionDetails, Connector, NextTimeout, Transport};
 use ureq::Error;

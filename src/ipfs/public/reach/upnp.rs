@@ -1,4 +1,5 @@
-//! Port mapping by UPnP: SSDP to find the router's description, SOAP to ask it. Only the default gateway is listened to.
+//! Port mapping by UPnP: SSDP to find the router's description, SOAP to ask it. Only the default gateway is
+//! listened to.
 
 use super::header_case::HeaderCase;
 use super::PortMapping;

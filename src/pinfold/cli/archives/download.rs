@@ -77,7 +77,8 @@ impl BackupBlocks for Download<'_> {}
 impl BlockSource for Client {
     fn blocks(&self, cids: &[Cid]) -> Outcome<Option<Blocks<'_>>> {
         match self.open_with(&Method::POST, "/backup/blocks", &cids.iter().map(Cid::to_string).collect()) {
-            // An older board lacks the route. Any board refuses a block of a visible pin that is also somebody's private file.
+            // An older board lacks the route. Any board refuses a block of a visible pin that is also
+            // somebody's private file.
             Err(Failure::Api(refusal)) if [403, 404, 405].contains(&refusal.code) => Ok(None),
             answer => {
                 let download = Download::new(self, Ok(answer?), Progress::none().counter());

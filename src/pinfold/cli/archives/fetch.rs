@@ -1,7 +1,8 @@
 //! Fetches the blocks that a folder lacks, and no others.
 //!
-//! The walk is depth first, but asks for many blocks at once. A block is stored after those that it links to, as an upload
-//! stores it: a restore then reads the archives in order, and most links stay within a page of the index.
+//! The walk is depth first, but asks for many blocks at once. A block is stored after those that it links to,
+//! as an upload stores it: a restore then reads the archives in order, and most links stay within a page of
+//! the index.
 
 use super::store::{links, ArchiveStore, BlockId, BlockSet};
 use super::survey::PinRoot;
@@ -87,7 +88,8 @@ impl<'a> Fetcher<'a> {
         }
     }
 
-    /// Completes pins as far as the source can. It does not look below the blocks that are known to be `whole`.
+    /// Completes pins as far as the source can. It does not look below the blocks that are known to be
+    /// `whole`.
     pub fn fetch_pins(&mut self, store: &mut ArchiveStore, whole: &BlockSet, pins: &[PinRoot]) -> Outcome {
         // Direct pins come last, because a new block is taken to have had its links followed.
         for mode in [PinMode::Recursive, PinMode::Direct] {

@@ -41,7 +41,8 @@ impl FolderContent<'_> {
         Ok(FolderContent { folder, store: ArchiveStore::for_writing(folder)?, survey: Survey::default() })
     }
 
-    /// Verifies `scrub` percent of the archives, and then makes durable what `list` needs and the folder lacks.
+    /// Verifies `scrub` percent of the archives, and then makes durable what `list` needs and the folder
+    /// lacks.
     ///
     /// # Errors
     /// The folder cannot be written, or the API is gone.
@@ -130,7 +131,8 @@ impl FolderContent<'_> {
         Ok(())
     }
 
-    /// Whether damage or an interruption since the newest backup may have left blocks that no stored root leads to.
+    /// Whether damage or an interruption since the newest backup may have left blocks that no stored root
+    /// leads to.
     pub fn may_have_orphans(&self) -> Result<bool> {
         let has_lost_more = |list: PathBuf| {
             let incomplete =
@@ -181,8 +183,8 @@ impl FolderContent<'_> {
         Ok(prune(&mut self.store, &|block| keeps_all || self.survey.needed.contains(block))?)
     }
 
-    /// Marks the blocks that a backup needs. Fails if they are unknown: what a lost block links to may be needed again, when
-    /// an archive is put back or a board returns.
+    /// Marks the blocks that a backup needs. Fails if they are unknown: what a lost block links to may be
+    /// needed again, when an archive is put back or a board returns.
     fn examine_saved(&mut self, list: &Path) -> Result<()> {
         let incomplete = self.survey.examine_list(&self.store.index, &open(list)?)?;
         match Manifest::of_list(list).map_or(incomplete > 0, |manifest| manifest.has_lost_content(incomplete))
@@ -194,7 +196,8 @@ impl FolderContent<'_> {
         }
     }
 
-    /// Removes the pieces of an unpacked stream that no list names. They are not indexed, because their blocks span files.
+    /// Removes the pieces of an unpacked stream that no list names. They are not indexed, because their
+    /// blocks span files.
     fn remove_pieces(&self, rotation: &BackupRotation) -> Result<()> {
         let (content, mut pieces) = (self.folder.join(FOLDER), HashMap::<_, Vec<_>>::new());
         each_name(&content, |name| {

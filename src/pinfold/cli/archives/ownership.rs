@@ -8,7 +8,8 @@ use std::io;
 use std::os::unix::fs::{fchown, lchown, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// The user and group of the folder that a path is in. Giving a file to them fails harmlessly for anyone but root, and on FAT.
+/// The user and group of the folder that a path is in. Giving a file to them fails harmlessly for anyone but
+/// root, and on FAT.
 fn owner(path: &Path) -> (Option<u32>, Option<u32>) {
     folder_of(path).metadata().ok().map(|folder| (folder.uid(), folder.gid())).unzip()
 }

@@ -1,4 +1,5 @@
-//! CAR files with nothing but roots, which make `ipfs dag import content/*.car` pin what the newest backup has whole.
+//! CAR files with nothing but roots, which make `ipfs dag import content/*.car` pin what the newest backup
+//! has whole.
 //!
 //! The archives cannot list these roots, because a pin's blocks may be spread over many archives and outlive
 //! the pin. Each file is named after its hash.

@@ -32,8 +32,8 @@ impl PinRoot {
     }
 }
 
-/// The next of a list's pins that are `wanted`, in the order in which they are stored; `None` at the end. The list's own order
-/// would cost a seek for each.
+/// The next of a list's pins that are `wanted`, in the order in which they are stored; `None` at the end. The
+/// list's own order would cost a seek for each.
 pub fn next_batch(
     index: &BlockIndex,
     pins: &mut impl Iterator<Item = Result<ListedContent>>,
@@ -48,8 +48,8 @@ pub fn next_batch(
     Ok((!batch.is_empty()).then(|| batch.into_iter().map(|(_, root)| root).collect()))
 }
 
-/// The entries inside added folders, by the [`key`] of the folder's pin. Where a folder's block is lost, only they lead to its
-/// files.
+/// The entries inside added folders, by the [`key`] of the folder's pin. Where a folder's block is lost, only
+/// they lead to its files.
 pub struct BundledEntries(HashMap<u64, Vec<u8>>);
 
 impl BundledEntries {

@@ -117,7 +117,8 @@ impl FolderBackup<'_> {
         Ok((latest, copied, is_intact))
     }
 
-    /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether there was any.
+    /// Frees what neither the snapshot nor the backups that are to be kept need. Returns whether there was
+    /// any.
     fn make_room(&self) -> Outcome<bool> {
         let mut lists = Vec::from_iter(BackupRotation::of(self.dir)?.all());
         // No new backup takes their place yet, so the last one with content stays.

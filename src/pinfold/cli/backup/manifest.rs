@@ -7,8 +7,8 @@
 //! manifest-000042.secrets.json      users, tokens, keys and the addresses of links, if they were saved
 //! ```
 //!
-//! The list is written last and removed first, so a backup exists exactly while its list does. Releases before 0.12 wrote
-//! nothing but the list.
+//! The list is written last and removed first, so a backup exists exactly while its list does. Releases
+//! before 0.12 wrote nothing but the list.
 
 use data_encoding::HEXLOWER;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -23,7 +23,8 @@ use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
 use std::path::Path;
 
 const PREFIX: &str = "manifest-";
-/// The list of a folder's first backup has this prefix and its cluster's id while its content is copied, which can take a day.
+/// The list of a folder's first backup has this prefix and its cluster's id while its content is copied,
+/// which can take a day.
 pub const UNFINISHED: &str = "unfinished-";
 /// Largest manifest, and largest file of secrets.
 const MAX_JSON: u64 = 32 << 20;

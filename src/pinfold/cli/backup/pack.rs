@@ -1,8 +1,9 @@
 //! Packs: CAR archives with many small pins, so that each does not cost a file and a flush.
 //!
-//! A pack's roots are its pins. Its first block is an index in JSON, which `ipfs dag import` takes for one more block that
-//! nothing pins. Then come the blocks of each pin, in the order of the index. Pins share no blocks, so damage to one spares
-//! the others. Without the index, the pin list tells which blocks belong together.
+//! A pack's roots are its pins. Its first block is an index in JSON, which `ipfs dag import` takes for one
+//! more block that nothing pins. Then come the blocks of each pin, in the order of the index. Pins share no
+//! blocks, so damage to one spares the others. Without the index, the pin list tells which blocks belong
+//! together.
 
 use super::list::{key, PinList};
 use super::records::records;
@@ -152,7 +153,8 @@ impl Pack {
         while let Some(block) = salvage.next(&mut bytes)? {
             blocks.insert(block.cid, block.data);
         }
-        // The blocks that each pin is read from: its root, or else those files of it that nothing else accounts for.
+        // The blocks that each pin is read from: its root, or else those files of it that nothing else
+        // accounts for.
         let mut roots: BTreeMap<Cid, Vec<Cid>> = BTreeMap::new();
         let mut reached = HashSet::new();
         for cid in blocks.keys().filter(|cid| lists.iter().any(|list| list.mode(cid).is_some())) {

@@ -1,4 +1,5 @@
-//! Fetches a snapshot from the peer into temporary files, so that the peer need not hold it while content is copied.
+//! Fetches a snapshot from the peer into temporary files, so that the peer need not hold it while content is
+//! copied.
 
 use super::manifest::{sha256, to_json, BackupPart, ContentCoverage, Manifest};
 use super::room::DiskReserve;

@@ -109,8 +109,8 @@ pub fn parse_hosts(text: &str, https: bool) -> Result<Vec<Endpoint>> {
     text.split(',').map(str::trim).filter(|t| !t.is_empty()).map(|t| parse_host(t, https)).collect()
 }
 
-/// Where the API of the peer in `folder` is, and the id of that peer if it can be read. `env` overrides the files as it does
-/// for the daemon.
+/// Where the API of the peer in `folder` is, and the id of that peer if it can be read. `env` overrides the
+/// files as it does for the daemon.
 pub fn from_folder(folder: &PeerFolder, env: &Env) -> Result<(FolderApi, Option<String>)> {
     let file = folder.service_json();
     let doing = format!("reading the API address from {}", file.display());

@@ -290,7 +290,8 @@ impl Client {
     }
 }
 
-/// The folder of this user's peer. For root that is also the folder of the packaged service; others cannot look into it.
+/// The folder of this user's peer. For root that is also the folder of the packaged service; others cannot
+/// look into it.
 pub fn own_folder() -> Option<PathBuf> {
     [ProgramName::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)]
         .into_iter()

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 /// How many entries of a local folder are sampled to recognise an earlier download.
 const SAMPLE: usize = 15;
 
-/// `-o` itself, or `name` inside it if that is a folder. `is_earlier_download` says whether such a folder is itself what is
-/// to be completed.
+/// `-o` itself, or `name` inside it if that is a folder. `is_earlier_download` says whether such a folder is
+/// itself what is to be completed.
 pub(super) fn choose(
     output: Option<&str>,
     name: &OsStr,

@@ -71,8 +71,8 @@ impl StagingFolder {
     }
 }
 
-/// Descends through the folders that both trees have, and calls `place` with everything else in `new` and its destination.
-/// A local link counts as a file, so nothing is written through it.
+/// Descends through the folders that both trees have, and calls `place` with everything else in `new` and its
+/// destination. A local link counts as a file, so nothing is written through it.
 pub(super) fn merge(
     new: &Path,
     local: &Path,

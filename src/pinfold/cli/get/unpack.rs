@@ -1,5 +1,5 @@
-//! Unpacks a tar stream from a peer, which is not trusted: names must be relative and without `..`, and nothing is written
-//! through a link of the stream's own making (links are made last).
+//! Unpacks a tar stream from a peer, which is not trusted: names must be relative and without `..`, and
+//! nothing is written through a link of the stream's own making (links are made last).
 //!
 //! An entry of a folder that the peer cannot read, or the file system cannot hold, is recorded and left out.
 
@@ -197,7 +197,8 @@ fn make_parent(place: &Path, below: &Path) -> io::Result<()> {
     below.parent().map_or(Ok(()), |parent| fs::create_dir_all(under(place, parent)))
 }
 
-/// The folder may have been made already for an entry in it, but must not be another whose name differs in case.
+/// The folder may have been made already for an entry in it, but must not be another whose name differs in
+/// case.
 fn make_folder(path: &Path) -> io::Result<()> {
     let has_this_name = |entry: fs::DirEntry| Some(entry.file_name().as_os_str()) == path.file_name();
     let is_listed =

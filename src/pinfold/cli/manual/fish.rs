@@ -1,4 +1,5 @@
-//! Completions for fish: one line for each command, flag and argument, with the words before the cursor as condition.
+//! Completions for fish: one line for each command, flag and argument, with the words before the cursor as
+//! condition.
 
 use super::values::{of_flag, Values};
 use super::{commands, entries, identifier, names, CommandEntry};

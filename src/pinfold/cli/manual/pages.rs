@@ -183,7 +183,8 @@ pub(super) fn configuration() -> String {
     page.section("NAME");
     page.text("service.json - configuration of a peer of pinfold");
     page.section("DESCRIPTION");
-    // The introduction of docs/reference/configuration.md, without its title and what is said of that page itself.
+    // The introduction of docs/reference/configuration.md, without its title and what is said of that page
+    // itself.
     for paragraph in config::manual::INTRODUCTION.split("\n\n").skip(2) {
         page.paragraph(&paragraph.replace('\n', " "));
     }

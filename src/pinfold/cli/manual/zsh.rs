@@ -1,5 +1,5 @@
-//! Completions for zsh: the words before the cursor are read as the program reads them, and what can follow is shown
-//! with its explanation.
+//! Completions for zsh: the words before the cursor are read as the program reads them, and what can follow
+//! is shown with its explanation.
 
 use super::actions::{action, by_flag};
 use super::{entries, identifier, CommandEntry};

@@ -143,8 +143,8 @@ impl Scan {
         Ok(entries)
     }
 
-    /// Numbers the names that differ only in their Unicode form, as a board does in a whole upload: files first. Otherwise the
-    /// second, if it were sent alone, would replace the first.
+    /// Numbers the names that differ only in their Unicode form, as a board does in a whole upload: files
+    /// first. Otherwise the second, if it were sent alone, would replace the first.
     fn numbered<'n>(
         &self,
         path: &Path,

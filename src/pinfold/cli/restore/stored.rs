@@ -18,7 +18,8 @@ use std::io::{self, Read};
 
 type Parts<'a> = Box<dyn Iterator<Item = Cid> + 'a>;
 
-/// The archive of one pin. Its root comes first, because that tells the board the size. The other blocks come children first.
+/// The archive of one pin. Its root comes first, because that tells the board the size. The other blocks come
+/// children first.
 struct PinArchive<'a> {
     store: &'a ArchiveStore,
     findings: &'a mut DamageReport,

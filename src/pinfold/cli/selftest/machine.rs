@@ -1,4 +1,5 @@
-//! What the board and its disk are, and how fast they hash and flush. Nothing here identifies the owner or the machine.
+//! What the board and its disk are, and how fast they hash and flush. Nothing here identifies the owner or
+//! the machine.
 
 use crate::doctor::{disk, machine::field};
 use pinfold_base::error::{Context as _, Result};

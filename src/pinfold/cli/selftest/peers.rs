@@ -294,8 +294,8 @@ pub(super) fn name(peer: usize) -> String {
     format!("peer {}", peer + 1)
 }
 
-/// The peers get none of the variables that could tie them to a real peer, to systemd or to a card. They keep those that
-/// an emulator or a dynamic linker needs to start them.
+/// The peers get none of the variables that could tie them to a real peer, to systemd or to a card. They keep
+/// those that an emulator or a dynamic linker needs to start them.
 fn is_inherited(name: &OsString) -> bool {
     ["QEMU_", "LD_"].iter().any(|prefix| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
 }

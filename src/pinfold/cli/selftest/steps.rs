@@ -36,7 +36,8 @@ const NEEDLE: usize = 64;
 const RAW: u64 = 0x55;
 const IDENTITY: u64 = 0;
 
-/// How much is done. A phase ends at its count or after its time, so a slow board does less instead of taking longer.
+/// How much is done. A phase ends at its count or after its time, so a slow board does less instead of taking
+/// longer.
 #[derive(Clone, Copy)]
 pub(super) struct Workload {
     pub hashing_time: Duration,

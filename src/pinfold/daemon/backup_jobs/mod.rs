@@ -1,5 +1,5 @@
-//! The daemon's side of [`BackupRunner`]. A job is `pinfold backup` or `pinfold restore` in a child process, which keeps its
-//! memory and its faults out of the peer. See decision 55.
+//! The daemon's side of [`BackupRunner`]. A job is `pinfold backup` or `pinfold restore` in a child process,
+//! which keeps its memory and its faults out of the peer. See decision 55.
 //!
 //! | file | contents |
 //! |---|---|

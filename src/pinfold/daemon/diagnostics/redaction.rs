@@ -1,4 +1,5 @@
-//! Takes secrets and private names out of messages. It relies on messages putting what users have named in double quotes.
+//! Takes secrets and private names out of messages. It relies on messages putting what users have named in
+//! double quotes.
 
 use pinfold_base::input::login::fold;
 use pinfold_cluster::accounts::authority::is_nearby;

@@ -45,7 +45,8 @@ impl MergeHistory {
         self.through.iter().filter_map(|address| address.parse().ok())
     }
 
-    /// How long after its start the peer stays in its cluster, so that one that cannot join does not restart over and over.
+    /// How long after its start the peer stays in its cluster, so that one that cannot join does not restart
+    /// over and over.
     pub(super) fn backoff(&self) -> Duration {
         BACKOFF_STEP.saturating_mul(self.failures).min(MAX_BACKOFF)
     }

@@ -18,8 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl StartContext<'_> {
-    /// Joins or founds a cluster. `None` leaves the decision to the rules for other configurations. `peerstore` has the
-    /// addresses of other peers in that file.
+    /// Joins or founds a cluster. `None` leaves the decision to the rules for other configurations.
+    /// `peerstore` has the addresses of other peers in that file.
     pub(in crate::daemon) async fn search(&self, peerstore: &[Multiaddr]) -> Result<Option<StartDecision>> {
         let surveyor = self.surveyor;
         let Some(profile) = &surveyor.profile else { return Ok(None) };
@@ -65,8 +65,8 @@ impl StartContext<'_> {
         self.ask_to_join(peer).await
     }
 
-    /// A peerstore that names a running cluster is an instruction to join it. And a peer that has left a cluster founds no
-    /// other while a member that may have the pins is off.
+    /// A peerstore that names a running cluster is an instruction to join it. And a peer that has left a
+    /// cluster founds no other while a member that may have the pins is off.
     fn peerstore_decides(&self, survey: &Survey, peerstore: &[Multiaddr]) -> bool {
         let peers = peerstore.iter().filter_map(|address| split_p2p(address).ok());
         peers.map(|(peer, _)| survey.0.get(&peer.to_string())).any(|report| {

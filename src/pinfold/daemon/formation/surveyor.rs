@@ -1,5 +1,5 @@
-//! Exchanges reports with the peers in reach: those of the configuration and the peerstore, those that multicast DNS finds,
-//! and those that have called.
+//! Exchanges reports with the peers in reach: those of the configuration and the peerstore, those that
+//! multicast DNS finds, and those that have called.
 
 use super::{profile_of, MergeHistory};
 use crate::daemon::nearby::NearbyPeers;
@@ -54,7 +54,8 @@ pub struct Surveyor {
     name: String,
     nearby: NearbyPeers,
     stage: Mutex<OwnStage>,
-    /// Peers of other clusters that have called, and have answered ever since. One may still be a member here.
+    /// Peers of other clusters that have called, and have answered ever since. One may still be a member
+    /// here.
     callers: Mutex<BTreeSet<PeerId>>,
     redials: Mutex<BTreeMap<PeerId, Redial>>,
     news: Notify,
@@ -160,7 +161,8 @@ impl Surveyor {
         smol::future::or(self.news.wait(), self.nearby.news()).await;
     }
 
-    /// Asks the connected peers, except for `members`. The others are dialled in the background, for the next survey.
+    /// Asks the connected peers, except for `members`. The others are dialled in the background, for the next
+    /// survey.
     pub(super) async fn survey(self: &Arc<Self>, members: &[PeerId]) -> Survey {
         let host = self.rpc.host();
         let known = self.nearby.heard().into_iter().chain(self.listed.clone());

@@ -75,7 +75,8 @@ impl FormationWatch {
         Ok(())
     }
 
-    /// Where to go from a cluster that has dissolved. A peer that has missed the commit follows the other members.
+    /// Where to go from a cluster that has dissolved. A peer that has missed the commit follows the other
+    /// members.
     fn destination(&self) -> Result<Vec<String>> {
         if let Phase::Dissolved(through) = Phase::read(&*self.surveyor.state)? {
             return Ok(through);

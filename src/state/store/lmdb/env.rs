@@ -192,7 +192,8 @@ impl<const N: usize> Environment<N> {
         }
     }
 
-    /// Writes a compact copy of the environment, as one read transaction sees it, into the folder `to`, durably.
+    /// Writes a compact copy of the environment, as one read transaction sees it, into the folder `to`,
+    /// durably.
     pub(super) fn copy_to(&self, to: &Path) -> Result<()> {
         durable::make_folder(to)?;
         self.write_copy(&to.join("data.mdb"))?;
@@ -356,8 +357,9 @@ impl Reader {
         let size = round(usize::try_from(size).unwrap_or(usize::MAX)).max(SMALLEST_MAP);
         let mut options = EnvOpenOptions::new().read_txn_without_tls();
         options.map_size(size).max_readers(MAX_READERS);
-        // SAFETY: opened for reading, by a process that has it open nowhere else, and no page is read through the map but
-        // the meta pages, which are at the beginning of every environment; the lock file keeps readers and writer apart.
+        // SAFETY: opened for reading, by a process that has it open nowhere else, and no page is read through
+        // the map but the meta pages, which are at the beginning of every environment; the lock file keeps
+        // readers and writer apart.
         let env = unsafe { options.flags(EnvFlags::READ_ONLY).open(dir) };
         let env = env
             .map_err(|e| lmdb_error(e).context(format!("reading beside the daemon in {}", dir.display())))?;

@@ -173,7 +173,8 @@ fn bring_forward<const N: usize>(env: &Environment<N>, at: usize, what: &str, fr
         )));
     }
     env.write(|tables, txn| {
-        // From 1 to 2 no row changes: see the table at the top. A step that changes rows goes here, before the stamp.
+        // From 1 to 2 no row changes: see the table at the top. A step that changes rows goes here, before
+        // the stamp.
         tables[at].put(txn, FORMAT_KEY, &FORMAT.to_be_bytes())
     })
 }

@@ -39,8 +39,8 @@ fn kernel_has_lists() -> bool {
     let this_thread: c_long = 0;
     let mut head: *mut c_void = std::ptr::null_mut();
     let mut length: usize = 0;
-    // SAFETY: the call writes a pointer and a size, to the two places that are given for them; nothing is read through
-    // the pointer.
+    // SAFETY: the call writes a pointer and a size, to the two places that are given for them; nothing is
+    // read through the pointer.
     unsafe { syscall(GET_ROBUST_LIST, this_thread, &raw mut head, &raw mut length) == 0 }
 }
 

@@ -374,7 +374,8 @@ impl RewindPlanner<'_> {
         Ok(())
     }
 
-    /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on those.
+    /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on
+    /// those.
     fn finish(mut self) -> Result<RewindPlan> {
         // These entries never got a return step, so do not move them to Removed.
         for step in self.parked.values() {

@@ -6,7 +6,8 @@
 //! it; if there is no replacement, fewer holders suffice. Memory is bounded by [`BATCH_BYTES`] ×
 //! [`BATCHES_AHEAD`] per holder.
 //!
-//! Boards in other zones take part only if none in this zone can, or if the folder demands more than there are.
+//! Boards in other zones take part only if none in this zone can, or if the folder demands more than there
+//! are.
 
 use super::holder::HolderGuard;
 use super::STORE_TIMEOUT;
@@ -36,7 +37,8 @@ pub(super) const BATCHES_AHEAD: usize = 3;
 const ACK_BOARDS: usize = 2;
 /// How long a board may take to accept an upload that another one has accepted.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Holders that are not needed may delay an upload by this much, and by one part in [`SLACK_SHARE`] of its time.
+/// Holders that are not needed may delay an upload by this much, and by one part in [`SLACK_SHARE`] of its
+/// time.
 const SLACK: Duration = Duration::from_millis(25);
 const SLACK_SHARE: u32 = 10;
 

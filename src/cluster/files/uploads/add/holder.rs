@@ -42,15 +42,16 @@ const UPLOAD: Method<Bidirectional, Bidirectional> =
 const BLOCKS: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
 /// Asks whether a peer is receiving an upload.
 const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
-/// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
+/// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned
+/// them.
 const LEGACY_HOLD_TIME: Duration = Duration::from_secs(600);
 /// Initial and maximum delay between attempts to reach a majority.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 /// How a holder that understands [`UploadMessage::Next`] accepts an upload. Older holders send an empty
 /// frame, and older importers ignore its content.
 const ACCEPTS_NEXT: &[u8] = &[1];
-/// How long after its opening a call may begin another upload. Short, because the caller's rights are checked and
-/// the connection is chosen only then.
+/// How long after its opening a call may begin another upload. Short, because the caller's rights are checked
+/// and the connection is chosen only then.
 const REUSE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Most blocks of one [`UploadMessage::Fetch`], which are all held in memory.

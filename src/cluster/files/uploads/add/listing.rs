@@ -135,8 +135,8 @@ impl UploadListing {
         Ok(())
     }
 
-    /// Depth first: a folder, its files in the order in which they came, then its folders by name. A folder is repeated
-    /// among its files wherever the client has named it.
+    /// Depth first: a folder, its files in the order in which they came, then its folders by name. A folder
+    /// is repeated among its files wherever the client has named it.
     pub(super) async fn into_items(self) -> Result<Items> {
         drop(self.taken);
         self.items.into_items().await

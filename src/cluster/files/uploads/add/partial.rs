@@ -28,7 +28,8 @@ const MISSING_SAMPLE: usize = 16;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl UploadImport {
-    /// Sends the blocks to the boards that have the earlier parts. Any other board would have to fetch those, too.
+    /// Sends the blocks to the boards that have the earlier parts. Any other board would have to fetch those,
+    /// too.
     pub(super) async fn follow_earlier_parts(&mut self, root: &Cid) -> Result<()> {
         let options = &mut self.options;
         if options.partial.is_none() || options.local || !options.pin.user_allocations.is_empty() {

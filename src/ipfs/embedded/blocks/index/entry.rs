@@ -4,7 +4,8 @@ use crate::embedded::blocks::segment::{BlockLocation, Record};
 use crate::unixfs::node::MAX_BLOCK;
 use cid::Hash;
 
-/// Numbers the entries in the order in which they were indexed. A block that is moved or stored again gets a new one.
+/// Numbers the entries in the order in which they were indexed. A block that is moved or stored again gets a
+/// new one.
 pub type BlockId = u64;
 
 /// Bytes before the multihash: the location, the leaf flag and the multihash's length.

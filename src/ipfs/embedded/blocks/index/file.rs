@@ -1,7 +1,7 @@
 //! The index's files: written once, and read in pieces that each end with a CRC-32.
 //!
-//! A checksum also covers the index's salt, the file's name and count, and the piece's offset, so a piece of another file or of
-//! another store is never accepted.
+//! A checksum also covers the index's salt, the file's name and count, and the piece's offset, so a piece of
+//! another file or of another store is never accepted.
 
 use crate::embedded::blocks::dir_handle::DirHandle;
 use crate::embedded::blocks::is_bad_medium;
@@ -116,7 +116,8 @@ impl IndexFile {
     }
 }
 
-/// Reads the first bytes of a file in order, so that later reads need no seeks. Errors are left to those reads.
+/// Reads the first bytes of a file in order, so that later reads need no seeks. Errors are left to those
+/// reads.
 pub fn prefetch(file: &File, length: u64) {
     const STEP: usize = 64 << 10;
     let mut buffer = vec![0; STEP];

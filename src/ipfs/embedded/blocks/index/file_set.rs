@@ -8,7 +8,8 @@ use pinfold_base::error::{Context as _, Result};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Each map is more than this many times as large as the next. So there are few maps, and the first has most of the hints.
+/// Each map is more than this many times as large as the next. So there are few maps, and the first has most
+/// of the hints.
 const SIZE_RATIO: u64 = 8;
 /// Hints that are sorted in memory when the maps are rebuilt.
 const REBUILD_HINTS: usize = 1 << 20;
@@ -41,8 +42,8 @@ impl FileSet {
         covered.iter().map(|table| u64::from(table.count)).sum()
     }
 
-    /// Writes the map for the tables up to `last_table` that have none. Smaller maps are merged into it, as far as the disk has
-    /// room; their files stay.
+    /// Writes the map for the tables up to `last_table` that have none. Smaller maps are merged into it, as
+    /// far as the disk has room; their files stay.
     pub fn add_map(
         &mut self,
         folder: &IndexFolder,

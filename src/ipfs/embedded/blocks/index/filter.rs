@@ -1,7 +1,7 @@
 //! The Bloom filter at the start of a map's file, which lets a new block be stored without a seek.
 //!
-//! All bits of a key lie in one bucket, and the buckets are in key order. So a test reads one piece, and the filter is written in
-//! one pass over sorted keys.
+//! All bits of a key lie in one bucket, and the buckets are in key order. So a test reads one piece, and the
+//! filter is written in one pass over sorted keys.
 
 use super::file::{IndexFile, Key, PieceWriter, CHECKSUM};
 use parking_lot::Mutex;
@@ -64,7 +64,8 @@ impl Filter {
         2 + self.size() / SEEK_BYTES
     }
 
-    /// Whether the key is certainly absent. A filter that is not cached is not consulted, since that would cost a seek too.
+    /// Whether the key is certainly absent. A filter that is not cached is not consulted, since that would
+    /// cost a seek too.
     pub fn excludes(&self, file: &IndexFile, key: Key) -> Result<bool> {
         let demand = self.demand.lock();
         if demand.misses < self.break_even() || demand.since.elapsed() >= CACHED_FOR {

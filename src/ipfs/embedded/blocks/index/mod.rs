@@ -6,8 +6,9 @@
 //!         └──────────── memory ─────────┘   └─────────────── files, written once ──────────┘
 //! ```
 //!
-//! Blocks that were written together are read together, so one page answers the next few hundred lookups. A hash has at most one
-//! entry that is not removed. Any thread may read; only the store's writer [changes](update) the index.
+//! Blocks that were written together are read together, so one page answers the next few hundred lookups. A
+//! hash has at most one entry that is not removed. Any thread may read; only the store's writer
+//! [changes](update) the index.
 
 pub mod entry;
 mod file;
@@ -224,7 +225,8 @@ impl Index {
         self.state.read().is_current(entry)
     }
 
-    /// Takes up to a page of ids from the front of a range, and returns their current entries. `None` when none are left.
+    /// Takes up to a page of ids from the front of a range, and returns their current entries. `None` when
+    /// none are left.
     pub fn take_entries(&self, ids: &mut Range<BlockId>) -> Result<Option<Vec<Entry>>> {
         let state = self.state.read();
         let table = state.files.table_from(ids.start);
@@ -246,8 +248,8 @@ impl Index {
         Ok(Some(entries.filter(|entry| taken.contains(&entry.id) && state.is_current(entry)).collect()))
     }
 
-    /// Pairs values with the page that probably has their hash, and sorts them by it. Reads each map at most once, in order.
-    /// Hashes without a hint come last.
+    /// Pairs values with the page that probably has their hash, and sorts them by it. Reads each map at most
+    /// once, in order. Hashes without a hint come last.
     pub fn sort_by_page(&self, items: impl Iterator<Item = (Hash, u32)>) -> Result<Vec<(PageNumber, u32)>> {
         let mut items = Vec::from_iter(items.map(|(hash, value)| (self.folder.key_of(&hash), value)));
         items.sort_unstable();

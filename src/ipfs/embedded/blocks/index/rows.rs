@@ -1,4 +1,5 @@
-//! The part of the index that is kept in `data.mdb`, where it is committed together with the pins and the accounts.
+//! The part of the index that is kept in `data.mdb`, where it is committed together with the pins and the
+//! accounts.
 //!
 //! | table | key | value |
 //! |---|---|---|

@@ -1,4 +1,5 @@
-//! The writer's work on blocks that are already stored: removing, moving and migrating them, and listing lost ones.
+//! The writer's work on blocks that are already stored: removing, moving and migrating them, and listing lost
+//! ones.
 
 use super::{BlockWriter, IndexChange, INDEX_ENTRY};
 use crate::embedded::blocks::compact::CopyPolicy;
@@ -22,7 +23,8 @@ impl BlockWriter {
         // Move the mark past every record first, so that recovery cannot bring a removed block back.
         self.commit()?;
         let shared = self.shared.clone();
-        // Held until the index is written: a pin that touches a block must then either find it gone or keep it.
+        // Held until the index is written: a pin that touches a block must then either find it gone or keep
+        // it.
         let leases = shared.leases.lock();
         entries.sort_unstable_by_key(|entry| entry.id);
         entries.dedup();

@@ -1,4 +1,5 @@
-//! The index of a backup folder: a file of [`Page`]s that is only appended to, and a way to find a block in it.
+//! The index of a backup folder: a file of [`Page`]s that is only appended to, and a way to find a block in
+//! it.
 //!
 //! The pages of an archive count only if they are all there, so a torn or damaged index only means reading
 //! those archives again. Each run numbers the blocks in the order of the file, and keeps 32 bits of a keyed

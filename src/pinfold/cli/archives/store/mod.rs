@@ -64,7 +64,8 @@ pub struct ArchiveStore {
     reading: RefCell<Option<(ArchiveId, Option<File>)>>,
 }
 
-/// The stored blocks that a block links to. Links that cannot be followed are refused when it is pinned, with the reason.
+/// The stored blocks that a block links to. Links that cannot be followed are refused when it is pinned, with
+/// the reason.
 pub fn links(block: &Block) -> Vec<Cid> {
     car::stored_links(links_of(&block.cid, &block.data).unwrap_or_default())
 }
@@ -113,8 +114,8 @@ fn adopt(content: &Path) -> Result<()> {
     sync_folder(content)
 }
 
-/// Puts the lookup table into the first of these places that has room for it. TMPDIR is often in memory, and a backup's disk may
-/// be full or failing.
+/// Puts the lookup table into the first of these places that has room for it. TMPDIR is often in memory, and
+/// a backup's disk may be full or failing.
 fn choose_temporary_folder(backup: &Path, places: [&Path; 2]) {
     let index_size = backup.join(INDEX).join(INDEX_FILE).metadata().map_or(0, |index| index.len());
     let is_usable = |place: &&Path| {

@@ -1,7 +1,7 @@
 //! LMDB reuses free pages but never shortens its file, so a mostly free file is replaced by a compact copy.
 //!
-//! The copy is flushed and renamed over the file, and nothing is committed until that rename is durable. A power cut leaves one
-//! of two files with the same rows.
+//! The copy is flushed and renamed over the file, and nothing is committed until that rename is durable. A
+//! power cut leaves one of two files with the same rows.
 
 use super::{open_with_fallback, Environment};
 use pinfold_base::durable;
