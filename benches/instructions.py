@@ -5,9 +5,9 @@ usage: benches/instructions.py [--mib 32] [--crypto] EXECUTABLE
 EXECUTABLE is one of `cross/build aarch64 armv7`. A Pi 3 and a Pi 4 have no instructions for AES and SHA, and no model of
 qemu's with 64 bits lacks them: they are taken off the list that the system hands to the program, unless --crypto leaves
 them there, as on a Pi 5. Instructions are no time: they tell which code runs, and compare two ways on one kind of board.
-Needs gcc and qemu-user 7 or 8.
+Needs gcc, curl, openssl and qemu-user 7 or 8.
 """
-import argparse, os, shutil, socket, struct, subprocess, sys, tempfile, time
+import argparse, os, pathlib, shutil, socket, struct, subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 # AT_HWCAP of the auxiliary vector, and in it on aarch64: AES, PMULL, SHA1, SHA2, SHA3, SHA512.
@@ -15,6 +15,7 @@ AT_HWCAP = 16
 CRYPTO = 1 << 3 | 1 << 4 | 1 << 5 | 1 << 6 | 1 << 17 | 1 << 21
 # Where the stack pointer lies among the registers that a debugger is sent.
 STACK_POINTER = 31 * 8
+GATEWAY_PORT = 19490
 
 
 def is_64_bit(program):
@@ -99,9 +100,14 @@ def main():
     os.environ.update(PINFOLD=wrapper, INSTRUCTIONS=tmp, INSTRUCTIONS_OF=os.path.abspath(a.program))
     if a.crypto:
         os.environ["INSTRUCTIONS_CRYPTO"] = "1"
-    import cluster, ipfs  # they read $PINFOLD
+    import cluster, ipfs, transfer  # they read $PINFOLD
 
-    side = cluster.Pinfold(os.path.join(tmp, "peers"), None, embedded=True)
+    tls = transfer.make_certificate(pathlib.Path(tmp))
+
+    def add_gateway(peer: int, config: dict) -> None:
+        config["api"]["gateway"] = {"http_listen_multiaddress": f"/ip4/127.0.0.1/tcp/{GATEWAY_PORT + peer}", **tls}
+
+    side = cluster.Pinfold(os.path.join(tmp, "peers"), None, embedded=True, change=add_gateway)
     try:
         time.sleep(3)
         big, _ = ipfs.content(tmp, a.mib, 0)
@@ -112,12 +118,17 @@ def main():
         before = [counted(tmp, peer) for peer in range(2)]
         ipfs.fetch(side, cid)
         after = [counted(tmp, peer) for peer in range(2)]
+        downloads = []
+        for what, flags in (("download over TLS", []), ("the same with AES only", ["--tls13-ciphers", "TLS_AES_256_GCM_SHA384"])):
+            start = counted(tmp, 0)
+            transfer.curl(*flags, f"https://127.0.0.1:{GATEWAY_PORT}/ipfs/{cid}")
+            downloads.append((what, start, counted(tmp, 0)))
     finally:
         side.stop()
         shutil.rmtree(tmp, ignore_errors=True)
     print("| instructions for a byte | all | for AES and SHA |\n|---|---|---|")
     rows = [("add", idle, before[0]), ("fetch: who gives", before[0], after[0]), ("fetch: who takes", before[1], after[1])]
-    for what, start, end in rows:
+    for what, start, end in rows + downloads:
         every, crypto = ((end[n] - start[n]) / (a.mib << 20) for n in range(2))
         print(f"| {what} | {every:.1f} | {crypto:.2f} |")
 
