@@ -23,8 +23,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import cluster
 import fleet
+
+import cluster
 import ipfs
 
 MIB = 1 << 20
