@@ -69,7 +69,7 @@ def restic(work: Path, *args: str | Path) -> Cost:
 
 def run(peers: fleet.Fleet, label: str, rival: Cost | None, *args: str | Path) -> None:
     cost = timed([fleet.PINFOLD, "-c", os.path.join(peers.folder, "0"), *args], peers.pid(0))
-    beside = f"{cost.seconds / rival.seconds:.2f}x | {rival.own_megabytes} MB" if rival else "|"
+    beside = f"{rival.seconds / cost.seconds:.2f}x | {rival.own_megabytes} MB" if rival else "|"
     print(f"| {label} | {cost.seconds:.1f} s | {cost.own_megabytes} MB | {cost.peer_megabytes} MB | {beside} |", flush=True)
 
 
@@ -188,7 +188,7 @@ def main() -> None:
     parser.add_argument("--blocks", type=int, default=16_000_000)
     parser.add_argument("parts", nargs="*", default=list(parts))
     args = parser.parse_args()
-    print("| | time | the command | the peer | time against restic | restic |\n|---|---|---|---|---|---|")
+    print("| | time | the command | the peer | ratio to restic | restic's memory |\n|---|---|---|---|---|---|")
     for measure in [parts[name] for name in args.parts]:
         with tempfile.TemporaryDirectory() as work:
             measure(Path(work), args)

@@ -115,9 +115,9 @@ def main():
         me = ipfs.json.load(open(os.path.join(folder, "identity.json")))["id"]
         idle = counted(tmp, 0)
         _, cid = ipfs.timed(wrapper, "-c", folder, "add", "--local", "--rmin", "1", "--rmax", "1", "--allocs", me, "-Q", big)
-        before = [counted(tmp, peer) for peer in range(2)]
+        before = [counted(tmp, peer) for peer in range(3)]
         ipfs.fetch(side, cid)
-        after = [counted(tmp, peer) for peer in range(2)]
+        after = [counted(tmp, peer) for peer in range(3)]
         downloads = []
         for what, flags in (("download over TLS", []), ("the same with AES only", ["--tls13-ciphers", "TLS_AES_256_GCM_SHA384"])):
             start = counted(tmp, 0)
@@ -127,7 +127,9 @@ def main():
         side.stop()
         shutil.rmtree(tmp, ignore_errors=True)
     print("| instructions for a byte | all | for AES and SHA |\n|---|---|---|")
-    rows = [("add", idle, before[0]), ("fetch: who gives", before[0], after[0]), ("fetch: who takes", before[1], after[1])]
+    # The allocator gives the second copy to either of the other peers.
+    taker = max((1, 2), key=lambda peer: after[peer][0] - before[peer][0])
+    rows = [("add", idle, before[0]), ("fetch: who gives", before[0], after[0]), ("fetch: who takes", before[taker], after[taker])]
     for what, start, end in rows + downloads:
         every, crypto = ((end[n] - start[n]) / (a.mib << 20) for n in range(2))
         print(f"| {what} | {every:.1f} | {crypto:.2f} |")
