@@ -46,9 +46,9 @@ fn an_upload_is_flushed_by_its_end_and_not_after_every_batch() {
 #[test]
 fn nothing_is_stored_from_a_damaged_batch_onwards() {
     let (_folder, node) = open_node();
-    for size in [10, BLOCK_SIZE] {
+    for (size, damaged) in (5..10).flat_map(|n| [(10, n), (BLOCK_SIZE, n)]) {
         let mut blocks = Vec::from_iter((0..15).map(|fill| raw_block(fill, size)));
-        blocks[9].data = blocks[0].data.clone();
+        blocks[damaged].data = blocks[0].data.clone();
         let lease = block_on(node.lease()).unwrap();
         let batches = stream::iter(blocks.chunks(5).map(|batch| Ok(batch.to_vec()))).boxed();
         let error = block_on(UploadWriter::new(&node, lease.as_ref()).write_all(batches)).unwrap_err();
