@@ -33,6 +33,7 @@ pub mod planted;
 pub mod random;
 pub mod runtime;
 pub mod spill;
+pub mod text;
 pub mod tls;
 pub mod types;
 pub mod web;
