@@ -7,6 +7,7 @@
 //! | [`daemon`] | wiring, startup and shutdown, signals, systemd, offline commands |
 //! | [`doctor`], [`check`] | what a peer needs; whether its data is what was written |
 //! | [`card`] | the role `pinfold-card` |
+//! | [`compat`] | support for the boards, data and backups of older releases |
 //!
 //! # Invariants
 //! - Commands reach a running peer only through its HTTP API.
@@ -20,6 +21,7 @@
 pub mod card;
 pub mod check;
 pub mod cli;
+mod compat;
 pub mod daemon;
 pub mod doctor;
 #[cfg(any(test, feature = "testing"))]

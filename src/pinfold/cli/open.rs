@@ -6,6 +6,7 @@ use super::output::Encoding;
 use super::port80;
 use super::questions::{ask, is_attended, yes};
 use super::secrets::new_password;
+use crate::compat::older_boards;
 use crate::daemon;
 use hyper::Method;
 use pinfold_api::own::OwnApi;
@@ -183,10 +184,8 @@ fn wants_page(folder: &PeerFolder) -> Result<bool> {
 
 /// Adds the user that was asked for, or the cluster's first one.
 fn need_user(peer: &OwnApi, args: &Open) -> Outcome {
-    let users: Vec<UserInfo> = peer.typed(&Method::GET, "/users").map_err(|error| match error.message() {
-        "not found" => Error::version("the running peer is an older pinfold: restart it first"),
-        _ => error,
-    })?;
+    let users: Vec<UserInfo> =
+        peer.typed(&Method::GET, "/users").map_err(older_boards::explain_unknown_route)?;
     let name = match &args.user {
         Some(name) => login::name(name)?,
         None if users.is_empty() => login::name(&ask("User name: ")?.unwrap_or_default())?,

@@ -8,6 +8,7 @@ use super::open::peer;
 use super::output::Encoding;
 use super::questions::{ask, is_attended};
 use super::text::plain;
+use crate::compat::older_boards;
 use hyper::Method;
 use pinfold_api::own::OwnApi;
 use pinfold_base::advice::here;
@@ -85,10 +86,7 @@ fn switch(folder: &PeerFolder, scope: PublicScope, encoding: Encoding) -> Outcom
         }
     }
     let peer = peer(folder)?;
-    peer.post("/public", &json!({ "scope": scope })).map_err(|error| match error.message() {
-        "not found" => Error::version("the running peer is an older pinfold: restart it first"),
-        _ => error,
-    })?;
+    peer.post("/public", &json!({ "scope": scope })).map_err(older_boards::explain_unknown_route)?;
     show(&peer, encoding)?;
     let others = public_boards(&peer)?;
     match scope {

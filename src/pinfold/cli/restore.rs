@@ -37,7 +37,8 @@ use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::progress::{Progress, Unit};
 use super::text::plain;
-use super::{commands, import, older_boards};
+use super::{commands, import};
+use crate::compat::{self, older_boards};
 use accounts::AccountPolicy;
 use cid::Cid;
 use pinfold_base::advice::{here, quoted};
@@ -143,7 +144,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     let mut report = RestoreReport { missing: saved.problems.clone(), ..RestoreReport::default() };
     report.add_pins(&saved, &scope, &findings, &sent)?;
     let mut merged = match is_older_board {
-        true => tree::merge_on_older_board(client, &saved, &rules)?,
+        true => saved.tree().map(|file| compat::restore::merge_tree(client, file, &rules)).transpose()?,
         false => tree::merge(client, &saved, &scope, &findings, &rules)?,
     };
     // A pin that existed only for the cluster's own files ends with them, possibly just before the restored
@@ -162,8 +163,11 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
         folders = std::mem::take(&mut merged.folders);
         report.add_tree(merged);
     }
-    if !has_requests(&saved) {
-        convert_names(client, &saved.list, &scope, &findings, &mut report)?;
+    if !has_requests(&saved) && report.content > 0 {
+        let whole =
+            scope.pins(&saved.list).filter(|pin| pin.as_ref().map_or(true, |pin| findings.covers(pin)));
+        let lines = whole.map(|pin| scope.line(&saved.list, &pin?.cid));
+        compat::restore::convert_names(client, lines, &mut report.entries, &mut report.notes)?;
     }
     permission.restore(client, &saved, sent.total.unmarked, &folders, &mut report)?;
     if !is_older_board && has_requests(&saved) {
@@ -331,31 +335,8 @@ fn has_requests(saved: &SavedBackup) -> bool {
     saved.list.has_tree || saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.applied > 0)
 }
 
-/// Makes files of the named pins that were restored with their content, as an upgrade from 0.7 does.
-fn convert_names(
-    client: &Client,
-    list: &PinList,
-    scope: &RestoreScope,
-    findings: &DamageReport,
-    report: &mut RestoreReport,
-) -> Outcome {
-    if report.content == 0 {
-        return Ok(());
-    }
-    let whole = scope.pins(list).filter(|pin| pin.as_ref().map_or(true, |pin| findings.covers(pin)));
-    match post::<TreeReport>(client, "/tree?convert=true", whole.map(|pin| scope.line(list, &pin?.cid))) {
-        Ok(done) => report.entries += done.restored,
-        // Not fatal: the pins are restored, and such a backup holds nothing else.
-        Err(Failure::Api(refusal)) => {
-            report.notes.push(format!("named pins did not become files: {}", refusal.message))
-        }
-        Err(failure) => return Err(failure),
-    }
-    Ok(writeln!(io::stderr(), "files and folders: {} made from named pins", report.entries)?)
-}
-
 /// Posts lines of JSON.
-fn post<T: DeserializeOwned>(
+pub(crate) fn post<T: DeserializeOwned>(
     client: &Client,
     path: &str,
     lines: impl Iterator<Item = Result<Vec<u8>>>,
@@ -369,7 +350,7 @@ fn post<T: DeserializeOwned>(
     post_file(client, path, file.get_ref())
 }
 
-fn post_file<T: DeserializeOwned>(client: &Client, path: &str, file: &File) -> Outcome<T> {
+pub(crate) fn post_file<T: DeserializeOwned>(client: &Client, path: &str, file: &File) -> Outcome<T> {
     let mut file = file.try_clone().context("reading the backup")?;
     file.rewind().context("reading the backup")?;
     let upload = import::read(Box::new(file), "the backup", Progress::none().counter())?;

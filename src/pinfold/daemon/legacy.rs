@@ -49,7 +49,7 @@ fn old(folder: &PeerFolder, data: &Path) -> Vec<PathBuf> {
 }
 
 /// Fails if there is ipfs-cluster data but none of our own.
-pub(super) fn refuse(folder: &PeerFolder, data: &Path) -> Result<()> {
+pub(crate) fn refuse(folder: &PeerFolder, data: &Path) -> Result<()> {
     if has_own(data) {
         return Ok(());
     }

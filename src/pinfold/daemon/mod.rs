@@ -21,7 +21,7 @@ mod invited_page;
 mod joining;
 mod keys;
 mod leftovers;
-mod legacy;
+pub(crate) mod legacy;
 mod mounts;
 mod name;
 mod named_files;
@@ -37,11 +37,11 @@ pub(crate) mod run;
 mod scrub;
 pub(crate) mod signals;
 mod switch;
-mod upgrade;
 mod upgrade_order;
 mod watchdog;
 mod witness;
 
+pub use crate::compat::upgrade::{state_upgrade, UpgradeOutcome};
 pub use import::{state_import, ExpiryResolver, ImportOutcome, ImportOverrides};
 pub use invite::{invitations, invite, withdraw, InviteOptions, IssuedToken};
 pub use mounts::{remote, RemoteFolder};
@@ -49,7 +49,6 @@ pub use named_files::{check_access_logs, check_files, check_old_data, check_star
 pub use offline::{open, state_cleanup, state_export};
 pub use recover::{look, majority_of, state_recover, RecoveryOutcome, RecoveryPlan, SurvivorReport};
 pub use run::run;
-pub use upgrade::{state_upgrade, UpgradeOutcome};
 pub use upgrade_order::{await_turn, reason_to_stay, UpgradeClearance};
 
 use libp2p::Multiaddr;

@@ -1,7 +1,8 @@
 //! Commands on a folder: opening a peer to other machines, and `state export | cleanup` of a
 //! stopped one (they take the lock, so a running daemon refuses them).
 
-use super::{enter, legacy, upgrade};
+use super::{enter, legacy};
+use crate::compat::upgrade;
 use pinfold_base::error::Result;
 use pinfold_config::{self as config, reach, Config, Env, PeerFolder};
 use pinfold_raft::recover;

@@ -7,7 +7,8 @@
 //!
 //! Nothing may change before the user has agreed, and the survivor's original data is never written to.
 
-use super::{legacy, upgrade};
+use super::legacy;
+use crate::compat::upgrade;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;

@@ -10,11 +10,11 @@ use super::enter::{self, StartContext, StartDecision};
 use super::formation::{delete_dissolved, FormationWatch, MergeHistory, Surveyor};
 use super::restart::{restart, RecoveryOrder};
 use super::signals::StopSignals;
-use super::upgrade::{self, UpgradeOutcome};
 use super::{
     build, certificates, fresh, intents, keys, leftovers, legacy, mounts, name, nearby, notify, opening,
     print_line, process, reconnect, scrub, watchdog, DaemonOptions, RunMode, STOP_LIMIT,
 };
+use crate::compat::upgrade::{self, UpgradeOutcome};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_api::{human, Listeners};

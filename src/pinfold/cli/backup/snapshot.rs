@@ -6,15 +6,10 @@ use super::room::DiskReserve;
 use crate::cli::client::stream::StreamedResponse;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::older_boards;
+use crate::compat;
 use hyper::Method;
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::types::VersionInfo;
-use pinfold_cluster::backup::{
-    check_format, BackupHeader, ExtraLine, LeftOut, SavedSecrets, SavedSharing, SnapshotInfo,
-    FORMAT_WITHOUT_LIMITS,
-};
+use pinfold_cluster::backup::{check_format, BackupHeader, ExtraLine, SavedSecrets};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -59,9 +54,10 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<IncomingSnapshot> {
     }
     let mut answer = match opened.map_or_else(|| client.open(&Method::GET, "/backup"), Ok) {
         Err(Failure::Api(refusal))
-            if secrets != WithSecrets::Required && is_unknown(client, refusal.code) =>
+            if secrets != WithSecrets::Required && compat::backup::lacks_snapshots(client, refusal.code) =>
         {
-            return ask_older(client)
+            let (head, answer) = compat::backup::request_pin_list(client)?;
+            return Ok(IncomingSnapshot { head, answer });
         }
         answer => answer?,
     };
@@ -77,31 +73,6 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<IncomingSnapshot> {
         left_out.text = format!("{}: {why}", left_out.text);
     }
     Ok(IncomingSnapshot { head, answer })
-}
-
-/// Whether a refusal means that the board has no snapshot route. For unknown routes, such a board answers 403
-/// to a read-only caller.
-fn is_unknown(client: &Client, code: u16) -> bool {
-    code == 404 || code == 403 && older_boards::older(client, older_boards::SNAPSHOTS).is_some()
-}
-
-/// A board before 0.12 can only provide its pin list.
-fn ask_older(client: &Client) -> Outcome<IncomingSnapshot> {
-    let release = client.ask::<VersionInfo>(&Method::GET, "/version")?.0.version;
-    let text =
-        format!("everything but the pins and the file tree, because the board runs {release}: upgrade it");
-    let snapshot = SnapshotInfo {
-        format: FORMAT_WITHOUT_LIMITS,
-        release,
-        cluster: String::new(),
-        ancestors: Vec::new(),
-        applied: 0,
-        taken: Timestamp::now().trunc(),
-        left_out: vec![LeftOut::new("older_board", text)],
-        sharing: SavedSharing::default(),
-    };
-    let answer = client.open(&Method::GET, "/allocations?tree=true")?;
-    Ok(IncomingSnapshot { head: BackupHeader { snapshot, secrets: None }, answer })
 }
 
 impl IncomingSnapshot {

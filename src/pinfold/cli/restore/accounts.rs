@@ -3,8 +3,9 @@
 use super::{post_file, RestoreReport};
 use crate::cli::backup::reading::SavedBackup;
 use crate::cli::client::Client;
+use crate::cli::commands;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::{commands, older_boards};
+use crate::compat::older_boards;
 use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};

@@ -1,7 +1,7 @@
 //! Restores files and folders, once their pins are there.
 
 use super::scope::{Relevance, RestoreScope};
-use super::{post, post_file, RestoreReport};
+use super::{post, RestoreReport};
 use crate::cli::backup::damage::DamageReport;
 use crate::cli::backup::reading::SavedBackup;
 use crate::cli::backup::records::records;
@@ -41,16 +41,6 @@ pub fn merge(
     let mut request = serde_json::json!(rules);
     request["reader"] = serde_json::json!(job::reader());
     post(client, "/restore/tree", [line(&request)].into_iter().chain(entries)).map(Some)
-}
-
-/// The same on a board of an earlier release, which has rules of its own.
-pub fn merge_on_older_board(
-    client: &Client,
-    saved: &SavedBackup,
-    rules: &TreeRules,
-) -> Outcome<Option<TreeReport>> {
-    let path = if rules.unmark { "/tree?unmark=true" } else { "/tree" };
-    saved.tree().map(|file| post_file(client, path, file)).transpose()
 }
 
 /// Releases the pins that were sent for entries, and which these have not taken over.

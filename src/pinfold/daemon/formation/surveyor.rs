@@ -2,21 +2,21 @@
 //! multicast DNS finds, and those that have called.
 
 use super::{profile_of, MergeHistory};
+use crate::compat;
 use crate::daemon::nearby::NearbyPeers;
 use futures::future::join_all;
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Notify};
-use pinfold_cluster::founding::{ASK_LIMIT, FOUND};
+use pinfold_cluster::founding::ASK_LIMIT;
 use pinfold_config::Config;
 use pinfold_net::rpc::{Method, Rpc};
-use pinfold_raft::formation::{ClusterView, PeerReport, PeerStage, Survey};
-use pinfold_raft::founding::{AskKind, FoundingReply, FoundingRequest};
+use pinfold_raft::formation::{PeerReport, PeerStage, Survey};
 use pinfold_raft::{Consensus, WeakConsensus};
-use pinfold_state::formation::{Admission, FormationChange, TrustProfile, MAX_TEXT};
+use pinfold_state::formation::{FormationChange, TrustProfile, MAX_TEXT};
 use pinfold_state::store::StateStore;
-use pinfold_state::{version, Command, Member, RaftId};
+use pinfold_state::{Command, Member, RaftId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -209,27 +209,9 @@ impl Surveyor {
 
     async fn ask(&self, peer: PeerId) -> Option<PeerReport> {
         match self.rpc.ask(peer, &REPORT, &self.cluster_id()).await {
-            Err(error) if REPORT.is_unknown(&error) => self.ask_earlier_release(peer).await,
+            Err(error) if REPORT.is_unknown(&error) => compat::formation::report_of(&self.rpc, peer).await,
             answer => answer.ok(),
         }
-    }
-
-    async fn ask_earlier_release(&self, peer: PeerId) -> Option<PeerReport> {
-        let hello = FoundingRequest { list: Vec::new(), raft_id: 0, kind: AskKind::Hello };
-        let FoundingReply::Member(theirs) = self.rpc.ask(peer, &FOUND, &hello).await.ok()? else {
-            return None;
-        };
-        let stage = PeerStage::Member(ClusterView {
-            id: theirs.cluster_id,
-            version: version::FIRST,
-            ancestors: Vec::new(),
-            applied: theirs.applied,
-            is_empty: false,
-            pins: None,
-            can_admit: true,
-            admission: Admission::without_profiles(theirs.members),
-        });
-        Some(PeerReport { name: peer.to_string(), stage, ..PeerReport::default() })
     }
 
     /// Where this or another peer can be dialled, ending in `/p2p/…`.

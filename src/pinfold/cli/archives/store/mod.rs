@@ -25,6 +25,7 @@ use super::{each_name, ArchiveName, FOLDER};
 use crate::cli::backup::pack::is_pack;
 use crate::cli::backup::room::free_space;
 use crate::cli::progress::{Progress, Unit};
+use crate::compat::backup::INVENTORY;
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::durable::{sync_folder, write_private};
@@ -45,8 +46,6 @@ pub const INDEX_FILE: &str = "blocks.idx";
 /// An empty file in [`INDEX`] with an archive's name and this suffix makes the next backup re-read that
 /// archive.
 const SUSPECT: &str = ".suspect";
-/// Where releases before 0.21 listed the archives that they trusted.
-const INVENTORY: &str = "inventory.txt";
 /// Free space for temporary files, besides half the size of the index.
 const TEMPORARY_SPACE: u64 = 32 << 20;
 

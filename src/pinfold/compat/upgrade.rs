@@ -1,7 +1,7 @@
 //! `state upgrade` converts a stopped peer's data to the current format. Also provides the error for a daemon
 //! that finds older data.
 
-use super::legacy;
+use crate::daemon::legacy;
 use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_config::{Config, Env, PeerFolder};
@@ -44,7 +44,7 @@ pub fn state_upgrade(
 }
 
 /// The same for the data of a folder whose lock is held.
-pub(super) fn upgrade(
+pub(crate) fn upgrade(
     data: &Path,
     agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>,
 ) -> Result<UpgradeOutcome> {
@@ -71,7 +71,7 @@ fn verify(copy: &Path) -> Result<()> {
 
 /// If opening failed because the data has an older format, returns an error with the exact command to upgrade
 /// it.
-pub(super) fn explain(error: Error, folder: &PeerFolder, data: &Path) -> Error {
+pub(crate) fn explain(error: Error, folder: &PeerFolder, data: &Path) -> Error {
     if error.kind() != Kind::Version {
         return error;
     }

@@ -4,10 +4,11 @@
 //! version is checked in advance where ignoring an option would do harm ([`required_release`]), and otherwise
 //! only after a failure.
 
-use super::client::Client;
-use super::commands::Parsed;
-use super::failure::{Failure, Outcome};
+use crate::cli::client::Client;
+use crate::cli::commands::Parsed;
+use crate::cli::failure::{Failure, Outcome};
 use hyper::{Method, StatusCode};
+use pinfold_base::error::Error;
 use pinfold_base::major_minor;
 use pinfold_base::types::{ErrorBody, VersionInfo};
 
@@ -15,11 +16,11 @@ use pinfold_base::types::{ErrorBody, VersionInfo};
 type Release = (u64, u64);
 
 /// The first release with snapshots for backups.
-pub(super) const SNAPSHOTS: Release = (0, 12);
+pub(crate) const SNAPSHOTS: Release = (0, 12);
 /// The first release with roles.
-pub(super) const ROLES: Release = (0, 13);
+pub(crate) const ROLES: Release = (0, 13);
 /// The first release that merges a restore by path, and takes damaged archives.
-pub(super) const MERGE: Release = (0, 14);
+pub(crate) const MERGE: Release = (0, 14);
 /// The first release that plans a rewind, looks into removed folders and makes a token's folder private.
 const UNDO: Release = (0, 14);
 
@@ -47,7 +48,7 @@ fn required_release(command: &Parsed) -> Option<Release> {
 
 /// The board's version, if it is a pinfold older than `than`. ipfs-cluster's versions begin with 1, so they
 /// never are.
-pub(super) fn older(client: &Client, than: Release) -> Option<String> {
+pub(crate) fn older(client: &Client, than: Release) -> Option<String> {
     let (there, _) = client.ask::<VersionInfo>(&Method::GET, "/version").ok()?;
     major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)
 }
@@ -55,19 +56,19 @@ pub(super) fn older(client: &Client, than: Release) -> Option<String> {
 fn refusal(version: &str) -> Failure {
     let message = format!(
         "this board runs pinfold {}, which cannot do that: upgrade it (this command is of {})",
-        super::text::plain(version),
+        crate::cli::text::plain(version),
         pinfold_base::VERSION
     );
     Failure::Api(ErrorBody { code: StatusCode::NOT_IMPLEMENTED.as_u16(), message })
 }
 
 /// Refuses a board that is older than a release.
-pub(super) fn require(client: &Client, release: Release) -> Outcome {
+pub(crate) fn require(client: &Client, release: Release) -> Outcome {
     older(client, release).map_or(Ok(()), |version| Err(refusal(&version)))
 }
 
 /// Runs a command, unless the board is too old for it.
-pub(super) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> Outcome) -> Outcome {
+pub(crate) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> Outcome) -> Outcome {
     required_release(&command).map_or(Ok(()), |release| require(client, release))?;
     let outcome = run(command);
     let Err(Failure::Api(error)) = &outcome else { return outcome };
@@ -78,6 +79,14 @@ pub(super) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> 
     match major_minor(pinfold_base::VERSION).and_then(|ours| older(client, ours)) {
         Some(version) => Err(refusal(&version)),
         None => outcome,
+    }
+}
+
+/// Explains the bare "not found" of a local peer that has not been restarted since an upgrade.
+pub(crate) fn explain_unknown_route(error: Error) -> Error {
+    match error.message() {
+        "not found" => Error::version("the running peer is an older pinfold: restart it first"),
+        _ => error,
     }
 }
 
