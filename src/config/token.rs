@@ -52,7 +52,7 @@ pub enum JoinCredential {
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct InviteToken {
-    pub opener: JoinCredential,
+    pub credential: JoinCredential,
     pub cluster_id: u64,
     /// Its name, for people; may be empty.
     pub cluster_name: String,
@@ -117,7 +117,7 @@ impl InviteToken {
         }
         let (cluster_id, cluster_name) = (self.cluster_id, self.cluster_name.clone());
         let peers = self.peers.iter().take(MAX_PEERS).map(Multiaddr::to_vec).collect();
-        let (version, body) = match &self.opener {
+        let (version, body) = match &self.credential {
             JoinCredential::Secret(secret) => {
                 let secret = secret.psk();
                 (SECRET, postcard::to_stdvec(&TokenBody { secret, cluster_id, cluster_name, peers }))
@@ -216,7 +216,7 @@ impl InviteToken {
             Error::corrupt(elsewhere(format!("the token contains {what}; {fix}")))
         };
         let unreadable = |_| broken("something this pinfold cannot read");
-        let (opener, body, left) = match version {
+        let (credential, body, left) = match version {
             SECRET => {
                 let (mut body, left): (TokenBody, _) =
                     postcard::take_from_bytes(bytes).map_err(unreadable)?;
@@ -250,7 +250,7 @@ impl InviteToken {
             .collect::<Option<Vec<_>>>()
             .ok_or_else(|| broken("an invalid address"))?;
         Ok(InviteToken {
-            opener,
+            credential,
             cluster_id: body.cluster_id,
             cluster_name: body.cluster_name,
             peers,
@@ -289,7 +289,7 @@ mod tests {
         let peer = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";
         InviteToken {
             opens_page: false,
-            opener: JoinCredential::Secret(Secret::new(std::array::from_fn(|i| i as u8))),
+            credential: JoinCredential::Secret(Secret::new(std::array::from_fn(|i| i as u8))),
             cluster_id: 0x1234_5678_9abc_def0,
             cluster_name: "home".into(),
             peers: (0..peers)
@@ -307,11 +307,11 @@ mod tests {
             assert_eq!(InviteToken::parse(&token), Ok(invite));
         }
         let (id, key) = (7, std::array::from_fn(|i| i as u8));
-        let ends = InviteToken { opener: JoinCredential::Invitation { id, key }, ..invite(2) };
+        let ends = InviteToken { credential: JoinCredential::Invitation { id, key }, ..invite(2) };
         for invite in [InviteToken { opens_page: true, ..ends.clone() }, ends] {
             assert_eq!(InviteToken::parse(&invite.to_token().expect("token")), Ok(invite));
         }
-        let open = InviteToken { opener: JoinCredential::Secret(Secret::NONE), ..invite(1) };
+        let open = InviteToken { credential: JoinCredential::Secret(Secret::NONE), ..invite(1) };
         assert_eq!(InviteToken::parse(&open.to_token().expect("token")), Ok(open));
         let many = InviteToken::parse(&invite(40).to_token().expect("token")).expect("parse");
         assert_eq!(many.peers.len(), MAX_PEERS);

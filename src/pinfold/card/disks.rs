@@ -103,7 +103,7 @@ fn searched(
 }
 
 /// Where the content is, and the disks that it can go to.
-pub fn look(board: &Board, devices: &[Device]) -> (ContentLocation, Vec<Disk>) {
+pub fn survey(board: &Board, devices: &[Device]) -> (ContentLocation, Vec<Disk>) {
     offers(devices, is_on_disk(&board.places), spare(board, devices))
 }
 
@@ -124,7 +124,7 @@ pub fn not_offered() -> Error {
 pub fn adopt(board: &Board, id: u64, erase_backups: bool) -> Result<Option<String>> {
     let (places, lock) = (&board.places, board.disks.lock());
     disk_watch::catch_up(board, &lock)?;
-    let (place, disks) = look(board, &devices::list()?);
+    let (place, disks) = survey(board, &devices::list()?);
     let disk = disks.into_iter().find(|disk| disk.id == id).ok_or_else(not_offered)?;
     disk.check_erasing(erase_backups)?;
     programs::run(Command::new(places.script("format-disk")).arg(&disk.device.path))?;

@@ -103,7 +103,7 @@ fn prepare(board: &Board, backup: &RestorableBackup) -> Result<()> {
 }
 
 fn location(board: &Board) -> Result<ContentLocation> {
-    Ok(disks::look(board, &devices::list()?).0)
+    Ok(disks::survey(board, &devices::list()?).0)
 }
 
 /// Deletes what has been restored. A disk that was chosen for the content stays chosen, if it is plugged in.

@@ -74,7 +74,7 @@ pub fn begun(places: &CardPaths) -> Result<Option<String>> {
 
 pub fn list(board: &Board) -> Result<RestoreChoices> {
     let (begun, devices) = (begun(&board.places)?, devices::list()?);
-    let (spare, (content, disks)) = (disks::spare(board, &devices), disks::look(board, &devices));
+    let (spare, (content, disks)) = (disks::spare(board, &devices), disks::survey(board, &devices));
     let mut backups = Vec::new();
     for disk in &spare {
         let with_content = disk.findings.backups.iter().filter(|(_, found)| found.has_content);
@@ -85,7 +85,7 @@ pub fn list(board: &Board) -> Result<RestoreChoices> {
     Ok(RestoreChoices {
         searching: plugged_in.count() > spare.len(),
         others: spare.iter().map(|disk| disk.findings.count).sum::<usize>() > backups.len(),
-        room: room(&board.places, content),
+        room: available_space(&board.places, content),
         backups,
         begun,
         content,
@@ -95,7 +95,7 @@ pub fn list(board: &Board) -> Result<RestoreChoices> {
 
 /// Uses the total size, not the free space, of which an unfinished restore has taken part. A tenth is left
 /// for the peer's reserve and state.
-fn room(places: &CardPaths, content: ContentLocation) -> u64 {
+fn available_space(places: &CardPaths, content: ContentLocation) -> u64 {
     let folder = match content {
         ContentLocation::Card => places.peer().path().to_owned(),
         ContentLocation::Disk => places.at(CONTENT_MOUNT),

@@ -10,7 +10,7 @@ use std::path::Path;
 const PART: &str = "blocks";
 
 /// Checks the store. Returns the number of indexed blocks, and of blocks that were read and match their hash.
-pub(super) fn look(
+pub(super) fn scan(
     folder: &Path,
     beside: bool,
     read: bool,

@@ -28,14 +28,14 @@ pub(super) struct LogSummary {
     first: Option<u64>,
 }
 
-pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> LogSummary {
-    let mut look = LogSummary::default();
+pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> LogSummary {
+    let mut summary = LogSummary::default();
     let mut format = None;
     let found = pages.walk(&["meta", "entries"], &mut |table, key, value| match log_row(table, key, value) {
-        Ok(LogRow::Entry(entry)) => take(&mut look, entry, findings),
-        Ok(LogRow::HardState(hard)) => look.hard_state = Some(hard),
-        Ok(LogRow::Mark(mark)) => look.mark = mark,
-        Ok(LogRow::Incarnation(incarnation)) => look.incarnation = Some(incarnation),
+        Ok(LogRow::Entry(entry)) => take(&mut summary, entry, findings),
+        Ok(LogRow::HardState(hard)) => summary.hard_state = Some(hard),
+        Ok(LogRow::Mark(mark)) => summary.mark = mark,
+        Ok(LogRow::Incarnation(incarnation)) => summary.incarnation = Some(incarnation),
         Ok(LogRow::Format(found)) => format = Some(found),
         Err(error) => findings.damage(PART, "rows", error.message()),
     });
@@ -43,35 +43,39 @@ pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> LogSummary {
     if format.is_none() {
         findings.damage(PART, "format", "the record of the data format is missing");
     }
-    match look.incarnation {
+    match summary.incarnation {
         None => findings.damage(PART, "incarnation", "the Raft id is missing"),
         Some(incarnation) if incarnation.raft_id == 0 => {
             findings.damage(PART, "incarnation", "the Raft id is 0, which Raft reserves");
         }
         Some(_) => {}
     }
-    bounds(&mut look, findings);
-    look
+    bounds(&mut summary, findings);
+    summary
 }
 
-fn take(look: &mut LogSummary, entry: raft::eraftpb::Entry, findings: &mut Findings) {
-    look.entries += 1;
+fn take(summary: &mut LogSummary, entry: raft::eraftpb::Entry, findings: &mut Findings) {
+    summary.entries += 1;
     let at = Applied { index: entry.index, term: entry.term };
-    if look.first.is_none() {
-        look.first = Some(at.index);
-    } else if at.index != look.last.index + 1 {
-        findings.damage(PART, "gap", format!("entry {} is followed by entry {}", look.last.index, at.index));
+    if summary.first.is_none() {
+        summary.first = Some(at.index);
+    } else if at.index != summary.last.index + 1 {
+        findings.damage(
+            PART,
+            "gap",
+            format!("entry {} is followed by entry {}", summary.last.index, at.index),
+        );
     }
-    if at.term < look.last.term || at.term == 0 {
+    if at.term < summary.last.term || at.term == 0 {
         findings.damage(
             PART,
             "terms",
-            format!("entry {} is of term {}, after one of term {}", at.index, at.term, look.last.term),
+            format!("entry {} is of term {}, after one of term {}", at.index, at.term, summary.last.term),
         );
     }
-    look.last = at;
-    if look.terms.len() < MAX_TERMS {
-        look.terms.insert(at.index, at.term);
+    summary.last = at;
+    if summary.terms.len() < MAX_TERMS {
+        summary.terms.insert(at.index, at.term);
     }
     let read = match entry.get_entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => Ok(()),
@@ -89,38 +93,38 @@ fn take(look: &mut LogSummary, entry: raft::eraftpb::Entry, findings: &mut Findi
 }
 
 /// Checks the entries against the truncation mark and the hard state.
-fn bounds(look: &mut LogSummary, findings: &mut Findings) {
-    if let Some(first) = look.first {
-        if first > look.mark.index + 1 {
-            let what = format!("it was truncated up to entry {}, but starts at {first}", look.mark.index);
+fn bounds(summary: &mut LogSummary, findings: &mut Findings) {
+    if let Some(first) = summary.first {
+        if first > summary.mark.index + 1 {
+            let what = format!("it was truncated up to entry {}, but starts at {first}", summary.mark.index);
             findings.damage(PART, "gap", what);
         }
     }
-    if look.last.index < look.mark.index {
-        look.last = look.mark;
+    if summary.last.index < summary.mark.index {
+        summary.last = summary.mark;
     }
-    let known = look.terms.get(&look.mark.index).filter(|term| **term != look.mark.term);
+    let known = summary.terms.get(&summary.mark.index).filter(|term| **term != summary.mark.term);
     if let Some(term) = known {
         let what = format!(
             "entry {} has term {term}, but the truncation mark says {}",
-            look.mark.index, look.mark.term
+            summary.mark.index, summary.mark.term
         );
         findings.damage(PART, "terms", what);
     }
-    if let Some(hard) = &look.hard_state {
-        if hard.commit > look.last.index {
+    if let Some(hard) = &summary.hard_state {
+        if hard.commit > summary.last.index {
             let what =
-                format!("entry {} was committed, but the log ends at {}", hard.commit, look.last.index);
+                format!("entry {} was committed, but the log ends at {}", hard.commit, summary.last.index);
             findings.damage(PART, "commit", what);
         }
-        if hard.term < look.last.term {
+        if hard.term < summary.last.term {
             let what = format!(
                 "the term is {}, but entry {} is of term {}",
-                hard.term, look.last.index, look.last.term
+                hard.term, summary.last.index, summary.last.term
             );
             findings.damage(PART, "terms", what);
         }
-    } else if look.entries > 0 {
+    } else if summary.entries > 0 {
         findings.damage(PART, "hard state", "there are entries, but no record of term and vote");
     }
 }

@@ -212,7 +212,7 @@ pub fn examine(
         if let Err(cause) = removable::look(&place) {
             findings.add("blocks", "disk", false, cause.message(), "check again once the disk is connected");
         }
-        report.blocks = blocks::look(&blocks, lock.is_none(), options.blocks, progress, &mut findings);
+        report.blocks = blocks::scan(&blocks, lock.is_none(), options.blocks, progress, &mut findings);
         report.findings.extend(findings.done());
     }
     for finding in &mut report.findings {
@@ -224,7 +224,7 @@ pub fn examine(
 /// Checks the folder of a stopped embedded node, reading every block.
 pub fn examine_blocks(folder: &Path) -> CheckReport {
     let (mut report, mut findings) = (CheckReport::default(), Findings::default());
-    report.blocks = blocks::look(folder, false, true, &mut |_, _| (), &mut findings);
+    report.blocks = blocks::scan(folder, false, true, &mut |_, _| (), &mut findings);
     report.findings = findings.done();
     report
 }
@@ -234,7 +234,7 @@ pub fn examine_data(data: &Path, beside: bool) -> CheckReport {
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let (report, torn) = look(data, beside);
+        let (report, torn) = scan(data, beside);
         // Retry if the daemon may have written between the two reads.
         if !torn || !beside || attempts == MAX_ATTEMPTS {
             return report;
@@ -243,7 +243,7 @@ pub fn examine_data(data: &Path, beside: bool) -> CheckReport {
 }
 
 /// Checks once. Also returns whether log and state contradict each other.
-fn look(data: &Path, beside: bool) -> (CheckReport, bool) {
+fn scan(data: &Path, beside: bool) -> (CheckReport, bool) {
     let mut findings = Findings::default();
     let mut report = CheckReport { beside_daemon: beside, ..CheckReport::default() };
     let state_held = match inspect::state_dir(data) {
@@ -252,8 +252,8 @@ fn look(data: &Path, beside: bool) -> (CheckReport, bool) {
         Err(error) => Err(error),
     };
     let log_held = inspect::hold(&inspect::log_dir(data), beside);
-    let state = state_held.map(|held| state::look(&held.pages, &mut findings));
-    let log = log_held.map(|held| log::look(&held.pages, &mut findings));
+    let state = state_held.map(|held| state::scan(&held.pages, &mut findings));
+    let log = log_held.map(|held| log::scan(&held.pages, &mut findings));
     for (part, error) in [("state", state.as_ref().err()), ("log", log.as_ref().err())] {
         match error {
             Some(error) if error.kind() == Kind::Corrupt => findings.damage(part, "file", error.message()),

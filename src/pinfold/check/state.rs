@@ -38,7 +38,7 @@ struct ScannedRows {
     format: bool,
 }
 
-pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> StateSummary {
+pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> StateSummary {
     let mut g = ScannedRows {
         sum: digest::DigestBuilder::default(),
         small: Vec::new(),
@@ -64,14 +64,14 @@ pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> StateSummary {
         let what = format!("{} local records belong to removed pins: the tracker unpins them", g.strays);
         findings.note(PART, "strays", what);
     }
-    let mut look = StateSummary {
+    let mut summary = StateSummary {
         applied: g.applied.unwrap_or_default(),
         digest: g.sum.digest,
         members: Vec::new(),
         rows: found.rows.clone(),
     };
-    machine(g, &mut look, findings);
-    look
+    machine(g, &mut summary, findings);
+    summary
 }
 
 fn take(g: &mut ScannedRows, table: &str, key: &[u8], value: &[u8], findings: &mut Findings) {
@@ -159,10 +159,10 @@ fn pin(g: &mut ScannedRows, key: &[u8], value: &[u8], findings: &mut Findings) {
 }
 
 /// Checks what spans several rows: the members, Raft's configuration and the digest.
-fn machine(g: ScannedRows, look: &mut StateSummary, findings: &mut Findings) {
+fn machine(g: ScannedRows, summary: &mut StateSummary, findings: &mut Findings) {
     let stored = g.sum.stored;
     let store = MemoryState::new();
-    let applied = Some(Applied { index: look.applied.index.max(1), ..look.applied });
+    let applied = Some(Applied { index: summary.applied.index.max(1), ..summary.applied });
     if let Err(error) = store.write(WriteBatch::new(g.small, applied)) {
         return findings.damage(PART, "rows", error.message());
     }
@@ -170,17 +170,18 @@ fn machine(g: ScannedRows, look: &mut StateSummary, findings: &mut Findings) {
         Ok(machine) => machine,
         Err(error) => return findings.damage(PART, "records", error.message()),
     };
-    look.members = machine.members();
-    if let Some(stored) = stored.filter(|stored| *stored != look.digest) {
-        let what = format!("the digest of the rows is {:032x}, but {stored:032x} was recorded", look.digest);
+    summary.members = machine.members();
+    if let Some(stored) = stored.filter(|stored| *stored != summary.digest) {
+        let what =
+            format!("the digest of the rows is {:032x}, but {stored:032x} was recorded", summary.digest);
         findings.damage(PART, "digest", what);
     }
-    if stored.is_none() && look.rows.get("pins").is_some_and(|n| *n > 0) {
+    if stored.is_none() && summary.rows.get("pins").is_some_and(|n| *n > 0) {
         findings.damage(PART, "digest", "there are pins, but no digest of them");
     }
     let conf = machine.conf_state();
     let ids = |role| -> BTreeSet<u64> {
-        look.members.iter().filter(|m| m.role == role).map(|m| m.raft_id).collect()
+        summary.members.iter().filter(|m| m.role == role).map(|m| m.raft_id).collect()
     };
     let agree = conf.voters.iter().copied().collect::<BTreeSet<_>>() == ids(RaftRole::Voter)
         && conf.learners.iter().copied().collect::<BTreeSet<_>>() == ids(RaftRole::Learner);
@@ -189,15 +190,15 @@ fn machine(g: ScannedRows, look: &mut StateSummary, findings: &mut Findings) {
             "Raft's configuration ({} voters, {} learners) does not match the {} members",
             conf.voters.len(),
             conf.learners.len(),
-            look.members.len()
+            summary.members.len()
         );
         findings.damage(PART, "configuration", what);
     }
-    let peers: BTreeSet<_> = look.members.iter().map(|m| m.peer_id).collect();
-    if peers.len() < look.members.len() {
+    let peers: BTreeSet<_> = summary.members.iter().map(|m| m.peer_id).collect();
+    if peers.len() < summary.members.len() {
         findings.damage(PART, "members", "a peer is listed as a member twice");
     }
-    for member in look.members.iter().filter(|m| machine.is_removed(m.raft_id)) {
+    for member in summary.members.iter().filter(|m| machine.is_removed(m.raft_id)) {
         findings.damage(PART, "members", format!("peer {} is both a member and removed", member.peer_id));
     }
     for (holder, pins) in g.holders.iter().filter(|(holder, _)| !peers.contains(holder)) {

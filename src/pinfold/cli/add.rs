@@ -77,7 +77,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         Some(merged) => (show_all(ctl, args, merged.lines)?, merged.uploaded, merged.hidden),
         None => {
             let preflight = Preflight::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
-            let hidden = report_look(&preflight);
+            let hidden = report_preflight(&preflight);
             let root = send_all(ctl, &request, preflight)?;
             (root.clone(), root.cid, hidden)
         }
@@ -125,7 +125,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
 }
 
 /// Reports skipped files. Returns a note about hidden files, to be printed at the end.
-pub(super) fn report_look(preflight: &Preflight) -> Option<String> {
+pub(super) fn report_preflight(preflight: &Preflight) -> Option<String> {
     if !preflight.skipped.is_empty() {
         tell(&format!("skipped:{}", preflight.named()));
     }

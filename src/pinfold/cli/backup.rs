@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `manifest` | the files of one backup |
 //! | `snapshot` | fetching them from the peer |
-//! | `folder`, `room` | storing them in a folder; the space that is left free there |
+//! | `folder`, `space` | storing them in a folder; the space that is left free there |
 //! | `list`, `pack` | the pin list; archives with many pins |
 //! | `records` | the files in the list |
 //! | `source`, `checked` | reading an archive past bad sectors, and past damaged blocks |
@@ -25,9 +25,9 @@ pub(crate) mod manifest;
 pub(super) mod pack;
 pub(super) mod reading;
 pub(super) mod records;
-pub(super) mod room;
 pub(super) mod snapshot;
 pub(super) mod source;
+pub(super) mod space;
 mod verify;
 
 use super::archives::lock::FolderLock;

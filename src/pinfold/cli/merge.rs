@@ -86,7 +86,7 @@ pub(super) fn run(client: &Client, request: &AddRequest<'_>) -> Outcome<Option<M
     if add::wraps(request.args) {
         roots = vec![LocalEntry { name: "".into(), content: LocalContent::Folder(roots) }];
     }
-    let hidden = add::report_look(&preflight);
+    let hidden = add::report_preflight(&preflight);
     let mut uploaded = send(client, request, scan.to_send, preflight)?;
 
     let mut results = Results::new(scan.import, uploaded.files);

@@ -30,12 +30,12 @@ pub(super) fn run(folder: &PeerFolder, args: &StateRecover, encoding: Encoding) 
              after reading docs/operations/lost-majority.md",
         )));
     }
-    let done = daemon::state_recover(folder, args.force, &mut |offer| {
+    let done = daemon::state_recover(folder, args.force, &mut |plan| {
         let mut out: Box<dyn Write> = match encoding {
             Encoding::Text => Box::new(std::io::stdout()),
             Encoding::Json => Box::new(std::io::stderr()),
         };
-        out.write_all(explained(offer).as_bytes())?;
+        out.write_all(plan_text(plan).as_bytes())?;
         out.flush()?;
         Ok(agreed || super::questions::yes("Make a new cluster from this peer alone? [y/n]:")?)
     })?;
@@ -58,9 +58,9 @@ pub(super) fn run(folder: &PeerFolder, args: &StateRecover, encoding: Encoding) 
 
 /// `--look`.
 fn show(folder: &PeerFolder, others: &[String], json: bool) -> Outcome {
-    let mut reports = vec![daemon::look(folder)?];
+    let mut reports = vec![daemon::inspect_survivor(folder)?];
     for path in others {
-        reports.push(daemon::look(&PeerFolder::new(Path::new(path)))?);
+        reports.push(daemon::inspect_survivor(&PeerFolder::new(Path::new(path)))?);
     }
     let mut out = std::io::stdout();
     if json {
@@ -68,8 +68,8 @@ fn show(folder: &PeerFolder, others: &[String], json: bool) -> Outcome {
         out.write_all(output::pretty(&Value::Array(all)).as_bytes())?;
         return Ok(());
     }
-    for look in &reports {
-        writeln!(out, "{}", described(look))?;
+    for report in &reports {
+        writeln!(out, "{}", survivor_text(report))?;
     }
     if let Some(verdict) = verdict(&reports) {
         writeln!(out, "{verdict}")?;
@@ -80,15 +80,15 @@ fn show(folder: &PeerFolder, others: &[String], json: bool) -> Outcome {
 /// Names the best of several survivors.
 fn verdict(reports: &[SurvivorReport]) -> Option<String> {
     let first = reports.first().filter(|_| reports.len() > 1)?;
-    if reports.iter().any(|look| look.survivor.cluster_id != first.survivor.cluster_id) {
+    if reports.iter().any(|report| report.survivor.cluster_id != first.survivor.cluster_id) {
         return Some("these peers belong to different clusters and cannot be compared".into());
     }
-    let best = reports.iter().max_by_key(|look| look.freshness())?;
+    let best = reports.iter().max_by_key(|report| report.freshness())?;
     Some(format!("the best survivor is {}", best.folder.display()))
 }
 
-fn as_json(look: &SurvivorReport) -> Value {
-    let s = &look.survivor;
+fn as_json(report: &SurvivorReport) -> Value {
+    let s = &report.survivor;
     let members: Vec<Value> = s
         .members
         .iter()
@@ -98,8 +98,8 @@ fn as_json(look: &SurvivorReport) -> Value {
         })
         .collect();
     json!({
-        "folder": look.folder.display().to_string(),
-        "peer_id": look.peer.to_string(),
+        "folder": report.folder.display().to_string(),
+        "peer_id": report.peer.to_string(),
         "cluster_id": format!("{:016x}", s.cluster_id),
         "raft_id": format!("{:016x}", s.raft_id),
         "term": s.term,
@@ -107,37 +107,37 @@ fn as_json(look: &SurvivorReport) -> Value {
         "last_index": s.last.index,
         "committed": s.committed,
         "applied": s.applied.index,
-        "pins": look.pins,
+        "pins": report.pins,
         "members": members,
-        "written": look.written.map(rfc3339),
+        "written": report.written.map(rfc3339),
     })
 }
 
-/// What a survivor has, for a person who compares several.
-fn described(look: &SurvivorReport) -> String {
-    let s = &look.survivor;
+/// Describes a survivor's data, so that the user can compare it with others.
+fn survivor_text(report: &SurvivorReport) -> String {
+    let s = &report.survivor;
     let (needed, voters) = daemon::majority_of(s);
-    let mut text = format!("{}\n", look.folder.display());
+    let mut text = format!("{}\n", report.folder.display());
     let mut line = |name: &str, value: String| {
         let _ = writeln!(text, "  {name:<14}{value}");
     };
     line("cluster", format!("{:016x}, {needed} of {voters} voters must agree", s.cluster_id));
-    line("peer", format!("{}, Raft id {:016x}", look.peer, s.raft_id));
+    line("peer", format!("{}, Raft id {:016x}", report.peer, s.raft_id));
     line("freshness", format!("term {}, entry {}", s.last.term, s.last.index));
     line("committed", format!("entry {}, as far as this peer knows", s.committed));
-    line("on disk", format!("{} pins, as of entry {}", look.pins, s.applied.index));
-    line("last written", look.written.map_or_else(|| "unknown".into(), rfc3339));
-    for member in look.others() {
+    line("on disk", format!("{} pins, as of entry {}", report.pins, s.applied.index));
+    line("last written", report.written.map_or_else(|| "unknown".into(), rfc3339));
+    for member in report.others() {
         let role = if member.role == RaftRole::Voter { "voter" } else { "learner" };
         line("other member", format!("{} ({}), {role}", member.peer_id, member.name));
     }
     text
 }
 
-/// What is about to happen, for the person who is asked.
-fn explained(offer: &RecoveryPlan) -> String {
-    let mut text = described(&offer.look);
-    for (peer, at) in &offer.alive {
+/// Explains the recovery before the user confirms it.
+fn plan_text(plan: &RecoveryPlan) -> String {
+    let mut text = survivor_text(&plan.report);
+    for (peer, at) in &plan.alive {
         let _ = writeln!(text, "  ANSWERS       {peer} at {at}");
     }
     text.push_str(&here(

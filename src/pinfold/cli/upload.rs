@@ -123,7 +123,7 @@ impl UploadSource {
 pub fn start(
     sources: Vec<UploadSource>,
     rules: UploadRules,
-    look: Preflight,
+    preflight: Preflight,
     notes: UploadWarnings,
     counter: Counter,
 ) -> Outcome<client::stream::UploadBody> {
@@ -131,7 +131,7 @@ pub fn start(
     std::thread::Builder::new()
         .name("upload".into())
         .spawn(move || {
-            let mut writer = UploadWriter { form, rules, look, notes };
+            let mut writer = UploadWriter { form, rules, preflight, notes };
             let written = writer.all(&sources);
             writer.form.end(written);
         })
@@ -142,11 +142,11 @@ pub fn start(
 struct UploadWriter {
     form: MultipartWriter,
     rules: UploadRules,
-    look: Preflight,
+    preflight: Preflight,
     notes: UploadWarnings,
 }
 
-fn about(path: &Path, error: &io::Error) -> io::Error {
+fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
@@ -162,22 +162,22 @@ impl UploadWriter {
     }
 
     fn path(&mut self, path: &Path, name: &[u8]) -> io::Result<()> {
-        if self.look.skipped.contains_key(path) {
+        if self.preflight.skipped.contains_key(path) {
             return Ok(());
         }
         match OpenedPath::open(path, self.rules.follows(name)) {
             Ok(OpenedPath::Link(target)) => {
-                self.describe(&fs::symlink_metadata(path).map_err(|e| about(path, &e))?);
+                self.describe(&fs::symlink_metadata(path).map_err(|e| with_path(path, &e))?);
                 self.form.part(name, "application/symlink", None)?;
                 self.form.write(&target)
             }
             Ok(OpenedPath::File(file)) => {
                 self.describe(&file.metadata()?);
                 self.form.part(name, "application/octet-stream", None)?;
-                self.file(path, &file).map_err(|e| about(path, &e))
+                self.file(path, &file).map_err(|e| with_path(path, &e))
             }
             Ok(OpenedPath::Folder(names)) => {
-                self.describe(&fs::metadata(path).map_err(|e| about(path, &e))?);
+                self.describe(&fs::metadata(path).map_err(|e| with_path(path, &e))?);
                 self.form.part(name, "application/x-directory", None)?;
                 for entry in if self.rules.descend { names } else { Vec::new() } {
                     if !self.rules.hidden && entry.as_bytes().starts_with(b".") {
@@ -198,7 +198,7 @@ impl UploadWriter {
                 );
                 Ok(())
             }
-            Err(error) => Err(about(path, &error)),
+            Err(error) => Err(with_path(path, &error)),
         }
     }
 

@@ -147,7 +147,7 @@ async fn destination(
     env: &Env,
 ) -> Result<TargetCluster> {
     let to = |secret| TargetCluster { secret, peers: invite.peers.clone() };
-    let (id, key) = match &invite.opener {
+    let (id, key) = match &invite.credential {
         JoinCredential::Secret(secret) => return Ok(to(secret.clone())),
         JoinCredential::Invitation { id, key } => (*id, key),
     };

@@ -83,7 +83,7 @@ pub fn invite(folder: &PeerFolder, wanted: &InviteOptions) -> Result<IssuedToken
         )));
     }
     let secret = config.cluster.secret.psk();
-    let (opener, cluster_id, mut notice) = match secret.filter(|_| speaks >= version::TRUST) {
+    let (credential, cluster_id, mut notice) = match secret.filter(|_| speaks >= version::TRUST) {
         Some(secret) => open(folder, &config, wanted, &secret)?,
         None if *wanted != InviteOptions { closed: wanted.closed, ..InviteOptions::default() } => {
             return Err(Error::version(format!(
@@ -105,13 +105,13 @@ pub fn invite(folder: &PeerFolder, wanted: &InviteOptions) -> Result<IssuedToken
         }
     };
     // Older releases may still join a cluster without roles, and would refuse such a token.
-    let can_open = speaks >= version::ROLES && matches!(opener, JoinCredential::Invitation { .. });
+    let can_open = speaks >= version::ROLES && matches!(credential, JoinCredential::Invitation { .. });
     let opens_page = can_open && !wanted.closed && !wanted.witness && reach::is_page_open(&config);
     if opens_page {
         notice.push_str("\na board that joins with it opens its page to the local network, with TLS and a login; `invite --closed` avoids that");
     }
     let token =
-        InviteToken { opener, cluster_id, cluster_name: id.peername, peers, opens_page }.to_token()?;
+        InviteToken { credential, cluster_id, cluster_name: id.peername, peers, opens_page }.to_token()?;
     Ok(IssuedToken { token, notice })
 }
 
@@ -208,7 +208,7 @@ async fn ask_inviters(
     witness: bool,
     has_secret: bool,
 ) -> Result<GuestReply> {
-    let JoinCredential::Invitation { key, .. } = &invite.opener else {
+    let JoinCredential::Invitation { key, .. } = &invite.credential else {
         return Err(Error::internal("a token that has the secret needs nobody to ask"));
     };
     let introduction = GuestRequest { release: pinfold_base::VERSION.into(), name: name.into(), witness };

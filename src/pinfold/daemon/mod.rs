@@ -47,7 +47,9 @@ pub use invite::{invitations, invite, withdraw, InviteOptions, IssuedToken};
 pub use mounts::{remote, RemoteFolder};
 pub use named_files::{check_access_logs, check_files, check_old_data, check_start};
 pub use offline::{open, state_cleanup, state_export};
-pub use recover::{look, majority_of, state_recover, RecoveryOutcome, RecoveryPlan, SurvivorReport};
+pub use recover::{
+    inspect_survivor, majority_of, state_recover, RecoveryOutcome, RecoveryPlan, SurvivorReport,
+};
 pub use run::run;
 pub use upgrade_order::{await_turn, reason_to_stay, UpgradeClearance};
 

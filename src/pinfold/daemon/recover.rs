@@ -1,6 +1,6 @@
 //! `state recover`: a majority of the voters is lost for good, and a survivor goes on as a cluster of one.
 //!
-//! Runs offline, under the folder's lock. [`look`] describes a survivor, so that the user can choose the best
+//! Runs offline, under the folder's lock. [`inspect_survivor`] describes a survivor, so that the user can choose the best
 //! one; [`state_recover`] turns it into the new cluster. It refuses while any other member answers, since
 //! that member may be part of a live majority, or a better survivor. `pinfold_raft::recover` builds the new
 //! data, and `pinfold_state::store::recover` swaps it in.
@@ -55,7 +55,7 @@ impl SurvivorReport {
 /// What is about to be done.
 #[derive(Clone, Debug)]
 pub struct RecoveryPlan {
-    pub look: SurvivorReport,
+    pub report: SurvivorReport,
     /// Members that answered at one of their addresses. Empty unless `force` is set.
     pub alive: Vec<(PeerId, SocketAddr)>,
 }
@@ -89,7 +89,7 @@ fn hold(folder: &PeerFolder) -> Result<LockedFolder> {
 ///
 /// # Errors
 /// The folder is in use, never belonged to a member, was removed from its cluster, or is damaged.
-pub fn look(folder: &PeerFolder) -> Result<SurvivorReport> {
+pub fn inspect_survivor(folder: &PeerFolder) -> Result<SurvivorReport> {
     look_at(&hold(folder)?)
 }
 
@@ -127,15 +127,15 @@ fn look_at(held: &LockedFolder) -> Result<SurvivorReport> {
 /// it declines. Without `force`, fails while another member answers.
 ///
 /// # Errors
-/// As for [`look`]; another member answers; the disk fails or is full. The data is then unchanged.
+/// As for [`inspect_survivor`]; another member answers; the disk fails or is full. The data is then unchanged.
 pub fn state_recover(
     folder: &PeerFolder,
     force: bool,
     agree: &mut dyn FnMut(&RecoveryPlan) -> Result<bool>,
 ) -> Result<Option<RecoveryOutcome>> {
     let held = hold(folder)?;
-    let look = look_at(&held)?;
-    let alive = reachable_members(look.peer, &look.survivor.members);
+    let report = look_at(&held)?;
+    let alive = reachable_members(report.peer, &report.survivor.members);
     if !alive.is_empty() && !force {
         let all: Vec<String> = alive.iter().map(|(peer, at)| format!("{peer} at {at}")).collect();
         return Err(Error::conflict(format!(
@@ -146,24 +146,24 @@ pub fn state_recover(
             all.join(", ")
         )));
     }
-    let offer = RecoveryPlan { look, alive };
-    if !agree(&offer)? {
+    let plan = RecoveryPlan { report, alive };
+    if !agree(&plan)? {
         return Ok(None);
     }
-    run(&held, &offer.look, false).map(Some)
+    run(&held, &plan.report, false).map(Some)
 }
 
 /// Like [`state_recover`], for an admin who has already confirmed on the page.
 pub(super) fn continue_alone(folder: &PeerFolder, cluster_id: u64) -> Result<()> {
     let held = hold(folder)?;
-    let look = look_at(&held)?;
-    if look.survivor.cluster_id != cluster_id {
+    let report = look_at(&held)?;
+    if report.survivor.cluster_id != cluster_id {
         return Err(Error::conflict(
             "this board has moved to another cluster meanwhile: load the page again",
         ));
     }
-    check_silent(look.peer, &look.survivor.members)?;
-    let RecoveryOutcome { recovered, backup } = run(&held, &look, true)?;
+    check_silent(report.peer, &report.survivor.members)?;
+    let RecoveryOutcome { recovered, backup } = run(&held, &report, true)?;
     log::warn!(target: "service", "continuing alone as the cluster {:016x}; the data from before is in {}", recovered.into, backup.display());
     Ok(())
 }
@@ -177,7 +177,7 @@ pub(super) fn check_silent(me: PeerId, members: &[Member]) -> Result<()> {
     })
 }
 
-fn run(held: &LockedFolder, look: &SurvivorReport, must_wait: bool) -> Result<RecoveryOutcome> {
+fn run(held: &LockedFolder, report: &SurvivorReport, must_wait: bool) -> Result<RecoveryOutcome> {
     let (data, us) = (&held.data, held.identity.peer_id());
     let mut random = [0; 8];
     getrandom::fill(&mut random)
@@ -191,7 +191,7 @@ fn run(held: &LockedFolder, look: &SurvivorReport, must_wait: bool) -> Result<Re
     if !held.config.consensus.witness {
         super::intents::restore(&log, &state, us).context(given_up())?;
     }
-    let recovered = recover::recover(&look.survivor, &log, &state, &mut fresh, us, name, into)
+    let recovered = recover::recover(&report.survivor, &log, &state, &mut fresh, us, name, into)
         .and_then(|recovered| {
             founding::renew_record(staged.path(), store::LogStore::incarnation(&fresh).raft_id)?;
             FormerMembers::new(data, &recovered.given_up, must_wait).save(staged.path())?;

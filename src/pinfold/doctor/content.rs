@@ -18,7 +18,7 @@ const FULL_PART: u64 = 100;
 const NEARLY_FULL_PART: u64 = 10;
 
 /// Asks the running daemon, and returns its answer.
-pub(super) fn look(
+pub(super) fn check(
     folder: &PeerFolder,
     config: &Config,
     findings: &mut Vec<Finding>,

@@ -69,7 +69,7 @@ fn is_lock(line: &str, pid: u32, inode: u64) -> bool {
     by.parse() == Ok(pid) && file.rsplit(':').next().and_then(|n| n.parse().ok()) == Some(inode)
 }
 
-pub(super) fn look(
+pub(super) fn check(
     folder: &PeerFolder,
     config: &Config,
     running: Option<&RunningDaemon>,
@@ -141,9 +141,9 @@ pub(super) fn look(
     };
     members(&api, &removable, &mut report, findings);
     clocks(&api, findings);
-    logins::look(&api, config, findings);
-    super::public::look(&api, config, findings);
-    let stores = content::look(folder, config, findings).unwrap_or_default().stores;
+    logins::check(&api, config, findings);
+    super::public::check(&api, config, findings);
+    let stores = content::check(folder, config, findings).unwrap_or_default().stores;
     report.is_opening = stores.iter().any(|store| store.opening && id["id"] == store.peer);
     Some(report)
 }

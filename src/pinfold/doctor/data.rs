@@ -16,7 +16,7 @@ const MAX_ATTEMPTS: u32 = 5;
 /// Longer than a commit takes.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn check(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     if let Err(error) = check_old_data(config, folder) {
         findings.push(Finding::fail("data", error.to_string(), ""));
     }

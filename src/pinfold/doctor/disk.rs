@@ -25,7 +25,7 @@ const PAGE: usize = 4096;
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Checks the folder's disk, and the block store's if that is a different one.
-pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn check(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     let mut places: Vec<(PathBuf, u64)> = vec![(folder.path().to_owned(), 0)];
     if let IpfsSection::Embedded(node) = &config.ipfs {
         let blocks = config.resolve(folder, &node.data_folder);

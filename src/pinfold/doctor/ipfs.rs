@@ -18,7 +18,7 @@ const OLDEST_KUBO: (u32, u32) = (0, 18);
 const MAX_KEY: u64 = 4 << 10;
 
 /// Looks at whichever node the configuration names.
-pub(super) async fn look(
+pub(super) async fn check(
     folder: &PeerFolder,
     config: &Config,
     report: Option<&DaemonReport>,

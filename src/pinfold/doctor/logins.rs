@@ -16,7 +16,7 @@ fn may_do_everything(token: &TokenInfo) -> bool {
         && token.expires.is_none_or(|end| Timestamp::now() < end)
 }
 
-pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn check(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let health = api.typed::<ConsensusHealth>(&Method::GET, "/health/consensus");
     for member in health.iter().flat_map(|health| &health.members) {
         let Some(failed) = &member.failed_logins else { continue };

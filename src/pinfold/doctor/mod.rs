@@ -120,24 +120,24 @@ impl DoctorReport {
 }
 
 pub fn examine(folder: &PeerFolder, env: &Env) -> DoctorReport {
-    let (mut findings, config) = settings::look(folder, env);
+    let (mut findings, config) = settings::check(folder, env);
     machine::clock(&mut findings);
     machine::memory(&mut findings);
     let running = daemon::running(folder);
     machine::files(running.as_ref(), &mut findings);
     if let Some(config) = config {
-        disk::look(folder, &config, &mut findings);
-        data::look(folder, &config, &mut findings);
+        disk::check(folder, &config, &mut findings);
+        data::check(folder, &config, &mut findings);
         let mut of_daemon = Vec::new();
-        let daemon_report = daemon::look(folder, &config, running.as_ref(), &mut of_daemon);
+        let daemon_report = daemon::check(folder, &config, running.as_ref(), &mut of_daemon);
         // Probing the node's port could take it just when the node binds it.
         if !daemon_report.as_ref().is_some_and(|daemon_report| daemon_report.is_opening) {
-            ports::look(&config, running.as_ref(), &mut findings);
+            ports::check(&config, running.as_ref(), &mut findings);
         }
         findings.extend(of_daemon);
         findings.extend(runtime::block_on(async {
-            let mut network = peers::look(folder, &config, env, daemon_report.as_ref()).await;
-            network.extend(ipfs::look(folder, &config, daemon_report.as_ref()).await);
+            let mut network = peers::check(folder, &config, env, daemon_report.as_ref()).await;
+            network.extend(ipfs::check(folder, &config, daemon_report.as_ref()).await);
             network
         }));
     }

@@ -22,7 +22,7 @@ const MIN_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Dials every known peer that the daemon has not reported on.
-pub(super) async fn look(
+pub(super) async fn check(
     folder: &PeerFolder,
     config: &Config,
     env: &Env,

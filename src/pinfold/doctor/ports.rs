@@ -20,7 +20,7 @@ const MAX_PROCESSES: usize = 20_000;
 /// A listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 
-pub(super) fn look(config: &Config, running: Option<&RunningDaemon>, findings: &mut Vec<Finding>) {
+pub(super) fn check(config: &Config, running: Option<&RunningDaemon>, findings: &mut Vec<Finding>) {
     let ours = running.map(|running| sockets_of(running.pid)).unwrap_or_default();
     for (listener, addresses) in config.listeners() {
         for target in addresses.iter().filter_map(host_port).filter(|target| target.port != 0) {

@@ -8,7 +8,7 @@ use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_config::{Config, IpfsSection};
 use pinfold_ipfs::public::Probe;
 
-pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn check(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();
     let Some(PublicStatus {
         board,

@@ -11,7 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// Runs these checks, and returns the configuration if it is usable.
-pub(super) fn look(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Config>) {
+pub(super) fn check(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Config>) {
     let mut findings = Vec::new();
     let at = folder.path();
     if !folder.path().is_dir() {

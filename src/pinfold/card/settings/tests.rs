@@ -7,10 +7,16 @@ const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBA
 pub fn a_token() -> String {
     let peer =
         format!("/ip4/127.0.0.1/tcp/9096/p2p/{}", libp2p::PeerId::random()).parse().expect("an address");
-    let opener = JoinCredential::Invitation { id: 7, key: [9; 32] };
-    InviteToken { opener, cluster_id: 1, cluster_name: "attic".into(), peers: vec![peer], opens_page: false }
-        .to_token()
-        .expect("a token")
+    let credential = JoinCredential::Invitation { id: 7, key: [9; 32] };
+    InviteToken {
+        credential,
+        cluster_id: 1,
+        cluster_name: "attic".into(),
+        peers: vec![peer],
+        opens_page: false,
+    }
+    .to_token()
+    .expect("a token")
 }
 
 fn read(files: &[(&str, &[u8])]) -> CardSettings {

@@ -6,7 +6,7 @@
 
 use super::store::{links, ArchiveStore, BlockId, BlockSet};
 use super::survey::PinRoot;
-use crate::cli::backup::room::DiskReserve;
+use crate::cli::backup::space::DiskReserve;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::progress::Counter;
 use bytes::Bytes;

@@ -12,7 +12,7 @@ use super::survey::{next_batch, BundledEntries, PinRoot, Survey};
 use super::{each_name, ArchiveName, CopySummary, FOLDER};
 use crate::cli::backup::list::{key, pins};
 use crate::cli::backup::manifest::{BackupPart, ContentCoverage, Manifest};
-use crate::cli::backup::room::DiskReserve;
+use crate::cli::backup::space::DiskReserve;
 use crate::cli::failure::Outcome;
 use crate::cli::progress::{Progress, Unit};
 use pinfold_base::durable::sync_folder;

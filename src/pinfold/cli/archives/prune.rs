@@ -3,7 +3,7 @@
 //! An archive is deleted only once the blocks that are still needed of it are durable in a new one.
 
 use super::store::{ArchiveId, ArchiveStore, BlockId, MAX_ARCHIVE};
-use crate::cli::backup::room::free_space;
+use crate::cli::backup::space::free_space;
 use crate::cli::humanize;
 use crate::cli::progress::{Counter, Progress, Unit};
 use pinfold_base::error::Result;

@@ -6,8 +6,8 @@
 use super::manifest::{
     read_json, sha256, unfinished_cluster, BackupPart, ContentCoverage, Manifest, UNFINISHED,
 };
-use super::room::DiskReserve;
 use super::snapshot::FetchedSnapshot;
+use super::space::DiskReserve;
 use crate::cli::archives::store::remove;
 use crate::cli::archives::{self, BlockSource, CopySummary, FolderContent};
 use crate::cli::failure::{Failure, Outcome};

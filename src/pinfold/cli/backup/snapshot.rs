@@ -2,7 +2,7 @@
 //! copied.
 
 use super::manifest::{sha256, to_json, BackupPart, ContentCoverage, Manifest};
-use super::room::DiskReserve;
+use super::space::DiskReserve;
 use crate::cli::client::stream::StreamedResponse;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};

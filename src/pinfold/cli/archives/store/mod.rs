@@ -23,7 +23,7 @@ pub use writer::MAX_ARCHIVE;
 use super::ownership::make_subfolder;
 use super::{each_name, ArchiveName, FOLDER};
 use crate::cli::backup::pack::is_pack;
-use crate::cli::backup::room::free_space;
+use crate::cli::backup::space::free_space;
 use crate::cli::progress::{Progress, Unit};
 use crate::compat::backup::INVENTORY;
 use bytes::Bytes;
