@@ -36,6 +36,7 @@ pub mod accounts;
 mod audit;
 pub mod backup;
 pub mod backup_jobs;
+mod compat;
 mod events;
 pub mod files;
 #[cfg(feature = "testing")]

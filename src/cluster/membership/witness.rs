@@ -1,9 +1,9 @@
 //! Witnesses: members that vote and hold no content. The tie-breaker of a home with two boards.
 //!
-//! A flag in the replicated member record ([`Member::witness`]) marks a witness. Code that decides who holds
-//! content checks it ([`Member::is_to_hold`], [`holder_ids`](crate::LocalPeer::holder_ids)). This module has
-//! the [`JOIN_AS`] call, needed because the original join request has no field for the flag, and the error
-//! that names the peers to upgrade before a cluster can have a witness.
+//! A flag in the replicated member record ([`witness`](pinfold_state::Member::witness)) marks a witness. Code
+//! that decides who holds content checks it ([`is_to_hold`](pinfold_state::Member::is_to_hold),
+//! [`holder_ids`](crate::LocalPeer::holder_ids)). This module has the [`JOIN_AS`] call, needed because the
+//! original join request has no field for the flag.
 //!
 //! Invariants:
 //! - The flag appears in the log only from cluster version [`version::WITNESS`] on.
@@ -13,12 +13,12 @@
 
 use super::joining::{self, JoinReply, JoinRequest};
 use super::{version as versions, MembershipService};
-use crate::monitor::PING;
+use crate::compat;
 use crate::rpc::Handlers;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_net::rpc::{Method, Rpc};
-use pinfold_state::{version, Member};
+use pinfold_state::version;
 use serde::{Deserialize, Serialize};
 
 /// Joins, optionally as a witness. Unknown to releases before 0.3.
@@ -58,7 +58,7 @@ async fn let_in(service: &MembershipService, caller: PeerId, asked: JoinAs) -> R
     let JoinAs { request, witness } = asked;
     if witness && !service.local.is_witness() {
         versions::of_joiner(service, &caller, &request.version)?;
-        service.can_have_witness()?;
+        compat::witness::check_supported(&service.local, &service.metrics)?;
         service.need_content_key().await?;
     }
     joining::let_in(service, caller, request, witness).await
@@ -69,52 +69,4 @@ pub(crate) fn admits_nobody() -> Error {
     Error::unavailable(
         "that peer is a witness and cannot admit boards: join through a board that holds content",
     )
-}
-
-impl MembershipService {
-    /// Whether every member of the cluster understands what a witness is.
-    ///
-    /// # Errors
-    /// [`Kind::Version`](pinfold_base::Kind::Version) naming the peers that must be upgraded;
-    /// [`Kind::Unavailable`](pinfold_base::Kind::Unavailable) when all are upgraded but the cluster version
-    /// has not been raised yet.
-    fn can_have_witness(&self) -> Result<()> {
-        let speaks = self.local.cluster_version();
-        let needed = version::WITNESS;
-        if speaks >= needed {
-            return Ok(());
-        }
-        let late = self.speak_less_than(needed);
-        if late.is_empty() {
-            return Err(Error::unavailable(format!(
-                "a witness needs cluster version {needed}, but this cluster speaks version {speaks}: all peers \
-                 support it, and it will be raised in a moment"
-            )));
-        }
-        Err(Error::version(format!(
-            "a witness needs cluster version {needed}, but this cluster speaks version {speaks}: install pinfold {} \
-             on {}, then join again",
-            version::first_release(needed),
-            late.join(" and on ")
-        )))
-    }
-
-    /// The members that do not speak this version, as far as is known, with what they run.
-    fn speak_less_than(&self, needed: u16) -> Vec<String> {
-        let readings = &self.metrics.readings;
-        let monitor = readings.lock();
-        let now = readings.now_ms();
-        let told = |m: &Member| {
-            // Prefer a live ping to the replicated record, which may be outdated.
-            let ping = monitor.reading(PING, &m.peer_id, now).and(monitor.last_ping(&m.peer_id));
-            ping.map_or((version::spoken_by(&m.version), m.version.clone()), |p| (p.speaks, p.version))
-        };
-        let members = self.local.consensus.members().into_iter();
-        let late = members.filter_map(|m| {
-            let (speaks, release) = told(&m);
-            let runs = if release.is_empty() { "0.1".into() } else { release };
-            (speaks < needed).then(|| format!("{} ({}, which runs {runs})", m.name, m.peer_id))
-        });
-        late.collect()
-    }
 }

@@ -7,6 +7,7 @@
 
 use super::label::{free_label, is_outranked, UNSETTLED};
 use super::NameService;
+use crate::compat::calls::OFFERS_NAME;
 use crate::rpc::Handlers;
 use async_trait::async_trait;
 use libp2p::PeerId;
@@ -25,8 +26,6 @@ use std::time::{Duration, Instant};
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// `None` unless the member is currently taking part in the election.
 const CANDIDACY: Method<(), Option<Candidacy>> = Method::of_members("cluster.name_candidacy", REPLY_TIMEOUT);
-/// The call of releases before 0.15: whether the caller should leave the name to this member.
-const OFFERS_NAME: Method<(), bool> = Method::of_members("cluster.offers_name", REPLY_TIMEOUT);
 /// How long storing a name may hold up a round.
 const STORE_LIMIT: Duration = Duration::from_secs(2);
 /// A board still counts as ready during a disruption this short, such as a leader election.

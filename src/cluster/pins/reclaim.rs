@@ -3,8 +3,9 @@
 //! A collection keeps a large disk busy for hours. So the board runs one only if it may have garbage, and at
 //! most once per daily scrub window, unless a write needs room.
 
-use super::repos::{GC, GC_IDLE};
+use super::repos::GC_IDLE;
 use super::PinService;
+use crate::compat;
 use crate::rpc::Handlers;
 use futures::StreamExt as _;
 use libp2p::PeerId;
@@ -43,8 +44,7 @@ impl PinService {
         let rpc = &self.local.rpc;
         match async { rpc.each(board, &RECLAIM, &()).await?.next().await }.await {
             Err(error) if RECLAIM.is_unknown(&error) => {
-                rpc.each(board, &GC, &()).await?.stream().count().await;
-                Ok(true)
+                compat::calls::collect_garbage(rpc, board).await.map(|()| true)
             }
             answer => Ok(answer? == Some(true)),
         }

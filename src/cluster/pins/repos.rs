@@ -24,7 +24,7 @@ pub(crate) const STAT: Method<(), (u64, u64)> = Method::of_members("cluster.repo
 /// Returns further details of the callee's repository.
 const FACTS: Method<(), RepoFacts> = Method::of_members("cluster.repo_facts", STAT_TIMEOUT);
 /// Collects garbage, and streams the removed CIDs in batches.
-pub(super) const GC: Method<(), StreamOf<Vec<String>>> =
+pub(crate) const GC: Method<(), StreamOf<Vec<String>>> =
     Method::of_holders("cluster.gc", crate::PEER_TIMEOUT).silent_for(GC_IDLE);
 /// A collection may take long between two frames.
 pub(super) const GC_IDLE: Duration = Duration::from_secs(24 * 3600);

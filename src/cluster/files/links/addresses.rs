@@ -1,5 +1,6 @@
-//! Encodes and verifies the addresses of share links, and handles links that are not tree entries yet.
+//! Encodes and verifies the addresses of share links.
 
+use crate::compat;
 use crate::files::{link_to_pin, FileService};
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 use pinfold_base::clock::Timestamp;
@@ -9,7 +10,7 @@ use pinfold_net::Key;
 use pinfold_state::roster::addresses::{masks, xor, LinkProof};
 use pinfold_state::store::StateStore;
 use pinfold_state::tree::{Lookup as _, LINKED};
-use pinfold_state::{links, Command, LinkChange, ShareLink};
+use pinfold_state::ShareLink;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use subtle::ConstantTimeEq as _;
@@ -52,19 +53,6 @@ impl FileService {
         })
     }
 
-    /// The open links that are not entries of the tree yet, oldest first.
-    pub(in crate::files) fn given_links(&self) -> Result<Vec<types::LinkInfo>> {
-        self.local.secret()?;
-        let now = Timestamp::now();
-        let open = links(&*self.local.state)?.into_iter().filter(|link| now < link.until);
-        open.map(|link| self.shown_link(&link)).collect()
-    }
-
-    /// Revokes a link that is not a tree entry.
-    pub(in crate::files) async fn take_back_link(&self, id: u64) -> Result<()> {
-        self.local.consensus.propose(Command::Link(LinkChange::TakeBack(id))).await.map(drop)
-    }
-
     /// The id in a link's address, if this cluster issued that address.
     pub fn link_id(&self, encoded: &str) -> Result<Option<u64>> {
         let Some(id) = BASE32.decode(encoded.as_bytes()).ok().filter(|bytes| bytes.len() == ID + PROOF)
@@ -80,7 +68,7 @@ impl FileService {
     pub(in crate::files) fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
         let now = Timestamp::now();
         // Check the list first, so that a link that is converted concurrently is then found in the tree.
-        let listed = links(&*self.local.state)?.into_iter().find(|link| link.id == id);
+        let listed = compat::links::find(&self.local, id)?;
         let entry = self
             .local
             .tree()

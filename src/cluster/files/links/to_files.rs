@@ -2,6 +2,7 @@
 //! entry, or a copy, which keeps its content until the link ends.
 
 use super::addresses::check_life;
+use crate::compat;
 use crate::files::rights::access::audited;
 use crate::files::{link_to_pin, new_id, now, FileService, Files, Subtree};
 use crate::timers::Timers;
@@ -210,7 +211,10 @@ impl Files {
 
     /// The open links that the viewer may know of, including those to pins, oldest first.
     pub async fn links(&self) -> Result<Vec<LinkInfo>> {
-        let mut all = self.service.given_links()?;
+        self.service.local.secret()?;
+        let unconverted = compat::links::unexpired(&self.service.local)?;
+        let mut all =
+            unconverted.iter().map(|link| self.service.shown_link(link)).collect::<Result<Vec<_>>>()?;
         all.retain(|link| self.principal.is_admin() && self.check_named(&link.cid).is_ok());
         let mut links = runtime::unblocked(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
@@ -233,7 +237,7 @@ impl Files {
             Some(link) if self.managed(link.clone())?.is_some() => {
                 self.commit(vec![Op::Discard(link.expected())]).await?
             }
-            None if self.principal.is_admin() => self.service.take_back_link(id).await?,
+            None if self.principal.is_admin() => compat::links::revoke(&self.service.local, id).await?,
             _ => return Err(Error::not_found(format!("no such link: {id:016x}"))),
         }
         self.audit(&format!("revoked the link {id:016x}")).await;

@@ -1,6 +1,7 @@
 //! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and
 //! reads none of it.
 
+use crate::compat;
 use crate::files::{Files, LinkOptions};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -13,7 +14,7 @@ use pinfold_state::tree::{
     ContentRef, Entry, EntryKind, EntrySetting, Lookup as _, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
     ROOT,
 };
-use pinfold_state::{links, ClaimShare, Command, LinkChange, Pin, PinMode, ShareLink};
+use pinfold_state::{links, ClaimShare, Pin, PinMode, ShareLink};
 
 /// The link that an entry represents, if it links to a CID.
 pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
@@ -81,7 +82,7 @@ impl Files {
             );
             self.commit(ops).await?;
         } else {
-            self.service.local.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
+            compat::links::create(&self.service.local, link.clone()).await?;
         }
         self.audit("created a link to a pin").await;
         Ok(LinkInfo {

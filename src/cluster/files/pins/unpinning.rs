@@ -1,6 +1,7 @@
 //! Ending claims by their CID, and bringing back an added entry whose claim has ended.
 
 use super::pinning::{unmarked, ATTEMPTS};
+use crate::compat;
 use crate::files::Files;
 use crate::pins::NOT_PINNED;
 use crate::timers::Timers;
@@ -123,15 +124,10 @@ impl Files {
     async fn unpin_claims(&self, cid: Cid) -> Result<Option<Pin>> {
         if !self.service.local.has_claims() && self.service.local.has_tree() {
             self.service.local.catch_up().await?;
-            // Boards of older releases would delete the files with the pin.
             if let Some(record) =
                 self.service.local.find(&cid)?.filter(|_| self.tree.needs(&cid) != Ok(false))
             {
-                let requests = record.requests.iter().map(|request| request.id);
-                for id in requests.chain((!record.only_requested).then_some(0)) {
-                    self.service.pins.end_request(RequestId { cid, id }).await?;
-                }
-                return Ok(Some(record).filter(|record| !record.is_only_filed()));
+                return compat::claims::unpin_sparing_files(&self.service.pins, cid, record).await;
             }
         }
         match self.service.pins.unpin(cid).await {

@@ -40,8 +40,9 @@ mod tests;
 mod tree_upload;
 
 pub(crate) use block_upload::BlockUpload;
+pub(crate) use blocks::BlockBatch;
 pub use gaps::DagGap;
-pub(crate) use holder::{answers, IdleUploadCalls};
+pub(crate) use holder::{answers, GcGuard, IdleUploadCalls};
 
 /// Bytes of a file between two progress lines.
 const PROGRESS_BYTES: u64 = 262_144;

@@ -5,7 +5,7 @@ use super::add::BlockUpload;
 use crate::files::dag::entry_of;
 use crate::files::thumbnails::may_need_thumbnail;
 use crate::files::{Files, OnConflict, PlacedEntry, Subtree, WriteTarget};
-use crate::PinOptions;
+use crate::{compat, PinOptions};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{BoxStream, TryStreamExt as _};
@@ -181,14 +181,8 @@ impl Files {
     pub(crate) fn claim_ops(&self, pin: &Pin) -> Result<Vec<Op>> {
         pin.check()?;
         let mut ops = vec![Op::Keep(pin.encode())];
-        let old = if self.service.local.has_claims() { None } else { self.service.local.find(&pin.cid)? };
-        // With claims, the state adds the holders and the copies by itself.
-        let Some(old) = old else { return Ok(ops) };
-        let factors = pin.factors().highest(old.factors());
-        // The earlier holders may be gone, so add the new ones until failover has checked the copies.
-        if factors != old.factors() || !pin.allocations.iter().all(|holder| old.is_allocated_to(holder)) {
-            let holders = pin.allocations.iter().map(|holder| holder.to_bytes()).collect();
-            ops.extend([Op::Copies { cid: StoredCid(pin.cid), factors, holders }, Op::Review]);
+        if !self.service.local.has_claims() {
+            ops.extend(compat::claims::widening_ops(&self.service.local, pin)?);
         }
         Ok(ops)
     }

@@ -8,6 +8,7 @@ use super::pass::{MovablePin, PAGE};
 use super::released::release_key;
 use super::verifier::{VerifyItem, VerifyRequest, LACKS, VERIFY};
 use super::ClusterView;
+use crate::compat;
 use crate::placement::PlacementService;
 use cid::Cid;
 use futures::future::join_all;
@@ -288,13 +289,7 @@ impl PlacementService {
         let results = match self.local.rpc.ask(peer, &VERIFY, &request).await {
             Ok(results) => results,
             Err(error) if error.kind() == Kind::Version => {
-                log::warn!(
-                    target: "cluster",
-                    "{} runs a pinfold before 0.12 and cannot verify its copies: relying on its records for {} pins",
-                    self.local.describe(&peer),
-                    orders.len()
-                );
-                vec![Some(true); orders.len()]
+                compat::calls::assume_verified(&self.local, &peer, orders.len())
             }
             Err(error) => {
                 log::debug!(target: "cluster", "{} does not verify its copies: {error}", self.local.describe(&peer));

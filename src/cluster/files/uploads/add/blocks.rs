@@ -7,16 +7,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Pairs of binary CID and block data.
 #[derive(Serialize, Deserialize)]
-pub(super) struct BlockBatch(pub Vec<(Vec<u8>, BlockData)>);
+pub(crate) struct BlockBatch(pub Vec<(Vec<u8>, BlockData)>);
 
 impl BlockBatch {
-    pub(super) fn into_blocks(self) -> Result<Vec<Block>> {
+    pub(crate) fn into_blocks(self) -> Result<Vec<Block>> {
         self.0.into_iter().map(|(cid, data)| Ok(Block::new(cid_of(&cid)?, data.0))).collect()
     }
 }
 
 /// Serialises as one byte string instead of byte by byte.
-pub(super) struct BlockData(pub bytes::Bytes);
+pub(crate) struct BlockData(pub bytes::Bytes);
 
 impl Serialize for BlockData {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {

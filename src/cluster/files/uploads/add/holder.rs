@@ -18,6 +18,7 @@ use super::blocks::{BlockBatch, BlockData};
 use super::call_pool::CallPool;
 use super::fanout::{AcceptSignal, Batches, StoredUpload};
 use super::STORE_TIMEOUT;
+use crate::compat;
 use crate::files::FileService;
 use crate::rpc::{self, cid_of, Handlers, NextItem};
 use crate::PEER_TIMEOUT;
@@ -38,13 +39,8 @@ use std::time::{Duration, Instant};
 /// Stores blocks and protects them until their pins are known.
 const UPLOAD: Method<Bidirectional, Bidirectional> =
     Method::of_holders("cluster.upload", PEER_TIMEOUT).bulk();
-/// Stores blocks. Used by pinfold 0.4 and older.
-const BLOCKS: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
 /// Asks whether a peer is receiving an upload.
 const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
-/// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned
-/// them.
-const LEGACY_HOLD_TIME: Duration = Duration::from_secs(600);
 /// Initial and maximum delay between attempts to reach a majority.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 /// How a holder that understands [`UploadMessage::Next`] accepts an upload. Older holders send an empty
@@ -81,7 +77,7 @@ pub(crate) struct UploadCall {
 pub(crate) type IdleUploadCalls = CallPool<UploadCall>;
 
 /// Protects an upload's blocks from garbage collection on a holder.
-pub(super) enum GcGuard {
+pub(crate) enum GcGuard {
     /// The lease of an embedded node.
     Lease(Lease),
     /// Kubo has no leases, so this lock stops this peer from starting a collection.
@@ -133,7 +129,7 @@ impl Drop for PendingCommit {
 
 impl GcGuard {
     /// Starts protecting the blocks that this peer receives.
-    async fn begin(service: &FileService) -> Result<GcGuard> {
+    pub(crate) async fn begin(service: &FileService) -> Result<GcGuard> {
         if let Some(lease) = service.local.ipfs.lease().await? {
             return Ok(GcGuard::Lease(lease));
         }
@@ -149,7 +145,7 @@ impl GcGuard {
         matches!(self, GcGuard::Lease(lease) if lease.is_over())
     }
 
-    fn writer<'a>(&'a self, ipfs: &'a dyn Ipfs) -> UploadWriter<'a> {
+    pub(crate) fn writer<'a>(&'a self, ipfs: &'a dyn Ipfs) -> UploadWriter<'a> {
         UploadWriter::new(ipfs, if let GcGuard::Lease(lease) = self { Some(lease) } else { None })
     }
 }
@@ -233,7 +229,7 @@ pub(super) async fn store_remotely(
     let (UploadCall { mut call, reusable_until }, older) = match begin_upload(&service, peer).await {
         Ok(call) => (call, false),
         Err(error) if UPLOAD.is_unknown(&error) => {
-            let call = service.local.rpc.open(peer, &BLOCKS).await?;
+            let call = service.local.rpc.open(peer, &compat::uploads::BLOCKS).await?;
             (UploadCall { call, reusable_until: Instant::now() }, true)
         }
         Err(error) => return Err(error),
@@ -338,7 +334,9 @@ impl Drop for IncomingUpload<'_> {
 pub(crate) fn answers(calls: &Handlers<'_, FileService>) {
     calls.bidirectional(&UPLOAD, |service, call| Box::pin(serve(service, call)));
     calls.one(&RECEIVING, |service, _, ()| Box::pin(async { Ok(Arc::strong_count(&service.receiving) > 1) }));
-    calls.bidirectional(&BLOCKS, |service, call| Box::pin(serve_older(service, call)));
+    calls.bidirectional(&compat::uploads::BLOCKS, |service, call| {
+        Box::pin(compat::uploads::serve(service, &*service.local.ipfs, call))
+    });
 }
 
 impl FileService {
@@ -397,24 +395,6 @@ fn incoming_batches<'a>(
         Ok(Some((batch.into_blocks()?, (call, last))))
     });
     batches.try_filter(|blocks| ready(!blocks.is_empty())).boxed()
-}
-
-/// As [`serve`], for importers of pinfold 0.4 or older.
-async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
-    let hold = GcGuard::begin(service).await?;
-    let mut writer = hold.writer(&*service.local.ipfs);
-    while let Some(batch) = call.recv::<BlockBatch>().await? {
-        if !batch.0.is_empty() {
-            writer.write(batch.into_blocks()?).await?;
-        }
-    }
-    let stored = writer.finish().await?;
-    runtime::spawn(async move {
-        runtime::sleep(LEGACY_HOLD_TIME).await;
-        drop(hold);
-    })
-    .detach();
-    call.send(&stored).await
 }
 
 async fn fetch(service: &FileService, cids: Vec<Vec<u8>>) -> Result<BlockBatch> {

@@ -7,14 +7,14 @@ use crate::files::uploads::renewal::make_added;
 use crate::files::{
     entry_of, new_id, unmarked, FileService, Files, PlacedEntry, QuotaBudget, Subtree, WriteTarget,
 };
-use crate::PinOptions;
+use crate::{compat, PinOptions};
 use bstr::{BStr, BString, ByteSlice as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::types::RenamedPath;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{EntryId, Lookup as _, Op, StoredCid};
+use pinfold_state::tree::{EntryId, StoredCid};
 use pinfold_state::{mark_in, Pin};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -144,7 +144,16 @@ impl TreeUpload {
             subtree.is_named = is_named;
             pin = unmarked(pin);
         } else if !service.local.has_claims() {
-            (pin, ops) = self.amend_record(service, pin, options, is_named).await?;
+            (pin, ops) = compat::claims::amend_record(
+                &service.local,
+                &service.pins,
+                &self.files,
+                &self.target,
+                pin,
+                options,
+                self.has_copies,
+            )
+            .await?;
         }
         ops.extend(self.files.claim_ops(&pin)?);
         let mut placed = Box::pin(self.files.insert_subtree(ops, subtree, &self.target, true)).await?;
@@ -173,33 +182,5 @@ impl TreeUpload {
                 .map(|RenamedPath { from, to }| RenamedPath { from: whole(from), to: whole(to) }),
         );
         Ok(placed)
-    }
-
-    /// In a cluster without claims, applies the client's options to an existing pin. Unset options are kept.
-    async fn amend_record(
-        &self,
-        service: &FileService,
-        pin: Pin,
-        options: &PinOptions,
-        is_named: bool,
-    ) -> Result<(Pin, Vec<Op>)> {
-        let Some(old) = service.local.find(&pin.cid)?.filter(|old| self.files.shows(old)) else {
-            return Ok((pin, Vec::new()));
-        };
-        let key = self.target.name.as_ref().map_or(&[][..], |name| &name.key);
-        let is_known = !old.is_only_filed()
-            || service
-                .local
-                .tree()
-                .child(self.target.folder, key)?
-                .is_some_and(|there| there.cid() == Some(pin.cid));
-        let keeps_copies = is_known && options.keep.replication_min && old.factors() != pin.factors();
-        let says_more = is_named || self.has_copies || !options.metadata.is_empty();
-        if !says_more && !keeps_copies && old.expire_at.is_zero() {
-            return Ok((pin, Vec::new()));
-        }
-        let take_over = old.only_requested.then_some(Op::TakeOver(StoredCid(pin.cid), 0));
-        let pin = Box::pin(service.pins.pin_uploaded(pin, options.keep)).await?;
-        Ok((pin, take_over.into_iter().chain([Op::Review]).collect()))
     }
 }
