@@ -143,7 +143,7 @@ impl Files {
             ops.extend(heals.then_some(Op::Rekeep(placed.entry.id, incoming.entry.keeper)));
             let error = match self.commit([first, &ops].concat()).await {
                 Err(error) if error.kind() == Kind::Conflict => error,
-                Err(error) => return Err(self.explain_quota(target, error)),
+                Err(error) => return Err(self.explain_quota(incoming, target, error)),
                 Ok(()) => {
                     if let Some(healed) = self.tree.node(placed.entry.id)?.filter(|_| heals) {
                         self.rekeep_below(&healed, incoming.entry.keeper).await?;

@@ -205,13 +205,23 @@ impl Files {
         }
     }
 
-    /// Adds detail to a quota error from the state if files in Removed are the cause.
-    pub(in crate::files) fn explain_quota(&self, target: &WriteTarget, error: Error) -> Error {
-        let top = self.tree.trail(target.folder).ok().flatten().and_then(|folder| folder.top().cloned());
-        let is_full = |top: &Node| {
-            error.kind() == Kind::TooLarge && top.terms.history > 0 && error.message().contains("quota")
-        };
-        top.filter(is_full).map_or(error, |top| self.over_quota(&top))
+    /// Adds detail to a refusal by the state if the entry does not fit in a quota that files in Removed count
+    /// towards.
+    pub(in crate::files) fn explain_quota(
+        &self,
+        incoming: &IncomingEntry,
+        target: &WriteTarget,
+        error: Error,
+    ) -> Error {
+        let Ok(Some(folder)) = self.tree.trail(target.folder) else { return error };
+        // Only the tree knows the size of a staged folder.
+        let size =
+            self.tree.node(incoming.entry.id).ok().flatten().map_or(incoming.entry.size, |node| node.size);
+        let is_over_quota = error.kind() == Kind::TooLarge && folder.room().is_some_and(|left| size > left);
+        folder
+            .top()
+            .filter(|top| is_over_quota && top.terms.history > 0)
+            .map_or(error, |top| self.over_quota(top))
     }
 
     fn over_quota(&self, top: &Node) -> Error {

@@ -122,10 +122,9 @@ impl HealthService {
             JobKind::Preview => return None,
         };
         let progress = job.running?;
-        let what = match progress.phase.as_str() {
-            "" | "restoring" => doing.to_owned(),
-            phase => format!("{doing} ({phase})"),
-        };
+        let phase = progress.phase.as_str();
+        let is_redundant = phase.is_empty() || phase == doing;
+        let what = if is_redundant { doing.to_owned() } else { format!("{doing} ({phase})") };
         Some(BoardJob {
             in_bytes: progress.in_bytes,
             ..BoardJob::new(kind, &what, progress.done, progress.total)
