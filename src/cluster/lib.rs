@@ -92,7 +92,7 @@ pub use pins::options::{KeptOptions, PinOptions};
 pub use pins::summary::{ReplicaSummary, RequestStatus};
 pub use pins::unfetched::UnfetchedReason;
 
-pub use placement::copies::StoreOf;
+pub use placement::copies::MemberStore;
 pub use placement::leftovers::{
     record_inherited_pins, BoardLeftovers, FormerCluster, Leftover, LeftoverList,
 };

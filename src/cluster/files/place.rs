@@ -130,7 +130,7 @@ impl Files {
         loop {
             let (mut ops, mut placed) = self.plan(incoming, target, None)?;
             if placed.entry.id == incoming.entry.id {
-                Box::pin(self.check_arrival(incoming, target)).await?;
+                Box::pin(self.check_incoming_quota(incoming, target)).await?;
             }
             if let Some(from) = placed.leaves.take() {
                 if remnant.is_none() {

@@ -3,7 +3,7 @@
 
 use super::zones::{SpreadCheck, ZoneBacklog};
 use super::HealthService;
-use crate::placement::copies::{CopyCounts, CopyVerdict, StoreOf};
+use crate::placement::copies::{CopyCounts, CopyVerdict, MemberStore};
 use crate::placement::repin::StrandedPart;
 use crate::{BoardScrub, Principal, UnfetchedReason};
 use cid::Cid;
@@ -110,7 +110,7 @@ pub struct ContentHealth {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stranded: Vec<StrandedPart>,
     /// The stores of all members that hold content.
-    pub stores: Vec<StoreOf>,
+    pub stores: Vec<MemberStore>,
     /// The scrub status of each board that reports one.
     #[serde(default)]
     pub scrubs: Vec<BoardScrub>,

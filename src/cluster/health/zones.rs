@@ -2,7 +2,7 @@
 //! other zones.
 
 use super::HealthService;
-use crate::StoreOf;
+use crate::MemberStore;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator::domain::{self, FailureDomain, Spread};
@@ -109,7 +109,7 @@ pub(super) struct StoreSample {
 }
 
 impl StoreSample {
-    fn of(stores: &[StoreOf]) -> StoreSample {
+    fn of(stores: &[MemberStore]) -> StoreSample {
         let answered = stores.iter().filter(|store| store.error.is_empty());
         StoreSample {
             at: Instant::now(),

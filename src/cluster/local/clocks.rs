@@ -22,7 +22,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `GET /health/clocks` (pinfold's own): one member's clock as seen from here.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ClockOf {
+pub struct MemberClock {
     pub peer: String,
     pub peername: String,
     /// Milliseconds that it is ahead of ours; `null` when it did not answer.
@@ -38,7 +38,7 @@ pub(crate) fn answers(calls: &Handlers<'_, LocalPeer>) {
 
 impl LocalPeer {
     /// The clocks of all other members, asked at once.
-    pub async fn clocks(&self) -> Vec<ClockOf> {
+    pub async fn clocks(&self) -> Vec<MemberClock> {
         self.clocks_of(self.consensus.members()).await
     }
 
@@ -53,13 +53,13 @@ impl LocalPeer {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    pub(super) async fn clocks_of(&self, members: Vec<Member>) -> Vec<ClockOf> {
+    pub(super) async fn clocks_of(&self, members: Vec<Member>) -> Vec<MemberClock> {
         let others = members.into_iter().filter(|member| member.peer_id != self.me);
         join_all(others.map(|member| async move {
             let began = Instant::now();
             let answer = self.rpc.ask(member.peer_id, &CLOCK, &()).await;
             let ahead = answer.map(|theirs| ahead_ms(theirs, Timestamp::now().unix_nanos(), began.elapsed()));
-            ClockOf {
+            MemberClock {
                 peer: member.peer_id.to_string(),
                 peername: member.name,
                 error: ahead.as_ref().err().map(Error::to_string).unwrap_or_default(),

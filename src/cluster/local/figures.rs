@@ -5,7 +5,7 @@ use pinfold_tracker::{RowReader, StatusFilter};
 
 impl LocalPeer {
     /// Pins that wait for this peer's IPFS node, and those that it is fetching.
-    pub fn under_way(&self) -> (usize, usize) {
+    pub fn pins_in_progress(&self) -> (usize, usize) {
         (self.tracker().waiting_pins(), self.tracker().running_pins())
     }
 

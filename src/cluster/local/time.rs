@@ -6,7 +6,7 @@
 //! one wrong clock decides nothing alone. With an even number of clocks, the earlier of the middle two is
 //! used: keeping a pin too long does less harm than dropping it too soon.
 
-use super::clocks::ClockOf;
+use super::clocks::MemberClock;
 use super::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -23,7 +23,7 @@ fn median(mut clocks: Vec<i64>) -> i64 {
     clocks.get(middle).copied().unwrap_or_default()
 }
 
-fn check_confirmed(clocks: &[ClockOf], is_alone: bool) -> Result<()> {
+fn check_confirmed(clocks: &[MemberClock], is_alone: bool) -> Result<()> {
     if is_alone || clocks.iter().any(|clock| clock.ahead_ms.is_some()) {
         return Ok(());
     }
@@ -32,7 +32,7 @@ fn check_confirmed(clocks: &[ClockOf], is_alone: bool) -> Result<()> {
 
 impl LocalPeer {
     /// The offset in seconds of each clock that answered, including our own, and the median offset.
-    fn offsets(&self, clocks: Vec<ClockOf>) -> (Vec<(String, i64)>, i64) {
+    fn offsets(&self, clocks: Vec<MemberClock>) -> (Vec<(String, i64)>, i64) {
         let others = clocks.into_iter().filter_map(|clock| Some((clock.peer, clock.ahead_ms? / 1_000)));
         let offsets: Vec<(String, i64)> = others.chain([(self.me.to_string(), 0)]).collect();
         let agreed = median(offsets.iter().map(|(_, offset)| *offset).collect());
@@ -53,13 +53,13 @@ impl LocalPeer {
     }
 
     /// The median of the members' times, ignoring unreachable members.
-    fn time_by(&self, clocks: Vec<ClockOf>) -> Timestamp {
+    fn time_by(&self, clocks: Vec<MemberClock>) -> Timestamp {
         let (_, agreed) = self.offsets(clocks);
         let now = Timestamp::now();
         Timestamp { secs: now.secs.saturating_add(agreed), ..now }
     }
 
-    async fn clocks_in_reach(&self) -> Vec<ClockOf> {
+    async fn clocks_in_reach(&self) -> Vec<MemberClock> {
         let reachable = self.consensus.members().into_iter().filter(|member| self.consensus.answers(member));
         self.clocks_of(reachable.collect()).await
     }
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn only_a_lone_voter_goes_by_its_own_clock() {
-        let clock = |ahead_ms| ClockOf {
+        let clock = |ahead_ms| MemberClock {
             peer: String::new(),
             peername: String::new(),
             error: String::new(),

@@ -46,7 +46,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// Sends a test alert to the recipients of a running `cluster`, and to those now in service.json, which the
 /// peer may not have loaded yet. Blocks.
-pub fn try_out(folder: &PeerFolder, cluster: Option<&Cluster>, message: String) -> Result<()> {
+pub fn send_test_alert(folder: &PeerFolder, cluster: Option<&Cluster>, message: String) -> Result<()> {
     let (config, _) = Config::load(folder, &Env::process())?;
     let own = config.notifications.filter(NotificationsSection::reaches_somebody).map(Destinations::Board);
     let shared = cluster.map(|cluster| cluster.accounts().alert_settings()).transpose()?.flatten();

@@ -23,7 +23,7 @@ impl PinService {
 
     /// Pins what a client has put into the IPFS node of this peer. Nobody else has it yet, so this peer keeps
     /// a copy if it may hold any; a pin that is there already stays as it is.
-    pub async fn pin_what_came_here(&self, cid: Cid) -> Result<Pin> {
+    pub async fn pin_local_content(&self, cid: Cid) -> Result<Pin> {
         let wanted = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
         self.pin(cid, self.options_of(&cid, wanted)?).await
     }

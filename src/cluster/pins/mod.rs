@@ -104,18 +104,18 @@ impl PinService {
         if options.keep != KeptOptions::default() && options.pin_update.is_none() {
             return self.pin_again(cid, &options).await;
         }
-        let pin = match self.drafted(cid, &options).await {
+        let pin = match self.build_pin(cid, &options).await {
             Err(error) if matches!(error.kind(), Kind::Conflict | Kind::NotFound) => {
                 self.local.catch_up().await?;
-                self.drafted(cid, &options).await?
+                self.build_pin(cid, &options).await?
             }
-            drafted => drafted?,
+            built => built?,
         };
         self.commit(pin).await
     }
 
     /// The pin to commit, as far as this peer knows.
-    async fn drafted(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+    async fn build_pin(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         match options.pin_update {
             Some(source) => self.updated(cid, source, options).await,
             None => self.prepared(cid, options).await,

@@ -22,7 +22,7 @@ pub(crate) const MANY_ATTEMPTS: u32 = 10;
 
 /// How full the IPFS store of one member is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreOf {
+pub struct MemberStore {
     pub peer: String,
     pub peername: String,
     /// In bytes.
@@ -36,7 +36,7 @@ pub struct StoreOf {
     pub opening: bool,
 }
 
-impl StoreOf {
+impl MemberStore {
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.limit > 0 && self.used >= self.limit / 100 * NEARLY_FULL
     }
@@ -148,14 +148,21 @@ impl PlacementService {
         CopyCounts::of(pin.replication_min, reported)
     }
 
-    pub(crate) async fn stores(&self) -> Vec<StoreOf> {
+    pub(crate) async fn stores(&self) -> Vec<MemberStore> {
         let holders = self.local.consensus.members().into_iter().filter(|m| !m.witness);
         join_all(holders.map(|member| async move {
             let asked = self.local.rpc.ask(member.peer_id, &repos::STAT.within(STAT_TIMEOUT), &()).await;
             let error = asked.as_ref().err().map(ToString::to_string).unwrap_or_default();
             let (used, limit) = asked.unwrap_or_default();
             let opening = !error.is_empty() && self.metrics.is_opening(&member.peer_id);
-            StoreOf { peer: member.peer_id.to_string(), peername: member.name, used, limit, error, opening }
+            MemberStore {
+                peer: member.peer_id.to_string(),
+                peername: member.name,
+                used,
+                limit,
+                error,
+                opening,
+            }
         }))
         .await
     }

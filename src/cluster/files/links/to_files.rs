@@ -111,7 +111,7 @@ impl Files {
             )));
         }
         let follow = options.follow || options.upload.is_some();
-        self.check_room_for_link()?;
+        self.check_link_limit()?;
         // The id is random because logs identify links by their first characters. It must be lower than the
         // ids of the link's contents.
         let id = FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1);
@@ -139,7 +139,7 @@ impl Files {
         self.shown(&link)
     }
 
-    pub(in crate::files) fn check_room_for_link(&self) -> Result<()> {
+    pub(in crate::files) fn check_link_limit(&self) -> Result<()> {
         if self.tree.children(LINKED, b"", MAX_LINKS)?.len() == MAX_LINKS {
             return Err(Error::too_large("there are too many links: revoke some before creating another"));
         }

@@ -74,7 +74,7 @@ impl Files {
             until: made.plus(options.life),
         };
         if self.service.local.has_claims() {
-            self.check_room_for_link()?;
+            self.check_link_limit()?;
             self.start_link_timer(link.id, link.until, &options).await?;
             let mut ops = self.claiming(&link, pin).await?;
             ops.extend(

@@ -51,7 +51,7 @@ const LOOKUPS: usize = 16;
 /// How long a partial batch waits for the next line.
 const LINGER: Duration = Duration::from_millis(200);
 /// Rejected lines that are reported individually. Any others are only counted.
-pub const MAX_TOLD: usize = 100;
+pub const MAX_REPORTED: usize = 100;
 /// The import is aborted once this many lines, and more than half of all lines, have been rejected.
 pub const MAX_REFUSED: u64 = 1_000;
 /// Approximate size of one holder in an encoded pin.
@@ -76,9 +76,9 @@ pub struct ImportSummary {
     /// Existing pins that already matched.
     pub unchanged: u64,
     pub refused: u64,
-    /// The first [`MAX_TOLD`] rejected lines.
+    /// The first [`MAX_REPORTED`] rejected lines.
     pub errors: Vec<RefusedLine>,
-    /// The first [`MAX_TOLD`] lines that were skipped without an error but may have been meant as pins.
+    /// The first [`MAX_REPORTED`] lines that were skipped without an error but may have been meant as pins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<LineNote>,
 }
@@ -97,15 +97,15 @@ impl ImportSummary {
         self.changed += other.changed;
         self.unchanged += other.unchanged;
         self.refused += other.refused;
-        let remaining = MAX_TOLD.saturating_sub(self.errors.len());
+        let remaining = MAX_REPORTED.saturating_sub(self.errors.len());
         self.errors.extend(other.errors.into_iter().take(remaining));
-        let remaining = MAX_TOLD.saturating_sub(self.notes.len());
+        let remaining = MAX_REPORTED.saturating_sub(self.notes.len());
         self.notes.extend(other.notes.into_iter().take(remaining));
     }
 
     fn refuse(&mut self, line: u64, error: &Error) {
         self.refused += 1;
-        if self.errors.len() < MAX_TOLD {
+        if self.errors.len() < MAX_REPORTED {
             self.errors.push(RefusedLine { line, error: error.message().to_owned() });
         }
     }

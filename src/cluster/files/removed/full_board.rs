@@ -4,7 +4,7 @@
 use super::ages::RemovalAges;
 use super::retention::RetentionClock;
 use crate::files::{FileService, Files};
-use crate::StoreOf;
+use crate::MemberStore;
 use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
@@ -96,7 +96,8 @@ impl Files {
             return Ok(());
         }
         let now = RetentionClock { marks, wall: self.service.local.confirmed_time().await? };
-        let plan = self.plan_room(board, excess, &now, &[Eviction::DropCopy, Eviction::DropPart]).await?;
+        let plan =
+            self.plan_evictions(board, excess, &now, &[Eviction::DropCopy, Eviction::DropPart]).await?;
         if plan.copies.is_empty() {
             return self.delete_early(board, excess, &now).await;
         }
@@ -123,7 +124,7 @@ impl Files {
     }
 
     async fn delete_early(&self, board: PeerId, excess: u64, now: &RetentionClock) -> Result<()> {
-        let mut ops = self.plan_room(board, excess, now, &[Eviction::Delete]).await?.ops;
+        let mut ops = self.plan_evictions(board, excess, now, &[Eviction::Delete]).await?.ops;
         if ops.is_empty() {
             return Ok(());
         }
@@ -143,7 +144,7 @@ impl Files {
 
     /// The nearly full boards, each with the number of bytes to free.
     async fn low_stores(&self) -> HashMap<PeerId, u64> {
-        let is_low = |store: &StoreOf| store.limit > 0 && store.used >= store.limit / 100 * WATERMARKS[0];
+        let is_low = |store: &MemberStore| store.limit > 0 && store.used >= store.limit / 100 * WATERMARKS[0];
         let stores = self.service.placement.stores().await.into_iter().filter(is_low);
         stores
             .filter_map(|store| {
@@ -153,7 +154,7 @@ impl Files {
     }
 
     /// Plans to free `excess` bytes on a board using only `remedies`, oldest removed files first.
-    async fn plan_room(
+    async fn plan_evictions(
         &self,
         board: PeerId,
         mut excess: u64,

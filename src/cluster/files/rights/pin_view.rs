@@ -128,7 +128,7 @@ impl PinView {
     }
 
     /// Whether a top-level file has the name and the content of a pin.
-    pub fn has_twin(&self, pin: &Pin) -> bool {
+    pub fn has_matching_file(&self, pin: &Pin) -> bool {
         let file = Name::new(&pin.name).and_then(|name| self.0.tree.child(ROOT, &name.key));
         file.is_ok_and(|file| file.is_some_and(|file| file.cid() == Some(pin.cid)))
     }
@@ -225,9 +225,9 @@ impl PinView {
 
     /// Pins content that the caller has stored in this board's node. Permissions are still checked, because
     /// an archive can name a root without containing its blocks.
-    pub async fn pin_what_came_here(&self, cid: Cid) -> Result<Pin> {
+    pub async fn pin_local_content(&self, cid: Cid) -> Result<Pin> {
         self.0.check_pinning(cid, &PinOptions::default()).await?;
-        self.changing()?.pin_what_came_here(cid).await
+        self.changing()?.pin_local_content(cid).await
     }
 
     /// The request that currently holds a name.

@@ -147,7 +147,7 @@ impl Files {
     }
 
     /// Refuses an incoming entry that exceeds a quota in a way that the state cannot see.
-    pub(in crate::files) async fn check_arrival(
+    pub(in crate::files) async fn check_incoming_quota(
         &self,
         incoming: &IncomingEntry,
         target: &WriteTarget,

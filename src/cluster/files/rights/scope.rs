@@ -75,7 +75,7 @@ impl Files {
     }
 
     /// Whether the caller may receive an event.
-    pub fn hears(&self, event: &FileEvent) -> bool {
+    pub fn may_receive(&self, event: &FileEvent) -> bool {
         let is_within = |folder: NodePath| {
             Some(TreePath::parse(&event.path).ok()?.is_within(&TreePath::parse(&folder.path()).ok()?))
         };

@@ -158,10 +158,10 @@ fn what_was_done_is_told_up_to_the_first_batch_that_failed() {
 #[test]
 fn refusals_are_told_up_to_a_limit_and_counted_beyond() {
     let mut all = ImportSummary::default();
-    for n in 0..3 * MAX_TOLD as u64 {
+    for n in 0..3 * MAX_REPORTED as u64 {
         let mut one = ImportSummary { lines: 1, ..ImportSummary::default() };
         one.refuse(n, &Error::invalid("no"));
         all.add(one);
     }
-    assert_eq!((all.lines, all.refused, all.errors.len()), (300, 300, MAX_TOLD));
+    assert_eq!((all.lines, all.refused, all.errors.len()), (300, 300, MAX_REPORTED));
 }
