@@ -75,7 +75,7 @@ pub use files::uploads::add::{
 pub use files::FileService;
 pub use health::at_risk::{FileAtRisk, RiskFilter};
 pub use health::content::{ContentHealth, NamedPinTally, PinTally, UnfetchedPins};
-pub use health::overview::{counted, names, roughly, Overview, Problem, ProblemKind};
+pub use health::overview::{names, roughly, Overview, Problem, ProblemKind};
 pub use health::vitals::{BoardJob, BoardJobKind, BoardVitals, DiskSpace, NetworkTraffic, VitalsHistory};
 pub use health::HealthService;
 pub use local::{LocalPeer, TreeTotals};

@@ -74,7 +74,7 @@ impl AlertSettings {
         {
             if !url.is_empty() && (origin_of(url).is_none() || url.contains(HIDDEN)) {
                 return Err(Error::invalid(format!(
-                    "the {name} is not a whole web address: write it like https://{example}"
+                    "the {name} is not a complete web address: write it like https://{example}"
                 )));
             }
         }

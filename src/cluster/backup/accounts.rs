@@ -77,7 +77,9 @@ impl BackupService {
         for entry in &sharing.public {
             let what = format!("the public mark of {:?}", entry.path);
             match self.restored_entry(entry)? {
-                None => report.missing.push(format!("{what}: that is missing, or has other content here")),
+                None => report
+                    .missing
+                    .push(format!("{what}: that path is missing, or has different content here")),
                 Some(id) if publicity.entries.contains(&id) || !report.lacks(&what) => {}
                 Some(id) => {
                     _ = report.check(
@@ -91,7 +93,9 @@ impl BackupService {
             return Ok(());
         };
         if publicity.everything.is_some() {
-            report.notes.push("whether all content is public stays as this cluster has decided".to_owned());
+            report
+                .notes
+                .push("this cluster keeps its own setting for whether all content is public".to_owned());
         } else if report.lacks("the decision whether all content is public") {
             self.network.change_publicity(PublicChange::Everything { on, unless_decided: true }).await?;
         }
@@ -240,7 +244,9 @@ impl BackupService {
             match here.tokens.get(key) {
                 None if report.lacks(&what) => _ = new.tokens.insert(key.clone(), token.clone()),
                 Some(known) if known.secret != token.secret => {
-                    report.notes.push(format!("{what} stays the one that this cluster has under that name"));
+                    report.notes.push(format!(
+                        "{what} is not restored, because this cluster has another one with that name"
+                    ));
                 }
                 _ => {}
             }

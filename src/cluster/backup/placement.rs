@@ -8,6 +8,7 @@ use super::BackupService;
 use libp2p::PeerId;
 use pinfold_allocator::{allocate, AllocationRequest, CandidateSet};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::text::counted;
 use pinfold_state::Pin;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -76,7 +77,8 @@ impl RestorePlacement {
                 // The size is an estimate, and a board may have most of the blocks already.
                 among(&fitting).or_else(|_| among(&all)).map_err(|_| {
                     Error::unavailable(format!(
-                        "it needs {min} boards with room, but there are {}: add boards, then restore again",
+                        "it needs {} with free space, but the cluster has {}: add boards, then restore again",
+                        counted(min, "board"),
                         all.live.len()
                     ))
                 })?

@@ -120,7 +120,7 @@ impl BackupJobService {
         let name = self.local.describe(&board);
         if !self.local.holder_ids().contains(&board) {
             return Err(Error::not_found(format!(
-                "{name} is no board of this cluster that keeps files: choose another"
+                "{name} is not a board of this cluster that keeps files: choose another"
             )));
         }
         self.local.rpc.ask(board, method, request).await.map_err(|error| match method.is_unknown(&error) {

@@ -2,10 +2,11 @@
 
 use super::{BackupJobService, FolderFacts, MarkedFolder, DISK_TIMEOUT};
 use crate::rpc::Handlers;
-use crate::{counted, AuditLog, Principal};
+use crate::{AuditLog, Principal};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
+use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
 use pinfold_state::backup_schedule::{BackupSchedule, ScheduleChange, MAX_KEPT};
 use pinfold_state::{version, Command};
@@ -63,7 +64,7 @@ impl MarkRequest {
             return Err(Error::conflict(format!(
                 "{folder:?} has {} of another cluster, which new ones would replace: choose another folder, or restore \
                  what you need and then confirm this one (--take-over)",
-                counted(foreign as u64, "backup")
+                counted(foreign, "backup")
             )));
         }
         Ok(())

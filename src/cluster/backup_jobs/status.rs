@@ -1,10 +1,11 @@
 //! The status of scheduled backups. Everything but the progress is replicated, so any board can report it.
 
 use super::{timing, BackupJobService, JobKind, JobProgress};
-use crate::{counted, Problem, ProblemKind};
+use crate::{Problem, ProblemKind};
 use pinfold_base::advice::own;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::text::counted;
 use pinfold_state::backup_schedule::{BackupSchedule, FailedBackup, GoodBackup, ScheduleRecord};
 use serde::{Deserialize, Serialize};
 

@@ -128,7 +128,7 @@ impl Files {
             while let Some((dag_size, found)) = links.try_next().await? {
                 if subtree.len() >= most {
                     return Err(Error::too_large(format!(
-                        "the folder has more than {most} entries: take it in parts"
+                        "the folder has more than {most} entries: split it into smaller folders"
                     )));
                 }
                 // Listings are paginated by time, so every entry gets a distinct one.

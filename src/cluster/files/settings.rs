@@ -90,7 +90,9 @@ impl Files {
             ops.extend(folder.as_ref().and_then(Files::making_ordinary));
         }
         let was_public = is_hidden && what.node.folder == ROOT && Box::pin(self.end_marks(what)).await?;
-        notes.extend(was_public.then(|| "what was marked public in it no longer is".to_owned()));
+        notes.extend(
+            was_public.then(|| "anything that was marked public in it is no longer public".to_owned()),
+        );
         self.commit(ops).await?;
         for (name, value) in records {
             // The name of a top-level folder with a quota is no secret from the admins, who set it.
@@ -140,7 +142,7 @@ impl Files {
         let gets_rights = is_open || is_private && path.0.len() == 1;
         if !is_let_in && !gets_rights {
             return Err(Error::invalid(format!(
-                "the token could not see {:?}: name a user who may with --user",
+                "the token could not see {:?}: use --user to name a user who has access",
                 folder.path()
             )));
         }

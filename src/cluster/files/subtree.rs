@@ -40,7 +40,7 @@ impl Subtree {
     pub(crate) async fn add(&mut self, folder: EntryId, mut entry: Entry) -> Result<String> {
         if self.below.count() >= MAX_ENTRIES {
             return Err(Error::too_large(format!(
-                "the folder has more than {MAX_ENTRIES} entries: take it in parts"
+                "the folder has more than {MAX_ENTRIES} entries: split it into smaller folders"
             )));
         }
         let is_free = |name: &Name| Ok(!self.names.contains((folder, &name.key))?);

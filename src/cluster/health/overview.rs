@@ -9,6 +9,7 @@ use crate::{BoardLeftovers, BoardVitals, ContentHealth, Principal, UnfetchedPins
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_base::text::counted;
 use pinfold_base::types::{has_local_majority, ConsensusHealth, MemberHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -251,12 +252,6 @@ fn separation(SeparatedBoard { peer, peername, state, .. }: SeparatedBoard) -> P
     Problem { concern: ProblemKind::Separated, peer, what, command: own("state cleanup --help") }
 }
 
-/// A number with a regular noun: "1 pin", "2 pins".
-#[must_use]
-pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// A duration in the largest unit that fits at least twice, and no less than a minute: "3 hours".
 #[must_use]
 pub fn roughly(seconds: u64) -> String {
@@ -481,7 +476,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         health.members.iter().filter(|member| member.votes).map(|member| member.zone.as_str()),
     );
     if !has_local_majority(&voters) {
-        let what = "no zone has more than half of the votes, so changes wait for the line and stop while it is down: \
+        let what = "no zone has more than half of the votes, so changes depend on the connection between zones and stop while it is down: \
             take the vote from a far board, or add a board at home";
         add(ProblemKind::Votes, "", what.into(), "peers vote BOARD off");
     }

@@ -14,6 +14,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::fold;
+use pinfold_base::text::counted;
 use pinfold_base::{random, types};
 use pinfold_net::{AdmissionPolicy, Key};
 use pinfold_raft::{Consensus, WeakConsensus};
@@ -166,7 +167,7 @@ impl MembershipService {
         };
         self.local.consensus.propose(Command::Trust(TrustChange::Invite(new.clone()))).await?;
         self.place_guests(&new, place).await?;
-        log::info!(target: "cluster", "invitation {:016x} is open for {boards} board(s)", new.id);
+        log::info!(target: "cluster", "invitation {:016x} is open for {}", new.id, counted(boards, "board"));
         if self.local.has_roles() {
             self.note_inviter(by, new.id).await?;
         }

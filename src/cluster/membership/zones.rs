@@ -11,8 +11,8 @@ use pinfold_state::{invitations, Command, Invitation, Member};
 
 const WITNESS_VOTES: &str = "a witness is there only to vote: use a board that keeps copies, or none";
 const NO_LOCAL_MAJORITY: &str =
-    "no zone will have more than half of the votes, so changes wait for the line and stop while \
-    it is down: give the far board no vote, or add a board at home";
+    "no zone will have more than half of the votes, so changes depend on the connection between zones \
+    and stop while it is down: give the far board no vote, or add a board at home";
 const NO_VOTE: &str =
     "without a vote it cannot stand in for a board that is off, and it gets changes a moment later: if the \
     voters are lost, so are the latest ones";
@@ -22,7 +22,7 @@ pub fn parse_zone(name: &str) -> Result<String> {
     let zone = fold(name.trim());
     if zone.is_empty() || !zone.chars().all(|c| c.is_alphanumeric() || " -_.'’".contains(c)) {
         return Err(Error::invalid(format!(
-            "{name:?} is not a name for a zone: use letters, digits and spaces, like \"{HOME_ZONE}\""
+            "{name:?} is not a valid zone name: use letters, digits and spaces, like \"{HOME_ZONE}\""
         )));
     }
     Ok(if zone == HOME_ZONE { String::new() } else { zone })

@@ -78,8 +78,9 @@ fn hand_over(socket: &Path, request: &DeliveryRequest) -> Result<DeliveryResults
 
 /// Reads a peer's delivery request, runs it, and writes the results.
 pub fn deliver(from: impl Read, mut to: impl Write) -> Result<()> {
-    let request: DeliveryRequest = serde_json::from_reader(from.take(MAX_REQUEST))
-        .map_err(|e| Error::invalid(format!("this is for pinfold's own units: no notice came ({e})")))?;
+    let request: DeliveryRequest = serde_json::from_reader(from.take(MAX_REQUEST)).map_err(|e| {
+        Error::invalid(format!("this command is only for pinfold's own units: it received no notice ({e})"))
+    })?;
     let outcomes = run_all(&request).into_iter();
     let answer: DeliveryResults = outcomes
         .map(|(key, result)| (key, result.err().map_or_else(String::new, |e| e.to_string())))
@@ -128,7 +129,7 @@ fn mail(to: &str, notice: &Notice) -> Result<()> {
     } else if is_set("container") {
         "this container has no mail program: use notifications.webhook"
     } else {
-        "this machine has no sendmail: install a mail program that brings it, such as msmtp-mta"
+        "this machine has no sendmail: install a mail program that provides it, such as msmtp-mta"
     }))
 }
 

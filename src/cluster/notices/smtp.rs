@@ -15,7 +15,7 @@ const TLS_PORT: u16 = 465;
 pub(super) fn mail(settings: &AlertSettings, notice: &Notice) -> Result<()> {
     submit(settings, notice).map_err(|error| {
         Error::unavailable(format!(
-            "the mail server did not take it ({error}): check its name, port, user and password"
+            "the mail server did not accept the message ({error}): check its name, port, user and password"
         ))
     })
 }

@@ -69,7 +69,9 @@ fn send(
             | StatusCode::PERMANENT_REDIRECT => address = next(&address, answer.headers())?,
             StatusCode::TOO_MANY_REQUESTS => {
                 *wait = asked_wait(answer.headers());
-                return Err("the server has had too many messages; it is tried again later".into());
+                return Err(
+                    "the server has received too many messages; delivery will be retried later".into()
+                );
             }
             status => {
                 let mut body = Vec::new();
@@ -79,7 +81,7 @@ fn send(
             }
         }
     }
-    Err("the server sends from one address to the next without end".into())
+    Err("the server redirects too many times".into())
 }
 
 /// The address without `USER:PASSWORD@`, and that login with its percent escapes decoded.
@@ -114,7 +116,7 @@ fn quote(body: &[u8], url: &str) -> String {
 fn next(from: &str, headers: &HeaderMap) -> Result<String, String> {
     const CORRECT: &str = "correct the address";
     let to = headers.get(LOCATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let from: Uri = from.parse().map_err(|_| format!("it is no address: {CORRECT}"))?;
+    let from: Uri = from.parse().map_err(|_| format!("the URL is invalid: {CORRECT}"))?;
     let scheme = from.scheme_str().unwrap_or_default();
     let here = from.authority();
     if to.starts_with('/') && !to.starts_with("//") {
@@ -122,15 +124,15 @@ fn next(from: &str, headers: &HeaderMap) -> Result<String, String> {
     }
     let target: Option<Uri> = to.parse().ok().filter(|target: &Uri| target.scheme().is_some());
     let Some((target, host)) = target.as_ref().and_then(|target| Some((target, target.host()?))) else {
-        return Err(format!("the server redirects to no address: {CORRECT}"));
+        return Err(format!("the server redirects without a valid target: {CORRECT}"));
     };
     if here.is_none_or(|here| !host.eq_ignore_ascii_case(here.host())) {
         return Err(format!(
-            "the server redirects to another host, {host}: {CORRECT}, if that is the right one"
+            "the server redirects to another host, {host}: {CORRECT} if you trust that host"
         ));
     }
     if scheme == "https" && target.scheme_str() != Some("https") {
-        return Err(format!("the server redirects from HTTPS to an address without: {CORRECT}"));
+        return Err(format!("the server redirects from HTTPS to an unencrypted address: {CORRECT}"));
     }
     Ok(to.to_owned())
 }
@@ -175,8 +177,8 @@ mod tests {
         for (from, location, why) in [
             ("http://a.example/t", "http://b.example/t", "another host, b.example"),
             ("https://a.example/t", "http://a.example/t", "from HTTPS"),
-            ("https://a.example/t", "", "no address"),
-            ("https://a.example/t", "u", "no address"),
+            ("https://a.example/t", "", "without a valid target"),
+            ("https://a.example/t", "u", "without a valid target"),
         ] {
             let message = to(from, location).expect_err(location);
             assert!(message.contains(why), "{location}: {message}");

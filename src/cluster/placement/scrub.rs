@@ -477,7 +477,7 @@ impl Worker for DamageCounter {
 
     async fn work(&mut self) -> Result<()> {
         if let Err(error) = self.0.identify_node().await {
-            log::debug!("counting damage for the node that was known last: {error}");
+            log::debug!("attributing damage to the last known IPFS node: {error}");
         }
         self.0.take_tally();
         self.0.scrubber.save().await;

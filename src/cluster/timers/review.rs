@@ -5,6 +5,7 @@ use crate::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_state::timers::{saved_uptimes, Timer, TimerChange, TimerTarget, Uptime, MAX_UPTIMES};
 use pinfold_state::tree::{Lookup as _, StoredCid};
 use pinfold_state::Command;
@@ -116,7 +117,7 @@ impl TimerReview {
                 Timers(local).propose(TimerChange::Replace(changes)).await?;
             }
             if moved > 0 {
-                log::info!(target: "cluster", "moved {moved} expiries, because the clock was set or the boards were off");
+                log::info!(target: "cluster", "moved {}, because the clock was set or the boards were off", counted(moved, "expiry date"));
             }
         }
         // Last, because timers from before a reboot need the earlier uptimes.

@@ -11,6 +11,7 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_state::tree::{
     unsettled, LeaderNote, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, DISCARDED, REMOVED,
 };
@@ -112,8 +113,9 @@ impl Files {
     async fn drop_copies(&self, board: PeerId, pins: Vec<Cid>) -> Result<()> {
         let agreed = self.service.placement.verify_other_copies(board, &pins).await?;
         if agreed.len() < pins.len() {
-            let (name, left) = (self.service.local.describe(&board), pins.len() - agreed.len());
-            log::warn!(target: "cluster", "{name} is nearly full, but keeps {left} removed pins: no other board has verified them");
+            let (name, left) =
+                (self.service.local.describe(&board), counted(pins.len() - agreed.len(), "removed pin"));
+            log::warn!(target: "cluster", "{name} is nearly full, but keeps {left} that no other board has verified");
         }
         let dropping = |(cid, verified): (Cid, Vec<PeerId>)| Op::DropCopy {
             cid: StoredCid(cid),

@@ -89,10 +89,12 @@ impl Files {
     pub(in crate::files) fn check_keep(&self, what: &NodePath, seconds: Option<u64>) -> Result<()> {
         if !self.principal.manages(what.access()) {
             self.principal
-                .check_admin("set for how long files stay in Removed, except in a folder of one's own")?;
+                .check_admin("set how long files stay in Removed for a folder that is not their own")?;
         }
         if !what.node.is_folder() || seconds > Some(MAX_KEEP.as_secs()) {
-            return Err(Error::invalid("a time in Removed is set on a folder, and is at most 100 years"));
+            return Err(Error::invalid(
+                "the time in Removed can only be set on a folder, and can be at most 100 years",
+            ));
         }
         Ok(())
     }

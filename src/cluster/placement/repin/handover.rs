@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use pinfold_allocator::repin;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_state::{Event, Pin};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -123,9 +124,9 @@ impl Handover<'_> {
         let stuck = self.service.until_agreed(cids, matters, choose, report).await?;
         if let Some(cid) = stuck.first() {
             return Err(Error::conflict(format!(
-                "the other boards have no verified copies of {} pin(s), such as {cid}: they may be full or \
+                "the other boards have no verified copies of {}, such as {cid}: they may be full or \
                  unreachable, or their copies damaged",
-                stuck.len()
+                counted(stuck.len(), "pin")
             )));
         }
         self.verified = through;
@@ -138,7 +139,7 @@ fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
     let PendingCounts { verifying, copying, stuck } = waiting;
     let total = through + unread;
     let moved = through - verifying - copying - stuck;
-    let mut message = format!("{moved} of {total} pins verified on the other boards");
+    let mut message = format!("{moved} of {} verified on the other boards", counted(total, "pin"));
     for (count, what) in
         [(verifying, "being verified"), (copying, "being copied"), (stuck, "could not be copied yet")]
     {
@@ -179,7 +180,7 @@ impl PlacementService {
                 } else if progress.left() > progress.short {
                     return Err(Error::conflict(progress.message));
                 } else if progress.short > 0 {
-                    log::warn!(target: "cluster", "without {peer}, {} pins will have too few copies", progress.short);
+                    log::warn!(target: "cluster", "without {peer}, {} will have too few copies", counted(progress.short, "pin"));
                 }
             }
         }

@@ -10,6 +10,7 @@ use pinfold_allocator::repin::CopyState;
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_state::tree::{Viewer, ROOT};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -69,7 +70,8 @@ impl PlacementService {
             return if searched.is_ok() { String::new() } else { here(unfinished) };
         }
         let at_least = if searched.is_ok() { "" } else { "at least " };
-        let what = format!("{at_least}{count} pin(s) of peer {peer} have no copy on the boards in reach");
+        let (pins, have) = (counted(count, "pin"), if count == 1 { "has" } else { "have" });
+        let what = format!("{at_least}{pins} of peer {peer} {have} no copy on the boards in reach");
         log::error!(target: "cluster", "{what}");
         let more = if count > names.len() as u64 { ", …" } else { "" };
         format!("{what}: {}{more}. {}", names.join(", "), here("`pinfold ls --lost` lists the files"))

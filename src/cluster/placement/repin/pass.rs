@@ -16,6 +16,7 @@ use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::{grow, settle, CandidatePool, CopyState, HolderState, PinPlacement};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType, Reallocation, MAX_MENTIONS};
@@ -311,27 +312,28 @@ impl PlacementService {
             let trouble = view.troubles().into_iter().filter(|(_, state)| state.is_some());
             let names: Vec<String> = trouble.map(|(peer, _)| self.local.describe(&peer)).collect();
             if names.is_empty() {
-                log::info!(target: "cluster", "{} pins get new holders", report.grown);
+                log::info!(target: "cluster", "{} will get new holders", counted(report.grown, "pin"));
             } else {
                 let whose = names.join(", ");
-                log::info!(target: "cluster", "{} pins get new holders to replace the copies of {whose}", report.grown);
+                log::info!(target: "cluster", "{} will get new holders to replace the copies of {whose}", counted(report.grown, "pin"));
             }
         }
         if report.settled > 0 {
-            log::info!(target: "cluster", "{} pins are now held by their new holders", report.settled);
+            log::info!(target: "cluster", "finished moving {} to new holders", counted(report.settled, "pin"));
         }
         if report.verifying > 0 && passes.logged_verifying.is_none_or(|at| at.elapsed() >= REST_VERIFYING) {
             passes.logged_verifying = Some(Instant::now());
-            log::info!(target: "cluster", "{} pins keep their surplus copies until the others are verified", report.verifying);
+            log::info!(target: "cluster", "keeping the surplus copies of {} until the other copies are verified", counted(report.verifying, "pin"));
         }
         let news = (report.short, view.troubles());
         match report.example {
             Some(cid) if passes.logged_shortage.as_ref() != Some(&news) => {
                 log::error!(
                     target: "cluster",
-                    "{} pins have too few copies, for example {cid}, and no other peer can take them: bring the \
+                    "{} {} too few copies, for example {cid}, and no other peer can take a copy: bring the \
                      missing peers back or add one (with all metrics of allocator.balanced.allocate_by)",
-                    report.short
+                    counted(report.short, "pin"),
+                    if report.short == 1 { "has" } else { "have" }
                 );
                 passes.logged_shortage = Some(news);
             }

@@ -10,6 +10,7 @@ use crate::placement::PlacementService;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
+use pinfold_base::text::counted;
 use pinfold_base::types::Alert;
 use std::sync::Arc;
 
@@ -25,9 +26,10 @@ pub(crate) async fn tell(service: Arc<PlacementService>, silence: Alert) {
     match service.short_without(peer).await {
         Ok((0, _)) => {}
         Ok((count, example)) => {
-            let example = example.map(|cid| format!(" ({cid} for one)")).unwrap_or_default();
+            let example = example.map(|cid| format!(" (such as {cid})")).unwrap_or_default();
+            let (pins, have) = (counted(count, "pin"), if count == 1 { "has" } else { "have" });
             let what = format!(
-                "{count} pins{example} have too few copies while {} is silent, and no new ones are made because \
+                "{pins}{example} {have} too few copies while {} is silent, and no new ones are made because \
                  {KEY} is true",
                 service.local.describe(&peer)
             );

@@ -476,7 +476,7 @@ impl<'f> Timeline<'f> {
         }
         if opens_wider(readers(from), to.access.as_ref()) && !self.may_open(from, to, has_remnant)? {
             return Err(Error::forbidden(
-                "more people would see it there than may now: move or restore it yourself",
+                "more people would see it there than can see it now: move or restore it yourself",
             ));
         }
         files.judge_move(

@@ -277,7 +277,7 @@ pub(super) async fn store_remotely(
     let pool = service.idle_upload_calls.clone();
     runtime::spawn(async move {
         if let Err(error) = until_pinned(UploadCall { call, reusable_until }, pinned, &pool).await {
-            log::debug!(target: "adder", "{peer} is asking a majority what was pinned of an upload: {error}");
+            log::debug!(target: "adder", "{peer} will ask a majority whether the upload was pinned: {error}");
         }
     })
     .detach();
