@@ -61,9 +61,9 @@ pub async fn sleep(duration: Duration) {
     Timer::after(duration).await;
 }
 
-/// The pause of a periodic job; see [`Timer::about`].
+/// The pause of a periodic job; see [`Timer::approximately`].
 pub async fn doze(duration: Duration) {
-    Timer::about(duration).await;
+    Timer::approximately(duration).await;
 }
 
 /// The future's output, or [`crate::error::Kind::Timeout`] with `what` after `limit`.

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 /// The name of a cluster unless that is taken, and of a card that is not set up.
 pub const DEFAULT_LABEL: &str = "pinfold";
 /// How long the others' adverts may take to arrive after a start.
-pub const LISTEN: Duration = Duration::from_secs(2);
+pub const ADVERT_WAIT: Duration = Duration::from_secs(2);
 /// How often to check which machine should answer the name.
-pub const LOOK: Duration = Duration::from_secs(1);
+pub const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const ADVERTS: &str = "_pinfold-name._tcp.local.";
 /// Most adverts that are remembered.
@@ -201,7 +201,7 @@ impl NameLease {
         NameLease { services, port, label: None, attempt: None, conflicts: 0, last_conflict: Instant::now() }
     }
 
-    /// Answers `LABEL.local`, or nothing. To be called every [`LOOK`].
+    /// Answers `LABEL.local`, or nothing. To be called every [`NAME_CHECK_INTERVAL`].
     pub fn hold(&mut self, label: Option<&str>) -> Result<()> {
         if self.label.as_deref() != label {
             (self.label, self.attempt, self.conflicts) = (label.map(str::to_owned), None, 0);

@@ -29,7 +29,7 @@ mod superseded;
 mod unknown_peers;
 
 pub use idle_state::IdleState;
-pub use leader_state::NEWS_WAIT;
+pub use leader_state::COMMIT_NOTICE_DELAY;
 pub use superseded::RecoveryNotice;
 
 use super::journal::Journal;

@@ -142,7 +142,7 @@ impl Consensus {
     /// sent to a leader and nobody can tell any more whether it was committed; [`Kind::Full`] when this
     /// peer's disk is nearly full.
     pub async fn propose(&self, command: Command) -> Result<Outcome> {
-        if let Some(why) = self.inner.state.full().filter(|_| command.takes_room()) {
+        if let Some(why) = self.inner.state.full().filter(|_| command.needs_disk_space()) {
             return Err(Error::full(why));
         }
         command.check()?;

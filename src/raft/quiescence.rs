@@ -18,7 +18,7 @@ use raft::eraftpb::{Message, MessageType};
 use std::time::Duration;
 
 /// The longest quiescence that is announced or granted.
-pub const LONGEST: Duration = Duration::from_secs(2);
+pub const MAX_LENGTH: Duration = Duration::from_secs(2);
 /// Election timeouts without a change before quiescence begins.
 const IDLE_ELECTIONS: usize = 3;
 
@@ -35,7 +35,7 @@ impl IdleDetector {
     pub(super) fn new(settings: &RaftSettings) -> IdleDetector {
         let ticks = u32::try_from(settings.election_ticks - settings.heartbeat_ticks).unwrap_or(u32::MAX);
         IdleDetector {
-            length: settings.tick.saturating_mul(ticks).min(LONGEST),
+            length: settings.tick.saturating_mul(ticks).min(MAX_LENGTH),
             needed: IDLE_ELECTIONS * settings.election_ticks / settings.heartbeat_ticks,
             seen: None,
         }
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_rest_fills_an_election_timeout_up_to_a_limit() {
         assert_eq!(idleness(100, 1_000).length, Duration::from_millis(900));
-        assert_eq!(idleness(1_000, 30_000).length, LONGEST);
+        assert_eq!(idleness(1_000, 30_000).length, MAX_LENGTH);
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //! When the driver fails (an error, or one of raft-rs's panics in a build that unwinds) the task ends: the
 //! status says why, every waiter is answered, and the daemon is expected to end too.
 
-use super::driver::{Driver, DriverOutput, Input, NEWS_WAIT};
+use super::driver::{Driver, DriverOutput, Input, COMMIT_NOTICE_DELAY};
 use super::inbox::{Inbox, InboxItem};
 use super::presence::{Presence, PresenceMonitor};
 use super::quiescence::{self, IdleDetector};
@@ -123,7 +123,7 @@ impl RaftLoop {
         }
         let mut until = self.next_tick + self.tick * (ticks - 1);
         if owes_news {
-            until = until.min(Instant::now() + NEWS_WAIT);
+            until = until.min(Instant::now() + COMMIT_NOTICE_DELAY);
         } else if let Some((_, overdue)) = self.quiescence.filter(|_| !self.driver.leads()) {
             // The leader's heartbeat wakes us anyway.
             until = until.max(overdue);
@@ -195,7 +195,7 @@ impl RaftLoop {
     /// is gone.
     fn update_quiescence(&mut self, announced: Option<(Duration, RaftId)>, now: Instant) {
         if let Some((length, leader)) = announced {
-            let end = now + length.min(quiescence::LONGEST);
+            let end = now + length.min(quiescence::MAX_LENGTH);
             self.next_tick = end + self.tick;
             self.set_quiescence(Some((leader, end + 2 * self.heartbeat)));
         }
@@ -273,7 +273,8 @@ impl DriverOutput for ChannelOutput {
             let at_least = request.at_least;
             let fetched = async {
                 let opened = wire.fetch_snapshot(&from, request);
-                let stream = runtime::timeout(snapshot::OPEN, "the snapshot from the leader", opened).await?;
+                let stream =
+                    runtime::timeout(snapshot::OPEN_TIMEOUT, "the snapshot from the leader", opened).await?;
                 snapshot::receive(stream, state, at_least).await
             };
             let input = match fetched.await {

@@ -30,9 +30,9 @@ pub const MAX_CHUNK_ROWS: usize = 65_536;
 /// Maximum concurrent outgoing transfers. Further callers are told to retry.
 pub const MAX_STREAMS: usize = 2;
 /// Either side ends a transfer after this long without a chunk.
-pub const IDLE: Duration = Duration::from_secs(30);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest that opening a transfer may take.
-pub const OPEN: Duration = Duration::from_secs(10);
+pub const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// An offer is repeated if the peer has not started fetching within this time.
 pub const START_WITHIN: Duration = Duration::from_secs(5);
 /// Time allowed for installing a fetched snapshot, during which the peer's driver answers no heartbeats. The
@@ -189,7 +189,7 @@ pub async fn receive(
     let mut receiver =
         pinfold_base::runtime::unblock(move || SnapshotReceiver::new(&*store, at_least)).await?;
     while let Some(chunk) =
-        pinfold_base::runtime::timeout(IDLE, "the snapshot from the leader", stream.next()).await?
+        pinfold_base::runtime::timeout(IDLE_TIMEOUT, "the snapshot from the leader", stream.next()).await?
     {
         receiver = pinfold_base::runtime::unblock(move || receiver.take(chunk).map(|()| receiver)).await?;
     }

@@ -10,7 +10,7 @@
 //! other methods are for members only.
 
 use super::forward::{self, Forwarder};
-use super::snapshot::{ChunkStream, SnapshotChunk, SnapshotRequest, IDLE, OPEN};
+use super::snapshot::{ChunkStream, SnapshotChunk, SnapshotRequest, IDLE_TIMEOUT, OPEN_TIMEOUT};
 use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest, ProposeSince, RaftTransport};
 use super::{Consensus, WeakConsensus};
 use async_trait::async_trait;
@@ -57,7 +57,7 @@ const PROPOSE_SINCE: Method<Vec<ProposeSince>, Vec<Result<ProposeAnswer>>> =
 const MEMBER: Method<MemberRequest, u64> = Method::of_members("raft.member", LINK_IDLE);
 /// A member fetches the whole state.
 const SNAPSHOT: Method<SnapshotRequest, StreamOf<SnapshotChunk>> =
-    Method::of_members("raft.snapshot", OPEN).silent_for(IDLE);
+    Method::of_members("raft.snapshot", OPEN_TIMEOUT).silent_for(IDLE_TIMEOUT);
 
 struct OutgoingFrame {
     raft_id: RaftId,
@@ -339,7 +339,7 @@ async fn give_snapshot(
     request: SnapshotRequest,
     mut out: ResponseSink<'_, SnapshotChunk>,
 ) -> Result<()> {
-    out.set_idle(IDLE);
+    out.set_idle(IDLE_TIMEOUT);
     let mut transfer = running(consensus)?.handle_snapshot(out.peer(), request).await?;
     while let Some(chunk) = transfer.next().await? {
         out.send(&chunk).await?;

@@ -76,7 +76,7 @@ impl Request {
     fn needs_room(&self) -> bool {
         match self {
             Request::Pin(_) | Request::PinMany(_) => true,
-            Request::Change(command) => command.takes_room(),
+            Request::Change(command) => command.needs_disk_space(),
             _ => false,
         }
     }

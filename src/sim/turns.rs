@@ -8,7 +8,7 @@ use super::network::{InFlight, Peer, TICK};
 use super::schedule::EPOCH;
 use pinfold_base::error::Result;
 use pinfold_base::planted;
-use pinfold_raft::driver::{Driver, Input, NEWS_WAIT};
+use pinfold_raft::driver::{Driver, Input, COMMIT_NOTICE_DELAY};
 use pinfold_raft::presence::Presence;
 
 impl Sim {
@@ -117,7 +117,7 @@ impl Sim {
         if let Some(node) = self.nodes.get_mut(&peer).filter(|node| !node.has_news) {
             node.has_news = node.driver.as_ref().is_some_and(Driver::owes_news);
             if node.has_news {
-                let wait = NEWS_WAIT.as_millis() as u64;
+                let wait = COMMIT_NOTICE_DELAY.as_millis() as u64;
                 self.network.launch(self.ms + wait, InFlight::News { peer, life: node.life });
             }
         }

@@ -2,9 +2,9 @@
 //! fingerprint.
 
 use super::codec::FORMAT_13;
-use super::draft::{ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
+use super::transaction::{ApplyResult, Transaction};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Kind, Result};

@@ -2,8 +2,8 @@
 //! the last [`MAX_RECORDS`] records.
 
 use super::codec::FORMAT_10;
-use super::draft::{ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::transaction::{ApplyResult, Transaction};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};

@@ -1,8 +1,8 @@
 //! The cluster's daily backup, and how its last runs ended. See decision 55.
 
 use super::codec::FORMAT_15;
-use super::draft::{ApplyResult, Transaction};
 use super::family::{CommandFamily, EncodedCommand};
+use super::transaction::{ApplyResult, Transaction};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::clock::Timestamp;

@@ -9,7 +9,7 @@
 //! allocations: the leader does that, once the other holders have verified their copies.
 
 use super::codec::FORMAT_9;
-use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, Lookup, ReplicationFactors};
 use super::{version, Event, Member, Pin, PinRequest};
 use crate::store::{record, Table};

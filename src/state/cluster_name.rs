@@ -1,8 +1,8 @@
 //! The name under `.local` at which one live board answers for the whole cluster.
 
 use super::codec::FORMAT_10;
-use super::draft::{ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::transaction::{ApplyResult, Transaction};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};

@@ -13,7 +13,6 @@ use super::alert_secret::AlertSecret;
 use super::audit_log::AuditAppend;
 use super::backup_schedule::ScheduleChange;
 use super::cluster_name::ClusterName;
-use super::draft::{ApplyResult, Transaction};
 use super::formation::FormationChange;
 use super::links::LinkChange;
 use super::members::UpdateMember;
@@ -24,6 +23,7 @@ use super::roster::RosterChange;
 use super::shared_address::AddressChange;
 use super::timers::TimerChange;
 use super::topology::TopologyChange;
+use super::transaction::{ApplyResult, Transaction};
 use super::tree::TreeChange;
 use super::trust::TrustChange;
 use super::types::{Event, Outcome};
@@ -118,7 +118,7 @@ pub(super) trait CommandFamily: Sized {
     fn needs(&self) -> u16;
 
     /// Whether the command grows the state, and is therefore refused while the disk is nearly full.
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         false
     }
 
@@ -186,9 +186,9 @@ macro_rules! families {
 
             /// Whether the command grows the state, and is therefore refused while the disk is nearly full.
             #[must_use]
-            pub fn takes_room(&self) -> bool {
+            pub fn needs_disk_space(&self) -> bool {
                 match self {
-                    $( Command::$name(change) => change.takes_room(), )+
+                    $( Command::$name(change) => change.needs_disk_space(), )+
                 }
             }
 

@@ -8,8 +8,8 @@
 //! all links.
 
 use super::codec::{check_cid, to_cid, FORMAT, FORMAT_5};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand, ReferenceModel};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::trust::{signed, Key};
 use super::types::{Event, Outcome};
 use super::version;
@@ -191,7 +191,7 @@ impl CommandFamily for LinkChange {
         version::REQUESTS
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         matches!(self, LinkChange::Give(_))
     }
 

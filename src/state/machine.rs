@@ -9,10 +9,10 @@
 
 use super::codec::FORMAT;
 use super::digest;
-use super::draft::{ApplyError, Transaction};
 use super::family::Command;
 use super::formation::{self, Phase, PHASE_KEY};
 use super::members::{member_key, Member, RaftRole};
+use super::transaction::{ApplyError, Transaction};
 use super::types::{Event, Outcome};
 use super::version::{self, check_version, version_of, version_row, VERSION_KEY};
 use crate::store::{record, Applied, RaftId, StateStore, Table};

@@ -1,9 +1,9 @@
 //! Member records, and the command that updates them.
 
 use super::codec::{cut, damaged, to_address, to_peer, FORMAT, FORMAT_2, FORMAT_3, MAX_ADDRESS};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::pin::Pin;
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::types::{Event, Outcome};
 use super::version;
 use crate::store::record::{self, Blob};

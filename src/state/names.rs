@@ -6,9 +6,9 @@
 
 use super::claims::{ClaimShare, Claims};
 use super::codec::{to_cid, FORMAT};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::pin::Pin;
 use super::requests::{add, end, PinRequest, RequestId, MAX_REQUEST_METADATA};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::Lookup as _;
 use super::types::Event;
 use crate::store::record::{self, Blob};

@@ -2,10 +2,10 @@
 
 use super::claims::{self, Claims};
 use super::codec::{check_cid, from_seconds, to_cid, to_seconds, PinV1, FORMAT, FORMAT_2, FORMAT_9};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::moves::{check_mentions, MovesV2, Reallocation};
 use super::pin::{Pin, PinMode};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{names, requests, version, Command};
@@ -111,7 +111,7 @@ impl CommandFamily for PinChange {
         }
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         matches!(self, PinChange::Put(_) | PinChange::PutMany(_) | PinChange::Claim(_))
     }
 

@@ -11,9 +11,9 @@ pub use followed::FollowedNames;
 
 use super::claims::{mark_in, Claims};
 use super::codec::{check_cid, FORMAT_8};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{EntryId, Lookup as _, StoredCid};
 use super::{version, Event, Outcome, Pin};
 use crate::store::{record, StateStore, Table};
@@ -261,7 +261,7 @@ impl CommandFamily for PublicChange {
         }
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         matches!(self, PublicChange::AddKey { .. })
     }
 

@@ -12,9 +12,9 @@
 
 use super::claims::{ClaimShare, Claims};
 use super::codec::{check_cid, to_cid, PinV1, FORMAT_5};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::pin::{Pin, PinMode};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::Lookup as _;
 use super::types::{Event, Outcome};
 use super::{names, version};
@@ -311,7 +311,7 @@ impl CommandFamily for RequestChange {
         version::REQUESTS
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         !matches!(self, RequestChange::End(_))
     }
 

@@ -12,8 +12,8 @@ mod rights;
 pub use rights::{Author, Grant, Rights, TokenScope};
 
 use super::codec::{FORMAT_10, FORMAT_6};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, EntryId, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{version, MAX_LINKS};
@@ -475,7 +475,7 @@ impl CommandFamily for RosterChange {
         }
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         matches!(
             self,
             RosterChange::AddUser { .. }

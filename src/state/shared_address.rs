@@ -1,9 +1,9 @@
 //! What the boards need to answer at one address: a floating address, and which certificate they all show.
 
 use super::codec::FORMAT_12;
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};

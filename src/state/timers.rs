@@ -6,9 +6,9 @@
 //! end.
 
 use super::codec::{check_cid, FORMAT_14};
-use super::draft::{ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::{self, Fingerprint};
+use super::transaction::{ApplyResult, Transaction};
 use super::tree::{self, EntryId, Lookup, StoredCid};
 use super::{version, Command, Event, Outcome};
 use crate::store::record;
@@ -179,7 +179,7 @@ impl CommandFamily for TimerChange {
         version::TIMERS
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         matches!(self, TimerChange::Start(_))
     }
 

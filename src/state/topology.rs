@@ -4,8 +4,8 @@
 //! before it joins and keeps them under a new Raft id.
 
 use super::codec::FORMAT_13;
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use libp2p::PeerId;

@@ -10,9 +10,9 @@
 //! content key; it is kept out of the log, because witnesses have the log too.
 
 use super::codec::{to_peer, FORMAT, FORMAT_4};
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{CommandFamily, EncodedCommand};
 use super::members::Member;
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::types::{Event, Outcome};
 use super::version;
 use crate::store::record::{self, Blob};

@@ -14,8 +14,8 @@
 //! error.
 
 use super::codec::{FORMAT, FORMAT_2};
-use super::draft::{ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::transaction::{ApplyResult, Transaction};
 use super::types::{Event, Outcome};
 use crate::store::{record, Table};
 use pinfold_base::error::{Error, Kind, Result};

@@ -125,7 +125,7 @@ impl Timer {
 
     /// Like [`Timer::after`], but a wait of a second or longer may be up to a tenth shorter, if that saves a
     /// wake-up.
-    pub fn about(wait: Duration) -> Timer {
+    pub fn approximately(wait: Duration) -> Timer {
         let early = if wait >= COARSE { (wait / 10).min(EARLIEST) } else { Duration::ZERO };
         Timer::between(wait - early, wait.saturating_add(grain(wait)))
     }
@@ -229,9 +229,9 @@ mod tests {
     #[test]
     fn a_periodic_job_may_be_early_and_a_wait_beyond_the_clock_never_ends() {
         let width = |timer: Timer| timer.window.map(|(opens, closes)| (closes - opens).as_millis());
-        assert_eq!(width(Timer::about(Duration::from_millis(500))), Some(0));
-        assert_eq!(width(Timer::about(Duration::from_secs(2))), Some(300));
-        assert_eq!(width(Timer::about(Duration::from_secs(60))), Some(1_100));
+        assert_eq!(width(Timer::approximately(Duration::from_millis(500))), Some(0));
+        assert_eq!(width(Timer::approximately(Duration::from_secs(2))), Some(300));
+        assert_eq!(width(Timer::approximately(Duration::from_secs(60))), Some(1_100));
         assert_eq!(width(Timer::after(Duration::MAX)), None);
     }
 }

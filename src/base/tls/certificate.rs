@@ -15,7 +15,7 @@ use std::time::Duration;
 use time::{Date, Month, PrimitiveDateTime, Time};
 
 /// A certificate that expires within this time is worth a warning: renewing takes a person a few days.
-pub const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
+pub const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// A certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Validity {
 /// A certificate's state at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateState {
-    /// Valid for longer than [`SOON`].
+    /// Valid for longer than [`EXPIRY_WARNING`].
     Good,
     EndsSoon,
     Expired,
@@ -46,7 +46,7 @@ impl Validity {
             CertificateState::NotYet
         } else if now > self.not_after {
             CertificateState::Expired
-        } else if now.plus(SOON) > self.not_after {
+        } else if now.plus(EXPIRY_WARNING) > self.not_after {
             CertificateState::EndsSoon
         } else {
             CertificateState::Good

@@ -5,9 +5,9 @@
 //! one election timeout, so that a shorter disk stall causes no election.
 //!
 //! The commit index normally travels with the next entries, which halves the number of messages under load.
-//! It is sent separately ([`super::Input::TellCommits`]) if no entries follow within [`NEWS_WAIT`], or if a
-//! caller on a follower waits for it. If that message is lost, a responsive follower gets it again after
-//! `commit_timeout` instead of with the next heartbeat.
+//! It is sent separately ([`super::Input::TellCommits`]) if no entries follow within [`COMMIT_NOTICE_DELAY`],
+//! or if a caller on a follower waits for it. If that message is lost, a responsive follower gets it again
+//! after `commit_timeout` instead of with the next heartbeat.
 
 use super::Driver;
 use crate::membership::MembershipQueue;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// How long a new commit index waits for entries to carry it: longer than a client takes to send its next
 /// change.
-pub const NEWS_WAIT: Duration = Duration::from_millis(1);
+pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);
 
 /// What a peer has only while it leads.
 #[derive(Default)]

@@ -69,7 +69,7 @@ impl Consensus {
             return Err(only_votes(&from));
         }
         self.check_spoken(&command)?;
-        if let Some(why) = self.inner.state.full().filter(|_| command.takes_room()) {
+        if let Some(why) = self.inner.state.full().filter(|_| command.needs_disk_space()) {
             return Err(Error::full(why).context("the leader"));
         }
         drop(command);

@@ -3,9 +3,9 @@
 
 use super::{decode, MAX_TEXT};
 use crate::codec::FORMAT_16;
-use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::machine::MAX_MEMBERS;
 use crate::store::{record, StateStore, Table};
+use crate::transaction::{ApplyError, ApplyResult, Transaction};
 use crate::{Member, RaftId, MAX_REMOVED};
 use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};

@@ -11,10 +11,10 @@ mod tests;
 pub use admission::{Admission, Refusal, TrustProfile};
 
 use super::codec::FORMAT_16;
-use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::RosterChange;
 use super::timers::TimerChange;
+use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::{version, AddressChange, Command, Event, Member, Outcome, RaftId, TrustChange};
 use crate::store::{record, StateStore, Table};
 use admission::Profiles;

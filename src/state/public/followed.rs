@@ -2,8 +2,8 @@
 //! back.
 
 use crate::codec::FORMAT_8;
-use crate::draft::{ApplyResult, Transaction};
 use crate::store::{record, StateStore, Table};
+use crate::transaction::{ApplyResult, Transaction};
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
 

@@ -5,8 +5,8 @@
 //! here. That reveals neither, and changing the secret still ends every address.
 
 use crate::codec::FORMAT;
-use crate::draft::Transaction;
 use crate::store::{record, StateStore, Table};
+use crate::transaction::Transaction;
 use pinfold_base::error::{Kind, Result};
 use std::collections::BTreeMap;
 

@@ -8,9 +8,9 @@ use super::{
 };
 use super::{DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT};
 use crate::codec::to_peer;
-use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::family::CommandFamily as _;
 use crate::store::Table;
+use crate::transaction::{ApplyError, ApplyResult, Transaction};
 use crate::{version, Event, LinkChange};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};

@@ -6,8 +6,8 @@
 use super::apply::{changed, refuse, TreeEditor};
 use super::{rows, EntryId, LeaderNote, Lookup, StoredCid};
 use crate::codec::{check_cid, FORMAT_9};
-use crate::draft::ApplyResult;
 use crate::store::record;
+use crate::transaction::ApplyResult;
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};

@@ -10,9 +10,9 @@ use super::{
     FormerPlace, LeaderNote, LinkTerms, Remnant, ReplicationFactors, Retention, StoredCid,
 };
 use crate::codec::{check_cid, to_peer, FORMAT_7};
-use crate::draft::{ApplyResult, Transaction};
 use crate::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use crate::store::record;
+use crate::transaction::{ApplyResult, Transaction};
 use crate::{version, Command, Event, Outcome, Pin};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, MAX_KEY};
@@ -358,7 +358,7 @@ impl CommandFamily for TreeChange {
         self.ops.iter().map(Op::needs).max().unwrap_or(version::FILES)
     }
 
-    fn takes_room(&self) -> bool {
+    fn needs_disk_space(&self) -> bool {
         self.ops
             .iter()
             .any(|op| matches!(op, Op::Put { .. } | Op::Keep(_) | Op::Set(_, EntrySetting::Property(..))))

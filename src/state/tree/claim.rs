@@ -10,8 +10,8 @@ use super::{
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::FORMAT_9;
-use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::store::record;
+use crate::transaction::{ApplyError, ApplyResult, Transaction};
 use crate::{Command, Pin};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
-use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::store::Table;
+use crate::transaction::{ApplyError, ApplyResult, Transaction};
 use crate::{names, requests, version, Command, Event, Pin, PinMode, RequestId};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;

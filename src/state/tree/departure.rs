@@ -3,8 +3,8 @@
 //! left the name behind.
 
 use super::{rows, Entry, EntryKind, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
-use crate::draft::Transaction;
 use crate::store::Table;
+use crate::transaction::Transaction;
 use crate::Command;
 use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;

@@ -3,7 +3,7 @@
 
 use super::apply::TreeEditor;
 use super::{Claim, Entry, EntryId, Lookup as _, LINKED};
-use crate::draft::{ApplyResult, Transaction};
+use crate::transaction::{ApplyResult, Transaction};
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 

@@ -6,8 +6,8 @@
 use super::apply::{refuse, TreeEditor};
 use super::succession::{continues, Arrival};
 use super::{rows, EntryId, Lookup as _, Node, NodePath, Tree, LINKED};
-use crate::draft::ApplyResult;
 use crate::roster::Author;
+use crate::transaction::ApplyResult;
 use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 

@@ -7,8 +7,8 @@ use super::{
     LeaderNote, RemovalOrigin, ReplicationFactors,
 };
 use super::{readers, DERIVED_IDS, REMOVED, ROOT};
-use crate::draft::Transaction;
 use crate::store::{StateStore, Table};
+use crate::transaction::Transaction;
 use crate::{version, Command, Pin};
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -94,7 +94,7 @@ impl NodePath {
     }
 
     /// The bytes that the quotas on it and above it still allow.
-    pub fn room(&self) -> Option<u64> {
+    pub fn remaining_quota(&self) -> Option<u64> {
         self.nodes().filter_map(|node| Some(node.as_folder()?.quota?.saturating_sub(node.used()))).min()
     }
 

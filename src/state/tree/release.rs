@@ -4,7 +4,7 @@
 use super::apply::TreeEditor;
 use super::{Claim, EntryId, Lookup, Node, NodePath, ReplicationFactors, StoredCid, LINKED, REMOVED, ROOT};
 use crate::claims::Claims;
-use crate::draft::ApplyResult;
+use crate::transaction::ApplyResult;
 use crate::{Pin, PinMode};
 use cid::Cid;
 use libp2p::PeerId;

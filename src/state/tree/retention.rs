@@ -5,8 +5,8 @@
 
 use super::apply::TreeEditor;
 use super::{EntryId, Lookup as _, NodePath};
-use crate::draft::ApplyResult;
 use crate::roster::Author;
+use crate::transaction::ApplyResult;
 use serde::{Deserialize, Serialize};
 
 /// The terms of an entry that is directly in Removed. Serialized as is, so the fields must not change.

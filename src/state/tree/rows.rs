@@ -16,8 +16,8 @@
 //! | `t/n`, number | a [`LeaderNote`] |
 
 use super::{EntryId, Node, REMOVED};
-use crate::draft::Transaction;
 use crate::store::Table;
+use crate::transaction::Transaction;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
