@@ -17,6 +17,7 @@
 mod address_book;
 mod behaviour;
 mod bulk;
+mod compat;
 mod discovery;
 mod endpoints;
 mod errors;

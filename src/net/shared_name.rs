@@ -55,8 +55,7 @@ impl Advert {
             ("cluster", self.cluster.to_string()),
             ("name", self.label.clone()),
             ("since", self.since.to_string()),
-            // Before answering the name, releases before 0.15 ask the boards with a lower value here.
-            ("offered", i64::MIN.to_string()),
+            crate::compat::offered_field(),
         ];
         fields.into_iter().chain(self.is_ready.map(|is_ready| ("ready", is_ready.to_string()))).collect()
     }

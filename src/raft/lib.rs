@@ -33,6 +33,7 @@
 //! disk; an outbox for each member; and snapshot transfers.
 
 pub mod bootstrap;
+mod compat;
 pub mod driver;
 pub mod formation;
 mod forward;

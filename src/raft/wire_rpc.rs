@@ -12,7 +12,7 @@
 use super::forward::{self, Forwarder};
 use super::snapshot::{ChunkStream, SnapshotChunk, SnapshotRequest, IDLE_TIMEOUT, OPEN_TIMEOUT};
 use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest, ProposeSince, RaftTransport};
-use super::{Consensus, WeakConsensus};
+use super::{compat, Consensus, WeakConsensus};
 use async_trait::async_trait;
 use bytes::Bytes;
 use libp2p::PeerId;
@@ -31,7 +31,7 @@ const QUEUE_CAPACITY: usize = 256;
 /// Maximum number of open links.
 const MAX_LINKS: usize = 256;
 /// A link that carried nothing for this long is closed.
-const LINK_IDLE: Duration = Duration::from_secs(60);
+pub(super) const LINK_IDLE: Duration = Duration::from_secs(60);
 /// The longest that opening a stream may take.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that writing one frame may take.
@@ -47,9 +47,6 @@ const LAST_SEEN_INTERVAL: Duration = Duration::from_secs(1);
 /// The long-lived streams of Raft frames.
 const RAFT: Method<Bidirectional, Bidirectional> =
     Method::open("raft", DIAL_TIMEOUT).silent_for(WRITE_TIMEOUT);
-/// Forwards commands to the leader, in early cluster versions. The caller sets the time limit.
-const PROPOSE: Method<Vec<ProposeRequest>, Vec<Result<ProposeAnswer>>> =
-    Method::of_members("raft.propose", LINK_IDLE);
 /// Forwards commands together with their `since` index.
 const PROPOSE_SINCE: Method<Vec<ProposeSince>, Vec<Result<ProposeAnswer>>> =
     Method::of_members("raft.propose.since", LINK_IDLE);
@@ -80,7 +77,7 @@ impl RpcTransport {
         Arc::new(RpcTransport {
             rpc,
             links: Links::default(),
-            forward: Forwarder::new(PROPOSE),
+            forward: Forwarder::new(compat::PROPOSE),
             forward_since: Forwarder::new(PROPOSE_SINCE),
             consensus: Arc::default(),
         })
@@ -94,9 +91,7 @@ impl RpcTransport {
             .answers((weak.clone(), self.rpc.host().clone()))
             .bidirectional(&RAFT, |(consensus, host), call| Box::pin(take_frames(consensus, host, call)));
         let calls = self.rpc.answers(weak.clone());
-        calls.one(&PROPOSE, |consensus, caller, requests| {
-            Box::pin(propose_all(consensus, caller, requests.into_iter().map(|request| (None, request))))
-        });
+        compat::serve(&calls);
         calls.one(&PROPOSE_SINCE, |consensus, caller, requests| {
             let requests = requests.into_iter().map(|dated| (Some(dated.since), dated.request));
             Box::pin(propose_all(consensus, caller, requests))
@@ -317,7 +312,7 @@ async fn take_frames(consensus: &WeakConsensus, host: &Host, call: &mut Call) ->
 }
 
 /// Commits the commands of one call concurrently, and returns the results in request order.
-async fn propose_all(
+pub(super) async fn propose_all(
     consensus: &WeakConsensus,
     caller: PeerId,
     requests: impl ExactSizeIterator<Item = (Option<u64>, ProposeRequest)>,

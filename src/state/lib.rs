@@ -22,6 +22,7 @@ pub mod backup_schedule;
 mod claims;
 mod cluster_name;
 pub mod codec;
+mod compat;
 pub mod digest;
 mod family;
 pub mod formation;
@@ -56,8 +57,9 @@ pub use crate::store::{Applied, RaftId};
 pub use alert_secret::AlertSecret;
 pub use claims::{mark_in, ClaimShare, ClaimShares};
 pub use cluster_name::ClusterName;
+pub use compat::link_list::{links, LinkChange};
 pub use family::{Command, Models, ReferenceModel};
-pub use links::{links, LinkChange, ShareLink, MAX_LINKS};
+pub use links::{ShareLink, MAX_LINKS};
 #[cfg(any(test, feature = "testing"))]
 pub use machine::DIGEST_KEY;
 pub use machine::{recoveries, MemberChange, Recovery, StateMachine, MAX_REMOVED};

@@ -8,7 +8,8 @@ use super::pin::{Pin, PinMode};
 use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
-use super::{names, requests, version, Command};
+use super::{names, version, Command};
+use crate::compat::before_claims;
 use crate::store::record::Blob;
 use crate::store::Table;
 use cid::Cid;
@@ -217,7 +218,7 @@ fn remove(txn: &mut Transaction, cid: &Cid, expiry: Option<Timestamp>) -> ApplyR
         return end_claims(txn, old, expiry.is_some());
     }
     if expiry.is_some() && (!old.requests.is_empty() || txn.needs(cid)?) {
-        let event = requests::leave(txn, Pin { only_requested: true, ..old })?;
+        let event = before_claims::store_or_remove(txn, Pin { only_requested: true, ..old })?;
         return Ok((Outcome::Done, vec![event]));
     }
     for request in &old.requests {

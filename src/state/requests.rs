@@ -18,8 +18,8 @@ use super::transaction::{ApplyError, ApplyResult, Transaction};
 use super::tree::Lookup as _;
 use super::types::{Event, Outcome};
 use super::{names, version};
+use crate::compat::before_claims;
 use crate::store::record::Blob;
-use crate::store::Table;
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -388,24 +388,7 @@ pub(super) fn end(txn: &mut Transaction, which: &RequestId) -> ApplyResult<Event
     if txn.has_claims()? {
         return claims.store(txn);
     }
-    leave(txn, Pin { only_requested: claims.shares.pin.is_none(), ..claims.record })
-}
-
-/// Before [`version::CLAIMS`]: stores the pin if anything still needs it, and removes it otherwise.
-pub(super) fn leave(txn: &mut Transaction, mut pin: Pin) -> ApplyResult<Event> {
-    if pin.only_requested {
-        // Do not keep the name, metadata and expiry of the claim that ended.
-        if let Some(first) = pin.requests.first() {
-            pin.name.clone_from(&first.name);
-            pin.metadata.clone_from(&first.metadata);
-        } else if !txn.needs(&pin.cid)? {
-            txn.put(Table::Pins, pin.cid.to_bytes(), None)?;
-            return Ok(Event::Unpinned(Arc::new(pin)));
-        }
-        pin.expire_at = Timestamp::ZERO;
-    }
-    txn.put_pin(&pin)?;
-    Ok(Event::Moved(Arc::new(pin)))
+    before_claims::store_or_remove(txn, Pin { only_requested: claims.shares.pin.is_none(), ..claims.record })
 }
 
 #[cfg(test)]

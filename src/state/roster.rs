@@ -122,7 +122,7 @@ pub enum RosterChange {
     },
     /// Adds the accounts of a backup. Users and tokens that exist stay; the authority is replaced. From
     /// [`version::CLAIMS`] on.
-    Merge(#[serde(with = "without_rights")] Box<Roster>),
+    Merge(#[serde(with = "crate::compat::roster_without_rights")] Box<Roster>),
     /// Replaces the [masks](addresses) of restored links. From [`version::CLAIMS`] on.
     SetLinkMasks(addresses::LinkMasks),
     /// This and the following need [`version::ROLES`].
@@ -171,21 +171,6 @@ impl RosterChange {
         } else {
             RosterChange::MergeWithRights(Box::new(saved))
         }
-    }
-}
-
-/// The encoding of a roster before [`version::ROLES`].
-mod without_rights {
-    use super::{Rights, Roster};
-    use serde::{Deserialize, Deserializer, Serialize as _, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(roster: &Roster, to: S) -> Result<S::Ok, S::Error> {
-        (&roster.users, &roster.tokens, &roster.sign_outs, &roster.authority).serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Box<Roster>, D::Error> {
-        let (users, tokens, sign_outs, authority) = Deserialize::deserialize(from)?;
-        Ok(Box::new(Roster { users, tokens, sign_outs, authority, rights: Rights::default() }))
     }
 }
 

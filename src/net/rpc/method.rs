@@ -91,12 +91,6 @@ impl<Q, A> Method<Q, A> {
     pub const fn name(&self) -> &'static str {
         self.name
     }
-
-    /// Whether a peer failed with this error because its release does not have the call. Released peers mark
-    /// that only by naming the call.
-    pub fn is_unknown(&self, error: &Error) -> bool {
-        error.kind() == pinfold_base::Kind::Version && error.message().contains(self.name())
-    }
 }
 
 /// The responses of a streaming call.

@@ -9,7 +9,7 @@
 //! The traits here have two implementations: `lmdb` for production, and `memory` for the simulator.
 
 mod crc;
-mod files;
+pub(crate) mod files;
 pub mod frozen;
 pub mod lmdb;
 pub mod memory;
@@ -19,11 +19,11 @@ pub mod record;
 pub mod recover;
 pub mod rotate;
 pub mod scratch;
-mod swap;
+pub(crate) mod swap;
 #[cfg(test)]
 mod tests;
-pub mod upgrade;
 
+pub use crate::compat::upgrade;
 pub use crc::crc32c;
 pub use lmdb::{open_log, open_state, LmdbLog, LmdbState, StoreOptions};
 

@@ -18,19 +18,19 @@ const SPARE: u64 = 32 << 20;
 const MAX_BACKUPS: usize = 1_000;
 
 /// Appends `suffix` to the data folder's name.
-pub(super) fn beside(data: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn beside(data: &Path, suffix: &str) -> PathBuf {
     let mut name = data.as_os_str().to_os_string();
     name.push(suffix);
     PathBuf::from(name)
 }
 
 /// Renames, with both names in the error.
-pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
     std::fs::rename(from, to).context(format!("moving {} to {}", from.display(), to.display()))
 }
 
 /// The first name for a backup of this kind (`raft.KIND.0`, `raft.KIND.1`, …) that is free.
-pub(super) fn backup_name(data: &Path, kind: &str) -> Result<PathBuf> {
+pub(crate) fn backup_name(data: &Path, kind: &str) -> Result<PathBuf> {
     let mut names = (0..MAX_BACKUPS).map(|n| beside(data, &format!(".{kind}.{n}")));
     names.find(|name| !name.exists()).ok_or_else(|| {
         Error::full(format!(
@@ -42,7 +42,7 @@ pub(super) fn backup_name(data: &Path, kind: &str) -> Result<PathBuf> {
 
 /// Moves `staging` to `data`, and the old data to `backup`. `finished` is the copy's temporary name on file
 /// systems without an atomic exchange. `staging` and its directory entry must already be durable.
-pub(super) fn take_place(data: &Path, staging: &Path, finished: &Path, backup: &Path) -> Result<()> {
+pub(crate) fn take_place(data: &Path, staging: &Path, finished: &Path, backup: &Path) -> Result<()> {
     let cwd = rustix::fs::CWD;
     match rustix::fs::renameat_with(cwd, data, cwd, staging, RenameFlags::EXCHANGE) {
         Ok(()) => {
@@ -61,7 +61,7 @@ pub(super) fn take_place(data: &Path, staging: &Path, finished: &Path, backup: &
 }
 
 /// For file systems that cannot exchange two names.
-pub(super) fn by_renames(data: &Path, staging: &Path, finished: &Path, backup: &Path) -> Result<()> {
+pub(crate) fn by_renames(data: &Path, staging: &Path, finished: &Path, backup: &Path) -> Result<()> {
     // Rename the copy first: between the next two renames, only this name shows that it is complete.
     rename(staging, finished)?;
     durable::sync_folder(durable::folder_of(data))?;
@@ -71,7 +71,7 @@ pub(super) fn by_renames(data: &Path, staging: &Path, finished: &Path, backup: &
 }
 
 /// Checks that a copy of `bytes` fits next to the data. `what` names the operation in the error.
-pub(super) fn check_space(data: &Path, bytes: u64, what: &str) -> Result<()> {
+pub(crate) fn check_space(data: &Path, bytes: u64, what: &str) -> Result<()> {
     let at = durable::folder_of(data);
     // If the free space is unknown, let the copy itself fail.
     let Ok(stat) = rustix::fs::statvfs(at) else { return Ok(()) };
@@ -90,7 +90,7 @@ pub(super) fn check_space(data: &Path, bytes: u64, what: &str) -> Result<()> {
 }
 
 /// Durably copies the plain files in the data folder, such as the founding record and the drain marker.
-pub(super) fn copy_files(data: &Path, staging: &Path) -> Result<()> {
+pub(crate) fn copy_files(data: &Path, staging: &Path) -> Result<()> {
     let doing = || format!("reading the folder {}", data.display());
     for entry in std::fs::read_dir(data).context(doing())? {
         let entry = entry.context(doing())?;
@@ -105,7 +105,7 @@ pub(super) fn copy_files(data: &Path, staging: &Path) -> Result<()> {
 }
 
 /// Gives the copy the same owner as the data, so that running this as root does not lock the daemon out.
-pub(super) fn same_owner(data: &Path, copy: &Path) -> Result<()> {
+pub(crate) fn same_owner(data: &Path, copy: &Path) -> Result<()> {
     let doing = |path: &Path| format!("giving {} to the owner of {}", path.display(), data.display());
     let owner = std::fs::metadata(data).context(doing(copy))?;
     let mut waiting = vec![copy.to_path_buf()];
@@ -125,17 +125,17 @@ pub(super) fn same_owner(data: &Path, copy: &Path) -> Result<()> {
 
 /// What the tests of `state upgrade` and of `state recover` share.
 #[cfg(test)]
-pub(super) mod fixture {
+pub(crate) mod fixture {
     use super::durable;
     use crate::store::Applied;
     use crate::store::{self, LogStore as _, StateStore as _, StoreOptions, Table, WriteBatch};
     use std::path::{Path, PathBuf};
 
-    pub(in crate::store) const TINY: StoreOptions =
+    pub(crate) const TINY: StoreOptions =
         StoreOptions { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 
     /// Data of a member of this cluster, with a hundred rows.
-    pub(in crate::store) fn data(dir: &tempfile::TempDir, cluster: u64) -> PathBuf {
+    pub(crate) fn data(dir: &tempfile::TempDir, cluster: u64) -> PathBuf {
         let data = dir.path().join("raft");
         let (mut log, state) = store::open(&data).expect("stores");
         log.set_cluster_id(cluster).expect("cluster id");
@@ -147,14 +147,14 @@ pub(super) mod fixture {
     }
 
     /// Asserts that the data opens intact, and returns its cluster id.
-    pub(in crate::store) fn opens(data: &Path) -> u64 {
+    pub(crate) fn opens(data: &Path) -> u64 {
         let (log, state) = store::open(data).expect("opens");
         assert_eq!((state.count(Table::Pins), state.applied().index), (100, 3));
         log.incarnation().cluster_id
     }
 
     /// The names in the data folder's parent.
-    pub(in crate::store) fn names(data: &Path) -> Vec<String> {
+    pub(crate) fn names(data: &Path) -> Vec<String> {
         let entries = std::fs::read_dir(durable::folder_of(data)).expect("folder");
         let mut names: Vec<String> =
             entries.map(|e| e.expect("entry").file_name().into_string().expect("text")).collect();

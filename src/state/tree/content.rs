@@ -10,6 +10,7 @@ use super::{
 };
 use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
+use crate::compat::before_claims;
 use crate::store::Table;
 use crate::transaction::{ApplyError, ApplyResult, Transaction};
 use crate::{names, requests, version, Command, Event, Pin, PinMode, RequestId};
@@ -311,7 +312,7 @@ impl TreeEditor<'_> {
                 continue;
             }
             if let Some(pin) = self.txn.pin(&cid)?.filter(Pin::is_only_filed) {
-                self.events.push(requests::leave(self.txn, pin)?);
+                self.events.push(before_claims::store_or_remove(self.txn, pin)?);
             }
         }
         Ok(())

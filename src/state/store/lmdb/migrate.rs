@@ -6,7 +6,7 @@
 //! | 2 | pinfold 0.2: besides these, the log may hold commands and the state rows that came with cluster version 2. Tables and keys are those of format 1, and so are the rows until the cluster version is raised: a row is a function of the log alone, so that peers of both builds agree on the digest |
 //!
 //! Data is never migrated in place: [`copy`] makes a compact copy and migrates that. The caller
-//! (`store::upgrade`) verifies the copy and swaps it in.
+//! (`compat::upgrade`) verifies the copy and swaps it in.
 //!
 //! A format that is not in the table here, or is damaged, is an error and nothing is copied.
 
@@ -25,17 +25,17 @@ type LogEnv = Environment<2>;
 
 /// A summary of the environments in a data folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::store) struct Present {
+pub(crate) struct Present {
     /// The older of their formats.
-    pub(in crate::store) format: u32,
-    pub(in crate::store) pins: u64,
-    pub(in crate::store) members: u64,
+    pub(crate) format: u32,
+    pub(crate) pins: u64,
+    pub(crate) members: u64,
     /// Local records in the state.
-    pub(in crate::store) local: u64,
+    pub(crate) local: u64,
     /// How far the state has applied the log.
-    pub(in crate::store) applied: Applied,
+    pub(crate) applied: Applied,
     /// Their combined size on disk, an upper bound for the size of a copy.
-    pub(in crate::store) bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// The environments that exist. An interrupted first start may have created only one.
@@ -88,7 +88,7 @@ fn format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir: &Pat
 }
 
 /// Looks at the environments under `data` without changing them; `None` where there are none.
-pub(in crate::store) fn look(data: &Path, options: &StoreOptions) -> Result<Option<Present>> {
+pub(crate) fn look(data: &Path, options: &StoreOptions) -> Result<Option<Present>> {
     let opened = open(data, options)?;
     let mut present = Present {
         format: FORMAT,
@@ -120,7 +120,7 @@ pub(in crate::store) fn look(data: &Path, options: &StoreOptions) -> Result<Opti
 ///
 /// # Errors
 /// A disk error, or a format that cannot be migrated. A partial copy may be left in `to`.
-pub(in crate::store) fn copy(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
+pub(crate) fn copy(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
     let opened = open(data, options)?;
     durable::make_folder(to)?;
     if let Some(env) = opened.log {
@@ -136,7 +136,7 @@ pub(in crate::store) fn copy(data: &Path, to: &Path, options: &StoreOptions) -> 
 }
 
 /// Like [`copy`], but only for the state. The caller creates the copy's log.
-pub(in crate::store) fn copy_state(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
+pub(crate) fn copy_state(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
     let state = open(data, options)?.state.ok_or_else(|| {
         Error::corrupt(here(format!(
             "{} has no state: restore a backup with `pinfold state import`",
@@ -180,7 +180,7 @@ fn bring_forward<const N: usize>(env: &Environment<N>, at: usize, what: &str, fr
 }
 
 #[cfg(test)]
-pub(in crate::store) fn stamp(data: &Path, options: &StoreOptions, number: u32) {
+pub(crate) fn stamp(data: &Path, options: &StoreOptions, number: u32) {
     let opened = open(data, options).expect("data");
     if let Some(env) = opened.log {
         env.write(|t, txn| t[log::META].put(txn, FORMAT_KEY, &number.to_be_bytes())).expect("log");

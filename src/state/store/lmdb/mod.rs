@@ -21,10 +21,11 @@ mod tests;
 
 pub use log::LmdbLog;
 #[cfg(test)]
-pub(super) use migrate::stamp;
-pub(super) use migrate::{copy, copy_state, look};
+pub(crate) use migrate::stamp;
+pub(crate) use migrate::{copy, copy_state, look};
 pub use state::LmdbState;
 
+use crate::compat;
 use env::{Db, Environment};
 use pinfold_base::advice::here;
 use pinfold_base::durable::ReservedSpace;
@@ -34,7 +35,7 @@ use std::path::Path;
 /// The data format of the environments. It changes with the tables or the meaning of their keys, and when
 /// they may hold records that earlier releases cannot read (records have their own versions), so that such a
 /// release refuses to start instead of failing later. [`migrate`] describes each format.
-pub(super) const FORMAT: u32 = 2;
+pub(crate) const FORMAT: u32 = 2;
 const FORMAT_KEY: &[u8] = b"format";
 
 /// How the environments use memory map and disk.
@@ -65,20 +66,15 @@ impl Default for StoreOptions {
 
 /// Opens the log environment in `dir`, making it (and a new Raft id) when there is none.
 pub fn open_log(dir: &Path, options: &StoreOptions) -> Result<LmdbLog> {
-    drop_ballast(dir);
+    compat::remove_ballast(dir);
     LmdbLog::open(dir, options)
 }
 
 /// Opens the state environment in `dir`, making it when there is none, and finishing or undoing a
 /// snapshot install that was cut off.
 pub fn open_state(dir: &Path, options: &StoreOptions) -> Result<LmdbState> {
-    drop_ballast(dir);
+    compat::remove_ballast(dir);
     LmdbState::open(dir, options)
-}
-
-/// Removes the file in which releases up to pinfold 0.7 reserved disk space.
-fn drop_ballast(dir: &Path) {
-    let _ = std::fs::remove_file(dir.join("ballast"));
 }
 
 /// Frees the disk space reserved for databases that are no longer in use.

@@ -15,9 +15,9 @@
 //!
 //! Nobody else may have the folder open: the caller holds its lock.
 
-use super::files;
-use super::lmdb::{self, StoreOptions};
-use super::swap::{self, beside, rename, same_owner};
+use crate::store::files;
+use crate::store::lmdb::{self, StoreOptions};
+use crate::store::swap::{self, beside, rename, same_owner};
 use crate::store::Applied;
 use pinfold_base::advice::here;
 use pinfold_base::durable;
@@ -85,7 +85,7 @@ fn backup_name(data: &Path, format: u32) -> Result<PathBuf> {
 }
 
 /// Fails if the data folder is missing because an upgrade was interrupted.
-pub(super) fn refuse_cut_off(data: &Path) -> Result<()> {
+pub(crate) fn refuse_cut_off(data: &Path) -> Result<()> {
     if data.exists() || !finished(data).exists() {
         return Ok(());
     }
