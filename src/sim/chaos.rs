@@ -9,7 +9,7 @@
 
 use super::check::{broken, Violation};
 use super::client::{Request, RequestTicket};
-use super::cluster::{DiskLatency, RunState, Sim, SIMULATED};
+use super::cluster::{is_disk_fault, DiskLatency, RunState, Sim};
 use super::knobs::Knobs;
 use super::linear::Operation;
 use super::network::{LinkProfile, NetworkFaults, Peer, TICK};
@@ -319,7 +319,7 @@ impl ChaosRun {
     fn restart(&mut self, peer: Peer) -> Result<(), Violation> {
         match self.sim.life(peer) {
             RunState::Up => return Ok(()),
-            RunState::Failed(why) if !why.contains(SIMULATED) => {
+            RunState::Failed(why) if !is_disk_fault(&why) => {
                 return Err(broken("a peer stopped", format!("peer {peer} stopped by itself: {why}")));
             }
             RunState::Failed(_) | RunState::Down => (),

@@ -11,7 +11,7 @@ use super::network::{InFlight, Network, NetworkFaults, Peer, TICK};
 use super::Rng;
 use cid::Cid;
 use libp2p::PeerId;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_raft::driver::{Driver, Input};
 use pinfold_raft::message::FrameBody;
@@ -39,8 +39,11 @@ pub(super) const INBOX: usize = 4_096;
 /// Ticks in a heartbeat interval.
 pub(super) const HEARTBEAT: u64 = 4;
 pub(super) const MOST_PEERS: u64 = 64;
-/// The text by which simulated disk errors are recognised.
-pub(super) const SIMULATED: &str = "simulated disk";
+
+/// Whether an error is an injected disk fault. Nothing else in a simulation fails with these kinds.
+pub(super) fn is_disk_fault(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Io | Kind::Full)
+}
 
 /// Whether a peer runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +52,7 @@ pub enum RunState {
     /// It was stopped or crashed.
     Down,
     /// Its consensus stopped with this error.
-    Failed(String),
+    Failed(Error),
 }
 
 /// Minimum and maximum disk latencies, in milliseconds.
@@ -74,7 +77,7 @@ pub(super) struct SimNode {
     pub(super) state: MemoryState,
     pub(super) shared: SharedEffects,
     pub(super) driver: Option<Driver>,
-    pub(super) failed: Option<String>,
+    pub(super) failed: Option<Error>,
     /// Counts starts and stops, so that events from before a restart are ignored.
     pub(super) life: u64,
     pub(super) inbox: VecDeque<Input>,

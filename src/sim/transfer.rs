@@ -137,7 +137,7 @@ impl Sim {
             receiver.take(chunk)?;
         }
         if !whole {
-            return Err(Error::io("the connection broke"));
+            return Err(Error::unavailable("the connection broke"));
         }
         Ok(Input::SnapshotFetched(Box::new(receiver.finish()?)))
     }

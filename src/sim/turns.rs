@@ -2,7 +2,7 @@
 //! between them.
 
 use super::check::{broken, Violation};
-use super::cluster::{PendingIo, Sim, SimNode, CLUSTER, HEARTBEAT, INBOX, SIMULATED};
+use super::cluster::{is_disk_fault, PendingIo, Sim, SimNode, CLUSTER, HEARTBEAT, INBOX};
 use super::disk::{Effect, Recorder};
 use super::network::{InFlight, Peer, TICK};
 use super::schedule::EPOCH;
@@ -41,8 +41,8 @@ impl Sim {
                 driver.abandon(&error);
             }
             node.shared.listen(&node.state);
-            node.failed = Some(error.to_string());
-            if self.strict && !error.to_string().contains(SIMULATED) {
+            node.failed = Some(error.clone());
+            if self.strict && !is_disk_fault(&error) {
                 return Err(broken("a peer stopped", format!("peer {peer} stopped by itself: {error}")));
             }
             self.note(|| format!("peer {peer} stops: {error}"));
