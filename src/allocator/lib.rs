@@ -87,12 +87,12 @@ pub fn check_factors(min: i32, max: i32) -> Result<()> {
     }
     if min < -1 {
         return Err(Error::invalid(
-            "cluster.replication_factor_min is invalid: use -1 (everywhere) or 1 and more",
+            "cluster.replication_factor_min is invalid: use -1 (everywhere) or at least 1",
         ));
     }
     if max < -1 {
         return Err(Error::invalid(
-            "cluster.replication_factor_max is invalid: use -1 (everywhere) or 1 and more",
+            "cluster.replication_factor_max is invalid: use -1 (everywhere) or at least 1",
         ));
     }
     if (min == -1) != (max == -1) {

@@ -17,6 +17,7 @@ pub use recent::recent;
 
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
+use crate::text::counted;
 use ::log::{Level, LevelFilter, Log, Metadata, Record};
 use parking_lot::{Mutex, RwLock};
 use std::borrow::Cow;
@@ -358,8 +359,8 @@ impl RepeatFilter {
         self.seen.retain(|_, seen| {
             let keep = !full && now.saturating_duration_since(seen.since) < REPEAT_WINDOW;
             if !keep && seen.left_out > 0 {
-                let (n, text) = (seen.left_out, &seen.message);
-                due.push((seen.level, seen.facility, format!("{text} (and {n} times more)")));
+                let (times, text) = (counted(seen.left_out, "more time"), &seen.message);
+                due.push((seen.level, seen.facility, format!("{text} (and {times})")));
             }
             keep
         });
@@ -566,7 +567,7 @@ mod tests {
         let later = start + REPEAT_WINDOW + Duration::from_secs(1);
         let due = repeats.admit(later, Level::Info, "net", "third");
         assert_eq!(due.len(), 2);
-        assert_eq!(due[0].2, "cannot reach peer (and 95 times more)");
+        assert_eq!(due[0].2, "cannot reach peer (and 95 more times)");
         assert_eq!(repeats.admit(later, Level::Warn, "net", "cannot reach peer").len(), 1, "a new window");
     }
 

@@ -32,7 +32,7 @@ pub(super) fn failure(failure: &HandshakeError) -> String {
         HandshakeError::Closed { step: HandshakeStep::Seal, .. } => "the connection was closed during the handshake; that peer is \
             probably stopping".into(),
         HandshakeError::Closed { step: HandshakeStep::Secret, .. } => "the connection was closed immediately; that peer has no \
-            cluster.secret, or no room for more connections, or it is not pinfold".into(),
+            cluster.secret, or has reached its connection limit, or it is not pinfold".into(),
         HandshakeError::Silent { step, limit } => format!("no answer to the {step} within {limit:?}; it is not pinfold, or \
             it hangs"),
         HandshakeError::WrongPeer { expected, obtained } => format!("peer {obtained} answers there, not {expected}; it has \
@@ -173,6 +173,7 @@ fn attempts_failed(whom: &str, attempts: &[(Multiaddr, TransportError<io::Error>
     }
     let more = match attempts.len().saturating_sub(MAX_LISTED_ADDRESSES) {
         0 => String::new(),
+        1 => " (and 1 more address)".to_owned(),
         n => format!(" (and {n} more addresses)"),
     };
     Error::new(

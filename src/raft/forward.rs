@@ -83,7 +83,7 @@ impl<R: Forwardable> Forwarder<R> {
                 queues.entry(leader).or_insert_with(|| ForwardQueue { waiting: VecDeque::new(), calls: 0 });
             if queue.waiting.len() >= MAX_WAITING {
                 return Err(Error::unavailable(format!(
-                    "{MAX_WAITING} changes already wait to be sent to the leader {leader}: try again later"
+                    "{MAX_WAITING} changes are already waiting to be sent to the leader {leader}: try again later"
                 )));
             }
             queue.waiting.push_back(PendingRequest { request, reply });

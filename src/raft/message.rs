@@ -322,7 +322,7 @@ fn check(m: &Message) -> Result<()> {
         }
         MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => {
             if m.entries.len() != 1 || m.entries[0].data.len() > MAX_SNAPSHOT_NAME {
-                return Err(bad("a read request without its one context"));
+                return Err(bad("a read request without exactly one context"));
             }
         }
         MessageType::MsgSnapshot => {

@@ -102,11 +102,11 @@ impl SnapshotReceiver {
         match chunk {
             SnapshotChunk::Header { applied, conf_state } if self.head.is_none() => {
                 if applied.index > MAX_NUMBER || applied.term > MAX_NUMBER {
-                    return Err(bad("is of an impossible entry"));
+                    return Err(bad("names an impossible log entry"));
                 }
                 if applied.index < self.at_least || applied.term == 0 {
                     return Err(bad(&format!(
-                        "is of entry {}, older than the offered {}",
+                        "ends at entry {}, older than the offered {}",
                         applied.index, self.at_least
                     )));
                 }
@@ -119,7 +119,7 @@ impl SnapshotReceiver {
             }
             SnapshotChunk::Rows(rows) if self.head.is_some() && !self.ended => {
                 if rows.len() > MAX_CHUNK_ROWS {
-                    return Err(bad("has a chunk of too many rows"));
+                    return Err(bad("has a chunk with too many rows"));
                 }
                 self.rows += rows.len() as u64;
                 let rows = rows.into_iter().map(check_row).collect::<Result<Vec<_>>>()?;
@@ -149,7 +149,7 @@ impl SnapshotReceiver {
             (true, Some((applied, conf_state)), Some(sink)) => {
                 Ok(FetchedSnapshot { applied, conf_state, sink })
             }
-            _ => Err(bad("ended before its end")),
+            _ => Err(bad("was cut off")),
         }
     }
 }
@@ -172,7 +172,7 @@ fn check_row((table, key, value): (u8, Vec<u8>, Vec<u8>)) -> Result<(Table, Vec<
         .get(usize::from(table))
         .ok_or_else(|| bad("has a row of a table that is not replicated"))?;
     if key.is_empty() || key.len() > MAX_KEY || value.len() > MAX_VALUE {
-        return Err(bad("has a row beyond the limits"));
+        return Err(bad("has a row that exceeds the size limits"));
     }
     Ok((*table, key, value))
 }

@@ -142,7 +142,7 @@ impl StateMachine {
         let (answer, events) = match done {
             Ok((outcome, events)) => (Ok(outcome), events),
             Err(ApplyError::Answer(error)) => {
-                debug_assert!(error.kind().is_deterministic(), "only this peer meets it: {error}");
+                debug_assert!(error.kind().is_deterministic(), "a failure local to this peer: {error}");
                 // Discard the refused command's writes, but still advance the applied mark.
                 if !planted::is(Bug::RefusedHalfDone) {
                     txn = self.begin(at)?;

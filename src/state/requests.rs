@@ -148,7 +148,7 @@ pub(super) fn check(pin: &Pin) -> Result<()> {
             [("name", request.name.len(), MAX_REQUEST_NAME), ("metadata", bytes, MAX_REQUEST_METADATA)];
         if let Some((what, size, limit)) = sizes.into_iter().find(|(_, size, limit)| size > limit) {
             return Err(Error::invalid(format!(
-                "the {what} of a request for {} has {size} bytes, {limit} are allowed",
+                "the {what} of a request for {} has {size} bytes, but the limit is {limit}",
                 pin.cid
             )));
         }
@@ -294,7 +294,10 @@ impl CommandFamily for RequestChange {
             RequestChange::Add { pin, .. } | RequestChange::Replace { pin, .. }
                 if pin.requests.len() != 1 =>
             {
-                Err(Error::invalid(format!("a change brings {} requests instead of one", pin.requests.len())))
+                Err(Error::invalid(format!(
+                    "a change contains {} requests instead of one",
+                    pin.requests.len()
+                )))
             }
             RequestChange::Replace { adopted: 0, .. } => {
                 Err(Error::invalid("the older version of a name needs an id"))

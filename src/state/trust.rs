@@ -339,7 +339,7 @@ impl CommandFamily for TrustChange {
                 invalid("a new invitation has guests already")
             }
             TrustChange::Admit(_, guest) if guest.name.len() > Member::MAX_NAME => {
-                invalid("the name of a board that wants to come is too long")
+                invalid("the name of the joining board is too long")
             }
             _ => Ok(()),
         }

@@ -20,6 +20,7 @@ use cid::Cid;
 use futures::StreamExt;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_base::types::TrackerStatus;
 use pinfold_ipfs::IpfsPin;
 use pinfold_state::store::Table;
@@ -272,7 +273,7 @@ async fn compare(
         after = page.last;
         if after.is_none() {
             if missing > 0 {
-                log::warn!(target: "pintracker", "no longer pinned in IPFS: {missing} of our pin(s)");
+                log::warn!(target: "pintracker", "no longer pinned in IPFS: {}", counted(missing, "pin"));
             }
             return Ok(());
         }

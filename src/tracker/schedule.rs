@@ -165,7 +165,7 @@ impl NodeState {
         // The first run is compared anyway.
         let before = before?;
         if before.id != run.id {
-            log::warn!(target: "pintracker", "the IPFS node has changed: {}, before {}; pinning what it lacks again", run.id, before.id);
+            log::warn!(target: "pintracker", "the IPFS node has changed: it is now {} and was {}; pinning what it lacks again", run.id, before.id);
         } else if before.started != run.started {
             log::info!(target: "pintracker", "the IPFS node {} was restarted; pinning what it lacks again", run.id);
         } else if was_away {

@@ -41,7 +41,7 @@ impl ReservedSpace {
         }
         match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, length, bytes) {
             Ok(()) => self.until.store(length + bytes, Ordering::Relaxed),
-            Err(error) => log::debug!("no room can be set aside for a database: {error}"),
+            Err(error) => log::debug!("cannot reserve disk space for a database: {error}"),
         }
     }
 

@@ -28,7 +28,7 @@ impl ZoneLimit {
         }
         if self.except.is_some_and(|(from, until)| from == until || from.max(until) >= MINUTES_PER_DAY) {
             return Err(Error::invalid(
-                "the hours without a limit are no span of the day: give two different times",
+                "the hours without a limit are not a valid time range: give two different times",
             ));
         }
         Ok(())

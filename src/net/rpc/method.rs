@@ -334,7 +334,7 @@ where
     async fn handle(&self, call: &mut Call) -> Result<()> {
         let request = match size_of::<Q>() {
             0 => postcard::from_bytes(&[])
-                .map_err(|e| Error::internal(format!("a request of nothing: {e}")))?,
+                .map_err(|e| Error::internal(format!("cannot decode an empty request: {e}")))?,
             _ => call.need().await?,
         };
         (self.1)(&self.0, request, ResponseSink { call, types: PhantomData }).await

@@ -49,7 +49,7 @@ impl Driver {
             let _ = reply.try_send(Ok(()));
         } else if waiting >= MAX_APPLIED_WAITERS {
             let _ = reply.try_send(Err(Error::unavailable(format!(
-                "{MAX_APPLIED_WAITERS} requests already wait for this peer to catch up: try again later"
+                "{MAX_APPLIED_WAITERS} requests are already waiting for this peer to catch up: try again later"
             ))));
         } else {
             self.applied_waiters.entry(index).or_default().push(reply);

@@ -530,7 +530,7 @@ fn other_list(ours: &[String], theirs: &[String]) -> String {
         parts.push(format!("lacks {}", lacks.join(", ")));
     }
     if !more.is_empty() {
-        parts.push(format!("has {} besides", more.join(", ")));
+        parts.push(format!("has {} in addition", more.join(", ")));
     }
     format!("its cluster.peers {}: all peers need the same list", parts.join(" and "))
 }

@@ -118,7 +118,7 @@ impl FoundingPlan {
         }
         if self.founders.len() < majority(list.len()) {
             return fail(format!(
-                "with {} of {} peers, which is no majority",
+                "with {} of {} peers, which is not a majority",
                 self.founders.len(),
                 list.len()
             ));

@@ -184,15 +184,15 @@ fn meta_at(layout: Layout, bytes: &[u8], number: u64) -> Result<(MetaPage, usize
         Some(bits) => {
             format!("it was written by a {bits}-bit system, but this is a {}-bit pinfold", 8 * WORD)
         }
-        None => format!("meta page {number} is not one of LMDB"),
+        None => format!("meta page {number} is not an LMDB meta page"),
     })?;
     if !page.is_power_of_two() || !(512..=65_536).contains(&page) {
-        return Err(format!("meta page {number} tells pages of {page} bytes"));
+        return Err(format!("meta page {number} has the invalid page size {page}"));
     }
     // Transactions are written to the two pages in turn.
     if meta.txn != 0 && meta.txn % 2 != number {
         return Err(format!(
-            "meta page {number} is of transaction {}, which belongs on the other one",
+            "meta page {number} records transaction {}, which belongs on the other meta page",
             meta.txn
         ));
     }
@@ -316,7 +316,7 @@ impl PageFile {
 
     fn open_as(layout: Layout, path: &Path, txn: Option<u64>) -> Result<PageFile, String> {
         let file = File::open(path).map_err(|e| format!("it cannot be opened: {e}"))?;
-        let size = file.metadata().map_err(|e| format!("its size cannot be told: {e}"))?.len();
+        let size = file.metadata().map_err(|e| format!("its size cannot be read: {e}"))?.len();
         let mut bytes = [0; META];
         let mut read = |at: u64, number: u64| {
             file.read_exact_at(&mut bytes, at)
@@ -326,12 +326,12 @@ impl PageFile {
         let (first, page) = read(0, 0)?;
         let (second, other) = read(page as u64, 1)?;
         if page != other {
-            return Err("the two meta pages tell different sizes of pages".into());
+            return Err("the two meta pages record different page sizes".into());
         }
         let fresh = first.txn == 0 && second.txn == 0;
         if !fresh && first.txn.abs_diff(second.txn) != 1 {
             return Err(format!(
-                "the two meta pages are of the transactions {} and {}, which do not follow each other",
+                "the two meta pages record transactions {} and {}, which are not consecutive",
                 first.txn, second.txn
             ));
         }
@@ -341,7 +341,7 @@ impl PageFile {
             Some(txn) => *[&first, &second]
                 .into_iter()
                 .find(|meta| meta.txn == txn)
-                .ok_or_else(|| format!("transaction {txn} has been written over"))?,
+                .ok_or_else(|| format!("transaction {txn} has been overwritten"))?,
         };
         if meta.last > size / page as u64 {
             // LMDB may leave the last pages unwritten when they are free; the walk tells if one is used.
@@ -404,7 +404,7 @@ impl PageFile {
                 flags == SUBTREE && value.len() == self.layout.tree() && *pad == 0 && tree.flags == 0
             }) {
                 Some((_, tree)) => tables.push((name, tree)),
-                None => walk.found.fault(format!("the table {name:?} is not described as one")),
+                None => walk.found.fault(format!("the table {name:?} has an invalid header")),
             }
         });
         tables.sort_by_key(|(name, _)| {
@@ -446,14 +446,14 @@ impl PageFile {
         (walk.branches, walk.leaves, walk.overflow, walk.entries) = (0, 0, 0, 0);
         if tree.root != self.layout.no_page() {
             if usize::from(tree.depth) > MAX_DEPTH || tree.depth == 0 {
-                return walk.found.fault(format!("{name} should be a tree {} pages deep", tree.depth));
+                return walk.found.fault(format!("{name} has the invalid tree depth {}", tree.depth));
             }
             if let Err(what) = self.branch_or_leaf(walk, tree.root, tree.depth, (None, None), integers, sink)
             {
                 walk.found.fault(format!("{name}: {what}"));
             }
         } else if tree.depth != 0 {
-            walk.found.fault(format!("{name} has a depth and no root"));
+            walk.found.fault(format!("{name} has a depth but no root"));
         }
         let counted = (walk.branches, walk.leaves, walk.overflow, walk.entries);
         let recorded = (tree.branches, tree.leaves, tree.overflow, tree.entries);
@@ -575,7 +575,7 @@ impl PageFile {
             || pages < ((self.layout.header() + size).div_ceil(self.page)) as u64
             || pages > self.meta.last
         {
-            return Err(format!("has a long value, but page {page} does not begin one"));
+            return Err(format!("has a long value, but page {page} is not the start of one"));
         }
         for next in page + 1..page + pages {
             self.take(walk, next).map_err(wrong)?;
@@ -601,7 +601,7 @@ fn free_pages(layout: Layout, walk: &mut PageWalk, value: &[u8], last: u64) {
             ));
         }
         if !walk.free.mark(page) {
-            walk.found.fault(format!("page {page} is free twice"));
+            walk.found.fault(format!("page {page} is listed as free twice"));
         }
         before = page;
     }
@@ -631,10 +631,10 @@ impl<'p> PageNodes<'p> {
         let bad = |what: &str| format!("page {page} {what}");
         let field = |at: usize| u16_at(bytes, at).unwrap_or(0);
         if layout.word_at(bytes, 0) != Some(page) {
-            return Err(bad("has another number in it"));
+            return Err(bad("has the wrong page number in its header"));
         }
         if field(layout.word + 2) != if leaf { LEAF } else { BRANCH } {
-            return Err(bad("is of another kind than it should be"));
+            return Err(bad("has the wrong page type"));
         }
         let (lower, upper) = (usize::from(field(layout.word + 4)), usize::from(field(layout.word + 6)));
         // With 64 KiB pages, the end offset overflows 16 bits and is stored as 0.
@@ -654,7 +654,7 @@ impl<'p> PageNodes<'p> {
             let inside = *at >= upper && at + NODE <= bytes.len();
             let size = if inside { nodes.node_size(n, leaf) } else { usize::MAX };
             if !inside || size > bytes.len() - at {
-                return Err(bad("has a row that does not lie on it"));
+                return Err(bad("has a row that is out of bounds"));
             }
             places.push((*at, size));
         }

@@ -6,6 +6,7 @@
 
 use super::crc::crc32c;
 use pinfold_base::error::{Error, Kind};
+use pinfold_base::text::counted;
 use serde::{de, Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
 use std::fmt;
@@ -97,7 +98,7 @@ pub fn decode<'a, T: Deserialize<'a>>(known: u8, bytes: &'a [u8]) -> Result<T, D
     }
     match postcard::take_from_bytes(rest) {
         Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(DecodeError::Malformed(format!("{} bytes too many", rest.len()))),
+        Ok((_, rest)) => Err(DecodeError::Malformed(format!("{} too many", counted(rest.len(), "byte")))),
         Err(error) => Err(DecodeError::Malformed(error.to_string())),
     }
 }

@@ -76,7 +76,7 @@ fn read_note(data: &Path) -> Result<Option<RecoveryNote>> {
     // `backup` is joined to the parent folder, so it must be a plain file name.
     if note.format > FORMAT || note.backup.is_empty() || note.backup.contains('/') || note.backup == ".." {
         return Err(Error::corrupt(format!(
-            "{} is damaged, or of a newer pinfold: move it away",
+            "{} is damaged, or was written by a newer pinfold: move it away",
             path.display()
         )));
     }

@@ -235,7 +235,7 @@ impl PinListReader {
     fn close(&mut self) {
         let mut open = std::mem::take(&mut self.open).into_iter();
         if let Some(first) = open.next() {
-            self.refuse(first, Some("a quote in it has no end".into()));
+            self.refuse(first, Some("a quote in it is not closed".into()));
             open.rev().for_each(|line| self.again.push_front(line));
         }
     }
@@ -261,7 +261,9 @@ impl PinListReader {
         for ((line, text), why) in std::mem::take(&mut self.above) {
             let shown = shown(&text);
             self.ready.push_back(match why {
-                None if are_titles => ListEntry::Note { line, text: format!("{shown} is taken for a title") },
+                None if are_titles => {
+                    ListEntry::Note { line, text: format!("{shown} is treated as a title") }
+                }
                 None => ListEntry::Bad { line, why: format!("{shown} is not a CID"), fatal: false },
                 Some(why) => {
                     ListEntry::Bad { line, why: format!("{shown} is not a pin: {why}"), fatal: false }
@@ -398,7 +400,7 @@ mod tests {
         assert_eq!(
             both("My pins\n\nname\tcid\tsize\nphotos\t{A}\t12 MB\n\t{B}\t13 MB\n"),
             [
-                "1~\"My pins\" is taken for a title",
+                "1~\"My pins\" is treated as a title",
                 "4:QmR:photos:",
                 "4~the column \"size\" is not used",
                 "5:baf::"
@@ -437,7 +439,7 @@ mod tests {
         // Neither an unclosed quote nor an inch mark swallows later lines.
         let found = both("{A},photos\n{C},\"lost\n{B},5\" disk\n");
         assert_eq!((&*found[0], &*found[2]), ("1:QmR:photos:", "3:baf:5\" disk:"));
-        assert!(found[1].ends_with("is not a pin: a quote in it has no end"), "{found:?}");
+        assert!(found[1].ends_with("is not a pin: a quote in it is not closed"), "{found:?}");
         let found = both("{A},\"lost\n{B},\"b\"\n");
         assert_eq!((found.len(), &*found[1]), (2, "2:baf:b:"), "{found:?}");
     }
@@ -449,7 +451,7 @@ mod tests {
         // A truncated CID is not mistaken for a title.
         for length in [12, 45] {
             let cut = read(&format!("pins\n{}\n{A}\n", &A[..length]));
-            assert_eq!(cut[0], "1~\"pins\" is taken for a title");
+            assert_eq!(cut[0], "1~\"pins\" is treated as a title");
             assert!(cut[1].starts_with("2!\"QmRmz") && cut[1].contains("its CID is not valid"), "{cut:?}");
         }
         for (line, why) in [

@@ -55,7 +55,7 @@ pub(super) fn read(line: &str) -> ParsedRow {
     if COMMENTS.iter().any(|comment| text.starts_with(comment)) || is_quoted && !is_meant {
         ParsedRow::Nothing
     } else if words().any(|word| reference(word).is_some()) {
-        ParsedRow::Bad("its CID does not come first: write the CID, and its name behind it".into())
+        ParsedRow::Bad("its CID does not come first: write the CID, followed by its name".into())
     } else if is_meant {
         ParsedRow::Bad("its CID is not valid: it may have been cut off".into())
     } else {

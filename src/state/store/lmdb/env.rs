@@ -29,6 +29,7 @@ use parking_lot::{Mutex, RwLock};
 use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::text::counted;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -265,7 +266,7 @@ impl<const N: usize> Environment<N> {
             return Ok(());
         }
         Err(Error::full(format!(
-            "the database in {} is full at {} MiB and the system has no room to map more of it",
+            "the database in {} is full at {} MiB and the system has no address space to map more of it",
             self.dir.display(),
             now >> 20
         )))
@@ -330,7 +331,11 @@ fn open_with_fallback<const N: usize>(
             return Err(unmappable.unwrap_or_else(|| lmdb_error(error)));
         }
         size = round(size / 2).max(least);
-        log::warn!("store: no room for the map of {}; trying {} MiB", dir.display(), size >> 20);
+        log::warn!(
+            "store: not enough address space for the map of {}; trying {} MiB",
+            dir.display(),
+            size >> 20
+        );
     }
 }
 
@@ -361,11 +366,12 @@ impl Reader {
         // the map but the meta pages, which are at the beginning of every environment; the lock file keeps
         // readers and writer apart.
         let env = unsafe { options.flags(EnvFlags::READ_ONLY).open(dir) };
-        let env = env
-            .map_err(|e| lmdb_error(e).context(format!("reading beside the daemon in {}", dir.display())))?;
+        let env = env.map_err(|e| {
+            lmdb_error(e).context(format!("reading the running daemon's database in {}", dir.display()))
+        })?;
         let stale = env.clear_stale_readers().map_err(lmdb_error)?;
         if stale > 0 {
-            log::debug!("store: {stale} readers of {} had died", dir.display());
+            log::debug!("store: cleared {} of {}", counted(stale, "stale reader"), dir.display());
         }
         let txn = env.static_read_txn().map_err(lmdb_error)?;
         Ok(Reader { txn })

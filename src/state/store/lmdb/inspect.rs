@@ -90,7 +90,7 @@ pub fn log_row(table: &str, key: &[u8], value: &[u8]) -> Result<LogRow> {
         log::MARK_KEY => log::decode_mark(value).map(LogRow::Mark),
         log::INCARNATION_KEY => log::decode_incarnation(value).map(LogRow::Incarnation),
         FORMAT_KEY => number(Some(value.to_vec()), "log", Path::new("this folder")).map(LogRow::Format),
-        _ => Err(Error::corrupt(format!("the table {table} has a row that is none of ours"))),
+        _ => Err(Error::corrupt(format!("the table {table} has a row that pinfold did not write"))),
     }
 }
 
@@ -106,6 +106,6 @@ pub fn mark_row(key: &[u8], value: &[u8]) -> Result<MarkRow> {
     match key {
         state::APPLIED_KEY => state::decode_applied(value).map(MarkRow::Applied),
         FORMAT_KEY => number(Some(value.to_vec()), "state", Path::new("this folder")).map(MarkRow::Format),
-        _ => Err(Error::corrupt("the table of marks has a row that is none of ours")),
+        _ => Err(Error::corrupt("the table of marks has a row that pinfold did not write")),
     }
 }

@@ -93,7 +93,7 @@ impl SpaceMonitor {
         let given_up = self.spare.lock().give_up();
         if given_up {
             log::warn!(
-                "the disk of {} is full: the room kept for this moment is given up, so that pins can still be removed",
+                "the disk of {} is full: releasing the reserved space, so that pins can still be removed",
                 self.dir.display()
             );
         }

@@ -450,10 +450,10 @@ impl SnapshotSink for LmdbSnapshotSink {
     fn put(&mut self, rows: Vec<(Table, Vec<u8>, Vec<u8>)>) -> Result<()> {
         for (table, key, value) in &rows {
             if !Table::REPLICATED.contains(table) {
-                return Err(Error::invalid(format!("a snapshot brings rows of the table {table:?}")));
+                return Err(Error::invalid(format!("a snapshot contains rows of the table {table:?}")));
             }
             check_row(*table, key, Some(value))
-                .map_err(|e| Error::invalid(format!("a snapshot brings {e}")))?;
+                .map_err(|e| Error::invalid(format!("a snapshot contains {e}")))?;
             self.bytes += key.len() + value.len();
         }
         self.waiting.extend(rows);
