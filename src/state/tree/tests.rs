@@ -301,3 +301,19 @@ fn an_export_has_only_pins_for_lines_and_restores_the_tree_once() {
     assert_eq!((other.paths(ROOT), other.paths(REMOVED)), (world.paths(ROOT), world.paths(REMOVED)));
     assert_eq!(other.tree.export(Viewer::Other).count(), 0, "it is as private as it was");
 }
+
+#[test]
+fn former_permissions_are_found_after_many_later_changes() {
+    let mut world = World::new();
+    world.apply([folder(20, ROOT)]);
+    let open = world.node(20);
+    world.apply([Op::Set(20, private())]);
+    let restricted = world.node(20);
+    world.apply([Op::noting_access(&restricted, 1, None)]);
+    for until in 2..=101 {
+        world.apply([Op::noting_access(&open, until, None)]);
+    }
+    let history = world.tree.move_history().expect("readable");
+    let was_restricted = |time| history.access_at(&world.tree, &open, time).expect("readable").is_some();
+    assert_eq!([1, 2].map(was_restricted), [true, false]);
+}
