@@ -35,7 +35,7 @@ impl Op {
 impl MoveHistory {
     /// The permissions of a top-level folder at a time.
     pub fn access_at(&self, tree: &Tree, top: &Node, time: i64) -> Result<Option<FolderAccess>> {
-        let then = self.of(tree, record_id(top.id))?.into_iter().find(|former| former.until >= time);
+        let then = self.first_place(tree, record_id(top.id), |former| former.until >= time)?;
         Ok(then
             .and_then(|former| former.settings)
             .map_or_else(|| top.own_access().cloned(), |own| own.access))

@@ -129,20 +129,42 @@ impl MoveHistory {
 
     /// The folder that an entry was in just before a time, or from which it had been removed.
     pub fn folder_at(&self, tree: &Tree, node: &Node, time: i64) -> Result<EntryId> {
-        let then = self.of(tree, node.id)?.into_iter().find(|former| former.left_at() >= time);
+        let then = self.first_place(tree, node.id, |former| former.left_at() >= time)?;
         Ok(then
             .map(|former| former.folder)
             .or(node.origin.as_ref().map(|origin| origin.folder))
             .unwrap_or(node.folder))
     }
 
-    /// The places that an entry has left, oldest first.
-    pub(super) fn of(&self, tree: &Tree, id: EntryId) -> Result<Vec<FormerPlace>> {
-        let end = self.0.partition_point(|(moved, _)| *moved <= id);
-        let start = self.0.partition_point(|(moved, _)| *moved < id).max(end.saturating_sub(MAX_EXPORTED));
-        let rows =
-            self.0[start..end].iter().filter_map(|(_, index)| tree.row(&rows::moved(*index, id)).transpose());
+    /// The oldest former place of an entry that satisfies `is_wanted`.
+    pub(super) fn first_place(
+        &self,
+        tree: &Tree,
+        id: EntryId,
+        is_wanted: impl Fn(&FormerPlace) -> bool,
+    ) -> Result<Option<FormerPlace>> {
+        for (_, index) in self.moves_of(id) {
+            let Some(row) = tree.row(&rows::moved(*index, id))? else { continue };
+            let former = FormerPlace::decode(&row)?;
+            if is_wanted(&former) {
+                return Ok(Some(former));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The last [`MAX_EXPORTED`] places that an entry has left, oldest first.
+    pub(super) fn exported_places(&self, tree: &Tree, id: EntryId) -> Result<Vec<FormerPlace>> {
+        let moves = self.moves_of(id);
+        let recent = &moves[moves.len().saturating_sub(MAX_EXPORTED)..];
+        let rows = recent.iter().filter_map(|(_, index)| tree.row(&rows::moved(*index, id)).transpose());
         rows.map(|row| FormerPlace::decode(&row?)).collect()
+    }
+
+    fn moves_of(&self, id: EntryId) -> &[(EntryId, u64)] {
+        let start = self.0.partition_point(|(moved, _)| *moved < id);
+        let end = self.0.partition_point(|(moved, _)| *moved <= id);
+        &self.0[start..end]
     }
 }
 

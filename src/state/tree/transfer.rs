@@ -175,7 +175,7 @@ impl Tree {
                 None => history.insert(tree.move_history()?),
             };
             let mut moves = Vec::new();
-            for former in history.of(&tree, entry.id)? {
+            for former in history.exported_places(&tree, entry.id)? {
                 // Show a former name only to viewers who may read its folder now, and could at the time.
                 let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
                 let mut is_shown = folder.is_some_and(|access| reader.sees(access.as_ref()));
