@@ -162,3 +162,18 @@ fn no_flipped_byte_of_a_page_in_use_is_read_as_something_else_but_in_a_value() {
     }
     assert!(noticed > 200 && values > 200 && harmless > 200, "{noticed} {values} {harmless}");
 }
+
+/// With 32-bit words, adding the header and the key to this size would overflow.
+#[test]
+fn a_row_that_claims_the_largest_size_is_refused() {
+    let layout = Layout { word: WORD };
+    let mut page = [0u8; 512];
+    let row = page.len() - NODE;
+    // The flags, the bounds of the free space, and the offset of the only row.
+    let header = [LEAF, layout.header() as u16 + 2, row as u16, row as u16];
+    page[WORD + 2..WORD + 10].copy_from_slice(&header.map(u16::to_ne_bytes).concat());
+    // The two halves of the value's size, the flags, and the length of the key.
+    page[row..].copy_from_slice(&[u16::MAX, u16::MAX, 0, 1].map(u16::to_ne_bytes).concat());
+    let fault = PageNodes::of(layout, &page, 0, true).map(drop).expect_err("damaged");
+    assert_eq!(fault, "page 0 has a row that is out of bounds");
+}
