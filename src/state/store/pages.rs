@@ -704,7 +704,8 @@ impl<'p> PageNodes<'p> {
         let value = match (leaf, self.flags(n) & LONG != 0) {
             (false, _) => 0,
             (true, true) => self.layout.word,
-            (true, false) => self.size(n),
+            // A corrupt size could overflow the sum on 32 bits. The capped size still exceeds the page.
+            (true, false) => self.size(n).min(self.bytes.len()),
         };
         (NODE + self.key_len(n) + value).next_multiple_of(2)
     }
