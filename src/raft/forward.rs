@@ -150,3 +150,39 @@ impl<R: Forwardable> Forwarder<R> {
 fn lost(leader: &PeerId) -> Error {
     Error::unavailable(format!("the leader {leader} did not answer: try again"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire_rpc::tests::{host, Gate};
+
+    const SHORT: Duration = Duration::from_millis(20);
+    const LONG: Duration = Duration::from_secs(30);
+    const SLOW: Method<Vec<ProposeRequest>, Vec<Result<ProposeAnswer>>> = Method::open("slow", LONG);
+
+    async fn answer_slowly(requests: Vec<ProposeRequest>) -> Result<Vec<Result<ProposeAnswer>>> {
+        runtime::sleep(SHORT * 10).await;
+        Ok(requests
+            .iter()
+            .map(|request| Ok(ProposeAnswer { index: request.id, outcome: Vec::new() }))
+            .collect())
+    }
+
+    #[test]
+    fn a_command_does_not_inherit_the_time_limit_of_an_earlier_one() {
+        runtime::block_on(async {
+            let rpc = Rpc::start(host().await, Arc::new(Gate::default())).expect("started");
+            rpc.answers(()).one(&SLOW, |_, _, requests| Box::pin(answer_slowly(requests)));
+            let leader = rpc.host().peer_id();
+            let forwarder = Forwarder::new(SLOW);
+            // Leave one call slot free, so that the task of the first command also sends the second.
+            let queue = ForwardQueue { waiting: VecDeque::new(), calls: MAX_CONCURRENT_CALLS - 1 };
+            forwarder.queues.lock().insert(leader, queue);
+            let request = |id| ProposeRequest { cluster_id: 1, id, command: Vec::new() };
+            let first = forwarder.propose(&rpc, leader, request(1), SHORT);
+            let second = forwarder.propose(&rpc, leader, request(2), LONG);
+            let (_, answer) = futures::future::join(first, second).await;
+            assert_eq!(answer.expect("answered within its own limit").index, 2);
+        });
+    }
+}

@@ -343,7 +343,7 @@ async fn give_snapshot(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::tests::config;
     use crate::StartMode;
@@ -358,7 +358,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(30);
 
     #[derive(Default)]
-    struct Gate(OnceLock<WeakConsensus>);
+    pub(crate) struct Gate(OnceLock<WeakConsensus>);
 
     impl Membership for Gate {
         fn is_member(&self, peer: &PeerId) -> bool {
@@ -373,7 +373,7 @@ mod tests {
         member: Member,
     }
 
-    async fn host() -> Host {
+    pub(crate) async fn host() -> Host {
         Host::start(HostConfig {
             listen_key: "cluster.listen_multiaddress",
             keypair: libp2p::identity::Keypair::generate_ed25519(),
