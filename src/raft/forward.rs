@@ -43,6 +43,8 @@ impl Forwardable for ProposeSince {
 
 struct PendingRequest<R> {
     request: R,
+    /// How long its caller waits for the answer.
+    limit: Duration,
     reply: async_channel::Sender<Result<ProposeAnswer>>,
 }
 
@@ -86,22 +88,24 @@ impl<R: Forwardable> Forwarder<R> {
                     "{MAX_WAITING} changes are already waiting to be sent to the leader {leader}: try again later"
                 )));
             }
-            queue.waiting.push_back(PendingRequest { request, reply });
+            queue.waiting.push_back(PendingRequest { request, limit, reply });
             let start = queue.calls < MAX_CONCURRENT_CALLS;
             queue.calls += usize::from(start);
             start
         };
         if start {
             let (forward, rpc) = (self.clone(), rpc.clone());
-            runtime::spawn(async move { forward.send_batches(&rpc, leader, limit).await }).detach();
+            runtime::spawn(async move { forward.send_batches(&rpc, leader).await }).detach();
         }
         let wait = async { answer.recv().await.unwrap_or_else(|_| Err(lost(&leader))) };
         runtime::timeout(limit, &format!("the answer of the leader {leader}"), wait).await
     }
 
     /// Makes calls until this leader's queue is empty.
-    async fn send_batches(&self, rpc: &Rpc, leader: PeerId, limit: Duration) {
+    async fn send_batches(&self, rpc: &Rpc, leader: PeerId) {
         while let Some(batch) = self.next(leader) {
+            // Callers with a shorter limit time out on their own.
+            let limit = batch.iter().map(|pending| pending.limit).max().unwrap_or_default();
             let (requests, replies): (Vec<_>, Vec<_>) =
                 batch.into_iter().map(|w| (w.request, w.reply)).unzip();
             match rpc.ask(leader, &self.method.within(limit), &requests).await {
