@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `listeners` | opening the APIs, and opening them again when service.json has changed |
 //! | `certificate` | the certificate that the cluster issues to this board |
+//! | `compat` | support for the command line of older releases |
 //! | `own` | a client for the daemon of a folder on this machine |
 //! | `query`, `multipart` | parsing options and uploads |
 //! | `lines` | fast serialisation of long listings |
@@ -25,6 +26,7 @@
 //! One for each listener and each connection, and one for each resumable upload.
 
 mod certificate;
+mod compat;
 mod control;
 mod dav;
 pub mod gateway;

@@ -13,6 +13,7 @@
 //! watching its disk. A public node also searches and announces.
 
 pub mod car;
+mod compat;
 mod damage;
 pub mod embedded;
 pub mod ipld;

@@ -3,7 +3,8 @@
 //! ipfs-cluster sends 200 up front and reports every error in a trailer. Here, an error before the first line
 //! gets a proper status; only later ones go into the trailer.
 
-use super::{as_json, client_release, Rest, RestCall};
+use super::{as_json, Rest, RestCall};
+use crate::compat::expects_complete_car;
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{self, Response};
 use crate::multipart::{boundary, parts};
@@ -54,15 +55,14 @@ pub(crate) struct WarningHeaders {
 }
 
 impl WarningHeaders {
-    /// Accepts CAR archives with missing blocks unless `partial=false`. That is the default for
-    /// `pinfold add`, because not all of its releases send the option.
+    /// Accepts CAR archives with missing blocks unless `partial=false`, the default for `pinfold add`.
     pub(crate) fn allow_partial(
         &self,
         options: &mut AddOptions,
         query: &Query,
         headers: &HeaderMap,
     ) -> Result<()> {
-        options.partial = query.flag("partial", client_release(headers).is_none())?.then(|| self.gap.clone());
+        options.partial = query.flag("partial", !expects_complete_car(headers))?.then(|| self.gap.clone());
         Ok(())
     }
 

@@ -53,17 +53,18 @@ pub(super) use uploads::Uploads;
 
 use super::listing::Listings;
 use super::Listeners;
+use crate::compat;
 use crate::http::access::AccessFile;
 use crate::http::middleware::{self, Call as RestCall, Middleware, RoutedApi, JSON};
 use crate::http::routes::{Route, Routes};
 use crate::http::{empty, Request, Response, Service};
 use async_trait::async_trait;
-use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONNECTION, CONTENT_TYPE, USER_AGENT};
+use hyper::header::{HeaderName, HeaderValue, CONNECTION, CONTENT_TYPE};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::boolean;
 use pinfold_base::types::ErrorBody;
-use pinfold_cluster::{Cluster, Overview, ProblemKind};
+use pinfold_cluster::{Cluster, Overview};
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
 
@@ -111,29 +112,7 @@ impl Rest {
         let read_only = self.middleware.access_control().is_read_only(call.caller.as_deref());
         let mut overview =
             self.cluster.health().overview_with(&call.principal, switch(call, "history")?).await?;
-        // Clients before 0.12 reject a response with a `ProblemKind` that they do not know.
-        if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
-            let is_new = |concern| {
-                matches!(
-                    concern,
-                    ProblemKind::Disk
-                        | ProblemKind::Clock
-                        | ProblemKind::Colocated
-                        | ProblemKind::Page
-                        | ProblemKind::Name
-                        | ProblemKind::Separated
-                        | ProblemKind::Backlog
-                        | ProblemKind::Ungrouped
-                        | ProblemKind::Votes
-                        | ProblemKind::Leftovers
-                        | ProblemKind::Opening
-                        | ProblemKind::Backup
-                        | ProblemKind::Power
-                        | ProblemKind::Unfetched
-                )
-            };
-            overview.attention.retain(|item| !is_new(item.concern));
-        }
+        compat::drop_unknown_problems(&mut overview, &call.headers);
         answer(&Overview { read_only, ..overview })
     }
 
@@ -253,9 +232,4 @@ fn no_content() -> Response {
 fn as_json(mut response: Response) -> Response {
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response
-}
-
-/// The major and minor version of the pinfold command that has sent a request.
-fn client_release(headers: &HeaderMap) -> Option<(u64, u64)> {
-    pinfold_base::major_minor(headers.get(USER_AGENT)?.to_str().ok()?.strip_prefix("pinfold/")?)
 }

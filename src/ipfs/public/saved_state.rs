@@ -1,6 +1,6 @@
 //! Today's traffic, which a public board remembers across restarts.
 
-use super::announce::LegacyRecords;
+use crate::compat::{LegacyPublicState, LegacyRecords};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
@@ -11,9 +11,6 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "announced";
 const FORMAT: u8 = 3;
-/// Files in formats 1 and 2 begin with [`LegacyRecords`].
-const FORMAT_WITH_RECORDS: u8 = 2;
-const FORMAT_WITHOUT_RECEIVED: u8 = 1;
 const DAY: i64 = 24 * 3_600;
 /// Less traffic than this is not worth a write to the card. Only what is sent has a daily limit.
 const WORTH_SAVING: Traffic = Traffic { sent: 1 << 20, received: 16 << 20 };
@@ -80,11 +77,11 @@ impl SavedState {
 
 impl State {
     fn decode(bytes: &[u8]) -> Option<(LegacyRecords, State)> {
-        let current = record::decode(FORMAT, bytes).map(|state| (LegacyRecords::default(), state));
-        current.or_else(|_| record::decode(FORMAT_WITH_RECORDS, bytes)).ok().or_else(|| {
-            let (records, day, sent) = record::decode(FORMAT_WITHOUT_RECEIVED, bytes).ok()?;
-            Some((records, State { day, today: Traffic { sent, received: 0 }, ..State::default() }))
-        })
+        if let Ok(state) = record::decode(FORMAT, bytes) {
+            return Some((LegacyRecords::default(), state));
+        }
+        let LegacyPublicState { records, day, sent, received } = LegacyPublicState::decode(bytes)?;
+        Some((records, State { day, today: Traffic { sent, received }, ..State::default() }))
     }
 }
 

@@ -4,13 +4,13 @@
 //! are not flushed: losing the end of the file, or all of it, only costs announcing those keys again.
 
 use super::keyspace::{region_of, Position, Region, REGIONS};
+use crate::compat::LegacyRecords;
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -57,13 +57,6 @@ impl Change {
         let body = Some(body).filter(|body| crc32fast::hash(body) == u32::from_le_bytes(*checksum))?;
         Some((record::decode(FORMAT, body).ok()?, rest))
     }
-}
-
-/// The records of releases up to 0.22, which kept a time for each key.
-#[derive(Default, Deserialize)]
-pub(in crate::public) struct LegacyRecords {
-    pub addresses: Vec<String>,
-    pub times: HashMap<Position, i64>,
 }
 
 #[derive(Clone, Default)]

@@ -18,7 +18,7 @@ mod sender;
 mod survey;
 pub(super) mod wire;
 
-pub(super) use journal::{Journal, LegacyRecords};
+pub(super) use journal::Journal;
 pub(super) use keyspace::{position_of, Position};
 
 use super::catalogue::{Announcement, ContentKey};
