@@ -227,8 +227,12 @@ impl Listeners {
     }
 
     /// Calls a function with the server of a section, if it is open.
-    pub fn with_server<T>(&self, section: &str, look: impl FnOnce(&Server) -> T) -> Option<T> {
-        self.open.lock().iter().find(|open| open.listener.section == section).map(|open| look(&open.server))
+    pub fn with_server<T>(&self, section: &str, inspect: impl FnOnce(&Server) -> T) -> Option<T> {
+        self.open
+            .lock()
+            .iter()
+            .find(|open| open.listener.section == section)
+            .map(|open| inspect(&open.server))
     }
 
     /// Where the server of a section listens; empty if it is closed.

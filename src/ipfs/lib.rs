@@ -197,7 +197,7 @@ pub trait Ipfs: Send + Sync + 'static {
         self.pin(request, progress).await.map(|()| None)
     }
     /// Pins content only if it is fully stored, fetching nothing, and returns whether it did. Nodes that
-    /// implement [`Ipfs::heed`] do not need this.
+    /// implement [`Ipfs::set_wanted_content`] do not need this.
     async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<bool> {
         Ok(false)
     }
@@ -237,7 +237,7 @@ pub trait Ipfs: Send + Sync + 'static {
         self.put_blocks(blocks).await
     }
     /// Makes later collections consult the given source for the content that the cluster keeps.
-    fn heed(&self, _wanted: Arc<dyn WantedContent>) {}
+    fn set_wanted_content(&self, _wanted: Arc<dyn WantedContent>) {}
     /// Reads one block from disk or, with `fetch`, from the network.
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes>;
     async fn repo_stat(&self) -> Result<RepoStat>;

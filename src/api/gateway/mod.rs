@@ -284,7 +284,7 @@ impl Gateway {
 
     fn refuse(refusal: AuthError) -> Response {
         let mut response = GatewayError::new(refusal.status, refusal.error.message()).response();
-        refusal.dress(&mut response);
+        refusal.apply_to(&mut response);
         response
     }
 }

@@ -271,7 +271,7 @@ impl AccessControl {
     }
 
     /// Whether everybody is asked for a password.
-    pub fn asks(&self) -> bool {
+    pub fn always_requires_login(&self) -> bool {
         self.login == LoginRule::Everyone
     }
 

@@ -116,7 +116,7 @@ impl Endpoint {
             request = request.header(CONTENT_LENGTH, body.len());
         }
         let request = request.header(HOST, self.authority()).body(Full::new(body)).map_err(|e| failed(&e))?;
-        let (mut sender, _connection) = speak(wire).await.map_err(|e| failed(&e))?;
+        let (mut sender, _connection) = http_handshake(wire).await.map_err(|e| failed(&e))?;
         let (head, body) = sender.send_request(request).await.map_err(|e| failed(&e))?.into_parts();
         let body = Limited::new(body, limit).collect().await;
         Ok((head.status, body.map_err(|e| failed(&format!("the response was cut off: {e}")))?.to_bytes()))
@@ -145,7 +145,7 @@ pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 /// Starts an HTTP client on the connection. Dropping the task closes the connection.
-pub async fn speak<B>(wire: Box<dyn Connection>) -> hyper::Result<(SendRequest<B>, smol::Task<()>)>
+pub async fn http_handshake<B>(wire: Box<dyn Connection>) -> hyper::Result<(SendRequest<B>, smol::Task<()>)>
 where
     B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {

@@ -69,7 +69,7 @@ impl Call {
 #[async_trait]
 pub trait RoutedApi: Send + Sync + Sized + 'static {
     /// Whether a `*` in `cors_allowed_origins` applies to the routes that this API shares with ipfs-cluster.
-    const HEEDS_STAR: bool;
+    const ALLOWS_WILDCARD_ORIGIN: bool;
 
     fn routes() -> &'static Routes<Self>;
     fn is_witness(&self) -> bool;
@@ -127,7 +127,7 @@ impl Middleware {
 
     /// Whether any web page open on this machine may read the routes shared with ipfs-cluster.
     pub fn is_open(&self) -> bool {
-        !self.access_control.asks() && self.cors.is_open()
+        !self.access_control.always_requires_login() && self.cors.is_open()
     }
 
     pub fn access_file(&self) -> Option<&AccessFile> {
@@ -148,7 +148,8 @@ impl Middleware {
             true => None,
             false => without_slash(&request),
         };
-        let is_ours = !A::HEEDS_STAR || route.is_some_and(|route| route.known == RouteOrigin::Pinfold);
+        let is_ours =
+            !A::ALLOWS_WILDCARD_ORIGIN || route.is_some_and(|route| route.known == RouteOrigin::Pinfold);
         let (cors, reads) = match is_ours {
             true => (&self.cors_of_named, ReadableBy::Named),
             false if self.is_open() => (&self.cors, ReadableBy::All),
@@ -167,7 +168,7 @@ impl Middleware {
                         cors.apply(&method, &request_headers, response.headers_mut());
                     }
                     let is_drive = request.uri().path().split('/').nth(1) == Some("dav");
-                    if is_drive { refusal.only_basic() } else { refusal }.dress(&mut response);
+                    if is_drive { refusal.only_basic() } else { refusal }.apply_to(&mut response);
                     return response;
                 }
             };

@@ -35,8 +35,8 @@ pub struct Route<A: 'static> {
     pub who: RouteAccess,
     pub known: RouteOrigin,
     pub on: ServedBy,
-    /// The description in the API reference.
-    pub about: &'static str,
+    /// Shown in the API reference.
+    pub description: &'static str,
     pub answer: for<'a> fn(&'a A, Call) -> BoxFuture<'a, Result<Response>>,
 }
 
@@ -47,9 +47,9 @@ impl<A> Route<A> {
     }
 }
 
-/// Makes the table of an API: `METHOD "path" Who Known On "about", |api, call| answer;` for each route.
+/// Makes the table of an API: `METHOD "path" Who Known On "description", |api, call| answer;` for each route.
 macro_rules! routes {
-    ($api:ty: $($method:ident $path:literal $who:ident $known:ident $on:ident $about:literal,
+    ($api:ty: $($method:ident $path:literal $who:ident $known:ident $on:ident $description:literal,
         |$this:pat_param, $call:pat_param| $answer:expr;)+) => {
         $crate::http::routes::Routes::new(vec![$($crate::http::routes::Route {
             method: stringify!($method),
@@ -57,7 +57,7 @@ macro_rules! routes {
             who: $crate::http::access_control::RouteAccess::$who,
             known: $crate::http::routes::RouteOrigin::$known,
             on: $crate::http::routes::ServedBy::$on,
-            about: $about,
+            description: $description,
             answer: |$this: &$api, $call: $crate::http::middleware::Call| Box::pin(async move { $answer }),
         }),+])
     };
@@ -127,10 +127,14 @@ impl<A> Routes<A> {
     pub fn documentation(&self) -> String {
         let mut page =
             String::from("| request | who | ipfs-cluster | on a witness | what |\n|---|---|---|---|---|\n");
-        for Route { method, path, who, known, on, about, .. } in self.iter() {
+        for Route { method, path, who, known, on, description, .. } in self.iter() {
             let known = if *known == RouteOrigin::IpfsCluster { "yes" } else { "no" };
             let witness = if *on == ServedBy::AllPeers { "yes" } else { "no" };
-            let _ = writeln!(page, "| `{method} {path}` | {} | {known} | {witness} | {about} |", who.name());
+            let _ = writeln!(
+                page,
+                "| `{method} {path}` | {} | {known} | {witness} | {description} |",
+                who.name()
+            );
         }
         page
     }

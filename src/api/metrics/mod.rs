@@ -272,7 +272,7 @@ impl Service for MetricsApi {
     async fn call(&self, mut request: Request) -> Response {
         if let Err(refusal) = self.access_control.admit(&mut request, RouteAccess::Reader, None).await {
             let mut response = plain(refusal.status, refusal.error.message());
-            refusal.dress(&mut response);
+            refusal.apply_to(&mut response);
             return response;
         }
         match (request.method(), request.uri().path()) {

@@ -273,7 +273,7 @@ impl Service for PinningApi {
 #[async_trait]
 impl RoutedApi for PinningApi {
     /// ipfs-cluster has this API too, but a `*` in an existing pinfold configuration was never meant for it.
-    const HEEDS_STAR: bool = false;
+    const ALLOWS_WILDCARD_ORIGIN: bool = false;
 
     fn routes() -> &'static Routes<PinningApi> {
         &ROUTES

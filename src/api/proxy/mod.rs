@@ -347,7 +347,7 @@ fn not_forwarded(error: &Error) -> Response {
 /// A refusal in Kubo's form, with its challenges.
 fn refused(refusal: AuthError) -> Response {
     let mut response = responses::refuse_with(refusal.status, refusal.error.message());
-    refusal.dress(&mut response);
+    refusal.apply_to(&mut response);
     response
 }
 
@@ -382,7 +382,7 @@ impl Service for Proxy {
             Ok(caller) => caller,
             Err(refusal) => return refused(refusal),
         };
-        if caller.is_some() || self.access_control.asks() {
+        if caller.is_some() || self.access_control.always_requires_login() {
             // These credentials were meant for us; the daemon has its own, if any.
             request.headers_mut().remove(AUTHORIZATION);
         }

@@ -25,7 +25,7 @@ impl Proxy {
         let pins = files.pins()?;
         let gc_guard = match &self.origin {
             ProxyBackend::Embedded(_) => {
-                (files.ipfs_for(&[]).await?.embedded().map(|node| node.keep_what_is_put()), None)
+                (files.ipfs_for(&[]).await?.embedded().map(|node| node.lease_all_puts()), None)
             }
             ProxyBackend::Kubo(..) => (None, Some(pins.hold_collections()?)),
         };

@@ -163,7 +163,7 @@ impl Service for Rest {
 
 #[async_trait]
 impl RoutedApi for Rest {
-    const HEEDS_STAR: bool = true;
+    const ALLOWS_WILDCARD_ORIGIN: bool = true;
 
     fn routes() -> &'static Routes<Rest> {
         &ROUTES

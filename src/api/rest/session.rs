@@ -73,7 +73,7 @@ impl Rest {
             Ok(caller) => caller,
             Err(refusal) => {
                 let mut response = self.failed(refusal.status, &refusal.error);
-                refusal.dress(&mut response);
+                refusal.apply_to(&mut response);
                 return Ok(response);
             }
         };

@@ -62,7 +62,7 @@ impl Rest {
     fn ask_for_password(&self, call: &RestCall, refusal: AuthError, problem: &str) -> Response {
         let mut response = self.failed(refusal.status, &refusal.error);
         if !is_wanted(&call.headers) {
-            refusal.dress(&mut response);
+            refusal.apply_to(&mut response);
             return response;
         }
         let title = "This link needs a password";

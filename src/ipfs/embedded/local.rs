@@ -178,7 +178,7 @@ impl EmbeddedNode {
 
     /// Protects all blocks that are put without a lease until the result is dropped. For callers that will
     /// pin blocks put by others.
-    pub fn keep_what_is_put(&self) -> super::Lease {
+    pub fn lease_all_puts(&self) -> super::Lease {
         self.node.store.open_lease()
     }
 

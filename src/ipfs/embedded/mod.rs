@@ -329,8 +329,8 @@ impl Ipfs for EmbeddedNode {
         self.node.put_blocks(self.node.store.number_of(lease)?, blocks, durability).await
     }
 
-    fn heed(&self, wanted: Arc<dyn WantedContent>) {
-        self.node.heed(wanted);
+    fn set_wanted_content(&self, wanted: Arc<dyn WantedContent>) {
+        self.node.set_wanted_content(wanted);
     }
 
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes> {

@@ -133,7 +133,7 @@ pub(super) struct Node {
     pub(super) all_repaired: Arc<Notify>,
     /// A pin or read fails after this long without progress.
     timeout: Duration,
-    /// The content that the cluster keeps; `None` until [`Node::heed`] is called.
+    /// The content that the cluster keeps; `None` until [`Node::set_wanted_content`] is called.
     wanted: Arc<RwLock<Option<Arc<dyn WantedContent>>>>,
     /// Ensures that only one collection runs at a time.
     collecting: Arc<smol::lock::Mutex<()>>,
@@ -179,7 +179,7 @@ impl Node {
     }
 
     /// Makes later collections consult `wanted` for the content that the cluster keeps.
-    pub(super) fn heed(&self, wanted: Arc<dyn WantedContent>) {
+    pub(super) fn set_wanted_content(&self, wanted: Arc<dyn WantedContent>) {
         *self.wanted.write() = Some(wanted);
     }
 

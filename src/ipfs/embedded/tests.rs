@@ -377,14 +377,14 @@ fn the_guard_is_asked_only_about_content_that_a_collection_would_drop() {
     bench.pin(pinned).unwrap();
     let list =
         List::of(WantedWhere::Elsewhere, &[surplus, pinned, absent].map(|cid| (cid, PinMode::Recursive)));
-    bench.node.heed(Arc::new(list.clone()));
+    bench.node.set_wanted_content(Arc::new(list.clone()));
     assert_eq!(bench.gc().unwrap(), [garbage].into());
     assert_eq!(*list.asked.lock(), [surplus]);
     assert_eq!(
         block_on(gc::remove(&bench.node, vec![surplus])).unwrap(),
         [(surplus, gc::RemovalOutcome::Wanted)]
     );
-    bench.node.heed(Arc::new(List { releases: true, ..list }));
+    bench.node.set_wanted_content(Arc::new(List { releases: true, ..list }));
     assert_eq!(bench.gc().unwrap(), [surplus].into());
 }
 
@@ -396,7 +396,7 @@ fn files_stay_when_the_block_of_their_folder_never_arrived() {
             ["folder", "absent", "photo"].map(|text| cid_of(1, RAW, text.as_bytes()));
         block_on(bench.node.store.put(vec![(photo, "photo".into())], Durability::Flushed)).unwrap();
         let list = List { files: vec![absent, photo], ..List::of(place, &[(folder, PinMode::Recursive)]) };
-        bench.node.heed(Arc::new(list.clone()));
+        bench.node.set_wanted_content(Arc::new(list.clone()));
         bench.gc().unwrap();
         list.make_room(&bench);
         assert!(bench.has(&photo), "{place:?}");
@@ -416,7 +416,7 @@ fn what_the_peer_is_to_hold_stays_without_a_pin_and_only_a_full_store_drops_a_re
     block_on(bench.node.store.put(blocks.clone(), Durability::Flushed)).unwrap();
     let wanted = [(part, PinMode::Recursive), (whole, PinMode::Recursive), (direct, PinMode::Direct)];
     let list = List { releases: true, ..List::of(WantedWhere::Here, &wanted) };
-    bench.node.heed(Arc::new(list.clone()));
+    bench.node.set_wanted_content(Arc::new(list.clone()));
     let removed = bench.gc().unwrap();
     assert!(!removed.is_empty() && !bench.has(&free));
     List { releases: false, ..list.clone() }.make_room(&bench);
@@ -450,7 +450,7 @@ fn after_damage_a_collection_keeps_what_is_left_of_wanted_content() {
         std::fs::remove_file(bench.folder.path().join("data.mdb")).unwrap();
 
         let bench = bench.restart();
-        bench.node.heed(Arc::new(List::of(WantedWhere::Here, &[(root, PinMode::Recursive)])));
+        bench.node.set_wanted_content(Arc::new(List::of(WantedWhere::Here, &[(root, PinMode::Recursive)])));
         assert_eq!(bench.gc().ok(), (!loses_root).then(|| [garbage].into()));
         assert!(bench.has(&leaves[0].0) && bench.has(if loses_root { &leaves[1].0 } else { &root }));
     }

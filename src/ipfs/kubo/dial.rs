@@ -93,7 +93,7 @@ impl Dialer {
     }
 
     /// Reports a failed address. If it was the preferred one, the next takes its place.
-    pub fn blame(&self, target: &DialTarget) {
+    pub fn report_failure(&self, target: &DialTarget) {
         let at = self.targets.iter().position(|t| t == target).unwrap_or(0);
         let next = (at + 1) % self.targets.len();
         let _ = self.first.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -273,10 +273,10 @@ mod unit {
     fn an_address_that_misbehaves_makes_way() {
         let dialer = dialer(&["/ip4/127.0.0.1/tcp/1".into(), "/ip4/127.0.0.1/tcp/2".into()]);
         let first = dialer.current().clone();
-        dialer.blame(&first);
+        dialer.report_failure(&first);
         assert_ne!(*dialer.current(), first);
         // A second complaint about the same address must not bring it back.
-        dialer.blame(&first);
+        dialer.report_failure(&first);
         assert_ne!(*dialer.current(), first);
     }
 }

@@ -175,7 +175,7 @@ impl Client {
             }
             None => {
                 // Fail over after a timeout too: another address may still answer.
-                self.dialer.blame(self.dialer.current());
+                self.dialer.report_failure(self.dialer.current());
                 Err(self.silent(path, limit))
             }
         }
@@ -245,7 +245,7 @@ impl Client {
                     connection = self.connect().await?;
                 }
                 Err(error) => {
-                    self.dialer.blame(&connection.target);
+                    self.dialer.report_failure(&connection.target);
                     return Err(self.broken(path, &error));
                 }
             }

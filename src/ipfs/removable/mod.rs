@@ -81,7 +81,7 @@ struct Inner {
     state: Mutex<State>,
     /// Closed at each change of the state.
     changes: Mutex<Vec<async_channel::Sender<()>>>,
-    /// Passed to [`Ipfs::heed`] on each newly opened node.
+    /// Passed to [`Ipfs::set_wanted_content`] on each newly opened node.
     wanted: Mutex<Option<Arc<dyn WantedContent>>>,
     /// Where each node reports damage.
     listener: Mutex<Option<DamageSender>>,
@@ -173,7 +173,7 @@ impl RemovableNode {
 }
 
 /// Checks that the store is present at this location, without opening it.
-pub fn look(location: &StoreLocation) -> Result<()> {
+pub fn check_present(location: &StoreLocation) -> Result<()> {
     mark::examine(location).map(drop)
 }
 
@@ -316,7 +316,7 @@ impl Inner {
             );
         }
         if let Some(wanted) = self.wanted.lock().clone() {
-            node.heed(wanted);
+            node.set_wanted_content(wanted);
         }
         if let Some(listener) = self.listener.lock().clone() {
             node.report_damage_to(listener);
@@ -391,7 +391,7 @@ impl Inner {
             Ok(false) => return gone(format!("the disk with the blocks is no longer mounted at {shown}")),
             Err(error) => return gone(format!("cannot check {shown}: {error}")),
         }
-        Some(match (mounts::health(&self.location.blocks), store.trouble()) {
+        Some(match (mounts::health(&self.location.blocks), store.fatal_error()) {
             (MountHealth::Dead, _) => DiskProbe::Gone(shut_down(&self.location)),
             (MountHealth::ReadOnly, _) => DiskProbe::ReadOnly,
             (MountHealth::Well, Some(error)) => DiskProbe::Doubtful(error),
@@ -532,7 +532,7 @@ impl Ipfs for RemovableNode {
     }
 
     fn report_damage_to(&self, listener: DamageSender) {
-        // Under the state's lock, as in `heed`.
+        // Under the state's lock, as in `set_wanted_content`.
         let state = self.0.state.lock();
         *self.0.listener.lock() = Some(listener.clone());
         if let Some(node) = &state.node {
@@ -574,13 +574,13 @@ impl Ipfs for RemovableNode {
         self.writable()?.put_blocks_under(lease, blocks, durability).await
     }
 
-    fn heed(&self, wanted: Arc<dyn WantedContent>) {
+    fn set_wanted_content(&self, wanted: Arc<dyn WantedContent>) {
         // Hold the state's lock, so that a node opened concurrently gets this either here or in
         // `set_available`.
         let state = self.0.state.lock();
         *self.0.wanted.lock() = Some(wanted.clone());
         if let Some(node) = &state.node {
-            node.heed(wanted);
+            node.set_wanted_content(wanted);
         }
     }
 

@@ -74,7 +74,7 @@ impl AuthError {
     }
 
     /// Adds the error's headers to a response, and the user for the access log.
-    pub fn dress(self, response: &mut Response) {
+    pub fn apply_to(self, response: &mut Response) {
         if self.status == StatusCode::TOO_MANY_REQUESTS {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }

@@ -194,7 +194,7 @@ pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> 
         totals: call.flag("stats", false),
         roots: Vec::new(),
         stats: Stats { blocks: 0, bytes: 0 },
-        _lease: pin.then(|| embedded.keep_what_is_put()),
+        _lease: pin.then(|| embedded.lease_all_puts()),
     };
     let lines = stream::try_unfold(import, |mut import| async move {
         Ok::<_, Error>(import.next().await?.map(|line| (line, import)))

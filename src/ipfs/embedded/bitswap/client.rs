@@ -263,7 +263,7 @@ impl Client {
     }
 
     /// Removes a waiter. If it was the last, cancels the want at every peer.
-    pub fn unwait(&mut self, cid: &Cid, waiter: WaiterId) {
+    pub fn remove_waiter(&mut self, cid: &Cid, waiter: WaiterId) {
         let Some(want) = self.wants.get_mut(cid) else { return };
         want.waiters.retain(|(id, _)| *id != waiter);
         if want.waiters.is_empty() {
@@ -741,12 +741,12 @@ mod tests {
         let cid = raw_cid(b"1");
         let ((one, _r1), (two, _r2)) = (bench.want(cid), bench.want(cid));
         assert_eq!(bench.told(&a).len(), 1, "one want for two waiters");
-        bench.client.unwait(&cid, one);
+        bench.client.remove_waiter(&cid, one);
         assert_eq!(bench.told(&a), []);
-        bench.client.unwait(&cid, two);
+        bench.client.remove_waiter(&cid, two);
         assert_eq!(bench.told(&a), [(cid, None)]);
         let (three, _r3) = bench.want(cid);
-        bench.client.unwait(&cid, three);
+        bench.client.remove_waiter(&cid, three);
         assert_eq!(bench.told(&a), [], "want and cancel between two messages: nothing to say");
         assert!(bench.client.peers[&a].told.is_empty(), "nothing kept");
     }

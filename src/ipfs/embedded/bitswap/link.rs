@@ -237,9 +237,9 @@ impl Shared {
         Ok(())
     }
 
-    pub(super) fn unwait(&self, cid: &Cid, waiter: WaiterId) {
+    pub(super) fn remove_waiter(&self, cid: &Cid, waiter: WaiterId) {
         let mut state = self.state.lock();
-        state.client.unwait(cid, waiter);
+        state.client.remove_waiter(cid, waiter);
         state.wake();
     }
 

@@ -215,7 +215,7 @@ struct WantGuard<'a> {
 
 impl Drop for WantGuard<'_> {
     fn drop(&mut self) {
-        self.shared.unwait(&self.cid, self.id);
+        self.shared.remove_waiter(&self.cid, self.id);
     }
 }
 

@@ -206,7 +206,7 @@ struct Shared {
     config: StoreConfig,
     folder: Arc<DirHandle>,
     /// The first write error other than a full disk.
-    trouble: Mutex<Option<Error>>,
+    fatal_error: Mutex<Option<Error>>,
     collection: Mutex<Option<CollectionProgress>>,
     /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it
     /// every minute, which must not wake the disk.
@@ -263,7 +263,7 @@ impl BlockStore {
             losses: LossTracker::load(&tables)?,
             tables,
             folder: dir,
-            trouble: Mutex::default(),
+            fatal_error: Mutex::default(),
             collection: Mutex::default(),
             incident: OnceLock::new(),
             index,
@@ -450,8 +450,8 @@ impl BlockStore {
 
     /// An error that requires reopening the store: a damaged index, or a write failure other than a full
     /// disk.
-    pub fn trouble(&self) -> Option<Error> {
-        self.shared.trouble().or_else(|| self.shared.tables.refused())
+    pub fn fatal_error(&self) -> Option<Error> {
+        self.shared.fatal_error().or_else(|| self.shared.tables.refused())
     }
 
     /// The configured limit, or else the size to which the store could grow with the current free space.
@@ -612,12 +612,12 @@ impl Shared {
     /// Records the first I/O error. A full disk does not count.
     fn record_write_error(&self, error: &Error) {
         if error.kind() == pinfold_base::Kind::Io {
-            self.trouble.lock().get_or_insert_with(|| error.clone());
+            self.fatal_error.lock().get_or_insert_with(|| error.clone());
         }
     }
 
-    fn trouble(&self) -> Option<Error> {
-        self.trouble.lock().clone().or_else(|| self.index.damage())
+    fn fatal_error(&self) -> Option<Error> {
+        self.fatal_error.lock().clone().or_else(|| self.index.damage())
     }
 
     fn find(&self, hash: &Hash) -> Result<Option<Entry>> {

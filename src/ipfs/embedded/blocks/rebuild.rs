@@ -152,7 +152,7 @@ pub(super) fn check(tables: &Tables, with_legacy: bool, progress: &OpeningProgre
 
 impl BlockStore {
     /// Verifies `data.mdb`; call this before relying on the absence of a row. Damage is reported through
-    /// [`BlockStore::trouble`], which gets the store reopened.
+    /// [`BlockStore::fatal_error`], which gets the store reopened.
     pub(crate) fn verify_index(&self) -> Result<()> {
         let index = &self.shared.index;
         let check = check(&self.shared.tables, index.is_migrating(), &OpeningProgress::default());

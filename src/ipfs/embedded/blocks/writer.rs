@@ -215,7 +215,7 @@ impl BlockWriter {
             }
         }
         self.commit_quietly();
-        super::rebuild::note_closed(&self.shared.folder, self.shared.trouble().is_some());
+        super::rebuild::note_closed(&self.shared.folder, self.shared.fatal_error().is_some());
     }
 
     /// Flushes, and replies to every put in the group.

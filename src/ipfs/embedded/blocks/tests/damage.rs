@@ -115,7 +115,7 @@ fn a_changed_row_of_the_legacy_index_is_noticed_and_costs_no_block() {
         }
         assert_eq!(block_on(store.migrate()).unwrap_err().kind(), Kind::Corrupt);
         assert_eq!(store.verify_index().unwrap_err().kind(), Kind::Corrupt);
-        assert!(store.trouble().is_some(), "its owner opens it again");
+        assert!(store.fatal_error().is_some(), "its owner opens it again");
         drop(store);
         let store = BlockStore::open(config(folder.path())).unwrap();
         assert_eq!(unreadable(&store), [0; 0]);
@@ -266,7 +266,7 @@ fn a_lookup_in_a_damaged_file_fails_and_stops_all_removals() {
         let store = BlockStore::open(config(folder.path())).unwrap();
         edit(&files_with(folder.path(), extension)[0], |bytes| bytes.fill(0));
         assert_eq!(store.size(&blocks()[0].0).unwrap_err().kind(), Kind::Corrupt);
-        assert!(store.trouble().is_some(), "its owner opens it again");
+        assert!(store.fatal_error().is_some(), "its owner opens it again");
         assert_eq!(remove(&store, &blocks()[69..]).unwrap_err().kind(), Kind::Corrupt);
         drop(store);
         assert_holds_exactly(&BlockStore::open(config(folder.path())).unwrap(), &blocks());
