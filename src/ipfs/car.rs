@@ -164,7 +164,8 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> CarReader<S> {
         let number = |at: usize| frame.get(at..at + 8).map_or(0, |mut bytes| bytes.get_u64_le());
         let (offset, size) = (number(16), number(24));
         let padding = offset.checked_sub(pragma + V2_HEADER as u64).filter(|n| *n <= MAX_PADDING);
-        let padding = padding.ok_or_else(|| Error::invalid("invalid header: data at an impossible place"))?;
+        let padding =
+            padding.ok_or_else(|| Error::invalid("invalid header: the data offset is out of range"))?;
         self.take(padding as usize).await?;
         self.left = Some(size);
         Ok(())

@@ -107,7 +107,7 @@ impl DavCall {
             return;
         }
         if let Err(error) = Box::pin(self.files.continue_deleted(placed.entry.id, upload)).await {
-            log::warn!(target: "restapi", "a file does not continue the versions of the one that had its name: {error}");
+            log::warn!(target: "restapi", "cannot carry over the versions of a deleted file to its replacement: {error}");
         }
     }
 

@@ -7,6 +7,7 @@
 use super::query::decode;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -91,7 +92,7 @@ async fn write(path: PathBuf, waiting: async_channel::Receiver<String>, lost: Ar
             last_warning = Some(Instant::now());
             lost.fetch_sub(missing, Ordering::Relaxed);
             let why = written.err().map_or_else(|| "the disk is too slow".to_owned(), |e| e.to_string());
-            log::warn!("{missing} lines of the access log {} were lost: {why}", path.display());
+            log::warn!("lost {} of the access log {}: {why}", counted(missing, "line"), path.display());
         }
     }
 }

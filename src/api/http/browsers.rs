@@ -121,7 +121,7 @@ impl AllowedOrigins<'_> {
             return Ok(());
         }
         Err(Error::forbidden(format!(
-            "the web page {} may not send {method} requests here: if it is meant, allow it with cors_allowed_origins and \
+            "the web page {} may not send {method} requests here: if you trust it, allow it with cors_allowed_origins and \
              cors_allowed_methods of the API's section",
             shown(&origin)
         )))
@@ -146,8 +146,8 @@ impl AllowedOrigins<'_> {
             return Ok(());
         }
         Err(Error::forbidden(format!(
-            "the web page {} may not read this: if it is meant, name its origin in cors_allowed_origins of the API's \
-             section; \"*\" names nobody here",
+            "the web page {} may not read this: if you trust it, name its origin in cors_allowed_origins of the API's \
+             section; \"*\" does not apply here",
             shown(origin)
         )))
     }

@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_config::HttpLimits;
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -290,7 +291,11 @@ impl Server {
         };
         if !smol::future::or(quiet, late).await {
             let left = self.connections();
-            log::warn!("{}: closed {left} connections after {limit:?}", self.shared.service.name());
+            log::warn!(
+                "{}: closed {} after {limit:?}",
+                self.shared.service.name(),
+                counted(left, "connection")
+            );
         }
     }
 }

@@ -22,7 +22,9 @@ impl Rest {
 
     pub(super) async fn saved_files(&self, call: &RestCall) -> Result<Response> {
         let Some((folder, number)) = call.query.get("folder").zip(call.query.number("number")?) else {
-            return Err(Error::invalid("no backup is named: add its `folder` and `number`"));
+            return Err(Error::invalid(
+                "the request does not say which backup: add its `folder` and `number`",
+            ));
         };
         let at = BackupPath {
             folder: folder.to_owned(),

@@ -167,7 +167,7 @@ impl Rest {
         let is_demanded = into.is_some() || merge || !call.principal.is_admin();
         let is_fit = !options.archive && !options.no_pin && options.pin.expire_at.is_none();
         if is_demanded && !is_fit {
-            return Err(Error::invalid("a CAR archive, or what expires or is not pinned, cannot go into a folder: add it without naming one"));
+            return Err(Error::invalid("CAR archives, and uploads that expire or are not pinned, cannot go into a folder: add them without naming one"));
         }
         if !(is_demanded
             || is_fit

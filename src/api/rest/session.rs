@@ -90,7 +90,9 @@ impl Rest {
         let caller = call.caller.as_ref().filter(|caller| caller.is_person());
         let caller = caller.ok_or_else(|| Error::invalid("nobody is signed in"))?;
         let ended = match (switch(call, "everywhere")?, caller.session()) {
-            _ if self.cluster.local().is_witness() => Err(Error::conflict("a witness cannot record that")),
+            _ if self.cluster.local().is_witness() => {
+                Err(Error::conflict("a witness cannot revoke sessions"))
+            }
             (true, _) => self.cluster.accounts().sign_out_everywhere(&caller.name()).await,
             (false, Some((id, expires))) => {
                 self.cluster.accounts().sign_out(&caller.name(), id, expires).await

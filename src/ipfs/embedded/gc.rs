@@ -20,6 +20,7 @@ use cid::Cid;
 use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_base::types::PinMode;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -150,7 +151,7 @@ pub(super) async fn collect_every(node: &Node, interval: Duration) {
         };
         match removed.await {
             Ok(0) => {}
-            Ok(removed) => log::info!("garbage collection: {removed} blocks removed"),
+            Ok(removed) => log::info!("garbage collection: {} removed", counted(removed, "block")),
             Err(error) => log::warn!("garbage collection: {error}"),
         }
     }

@@ -523,7 +523,9 @@ impl Node {
             let _ = done.send(result).await;
         })
         .detach();
-        let ended = async { ended.recv().await.map_err(|_| Error::internal("a collection was lost"))? };
+        let ended = async {
+            ended.recv().await.map_err(|_| Error::internal("garbage collection ended without a result"))?
+        };
         runtime::timeout(FULL_STORE_TIMEOUT, "", ended).await.is_ok()
     }
 
@@ -602,8 +604,9 @@ impl Node {
             let failed = match gc::collect(&node, wanted, gc::PartialContent::Keep, sender.clone()).await {
                 Ok(left) if left < UNRECLAIMED_THRESHOLD => return,
                 Ok(left) => Error::full(format!(
-                    "{} MiB of what was removed still take up space: what is kept lies between it, and there is no room to \
-                     copy that. Free some space on the disk and collect garbage again (ipfs gc)",
+                    "{} MiB of what was removed still take up space: the blocks around it must be copied \
+                     first, and there is no room for that. Free some space on the disk and collect garbage \
+                     again (ipfs gc)",
                     left >> 20
                 )),
                 Err(error) => error,

@@ -101,7 +101,7 @@ impl CborReader<'_> {
         while !self.at_break()? {
             let piece = self.head()?;
             if piece.major != head.major || piece.info == INDEFINITE {
-                return Err(bad("a string of pieces with something else in it"));
+                return Err(bad("an invalid chunk in an indefinite-length string"));
             }
             all.extend_from_slice(&self.take(piece.argument)?);
         }
@@ -131,7 +131,7 @@ impl CborReader<'_> {
             self.budget.take(depth + 1)?;
             let key = self.head()?;
             if key.major != 3 {
-                return Err(bad("a map with a key that is no text"));
+                return Err(bad("a map key that is not a string"));
             }
             let name = text(&self.bytes(&key)?)?;
             let value = self.value(depth + 1)?;
@@ -144,7 +144,7 @@ impl CborReader<'_> {
     fn link(&mut self) -> Result<Value> {
         let head = self.head()?;
         if head.major != 2 || head.info == INDEFINITE {
-            return Err(bad("a link that is no byte string"));
+            return Err(bad("a link that is not a byte string"));
         }
         let bytes = self.take(head.argument)?;
         // The leading zero is multibase's mark for plain binary.
@@ -154,7 +154,7 @@ impl CborReader<'_> {
 }
 
 fn text(bytes: &[u8]) -> Result<String> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| bad("a text that is not UTF-8"))
+    String::from_utf8(bytes.to_vec()).map_err(|_| bad("a string that is not UTF-8"))
 }
 
 fn simple(head: &ItemHeader) -> Result<Value> {

@@ -71,7 +71,7 @@ impl JsonReader<'_> {
             b't' => self.word("true", Value::Bool(true)),
             b'f' => self.word("false", Value::Bool(false)),
             b'n' => self.word("null", Value::Null),
-            _ => Err(bad("neither an object, a list, a text, a number, true, false nor null", self.at)),
+            _ => Err(bad("expected a JSON value", self.at)),
         }
     }
 
@@ -100,7 +100,7 @@ impl JsonReader<'_> {
                 self.at += 1;
                 return Ok(Value::List(items));
             }
-            self.expect(b',', "a list goes on without a comma")?;
+            self.expect(b',', "a missing comma in a list")?;
         }
     }
 
@@ -113,18 +113,18 @@ impl JsonReader<'_> {
         }
         loop {
             if self.peek()? != b'"' {
-                return Err(bad("a name must be a text", self.at));
+                return Err(bad("a key must be a string", self.at));
             }
             self.budget.take(depth + 1)?;
             let name = self.string()?;
-            self.expect(b':', "a name without a colon")?;
+            self.expect(b':', "a key without a colon")?;
             let value = self.value(depth + 1)?;
             put(&mut entries, &mut seen, name, value)?;
             if self.peek()? == b'}' {
                 self.at += 1;
                 return if self.dag { special(entries) } else { Ok(Value::Map(entries)) };
             }
-            self.expect(b',', "an object goes on without a comma")?;
+            self.expect(b',', "a missing comma in an object")?;
         }
     }
 
@@ -160,14 +160,14 @@ impl JsonReader<'_> {
                 Some(b'"') => {
                     self.at += 1;
                     let from = self.at;
-                    return String::from_utf8(out).map_err(|_| bad("a text that is not UTF-8", from));
+                    return String::from_utf8(out).map_err(|_| bad("a string that is not UTF-8", from));
                 }
                 Some(b'\\') => {
                     self.at += 1;
                     let c = self.escape()?;
                     out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                 }
-                Some(_) => return Err(bad("a control character in a text", self.at)),
+                Some(_) => return Err(bad("a control character in a string", self.at)),
             }
         }
     }

@@ -154,7 +154,7 @@ impl Dialer {
         let stream = runtime::Socket::new(stream).map_err(why)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|e| Error::invalid(format!("{host:?} is no name for a certificate: {e}")))?;
+            .map_err(|e| Error::invalid(format!("{host:?} is not a valid name for a certificate: {e}")))?;
         Ok(Box::new(tls.connect(name, stream).await.map_err(why)?))
     }
 }

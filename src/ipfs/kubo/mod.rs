@@ -61,6 +61,7 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::authorization::authorization;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_base::types::PinMode;
 use pinfold_config::IpfsHttpConfig;
 use serde::de::DeserializeOwned;
@@ -308,9 +309,9 @@ fn explain_timeout(cid: &Cid, blocks: u64, limit: Duration, error: Error) -> Err
              {cid} arrived. No node that the IPFS daemon can reach seems to have it: start or connect one that does"
         )),
         (Kind::Timeout, blocks) => Error::timeout(format!(
-            "no progress for {limit} (ipfs_connector.ipfshttp.pin_timeout) after {blocks} blocks of {cid}: the node \
-             with the others disconnected, or no node has all of it. What arrived is kept, and the next attempt \
-             continues from there"
+            "no progress for {limit} (ipfs_connector.ipfshttp.pin_timeout) after {} of {cid}: the node \
+             with the rest disconnected, or no node has all of it. What arrived is kept, and the next attempt \
+             continues from there", counted(blocks, "block")
         )),
         _ => error,
     }

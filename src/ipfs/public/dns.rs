@@ -97,7 +97,7 @@ async fn ask_with(server: SocketAddr, name: &str, edns: Option<OPT<'_>>) -> Resu
     let query = query.build_bytes_vec().map_err(malformed)?;
     let mut answer = exchange(None, server, &query).await?;
     if answer.len() < HEADER || !answer.starts_with(&id) {
-        return Err(Error::corrupt(format!("{server} answered another question")));
+        return Err(Error::corrupt(format!("{server} sent an answer that does not match the query")));
     }
     if header_buffer::has_flags(&answer, PacketFlag::TRUNCATION).map_err(malformed)? {
         let (mut stream, mut length) =

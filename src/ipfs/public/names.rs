@@ -155,7 +155,7 @@ impl PublicNode {
     pub async fn publish(&self, name: &PeerId, record: Vec<u8>) -> Result<()> {
         match self.store(name, record).count().await {
             0 => Err(Error::unavailable(
-                "no node of the public network took the record: check the Internet connection and the clock",
+                "no node of the public network accepted the record: check the Internet connection and the clock",
             )),
             _ => Ok(()),
         }

@@ -247,7 +247,7 @@ impl WebClient {
         if !host.pause_left().is_zero() {
             let left = host.pause_left().as_secs() + 1;
             return Err(Error::unavailable(format!(
-                "{base} is overloaded, and is left alone for another {left} s"
+                "{base} is overloaded, and will not be asked for another {left} s"
             )));
         }
         let (agent, guard, (sender, receiver)) = (self.agent.clone(), self.guard.clone(), oneshot::channel());
@@ -261,7 +261,7 @@ impl WebClient {
             let _ = sender.send(answer.and_then(|answer| read(WebResponse { received, ..answer })));
         };
         spawn_thread(work)?;
-        receiver.await.map_err(|_| Error::internal("a request was lost"))?.context(base)
+        receiver.await.map_err(|_| Error::internal("an HTTP request ended without a result"))?.context(base)
     }
 
     fn host(&self, base: &str) -> Arc<HostLimits> {

@@ -123,7 +123,7 @@ impl<'a> LinkScanner<'a> {
         while !self.at_break()? {
             match self.head()? {
                 (same, Some(length)) if same == major => self.take(length)?,
-                _ => return Err(bad("a string of pieces with something else in it")),
+                _ => return Err(bad("an invalid chunk in an indefinite-length string")),
             };
         }
         Ok(())
@@ -167,7 +167,7 @@ impl<'a> LinkScanner<'a> {
     }
 
     fn link(&mut self) -> Result<()> {
-        let (2, Some(len)) = self.head()? else { return Err(bad("a link that is no byte string")) };
+        let (2, Some(len)) = self.head()? else { return Err(bad("a link that is not a byte string")) };
         // The leading zero is multibase's mark for plain binary.
         let cid = self.take(len)?.strip_prefix(&[0]).ok_or_else(|| bad("a link without its leading zero"))?;
         if self.links.len() >= MAX_LINKS {

@@ -67,7 +67,7 @@ impl Node {
             DataType::Symlink => {
                 let target = unixfs.data.unwrap_or_default();
                 if target.len() > MAX_TARGET {
-                    return Err(Error::corrupt("a symbolic link with an impossible target"));
+                    return Err(Error::corrupt("a symbolic link with an invalid target"));
                 }
                 Node::Symlink(Vec::from(target).into())
             }
@@ -266,9 +266,7 @@ fn shard_links(
                 Node::Shard(node, form) if stack.len() < MAX_DEPTH * 8 => {
                     stack.push((node.links.into_iter(), form));
                 }
-                _ => {
-                    return Err(Error::corrupt(format!("block {}: no shard where one is expected", link.cid)))
-                }
+                _ => return Err(Error::corrupt(format!("block {}: expected a folder shard", link.cid))),
             }
         }
         Ok(None)

@@ -145,7 +145,7 @@ impl Upload {
             return Ok(());
         }
         Err(Error::too_large(format!(
-            "{count} more bytes are too many: the upload was announced with {} bytes, of which {left} are missing",
+            "this part has too many bytes ({count}): the upload has a declared length of {}, with {left} left to send",
             self.length
         )))
     }

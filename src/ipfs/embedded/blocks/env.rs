@@ -214,7 +214,7 @@ fn open_tables(env: &Env<WithoutTls>) -> Result<([Table; 7], Table)> {
     });
     match made.map_err(&error)? {
         CommitOrAbort::Commit(tables) => Ok(tables),
-        CommitOrAbort::Abort(()) => Err(Error::internal("a table was not made")),
+        CommitOrAbort::Abort(()) => Err(Error::internal("a table of the block index was not created")),
     }
 }
 

@@ -634,7 +634,7 @@ impl Shared {
 
     /// A block's entry and its unchecked bytes; no bytes when the disk keeps failing to return them.
     fn read(&self, hash: &Hash) -> Result<Option<(Entry, Option<Bytes>)>> {
-        let mut last = Err(Error::io("a block moves about"));
+        let mut last = Err(Error::io("a block kept moving while it was being read"));
         for _ in 0..READ_ATTEMPTS {
             let Some(entry) = self.find(hash)? else { return Ok(None) };
             let at = entry.record.at;

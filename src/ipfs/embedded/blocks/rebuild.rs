@@ -88,7 +88,9 @@ pub(super) fn open_index(
             }
             let fault =
                 report.faults.into_iter().next().or(check.verdict().err().map(|error| error.to_string()));
-            let fault = fault.or((!pages.is_native()).then(|| "it is of another word size".to_owned()));
+            let fault = fault
+                .or((!pages.is_native())
+                    .then(|| "it was written by a system with another word size".to_owned()));
             if fault.is_some() {
                 pins = intact_pins(&pages, progress);
             }

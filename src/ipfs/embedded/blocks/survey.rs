@@ -13,6 +13,7 @@ use crate::embedded::pins::mode_of;
 use crate::unixfs::hash;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::text::counted;
 use pinfold_state::store::pages::PageFile;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -119,7 +120,10 @@ impl StoreSurvey {
         }
         for (number, (account, bytes, blocks)) in &self.segments {
             match account {
-                None => wrong.push(format!("block file {number} has {blocks} blocks and no account")),
+                None => wrong.push(format!(
+                    "block file {number} has {} but no usage record",
+                    counted(blocks, "block")
+                )),
                 Some(stated) if (stated.bytes, stated.blocks) != (*bytes, *blocks) => wrong.push(format!(
                     "block file {number} should have {} blocks of {} bytes, but has {blocks} of {bytes}",
                     stated.blocks, stated.bytes

@@ -350,7 +350,7 @@ impl Graph {
         let node = nodes.create(&name)?;
         nodes.add_child(parent, node);
         if let Err(error) = self.add_links(board, node, link, &block) {
-            log::warn!(target: "public", "what {} links to cannot be served: {error}", link.cid);
+            log::warn!(target: "public", "cannot serve the blocks that {} links to: {error}", link.cid);
         }
         Ok(())
     }
@@ -413,7 +413,7 @@ impl Nodes {
         let node = self.created;
         self.created = node
             .checked_add(1)
-            .ok_or_else(|| Error::corrupt("the list of public blocks has run out of numbers"))?;
+            .ok_or_else(|| Error::corrupt("the list of public blocks has run out of ids"))?;
         self.names.insert(Row { key: self.key_of(name), owner: node, value: name });
         self.kept.increment(node);
         self.blocks.served.write().increment(node);

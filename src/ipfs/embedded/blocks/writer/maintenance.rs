@@ -105,7 +105,9 @@ impl BlockWriter {
         let account = self.shared.account_in(&self.shared.tables.read()?, self.segment.number)?;
         if policy.is_worth_copying(&account, self.end) {
             match self.roll() {
-                Err(error) if error.kind() == Kind::Full => log::debug!("no new block file: {error}"),
+                Err(error) if error.kind() == Kind::Full => {
+                    log::debug!("cannot start a new block file: {error}")
+                }
                 rolled => {
                     rolled?;
                     self.commit()?;
