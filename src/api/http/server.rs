@@ -43,7 +43,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-/// Maximum number of connections across all of a server's sockets. Each costs about 20 kB while it is busy.
+/// Maximum number of connections across all of a server's sockets. Each costs about 20 kB while it is busy,
+/// plus [`TLS_READ_BUFFER`] if it uses TLS.
 pub const MAX_CONNECTIONS: usize = 512;
 /// Maximum number of connections from one non-loopback address.
 pub const MAX_PER_ADDRESS: usize = 128;
