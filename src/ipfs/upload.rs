@@ -2,7 +2,7 @@
 //!
 //! Blocks are written in the order in which they arrive, and none before its hash has been checked.
 
-use crate::unixfs::hash::HASHING_THREADS;
+use crate::unixfs::hash::{HASHING_THREADS, MIN_THREAD_BYTES};
 use crate::{Block, Durability, Ipfs, Lease};
 use futures::future::{try_join, try_join_all};
 use futures::stream::{BoxStream, TryStreamExt as _};
@@ -13,8 +13,6 @@ use std::time::{Duration, Instant};
 
 /// Batches that are being hashed or written while the next one arrives, if the memory budget has room.
 const BATCHES_IN_PROGRESS: usize = 2;
-/// Hashing fewer bytes than this is not worth a switch to another thread.
-const MIN_THREAD_BYTES: usize = 32 << 10;
 /// A shorter batch is probably the last. Flushing it at once saves a second request to the store.
 const SHORT_BATCH_BYTES: usize = 128 << 10;
 /// How long a flush should take at most. Raft's own flushes may have to wait for it on the same disk.

@@ -31,6 +31,8 @@ pub const SHA2_512: u64 = 0x13;
 pub const MAX_INLINE: usize = 64;
 /// How many threads hash for one transfer: a Pi has four cores.
 pub(crate) const HASHING_THREADS: usize = 4;
+/// Hashing fewer bytes than this is not worth a switch to another thread.
+pub(crate) const MIN_THREAD_BYTES: usize = 32 << 10;
 /// Shortest digest that is trusted, bytes; longer ones may be cut to it.
 const MIN_DIGEST: usize = 20;
 /// Base of the BLAKE2b multihash codes; add the digest length in bytes.

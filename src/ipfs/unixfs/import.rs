@@ -5,7 +5,7 @@
 //! copied once, from the caller's slice into the buffer that becomes the block.
 
 use super::chunk::{ChunkSplitter, Chunker};
-use super::hash::{DAG_PB, HASHING_THREADS, RAW};
+use super::hash::{DAG_PB, HASHING_THREADS, MIN_THREAD_BYTES, RAW};
 use super::layout::{give, make_node, BlockOutput, TreeBuilder};
 use super::node::{Attributes, DataType, PbNode, UnixFs, MAX_TARGET};
 use super::options::{ImportOptions, Layout};
@@ -18,9 +18,6 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use smol::Task;
 use std::collections::VecDeque;
-
-/// A chunk below this is hashed at once; sending it to another thread would cost more.
-const HASH_INLINE: usize = 32 * 1024;
 
 /// Builds one file's DAG from pushed bytes.
 pub struct FileImporter {
@@ -132,7 +129,7 @@ impl FileImporter {
         self.scanned = 0;
         self.leaves += 1;
         let (options, head) = (self.options.clone(), self.head);
-        if chunk.len() < HASH_INLINE && self.hashing.is_empty() {
+        if chunk.len() < MIN_THREAD_BYTES && self.hashing.is_empty() {
             let leaf = make_leaf(&options, head, chunk)?;
             return self.emit(leaf, sink).await;
         }
