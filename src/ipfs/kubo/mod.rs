@@ -44,6 +44,7 @@ mod tests;
 
 use crate::damage::DamageReporter;
 use crate::unixfs::{self, hash, BlockGetter};
+use crate::upload::verify_all;
 use crate::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, NodeRun, PinProgress, PinTask, RepoFacts, RepoStat};
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
@@ -453,9 +454,7 @@ impl Ipfs for Kubo {
     }
 
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()> {
-        for block in &blocks {
-            block.verify()?;
-        }
+        let blocks = verify_all(blocks).await?;
         self.must_have_room().await?;
         self.space.take(blocks.iter().map(|block| block.data.len() as u64).sum());
         for batch in upload::batches(&blocks) {
