@@ -336,8 +336,15 @@ impl Segment {
 
     /// Drops a record from the page cache, so that the next read of it comes from the disk.
     pub(super) fn evict(&self, hash: &Hash, at: BlockLocation) {
-        let pages = pages_of(hash, at);
-        let _ = fadvise(&self.file, pages.start, NonZeroU64::new(pages.end - pages.start), Advice::DontNeed);
+        self.evict_range(pages_of(hash, at));
+    }
+
+    pub(super) fn evict_range(&self, range: Range<u64>) {
+        // To `fadvise`, a length of zero means the rest of the file.
+        if !range.is_empty() {
+            let _ =
+                fadvise(&self.file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
+        }
     }
 
     pub(super) fn evict_before(&self, end: u64) {

@@ -119,6 +119,8 @@ pub(super) struct BlockWriter {
     end: u64,
     /// End of what is known to be on the disk.
     flushed: u64,
+    /// Where the next eviction from the page cache starts.
+    evicted: u64,
     /// The segment and offset up to which room is allocated.
     allocated: (u32, u64),
     /// Bytes appended since the index was written.
@@ -144,6 +146,7 @@ impl BlockWriter {
             segment,
             end,
             flushed: 0,
+            evicted: end - end % WRITE_AHEAD,
             allocated: (0, 0),
             unindexed: 0,
             accounts,
@@ -381,9 +384,10 @@ impl BlockWriter {
             let stretch = |at: u64| at - at % WRITE_AHEAD;
             if stretch(self.end) < stretch(self.end + length) {
                 self.segment.write_ahead(stretch(self.end)..stretch(self.end + length));
-                if stretch(self.end) > CACHED_TAIL {
-                    self.segment.evict_before(stretch(self.end) - CACHED_TAIL);
-                }
+                let tail = stretch(self.end).saturating_sub(CACHED_TAIL);
+                self.segment.evict_range(self.evicted..tail);
+                // Linux keeps dirty pages, so the next eviction covers the unflushed part again.
+                self.evicted = self.evicted.max(tail.min(stretch(self.flushed)));
             }
             self.end += length;
             if length < PREALLOCATE / 2
@@ -409,6 +413,7 @@ impl BlockWriter {
         self.shared.open.lock().add(self.segment.clone());
         self.end = u64::from(FILE_HEADER);
         self.flushed = self.end;
+        self.evicted = 0;
         self.shared.bytes.fetch_add(self.end, Ordering::Relaxed);
         self.account(self.segment.number)?;
         Ok(())
