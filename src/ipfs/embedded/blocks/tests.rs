@@ -10,6 +10,8 @@ use super::*;
 use crate::unixfs::hash::{cid_of, DAG_PB, RAW};
 use pinfold_base::error::Kind;
 use pinfold_base::runtime::block_on;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -39,6 +41,17 @@ fn cut_power(from: &Path) -> tempfile::TempDir {
         std::fs::copy(entry.path(), to.path().join(entry.file_name())).unwrap();
     }
     to
+}
+
+/// The files of a store that is being written to, as they were at a single moment. Returns `None` if they
+/// changed between two readings.
+fn snapshot(folder: &Path) -> Option<BTreeMap<OsString, Vec<u8>>> {
+    let read = || -> Option<BTreeMap<OsString, Vec<u8>>> {
+        let names = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+        names.map(|name| std::fs::read(folder.join(&name)).ok().map(|bytes| (name, bytes))).collect()
+    };
+    let first = read()?;
+    read().filter(|second| *second == first)
 }
 
 /// A folder in memory where there is one: for tests that open hundreds of stores and need no real flush.
@@ -387,20 +400,11 @@ fn compaction_loses_nothing_at_any_power_cut() {
         let compaction = scope.spawn(|| block_on(store.compact()));
         let mut cuts = Vec::new();
         while !compaction.is_finished() && cuts.len() < 50 {
-            // A copy taken while files come and go may be unusable as a whole; a real power cut sees one
-            // moment.
-            let number = |p: &Path| std::fs::read_dir(p).unwrap().count();
-            let before = number(folder.path());
-            let to = tempfile::tempdir().unwrap();
-            let copied = std::fs::read_dir(folder.path()).unwrap().all(|e| {
-                let e = e.unwrap();
-                std::fs::copy(e.path(), to.path().join(e.file_name())).is_ok()
-            });
-            if copied && number(folder.path()) == before {
-                cuts.push(to);
-            }
+            cuts.extend(snapshot(folder.path()));
+            cuts.dedup();
         }
         compaction.join().unwrap().unwrap();
+        cuts.extend(std::iter::repeat_with(|| snapshot(folder.path())).flatten().take(1));
         cuts
     });
     let check = |store: &BlockStore| {
@@ -410,11 +414,11 @@ fn compaction_loses_nothing_at_any_power_cut() {
     };
     check(&store);
     for cut in cuts {
-        // The copy may have torn LMDB's file. Opening then fails, which is not what this tests.
-        if let Ok(store) = BlockStore::open(config(cut.path())) {
-            let here = blocks.iter().filter(|(_, d)| d[0] % 3 == 0).filter(|(cid, _)| store.get(cid).is_ok());
-            assert_eq!(here.count(), 50);
+        let copy = memory_folder();
+        for (name, bytes) in cut {
+            std::fs::write(copy.path().join(name), bytes).unwrap();
         }
+        check(&BlockStore::open(config(copy.path())).unwrap());
     }
     drop(store);
     check(&BlockStore::open(config(folder.path())).unwrap());
