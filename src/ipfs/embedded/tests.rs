@@ -234,8 +234,46 @@ fn a_pin_that_nobody_can_serve_times_out_with_the_reason_and_leaves_no_pin() {
     assert_eq!(bench.neighbour.0.running.load(Ordering::SeqCst), 0, "fetches are given up");
 }
 
+/// Sends one block at a time, each after a delay.
+#[derive(Clone)]
+struct SlowNeighbour {
+    inner: Neighbour,
+    delay: Duration,
+    sending: Arc<smol::lock::Mutex<()>>,
+}
+
+impl Exchange for SlowNeighbour {
+    fn session(&self) -> Box<dyn FetchSession> {
+        Box::new(self.clone())
+    }
+    fn notify(&self, _: &[Cid]) {}
+}
+
+#[async_trait]
+impl FetchSession for SlowNeighbour {
+    async fn fetch(&self, cid: Cid) -> Result<Bytes> {
+        let _sending = self.sending.lock().await;
+        runtime::sleep(self.delay).await;
+        self.inner.fetch(cid).await
+    }
+}
+
 #[test]
 fn progress_prolongs_a_pin_beyond_its_timeout() {
+    let (folder, mut inner) = (tempfile::tempdir().unwrap(), Neighbour::default());
+    let root = block_on(make_tree(&mut inner, 1, 12)).cid;
+    let timeout = Duration::from_secs(1);
+    let delay = timeout * 2 / inner.0.blocks.lock().len() as u32;
+    let store = BlockStore::open(store_config(folder.path())).unwrap();
+    let node = Node::new(store, Arc::new(SlowNeighbour { inner, delay, sending: Arc::default() }), timeout);
+    let began = std::time::Instant::now();
+    block_on(node.pin(PinTask::new(root, PinMode::Recursive), quiet())).unwrap();
+    assert!(began.elapsed() > timeout);
+    assert_eq!(block_on(node.pin_state(root)).unwrap(), IpfsPin::Recursive);
+}
+
+#[test]
+fn a_retried_pin_keeps_its_progress() {
     let bench = Bench::new();
     let (root, blocks) = bench.tree(1, 12);
     bench.neighbour.0.blocks.lock().clear();
