@@ -210,3 +210,55 @@ impl Entity {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use async_trait::async_trait;
+    use pinfold_base::runtime::block_on;
+    use pinfold_ipfs::unixfs::{Attributes, BlockSink, Chunker, FileImporter, ImportOptions};
+    use pinfold_ipfs::Block;
+    use std::collections::HashMap;
+
+    #[derive(Default)]
+    struct MemoryBlocks(HashMap<Cid, Bytes>);
+
+    #[async_trait]
+    impl BlockSink for MemoryBlocks {
+        async fn put(&mut self, block: Block) -> Result<()> {
+            self.0.insert(block.cid, block.data);
+            Ok(())
+        }
+    }
+
+    #[async_trait]
+    impl BlockGetter for MemoryBlocks {
+        async fn get(&self, cid: &Cid) -> Result<Bytes> {
+            Ok(self.0[cid].clone())
+        }
+    }
+
+    #[test]
+    fn a_range_includes_the_blocks_below_a_repeated_node() {
+        // The root links twice to one node, which links to "aaaa" and "bbbb".
+        let options = ImportOptions { chunker: Chunker::Size(4), links: 2, ..ImportOptions::v1() };
+        let mut blocks = MemoryBlocks::default();
+        let mut importer = FileImporter::new(options, Attributes::default());
+        block_on(importer.push(b"aaaabbbbaaaabbbb", &mut blocks)).unwrap();
+        let root = block_on(importer.finish(&mut blocks)).unwrap().cid;
+        assert_eq!(blocks.0.len(), 4);
+        let reader = BlockReader::of(Arc::new(blocks), FIRST_BLOCKS, &RequestMemory::default());
+        let fetch = |from: i64, to: i64| {
+            let options =
+                CarOptions { scope: DagScope::Entity, bytes: Some((from, Some(to))), repeats: false };
+            let pieces = block_on(archive(reader.clone(), root, &[], &options)).unwrap();
+            let mut pieces = block_on(pieces.try_collect::<Vec<Bytes>>()).unwrap();
+            pieces.sort();
+            pieces
+        };
+        let whole = fetch(0, 15);
+        assert_eq!(whole.len(), 1 + 2 * 4, "the header, then each block's head and data");
+        assert_eq!(fetch(4, 11), whole);
+        assert!(!fetch(4, 7).contains(&Bytes::from_static(b"aaaa")));
+    }
+}
