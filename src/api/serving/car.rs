@@ -40,7 +40,13 @@ pub(crate) async fn archive(
         DagScope::Entity => {
             let span = span(&Node::read(&cid, last).ok(), options.bytes);
             let waiting = vec![(cid, Position::Piece(0, span))];
-            entity(Entity { blocks: blocks.clone(), waiting, visited, repeats: options.repeats })
+            entity(Entity {
+                blocks: blocks.clone(),
+                waiting,
+                visited,
+                expanded: VisitedSet::default(),
+                repeats: options.repeats,
+            })
         }
         DagScope::All => all(BlockWalk::after(blocks.clone(), cid, visited, options.repeats)),
     };
@@ -155,6 +161,8 @@ struct Entity {
     blocks: Arc<dyn BlockGetter>,
     waiting: Vec<(Cid, Position)>,
     visited: VisitedSet,
+    /// Nodes whose links need not be followed again.
+    expanded: VisitedSet,
     repeats: bool,
 }
 
@@ -169,7 +177,11 @@ fn entity(entity: Entity) -> BoxStream<'static, Result<(Cid, Bytes)>> {
 impl Entity {
     async fn next(&mut self) -> Result<Option<(Cid, Bytes)>> {
         while let Some((cid, place)) = self.waiting.pop() {
-            if !self.visited.insert(&cid).await? && !self.repeats {
+            let must_send = self.visited.insert(&cid).await? || self.repeats;
+            // If the range starts inside a node, a later occurrence may need the children skipped here.
+            let is_partial = matches!(&place, Position::Piece(begin, wanted) if *begin < wanted.start);
+            let must_expand = may_link(&cid) && (is_partial || self.expanded.insert(&cid).await?);
+            if !must_send && !must_expand {
                 continue;
             }
             let block = self.blocks.get(&cid).await?;
@@ -177,7 +189,9 @@ impl Entity {
             if let Ok(node) = Node::read(&cid, block.clone()) {
                 self.below(node, place)?;
             }
-            return Ok(Some((cid, block)));
+            if must_send {
+                return Ok(Some((cid, block)));
+            }
         }
         Ok(None)
     }
