@@ -720,3 +720,16 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     });
     assert!(!peer.log().contains("panicked"), "{}", peer.log());
 }
+
+#[test]
+fn a_put_that_pins_can_answer_in_text() {
+    let cluster = Cluster::with(1, |_, _| {});
+    let to = socket(&cluster.peers[0]);
+    for (call, content) in [("block/put?encoding=text", "1"), ("dag/put?enc=text", "2")] {
+        let unpinned = upload(to, call, &[content.as_bytes()]).text();
+        let pinned = upload(to, &format!("{call}&pin=true"), &[content.as_bytes()]);
+        assert_eq!(pinned.text(), unpinned, "{call}");
+        let listed = post(to, &format!("pin/ls?arg={}", unpinned.trim()));
+        assert_eq!((pinned.status, listed.status), (200, 200), "{call}: {}", listed.text());
+    }
+}
