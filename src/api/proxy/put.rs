@@ -4,12 +4,13 @@
 //! is pinned in the cluster before the line goes on to the client.
 
 use super::{responses, Proxy, ProxyBackend, ProxyCall};
-use crate::http::stream::{ndjson, OnSuccess};
+use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::{Response, ResponseBody};
 use bytes::{Buf, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use http_body_util::BodyExt;
+use hyper::header::{HeaderValue, CONTENT_TYPE};
 use hyper::{StatusCode, Uri};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
@@ -29,13 +30,23 @@ impl Proxy {
             }
             ProxyBackend::Kubo(..) => (None, Some(pins.hold_collections()?)),
         };
+        let text_option = ["encoding", "enc"].into_iter().find(|name| call.query.get(name) == Some("text"));
         let mut request = call.into_request()?;
         *request.uri_mut() = with_option(request.uri(), "pin", "false")?;
+        if let Some(name) = text_option {
+            // We parse the node's output, so it must be JSON.
+            *request.uri_mut() = with_option(request.uri(), name, "json")?;
+        }
         let response = self.forward_to_node(request).await;
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
         let lines = pinned(pins, gc_guard, response.into_body());
+        if text_option.is_some() {
+            let mut response = responses::streamed(written(lines, append_cid, OnSuccess::NoTrailer).await?);
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            return Ok(response);
+        }
         Ok(responses::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
     }
 }
@@ -71,11 +82,21 @@ fn pinned(
 }
 
 async fn pin_named(pins: &PinView, line: Value) -> Result<Value> {
-    let cid = line["Key"].as_str().or_else(|| line["Cid"]["/"].as_str());
-    let cid =
-        cid.ok_or_else(|| Error::ipfs(format!("the IPFS node stored something without naming it: {line}")))?;
-    pins.pin_what_came_here(content::exact_cid(cid)?).await?;
+    let cid = content::exact_cid(cid_in(&line)?)?;
+    pins.pin_what_came_here(cid).await?;
     Ok(line)
+}
+
+fn cid_in(line: &Value) -> Result<&str> {
+    let cid = line["Key"].as_str().or_else(|| line["Cid"]["/"].as_str());
+    cid.ok_or_else(|| Error::ipfs(format!("the IPFS node stored something without naming it: {line}")))
+}
+
+/// Writes a line as Kubo does for `encoding=text`.
+fn append_cid(buffer: &mut Vec<u8>, line: Value) -> Result<()> {
+    buffer.extend_from_slice(cid_in(&line)?.as_bytes());
+    buffer.push(b'\n');
+    Ok(())
 }
 
 /// JSON values in a body, one per line.
