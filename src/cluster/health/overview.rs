@@ -476,8 +476,8 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Problem> 
         health.members.iter().filter(|member| member.votes).map(|member| member.zone.as_str()),
     );
     if !has_local_majority(&voters) {
-        let what = "no zone has more than half of the votes, so changes depend on the connection between zones and stop while it is down: \
-            take the vote from a far board, or add a board at home";
+        let what = "no zone has more than half of the votes, so changes depend on the connection between \
+            zones and stop while it is down: take the vote from a far board, or add a board at home";
         add(ProblemKind::Votes, "", what.into(), "peers vote BOARD off");
     }
     match health.members.len() {
