@@ -316,23 +316,22 @@ mod tests {
                 ("sec-fetch-dest", "document"),
             ],
         ] {
-            always_requires_login(ReadableBy::Named, good)
-                .unwrap_or_else(|error| panic!("{good:?}: {error}"));
+            asks(ReadableBy::Named, good).unwrap_or_else(|error| panic!("{good:?}: {error}"));
         }
         for origin in ["https://evil.example", "null"] {
             let page = [("origin", origin)];
-            let error = always_requires_login(ReadableBy::Named, &page).expect_err(origin);
+            let error = asks(ReadableBy::Named, &page).expect_err(origin);
             assert!(error.message().contains("cors_allowed_origins"), "{error}");
-            always_requires_login(ReadableBy::Allowed, &page).expect("the browser keeps the answer from it");
+            asks(ReadableBy::Allowed, &page).expect("the browser keeps the answer from it");
         }
         for part in [
             &[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "no-cors")][..],
             &[("sec-fetch-site", "same-site"), ("sec-fetch-mode", "no-cors")],
             &[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "object")],
         ] {
-            always_requires_login(ReadableBy::Named, part).expect_err("it would tell what is here");
-            always_requires_login(ReadableBy::Allowed, part).expect_err("as well");
-            always_requires_login(ReadableBy::All, part).expect("no secret");
+            asks(ReadableBy::Named, part).expect_err("it would tell what is here");
+            asks(ReadableBy::Allowed, part).expect_err("as well");
+            asks(ReadableBy::All, part).expect("no secret");
         }
     }
 }
