@@ -30,7 +30,7 @@ pub(super) fn failed(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::StorageFull => Error::full(
             "the disk of this peer's data folder is too full for the temporary list of so many files: make room on it, or \
-             take them in parts",
+             handle fewer files at a time",
         ),
         _ => Error::from_io("using a temporary file in this peer's data folder", &error),
     }

@@ -70,8 +70,8 @@ impl Restart<'_> {
             }
         };
         Some(format!(
-            "cluster.peers no longer matches the list of members{}{}; the actual membership applies, so correct the list when \
-             convenient",
+            "cluster.peers no longer matches the list of members{}{}; the actual membership applies, so \
+             correct the list when convenient",
             words("listed but not a member", &missing),
             words("a member but not listed", &extra)
         ))
