@@ -1,9 +1,9 @@
 //! `state recover`: a majority of the voters is lost for good, and a survivor goes on as a cluster of one.
 //!
-//! Runs offline, under the folder's lock. [`inspect_survivor`] describes a survivor, so that the user can choose the best
-//! one; [`state_recover`] turns it into the new cluster. It refuses while any other member answers, since
-//! that member may be part of a live majority, or a better survivor. `pinfold_raft::recover` builds the new
-//! data, and `pinfold_state::store::recover` swaps it in.
+//! Runs offline, under the folder's lock. [`inspect_survivor`] describes a survivor, so that the user can
+//! choose the best one; [`state_recover`] turns it into the new cluster. It refuses while any other member
+//! answers, since that member may be part of a live majority, or a better survivor. `pinfold_raft::recover`
+//! builds the new data, and `pinfold_state::store::recover` swaps it in.
 //!
 //! Nothing may change before the user has agreed, and the survivor's original data is never written to.
 
@@ -90,10 +90,10 @@ fn hold(folder: &PeerFolder) -> Result<LockedFolder> {
 /// # Errors
 /// The folder is in use, never belonged to a member, was removed from its cluster, or is damaged.
 pub fn inspect_survivor(folder: &PeerFolder) -> Result<SurvivorReport> {
-    look_at(&hold(folder)?)
+    inspect_locked(&hold(folder)?)
 }
 
-fn look_at(held: &LockedFolder) -> Result<SurvivorReport> {
+fn inspect_locked(held: &LockedFolder) -> Result<SurvivorReport> {
     let data = &held.data;
     settle(data)?;
     let explain = |error| upgrade::explain(error, &held.folder, data);
@@ -127,14 +127,15 @@ fn look_at(held: &LockedFolder) -> Result<SurvivorReport> {
 /// it declines. Without `force`, fails while another member answers.
 ///
 /// # Errors
-/// As for [`inspect_survivor`]; another member answers; the disk fails or is full. The data is then unchanged.
+/// As for [`inspect_survivor`]; another member answers; the disk fails or is full. The data is then
+/// unchanged.
 pub fn state_recover(
     folder: &PeerFolder,
     force: bool,
     agree: &mut dyn FnMut(&RecoveryPlan) -> Result<bool>,
 ) -> Result<Option<RecoveryOutcome>> {
     let held = hold(folder)?;
-    let report = look_at(&held)?;
+    let report = inspect_locked(&held)?;
     let alive = reachable_members(report.peer, &report.survivor.members);
     if !alive.is_empty() && !force {
         let all: Vec<String> = alive.iter().map(|(peer, at)| format!("{peer} at {at}")).collect();
@@ -156,7 +157,7 @@ pub fn state_recover(
 /// Like [`state_recover`], for an admin who has already confirmed on the page.
 pub(super) fn continue_alone(folder: &PeerFolder, cluster_id: u64) -> Result<()> {
     let held = hold(folder)?;
-    let report = look_at(&held)?;
+    let report = inspect_locked(&held)?;
     if report.survivor.cluster_id != cluster_id {
         return Err(Error::conflict(
             "this board has moved to another cluster meanwhile: load the page again",
