@@ -225,11 +225,15 @@ impl Config {
     /// Loads and validates a folder's service.json with the variables of `env`. Returns the configuration and
     /// any warnings.
     pub fn load(folder: &PeerFolder, env: &Env) -> Result<(Config, Vec<String>)> {
-        let path = folder.service_json();
-        let text = file::read_text(&path)?;
-        let (config, mut warnings) = Self::parse(&path.display().to_string(), &text, env)?;
+        let (config, mut warnings) = Self::load_ignoring_modes(folder, env)?;
         warnings.extend(folder.readable_by_others());
         Ok((config, warnings))
+    }
+
+    /// Like [`Config::load`], but does not warn about files that other users can read.
+    pub fn load_ignoring_modes(folder: &PeerFolder, env: &Env) -> Result<(Config, Vec<String>)> {
+        let path = folder.service_json();
+        Self::parse(&path.display().to_string(), &file::read_text(&path)?, env)
     }
 
     /// Like [`Config::load`], for the text of a file that is called `name` in messages.

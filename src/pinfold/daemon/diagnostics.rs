@@ -5,6 +5,7 @@ mod redaction;
 
 use super::restart::own_program;
 use crate::cli::overview;
+use crate::doctor::FIX_LABEL;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -73,7 +74,7 @@ async fn doctor(folder: &PeerFolder) -> String {
         Ok(output) => {
             let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             // The fixes are commands, which name files and users without quotes.
-            Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with("fix:"))).join("\n")
+            Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with(FIX_LABEL))).join("\n")
         }
         Err(error) => format!("doctor did not start: {error}"),
     }

@@ -39,6 +39,9 @@ use pinfold_config::{Env, PeerFolder};
 use serde::Serialize;
 use std::fmt::Write as _;
 
+/// Marks the lines of a text report that hold a fix. The diagnostics file omits those lines.
+pub(crate) const FIX_LABEL: &str = "fix:";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Severity {
@@ -105,7 +108,7 @@ impl DoctorReport {
             };
             let _ = writeln!(text, "{level}  {:<11} {}", finding.check, finding.what);
             if !finding.fix.is_empty() {
-                let _ = writeln!(text, "                  fix: {}", finding.fix);
+                let _ = writeln!(text, "                  {FIX_LABEL} {}", finding.fix);
             }
         }
         let count = |level| self.findings.iter().filter(|f| f.level == level).count();

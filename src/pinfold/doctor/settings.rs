@@ -22,7 +22,7 @@ pub(super) fn check(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Con
         ));
         return (findings, None);
     }
-    let (config, warnings) = match Config::load(folder, env) {
+    let (config, warnings) = match Config::load_ignoring_modes(folder, env) {
         Ok(loaded) => loaded,
         Err(error) => {
             let missing = !folder.service_json().exists();
@@ -32,7 +32,6 @@ pub(super) fn check(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Con
         }
     };
     modes(folder, &config, &mut findings);
-    let warnings: Vec<String> = warnings.into_iter().filter(|w| !w.contains("chmod 600")).collect();
     for warning in &warnings {
         findings.push(Finding::warn("config", of(folder.path(), warning), editor(folder)));
     }

@@ -377,35 +377,30 @@ impl Client {
                 "the certificate is not one that was accepted at the login, or has expired{}",
                 self.login_advice(endpoint)
             ),
-            None => self.hint(endpoint, &error.to_string()),
+            None if tls::is_invalid_message(error) => {
+                self.plain_http_advice("the server gave an HTTP response to an HTTPS client")
+            }
+            None if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                self.plain_http_advice("the server closed the connection and probably speaks plain HTTP")
+            }
+            None if tls::is_invalid_certificate(error) => {
+                format!("{error}; --no-check-certificate accepts any certificate")
+            }
+            None => error.to_string(),
         }
     }
 
-    /// Adds the likely cause to an obscure transport error.
-    fn hint(&self, endpoint: &Endpoint, text: &str) -> String {
-        let answered = text.contains("InvalidContentType") || text.contains("corrupt message");
-        if answered || text.contains("handshake eof") {
-            let what = match answered {
-                true => "the server gave an HTTP response to an HTTPS client",
-                false => "the server closed the connection and probably speaks plain HTTP",
-            };
-            let fix = match self.https {
-                HttpsReason::Asked => "omit --https",
-                HttpsReason::Implied => {
-                    "credentials turn on HTTPS; --force-http sends them unencrypted, readable by anyone on the \
-                     network path"
-                }
-                HttpsReason::Not => "write the address without https",
-            };
-            return format!("{what}; {fix}");
-        }
-        if !endpoint.https && text.contains("invalid HTTP version") {
-            return "the server does not speak plain HTTP; use --https for an API with a certificate".into();
-        }
-        if text.contains("UnknownIssuer") || text.contains("certificate") {
-            return format!("{text}; --no-check-certificate accepts any certificate");
-        }
-        text.to_string()
+    /// Appends to `symptom` how to reach a server that does not speak TLS.
+    fn plain_http_advice(&self, symptom: &str) -> String {
+        let fix = match self.https {
+            HttpsReason::Asked => "omit --https",
+            HttpsReason::Implied => {
+                "credentials turn on HTTPS; --force-http sends them unencrypted, readable by anyone on the \
+                 network path"
+            }
+            HttpsReason::Not => "write the address without https",
+        };
+        format!("{symptom}; {fix}")
     }
 }
 

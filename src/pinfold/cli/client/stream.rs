@@ -101,8 +101,7 @@ async fn send(
     deadline: Option<Instant>,
     what: &str,
 ) -> Outcome<(hyper::Response<Incoming>, smol::Task<()>)> {
-    let broken =
-        |e: &hyper::Error| Failure::Transport(format!("{what}: {}", client.hint(endpoint, &reason(e))));
+    let broken = |e: &hyper::Error| Failure::Transport(format!("{what}: {}", explain(endpoint, e)));
     let wire = connect(client, endpoint, request.method()).await?;
     let (mut sender, connection) = speak(wire).await.map_err(|e| broken(&e))?;
     let answer = until(deadline, what, async { Ok(sender.send_request(request).await) }).await?;
@@ -212,6 +211,14 @@ async fn until<T>(
         Err(Failure::Deadline(format!("{what}: deadline exceeded")))
     })
     .await
+}
+
+/// Describes a failed request. A TLS server answers plain HTTP with an alert, which hyper cannot parse.
+fn explain(endpoint: &Endpoint, error: &hyper::Error) -> String {
+    if !endpoint.https && error.is_parse() && !error.is_parse_status() && !error.is_parse_too_large() {
+        return "the server does not speak plain HTTP; use --https for an API with a certificate".into();
+    }
+    reason(error)
 }
 
 /// A hyper error with its chain of causes, since its own message says little.
