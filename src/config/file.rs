@@ -120,7 +120,7 @@ impl ConfigReader<'_> {
         if let Some(doubt) = T::doubt(raw) {
             let taken = value.to_json(false);
             self.warnings.push(format!(
-                "{} is {}, and {taken} is taken: {doubt}",
+                "{} is {}, which is read as {taken}: {doubt}",
                 at.path,
                 shown(raw, T::SECRET)
             ));

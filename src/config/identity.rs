@@ -142,7 +142,7 @@ impl Identity {
         let value = super::file::parse_json(name, text).map_err(|error| damaged(error.message()))?;
         let get = |key: &str| {
             let found = value.get(key).and_then(serde_json::Value::as_str).map(str::to_owned);
-            found.ok_or_else(|| damaged(&format!("{name} has no text \"{key}\"")))
+            found.ok_or_else(|| damaged(&format!("{name} has no string \"{key}\"")))
         };
         Ok(IdentityFile { id: get("id")?, private_key: get("private_key")? })
     }

@@ -187,7 +187,7 @@ fn failure(output: &JobOutput) -> Error {
         Kind::Corrupt => "the list of files in this backup is damaged: choose an earlier backup",
         Kind::Version => "a newer pinfold has made this backup: write the newest image to the card",
         Kind::Full => "the board ran out of space: start over, and choose a larger disk for the files",
-        _ => "the restore broke off: check the disks' cables and power and restore again, or choose another backup",
+        _ => "the restore was interrupted: check the disks' cables and power and restore again, or choose another backup",
     };
     Error::new(kind, text)
 }
@@ -196,6 +196,6 @@ fn any_admin(places: &CardPaths) -> Result<String> {
     let users: Vec<UserInfo> = peer::get(places, "/users")?;
     let admin = users.into_iter().find(|user| user.role == Role::Admin && !user.password_missing);
     admin.map(|user| user.name).ok_or_else(|| {
-        Error::corrupt("no admin's account came back: choose another backup, or put an empty file named reset on the card to add one")
+        Error::corrupt("no admin account was restored: choose another backup, or put an empty file named reset on the card to add one")
     })
 }

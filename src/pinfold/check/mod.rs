@@ -18,6 +18,7 @@ mod state;
 
 use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::text::counted;
 use pinfold_config::{Config, Env, FolderLock, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::{self, StoreLocation};
 use pinfold_state::store::lmdb::inspect;
@@ -165,10 +166,11 @@ impl Findings {
             self.damage(part, "pages", fault.clone());
         }
         if found.more > 0 {
-            self.damage(part, "more pages", format!("{} more pages are damaged", found.more));
+            self.damage(part, "more pages", format!("found damage in {}", counted(found.more, "more page")));
         }
         if found.lost > 0 {
-            let what = format!("{} pages are neither used nor free: wasted space, but harmless", found.lost);
+            let what =
+                format!("{} neither used nor free: wasted space, but harmless", counted(found.lost, "page"));
             self.note(part, "lost pages", what);
         }
     }

@@ -2,6 +2,7 @@
 
 use super::Findings;
 use libp2p::PeerId;
+use pinfold_base::text::counted;
 use pinfold_state::store::lmdb::inspect::{mark_row, MarkRow};
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::pages::PageFile;
@@ -61,7 +62,10 @@ pub(super) fn scan(pages: &PageFile, findings: &mut Findings) -> StateSummary {
         findings.damage(PART, "format", "the record of the data format is missing");
     }
     if g.strays > 0 {
-        let what = format!("{} local records belong to removed pins: the tracker unpins them", g.strays);
+        let what = format!(
+            "found the local records of {}, which the tracker will unpin",
+            counted(g.strays, "removed pin")
+        );
         findings.note(PART, "strays", what);
     }
     let mut summary = StateSummary {
@@ -202,8 +206,10 @@ fn machine(g: ScannedRows, summary: &mut StateSummary, findings: &mut Findings) 
         findings.damage(PART, "members", format!("peer {} is both a member and removed", member.peer_id));
     }
     for (holder, pins) in g.holders.iter().filter(|(holder, _)| !peers.contains(holder)) {
-        let what =
-            format!("{pins} pins are allocated to {holder}, which is not a member: failover will move them");
+        let what = format!(
+            "failover will move {} allocated to {holder}, which is not a member",
+            counted(pins, "pin")
+        );
         findings.note(PART, "holders", what);
     }
 }

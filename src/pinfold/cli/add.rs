@@ -256,7 +256,7 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
         tell(&format!("\"{}\" already exists, so this one is \"{}\"", shown(from), shown(to)));
     }
     if item.renamed.len() >= RenamedPath::MAX {
-        tell("further files may have got a number too");
+        tell("other files may have been renamed too");
     }
     match (ctl.out.encoding, value) {
         (Encoding::Json, Some(value)) => ctl.out.json(value),

@@ -5,6 +5,7 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Encoding};
 use crate::check::{self, CheckOptions, CheckReport};
 use pinfold_base::error::Error;
+use pinfold_base::text::counted;
 use pinfold_config::PeerFolder;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
@@ -36,7 +37,8 @@ pub(super) fn run(folder: &PeerFolder, args: &StateCheck, encoding: Encoding) ->
     let damaged = reports.iter().flat_map(|report| &report.findings).filter(|finding| !finding.note).count();
     if damaged > 0 {
         return Err(Failure::Local(Error::corrupt(format!(
-            "{damaged} finding(s): this peer's data is damaged"
+            "{}: this peer's data is damaged",
+            counted(damaged, "finding")
         ))));
     }
     Ok(())

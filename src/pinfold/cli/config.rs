@@ -26,7 +26,7 @@ pub fn check(folder: &PeerFolder, encoding: Encoding) -> Outcome {
     warn(&warnings)?;
     config.check_exposure(false)?;
     check_start(&config, folder)?;
-    let old = if changes.is_empty() { "" } else { "; `pinfold config upgrade` writes today's file" };
+    let old = if changes.is_empty() { "" } else { "; `pinfold config upgrade` updates the file" };
     let old = here(old);
     writeln!(out, "{} is valid: {} warnings{old}", folder.service_json().display(), warnings.len())?;
     encoding.print_json(&json!({

@@ -10,9 +10,10 @@ use super::output::Encoding;
 use super::text::plain;
 use hyper::Method;
 use pinfold_base::advice::{answer, own};
+use pinfold_base::text::counted;
 use pinfold_base::types::MemberHealth;
 use pinfold_cluster::{
-    counted, roughly, BoardJob, BoardVitals, ContentHealth, Overview, Problem, ScrubStatus, StoreOf,
+    roughly, BoardJob, BoardVitals, ContentHealth, Overview, Problem, ScrubStatus, StoreOf,
 };
 
 pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
@@ -37,8 +38,10 @@ pub(crate) fn text(all: &Overview) -> String {
     let state = |member: &MemberHealth| match (member.connected, member.silent_since) {
         (true, _) => {
             let leads = leader.as_deref() == Some(&member.peer);
-            let verifying =
-                member.verifying.map(|count| format!(", verifying {count} pin(s)")).unwrap_or_default();
+            let verifying = member
+                .verifying
+                .map(|count| format!(", verifying {}", counted(count, "pin")))
+                .unwrap_or_default();
             let more =
                 [(leads, ", leads"), (member.drained, ", takes no new files"), (true, verifying.as_str())];
             more.iter().filter(|(is, _)| *is).fold("up".to_owned(), |words, (_, word)| words + word)

@@ -6,6 +6,7 @@ use super::output::{self, Encoding};
 use crate::daemon::{self, RecoveryOutcome, RecoveryPlan, SurvivorReport};
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::Error;
+use pinfold_base::text::counted;
 use pinfold_config::PeerFolder;
 use pinfold_state::RaftRole;
 use serde_json::{json, Value};
@@ -125,7 +126,7 @@ fn survivor_text(report: &SurvivorReport) -> String {
     line("peer", format!("{}, Raft id {:016x}", report.peer, s.raft_id));
     line("freshness", format!("term {}, entry {}", s.last.term, s.last.index));
     line("committed", format!("entry {}, as far as this peer knows", s.committed));
-    line("on disk", format!("{} pins, as of entry {}", report.pins, s.applied.index));
+    line("on disk", format!("{}, as of entry {}", counted(report.pins, "pin"), s.applied.index));
     line("last written", report.written.map_or_else(|| "unknown".into(), rfc3339));
     for member in report.others() {
         let role = if member.role == RaftRole::Voter { "voter" } else { "learner" };
@@ -141,12 +142,14 @@ fn plan_text(plan: &RecoveryPlan) -> String {
         let _ = writeln!(text, "  ANSWERS       {peer} at {at}");
     }
     text.push_str(&here(
-        "\nThis is for a cluster that has lost the majority of its voters for good. Of several survivors, recover the one of\n\
-         the highest term, and among these of the highest entry: it has all that the others know; the other survivors\n\
-         then join it. `pinfold state recover --look` shows these numbers on each of them.\n\n\
-         What happens: a new cluster is made, of this peer alone, with every pin in its log, also those of which it never\n\
-         heard that they were committed. What only the lost peers had is lost. The data from before is kept beside it.\n\
-         Peers of the old cluster that come back put their data aside and join the new one with the content they have.\n\n",
+        "\nRecover only if the cluster has permanently lost the majority of its voters. If several peers\n\
+         survive, recover the one with the highest term or, if the terms are equal, the highest entry. It\n\
+         has everything that the others know, and they join it afterwards. To see these numbers, run\n\
+         `pinfold state recover --look` on each survivor.\n\n\
+         Recovery creates a new cluster with this peer as its only member. It keeps every pin in this\n\
+         peer's log, even those not known to be committed. Anything that only the lost peers had is gone.\n\
+         The previous data is kept as a backup. If peers of the old cluster come back, they move their\n\
+         data aside and join the new cluster with their content.\n\n",
     ));
     text
 }
@@ -155,8 +158,11 @@ fn plan_text(plan: &RecoveryPlan) -> String {
 fn outcome_text(done: &RecoveryOutcome) -> String {
     let r = &done.recovered;
     let mut text = format!(
-        "recovered: the cluster {:016x} of this peer alone, with {} pins\n  {} entries of the log were applied that the state did not have yet",
-        r.into, r.pins, r.replayed
+        "recovered: the cluster {:016x} of this peer alone, with {}\n  replayed {} log {}",
+        r.into,
+        counted(r.pins, "pin"),
+        r.replayed,
+        if r.replayed == 1 { "entry" } else { "entries" }
     );
     if r.uncommitted > 0 {
         let _ = write!(text, ", {} of them not known to be committed", r.uncommitted);

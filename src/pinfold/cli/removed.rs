@@ -60,7 +60,7 @@ impl Ctl<'_> {
             (None, None, true) if args.search.is_none() => {
                 self.client.call(&Method::POST, "/removed/empty").map(drop)
             }
-            _ => Err(Failure::Usage("--restore, --forget and --empty each stand alone".into())),
+            _ => Err(Failure::Usage("--restore, --forget and --empty cannot be combined".into())),
         }
     }
 

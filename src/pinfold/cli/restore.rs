@@ -44,6 +44,7 @@ use cid::Cid;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::path::TreePath;
+use pinfold_base::text::counted;
 use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::files::{MergeChange, TreeReport, TreeRules};
 use pinfold_cluster::{ImportSummary, RefusedLine};
@@ -188,7 +189,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     // Pins without content would hold up the boards' queues.
     if saved.has_content() && report.without_content == 0 {
         let is_settled = copies::wait(client, &sent.stored, &mut report)?;
-        let doubt = "perhaps content that the cluster deleted during the restore: repeat it";
+        let doubt = "any content that the cluster deleted during the restore: run the restore again";
         report.missing.extend((has_repinned && !is_settled).then(|| doubt.to_owned()));
     }
     report.left_out = saved.manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
@@ -304,9 +305,9 @@ impl RestoreReport {
         self.pins.changed = sent.total.changed;
         self.pins.unchanged = sent.total.unchanged;
         self.notes.extend(
-            (scope.expired > 0).then(|| format!("{} pins have expired, and are left out", scope.expired)),
+            (scope.expired > 0).then(|| format!("skipped {}", counted(scope.expired, "expired pin"))),
         );
-        Ok(writeln!(io::stderr(), "the content of {} pins is back", self.content)?)
+        Ok(writeln!(io::stderr(), "the content of {} is back", counted(self.content, "pin"))?)
     }
 }
 

@@ -14,6 +14,7 @@ use cid::Cid;
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error};
+use pinfold_base::text::counted;
 use pinfold_base::types::{GlobalPinInfo, PinJson, PublicScope, PublicStatus};
 use pinfold_cluster::pinning_service::{self, line, RemoteService, ServiceLimits, MAX_TOKEN};
 use pinfold_tracker::TrackerStatus;
@@ -62,7 +63,8 @@ pub(super) fn run(ctl: &mut Ctl<'_>, query: &Query, url: &str, args: &PinImport)
     if unlisted > 0 {
         writeln!(
             stderr(),
-            "the service counts {unlisted} more pins than it lists: export those there, and import the file"
+            "the service counts {} than it lists: export the rest there, and import the file",
+            counted(unlisted, "more pin")
         )?;
     }
     if !args.dry_run && matches!(imported, Ok(()) | Err(Failure::Found)) {

@@ -9,6 +9,7 @@ use super::text::plain;
 use crate::daemon::{self, ImportOutcome, ImportOverrides, UpgradeClearance, UpgradeOutcome};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::duration;
+use pinfold_base::text::counted;
 use pinfold_config::PeerFolder;
 use pinfold_state::Pin;
 use serde_json::json;
@@ -174,7 +175,7 @@ fn tell_import(imported: &ImportOutcome) -> Outcome {
         ))));
     }
     for (field, pins) in &report.unknown_fields {
-        writeln!(err, "WARNING: ignored the unknown field \"{field}\" of {pins} pins")?;
+        writeln!(err, "WARNING: ignored the unknown field \"{field}\" of {}", counted(pins, "pin"))?;
     }
     for (field, pins) in report.leaks.others() {
         writeln!(
@@ -186,20 +187,24 @@ fn tell_import(imported: &ImportOutcome) -> Outcome {
     if !imported.unknown_peers.is_empty() {
         writeln!(
             err,
-            "WARNING: the pins name {} holders that are unknown here. Unless these peers join, their copies are made \
+            "WARNING: the pins name {}. Unless they join, their copies are made \
              elsewhere (unless cluster.disable_repinning is set); `--reallocate` drops them right away",
-            imported.unknown_peers.len()
+            counted(imported.unknown_peers.len(), "unknown holder")
         )?;
     }
     if report.reallocated > 0 {
-        writeln!(err, "{} pins lost holders and will be reallocated by the cluster", report.reallocated)?;
+        writeln!(
+            err,
+            "{} lost holders and will be reallocated by the cluster",
+            counted(report.reallocated, "pin")
+        )?;
     }
     if report.pins == 0 {
         writeln!(err, "WARNING: there was no pin in the input, so the state has none now")?;
     }
     if imported.pins < report.pins {
         let twice = report.pins - imported.pins;
-        writeln!(err, "{twice} pins appeared more than once in the input; the last one counts")?;
+        writeln!(err, "{} appeared more than once in the input; the last one counts", counted(twice, "pin"))?;
     }
     if let Some(rotated) = &imported.rotated {
         writeln!(err, "the previous data is kept in {}", rotated.display())?;
@@ -211,10 +216,10 @@ fn tell_import(imported: &ImportOutcome) -> Outcome {
 pub(super) fn upgrade(folder: &PeerFolder, agreed: bool, encoding: Encoding) -> Outcome {
     let done = daemon::state_upgrade(folder, &mut |plan| {
         let question = format!(
-            "The data of this peer ({} pins, {} members) will be upgraded from format {} to {}; the old data is kept \
+            "The data of this peer ({}, {}) will be upgraded from format {} to {}; the old data is kept \
              in {}. Continue? [y/n]:",
-            plan.pins,
-            plan.members,
+            counted(plan.pins, "pin"),
+            counted(plan.members, "member"),
             plan.from,
             plan.to,
             plan.backup.display()

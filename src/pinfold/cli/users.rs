@@ -114,7 +114,7 @@ impl Ctl<'_> {
             let (name, folder) = (plain(&name), plain(folder));
             writeln!(
                 std::io::stderr(),
-                "{name} starts with an empty folder. That of an earlier {name} is now {folder:?}; `access --owner` hands it over."
+                "{name} starts with an empty folder. The folder of an earlier {name} is now {folder:?}; `access --owner` hands it over."
             )?;
         }
         if let Some(folder) = added["folder"].as_str().filter(|folder| *folder != name) {

@@ -55,7 +55,7 @@ pub(crate) fn older(client: &Client, than: Release) -> Option<String> {
 
 fn refusal(version: &str) -> Failure {
     let message = format!(
-        "this board runs pinfold {}, which cannot do that: upgrade it (this command is of {})",
+        "this board runs pinfold {}, which cannot do that: upgrade it (this command is from pinfold {})",
         crate::cli::text::plain(version),
         pinfold_base::VERSION
     );

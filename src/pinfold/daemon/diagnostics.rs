@@ -9,6 +9,7 @@ use crate::doctor::FIX_LABEL;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_cluster::{Cluster, Principal, ProblemKind};
 use pinfold_config::PeerFolder;
 use redaction::Redactor;
@@ -55,7 +56,7 @@ async fn overview(cluster: &Cluster, by: &Principal) -> String {
     };
     // The original message lists pins by name.
     for problem in all.attention.iter_mut().filter(|problem| problem.concern == ProblemKind::Failed) {
-        problem.what = format!("{} pins that no board can fetch", all.content.failed.group.count);
+        problem.what = format!("{} that no board can fetch", counted(all.content.failed.group.count, "pin"));
     }
     overview::text(&all)
 }

@@ -24,6 +24,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_cluster::founding::{read_record, BootstrapResponder};
 use pinfold_cluster::{self as cluster, JoinRequest};
 use pinfold_config::{Config, Identity, PeerFolder};
@@ -179,8 +180,7 @@ impl StartContext<'_> {
         if !remembered.is_empty() {
             log::info!(
                 target: "cluster",
-                "this peer has no data, but its peerstore knows {} address(es) of a cluster: joining that one again",
-                remembered.len()
+                "this peer has no data, but its peerstore lists peers of a cluster: joining that one again"
             );
             let limit = self.config.consensus.wait_for_leader_timeout;
             return self.join(&remembered, limit, limit).await.map_err(|error| {
@@ -377,7 +377,7 @@ impl StartContext<'_> {
         for member in &members {
             host.set_addresses(member.peer_id, member.addresses.clone());
         }
-        log::info!(target: "cluster", "{peer} let this peer in: a cluster of {} members", members.len());
+        log::info!(target: "cluster", "{peer} let this peer in: a cluster of {}", counted(members.len(), "member"));
         let (us, others): (Vec<_>, Vec<_>) =
             members.iter().partition(|member| member.peer_id == self.identity.peer_id());
         let others: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();

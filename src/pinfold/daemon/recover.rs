@@ -13,6 +13,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::text::counted;
 use pinfold_cluster::{founding, record_inherited_pins, FormerMembers};
 use pinfold_config::{Config, Env, FolderLock, Identity, PeerFolder};
 use pinfold_raft::recover::{self, Recovered, Survivor};
@@ -140,10 +141,10 @@ pub fn state_recover(
     if !alive.is_empty() && !force {
         let all: Vec<String> = alive.iter().map(|(peer, at)| format!("{peer} at {at}")).collect();
         return Err(Error::conflict(format!(
-            "something answers at the addresses of {} other member(s): {}. If a majority of the voters is alive, the \
+            "something answers at the addresses of {}: {}. If a majority of the voters is alive, the \
              cluster needs no recovery; and every survivor must be stopped before you choose one. --force gives \
              them up anyway",
-            alive.len(),
+            counted(alive.len(), "other member"),
             all.join(", ")
         )));
     }
@@ -165,7 +166,7 @@ pub(super) fn continue_alone(folder: &PeerFolder, cluster_id: u64) -> Result<()>
     }
     check_silent(report.peer, &report.survivor.members)?;
     let RecoveryOutcome { recovered, backup } = run(&held, &report, true)?;
-    log::warn!(target: "service", "continuing alone as the cluster {:016x}; the data from before is in {}", recovered.into, backup.display());
+    log::warn!(target: "service", "continuing alone as the cluster {:016x}; the previous data is in {}", recovered.into, backup.display());
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use libp2p::Multiaddr;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::durable::{self, write_private};
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::text::counted;
 use pinfold_config::init::{self, SWARM_KEY};
 use pinfold_config::{reach, Config, Env, IpfsSection, PeerFolder, Secret};
 use pinfold_state::store::rotate;
@@ -139,18 +140,19 @@ fn check_can_leave(folder: &PeerFolder, own: ExistingData, force: bool) -> Resul
         ExistingData::Nothing | ExistingData::Cluster { members: 1, pins: 0 } => return Ok(()),
         ExistingData::Cluster { members, .. } if members > 1 => {
             return Err(Error::conflict(elsewhere(format!(
-                "{at} is a member of another cluster, with {} other(s): remove it there first, with `pinfold peers \
+                "{at} is a member of another cluster, with {}: remove it there first, with `pinfold peers \
                  rm` and its id, then join",
-                members - 1
+                counted(members - 1, "other peer")
             ))))
         }
         _ if force => return Ok(()),
         ExistingData::Cluster { pins, .. } => pins,
     };
     Err(Error::conflict(here(format!(
-        "{at} belongs to another cluster: its own, which has {pins} pin(s). Join in a fresh folder (-c FOLDER), or give \
+        "{at} belongs to another cluster: its own, which has {}. Join in a fresh folder (-c FOLDER), or give \
          that cluster up with `join TOKEN --force`: its data is moved aside, and you can save its pins first with \
-         `pinfold state export`"
+         `pinfold state export`",
+        counted(pins, "pin")
     ))))
 }
 
@@ -179,7 +181,7 @@ impl Drop for SwitchedFolder {
             return;
         }
         match self.roll_back() {
-            Ok(()) => log::info!(target: "service", "its own cluster is unchanged"),
+            Ok(()) => log::info!(target: "service", "this peer has not joined; its own cluster is unchanged"),
             Err(error) => log::error!(
                 target: "service",
                 "{error}: the data of this peer's own cluster is in {}",
@@ -235,7 +237,7 @@ mod tests {
         let refused =
             |own, force| check_can_leave(&folder, own, force).expect_err("refused").message().to_owned();
         check_can_leave(&folder, ExistingData::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
-        assert!(refused(ExistingData::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));
+        assert!(refused(ExistingData::Cluster { members: 1, pins: 3 }, false).contains("3 pins"));
         check_can_leave(&folder, ExistingData::Cluster { members: 1, pins: 3 }, true).expect("told so");
         check_can_leave(&folder, ExistingData::Nothing, false).expect("it never ran");
         for force in [false, true] {

@@ -10,6 +10,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::text::counted;
 use pinfold_config::{Config, PeerFolder};
 use pinfold_state::store::StateStore;
 use pinfold_state::{came_as_witness, invitations, version, PinReader, StateMachine};
@@ -57,15 +58,17 @@ pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result
     }
     if named > 0 {
         return Err(Error::conflict(here(format!(
-            "consensus.raft.witness is true, but {named} pins have a copy here: set it to false, start this peer, move its \
-             copies to others (`pinfold drain {me}`), and then make it a witness"
+            "consensus.raft.witness is true, but this peer holds {}: set it to false, start this peer, move its \
+             copies to others (`pinfold drain {me}`), and then make it a witness",
+            counted(named, "pin")
         ))));
     }
     let holders = members.iter().filter(|m| m.peer_id != me && !m.witness).count();
     if holders == 0 {
         return Err(Error::conflict(format!(
-            "consensus.raft.witness is true, but no other peer of this cluster holds content ({everywhere} pins \
-             exist only here): set it to false, or let another peer join first"
+            "consensus.raft.witness is true, but no other peer of this cluster holds content (only this \
+             one has {}): set it to false, or let another peer join first",
+            counted(everywhere, "pin")
         )));
     }
     Ok(())

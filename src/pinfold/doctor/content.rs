@@ -3,6 +3,7 @@
 use super::Finding;
 use pinfold_api::own::OwnApi;
 use pinfold_base::advice::command;
+use pinfold_base::text::counted;
 use pinfold_base::types::ConnectGraph;
 use pinfold_cluster::{BoardScrub, ContentHealth, PinTally, StoreOf, UnfetchedPins};
 use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
@@ -44,14 +45,16 @@ fn zones(health: &ContentHealth, at: &str) -> Option<Finding> {
     if let Some(backlog) = &health.zone_backlog {
         let what = match backlog.files {
             0 => "a board is out of reach, so some files may not be in every zone yet".to_owned(),
-            files => format!("{files} file(s) are not in every zone yet"),
+            1 => "1 file is not in every zone yet".to_owned(),
+            files => format!("{files} files are not in every zone yet"),
         };
         return Some(Finding::warn("zones", what, format!("nothing, while the copying goes on; otherwise check the other zone's line and space: {at} overview")));
     }
     let what = match health.ungrouped? {
         0 => "the boards' tags differ, but they are all in one zone".to_owned(),
         count => format!(
-            "the boards' tags differ but their zones do not, and {count} pin(s) are not spread over the tags"
+            "the boards' tags differ but their zones do not, which leaves {} not spread over the tags",
+            counted(count, "pin")
         ),
     };
     Some(Finding::warn(
@@ -165,8 +168,15 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
         findings.push(Finding::warn("content", what, "check the power and network there"));
     }
     if findings.is_empty() {
-        let looked = if health.complete { "all" } else { "as far as time allowed," };
-        findings.push(Finding::ok("content", format!("{looked} {} pins have their copies", health.pins)));
+        let what = match (health.complete, health.pins) {
+            (true, 1) => "the only pin has its copies".to_owned(),
+            (true, pins) => format!("all {pins} pins have their copies"),
+            (false, pins) => format!(
+                "no copies of {} are missing, as far as there was time to check",
+                counted(pins, "pin")
+            ),
+        };
+        findings.push(Finding::ok("content", what));
     }
     findings
 }

@@ -6,6 +6,7 @@ use pinfold_base::advice::{command, elsewhere, own};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Kind;
 use pinfold_base::log::plain;
+use pinfold_base::text::counted;
 use pinfold_config::{Config, PeerFolder};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -193,7 +194,7 @@ fn consensus(
     if let Some(leader) = health["leader"].as_str() {
         findings.push(Finding::ok(
             "cluster",
-            format!("{} member(s), led by {}", members.len(), report.name(leader)),
+            format!("{}, led by {}", counted(members.len(), "member"), report.name(leader)),
         ));
         return true;
     }
@@ -299,7 +300,10 @@ fn clocks(api: &OwnApi, findings: &mut Vec<Finding>) {
         }
     }
     if compared > 0 && !findings.iter().any(|f| f.check == "clock" && !f.fix.is_empty()) {
-        findings.push(Finding::ok("clock", format!("it agrees with those of {compared} member(s)")));
+        findings.push(Finding::ok(
+            "clock",
+            format!("it agrees with the time on {}", counted(compared, "other member")),
+        ));
     }
 }
 

@@ -6,7 +6,8 @@ use crate::cli::failure::Failure;
 use crate::cli::output::Encoding;
 use crate::cli::text::plain;
 use hyper::{Method, StatusCode};
-use pinfold_cluster::{counted, Overview, Problem, ProblemKind};
+use pinfold_base::text::counted;
+use pinfold_cluster::{Overview, Problem, ProblemKind};
 use pinfold_config::PeerFolder;
 
 pub(crate) fn examine(folder: &PeerFolder, url: &str, client: &Client) -> DoctorReport {
@@ -15,7 +16,7 @@ pub(crate) fn examine(folder: &PeerFolder, url: &str, client: &Client) -> Doctor
     let accepted = Finding::ok("login", format!("{url} accepts this machine's login"));
     match client.ask::<Overview>(&Method::GET, "/overview") {
         Ok((overview, _)) if overview.attention.is_empty() => {
-            let boards = counted(overview.boards.len() as u64, "board");
+            let boards = counted(overview.boards.len(), "board");
             findings
                 .extend([accepted, Finding::ok("cluster", format!("{boards}, and nothing needs attention"))]);
         }

@@ -10,6 +10,7 @@ use futures::stream::{self, StreamExt};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::command;
 use pinfold_base::error::Kind;
+use pinfold_base::text::counted;
 use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_net::{split_p2p, DialFailure, Host, HostConfig};
 use std::collections::BTreeMap;
@@ -58,7 +59,7 @@ pub(super) async fn check(
             findings.push(Finding::ok(
                 "peers",
                 if others > 0 {
-                    format!("the daemon reaches all {others} others")
+                    format!("the daemon reaches its {}", counted(others, "peer"))
                 } else {
                     "no other peer is known".into()
                 },

@@ -12,6 +12,7 @@
 
 use data_encoding::HEXLOWER;
 use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::text::counted;
 use pinfold_cluster::backup::{check_format, LeftOut, SnapshotInfo, FORMAT_WITH_SHARED_ARCHIVES};
 use pinfold_state::transfer::BackupRotation;
 use serde::de::DeserializeOwned;
@@ -165,7 +166,7 @@ impl Manifest {
             }
             (ContentCoverage::Saved, 0) => None,
             (ContentCoverage::Saved, pins) => {
-                Some(format!("the content of {pins} pins, which no board could give"))
+                Some(format!("the content of {}, which no board could provide", counted(pins, "pin")))
             }
         };
         let content = content.map(|text| LeftOut::new("content", text));

@@ -293,7 +293,7 @@ impl SavedBackup {
                     )));
                 }
                 Some(file) if is_whole(&file)? => _ = checked.insert(*part, file),
-                Some(_) => problems.push(format!("{name} is damaged: it does not have its checksum")),
+                Some(_) => problems.push(format!("{name} is damaged: its checksum does not match")),
                 None => problems.push(format!("{name} is missing")),
             }
         }

@@ -8,6 +8,7 @@ use crate::cli::failure::{Failure, Outcome};
 use crate::compat::older_boards;
 use hyper::Method;
 use pinfold_base::error::Error;
+use pinfold_base::text::counted;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, SavedSharing, FORMAT_WITHOUT_LIMITS};
 use pinfold_cluster::files::TreeReport;
 use pinfold_state::tree::EntryId;
@@ -33,7 +34,7 @@ impl AccountPolicy {
         if args.accounts && !whole {
             return Err(Failure::argument(
                 "parsing flags",
-                "--only restores no accounts: leave out one of it and --accounts",
+                "--only restores no accounts, so it cannot be combined with --accounts",
             ));
         }
         if args.accounts && args.no_accounts {
@@ -98,8 +99,9 @@ impl AccountPolicy {
             older_boards::require(client, older_boards::ROLES)?;
         }
         let accounts = accounts_of(saved, folders);
-        let mut withheld =
-            Vec::from_iter((unmarked > 0).then(|| format!("the public marks of {unmarked} pins")));
+        let mut withheld = Vec::from_iter(
+            (unmarked > 0).then(|| format!("the public marks of {}", counted(unmarked, "pin"))),
+        );
         let has_any = accounts.sharing != SavedSharing::default() || !accounts.secrets.vault.is_empty();
         if has_any && !self.is_on_board {
             withheld.push("users, tokens, keys, links and public marks".to_owned());

@@ -7,6 +7,7 @@ use crate::cli::failure::{Failure, Outcome};
 use crate::cli::text::plain;
 use hyper::Method;
 use pinfold_base::advice::here;
+use pinfold_base::text::counted;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_tracker::TrackerStatus;
 use std::collections::HashSet;
@@ -38,9 +39,10 @@ pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut RestoreReport
             break;
         }
         if Instant::now() >= deadline {
-            report
-                .notes
-                .push(here(format!("boards are still copying {waiting} pins: `pinfold status` shows them")));
+            report.notes.push(here(format!(
+                "boards are still copying {}: see `pinfold status`",
+                counted(waiting, "pin")
+            )));
             break;
         }
         std::thread::sleep(POLL_INTERVAL.max(began.elapsed()));

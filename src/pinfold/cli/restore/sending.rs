@@ -10,6 +10,7 @@ use crate::cli::progress::Progress;
 use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Kind};
+use pinfold_base::text::counted;
 use pinfold_cluster::backup::{FailedPin, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read, Write as _};
@@ -109,7 +110,7 @@ impl<'a> PinSender<'a> {
     pub fn tell_missing(&self, pin: &Cid, blocks: usize) -> io::Result<()> {
         match blocks {
             0 => Ok(()),
-            _ => self.tell(pin, &format!("at least {blocks} blocks, which its archive lacks")),
+            _ => self.tell(pin, &format!("at least {}, which its archive lacks", counted(blocks, "block"))),
         }
     }
 

@@ -9,8 +9,8 @@ use crate::cli::client::Client;
 use crate::cli::failure::Outcome;
 use crate::cli::job;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::text::counted;
 use pinfold_cluster::backup::FinishReport;
-use pinfold_cluster::counted;
 use pinfold_cluster::files::{ChangeKind, MergeChange, SavedContent, SavedEntry, TreeReport, TreeRules};
 use serde::Serialize;
 
@@ -57,8 +57,9 @@ impl RestoreReport {
         let unnamed = done.failed.max(done.skipped).saturating_sub(failed.len() as u64);
         self.missing.extend(failed.iter().map(describe));
         self.missing.extend((unnamed > 0).then(|| format!("{unnamed} more files and folders")));
-        self.notes
-            .extend((done.unlisted > 0).then(|| format!("{} more changes are not listed", done.unlisted)));
+        self.notes.extend(
+            (done.unlisted > 0).then(|| format!("not listed: {}", counted(done.unlisted, "more change"))),
+        );
         self.notes.extend((done.hidden > 0).then(|| {
             format!(
                 "not listed: {} in Removed or in other users' private folders",
@@ -75,7 +76,7 @@ pub fn describe(MergeChange { kind, path, detail }: &MergeChange) -> String {
         ChangeKind::RestoredToRemoved => format!("{path}: returns to Removed"),
         ChangeKind::Renamed => format!("{path}: comes back as {detail}, because something else has its name"),
         ChangeKind::Ownerless => {
-            format!("{path}: is left to the admins, because its owner is no user here; `access --owner` hands it over")
+            format!("{path}: is left to the admins, because its owner is not a user here; `access --owner` hands it over")
         }
         ChangeKind::Repaired => format!("{path}: gets its lost content back"),
         ChangeKind::Moved => format!("{path}: has moved, and stays at {detail}"),

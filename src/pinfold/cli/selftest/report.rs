@@ -6,6 +6,7 @@ use crate::cli::failure::Outcome;
 use crate::cli::output::Encoding;
 use crate::cli::text::plain;
 use pinfold_api::human::bytes;
+use pinfold_base::text::counted;
 use serde_json::{json, Value};
 use std::time::Instant;
 
@@ -31,7 +32,7 @@ impl Report {
         self.json["machine"] = json!(machine);
         let Machine { kernel, architecture, cores, executable_bits, .. } = &machine;
         let memory = or_unknown(machine.memory_bytes.map(bytes));
-        let cores = pinfold_cluster::counted(*cores as u64, "core");
+        let cores = counted(cores, "core");
         let card = if machine.sd_card { " on an SD card" } else { "" };
         let file_system = or_unknown(machine.file_system.clone());
         self.line("pinfold", &format!("{}, {executable_bits}-bit", pinfold_base::VERSION))?;

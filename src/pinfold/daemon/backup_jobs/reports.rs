@@ -6,10 +6,10 @@ use super::child::JobOutput;
 use super::folder::OpenFolder;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::text::counted;
 use pinfold_base::types::ErrorBody;
 use pinfold_cluster::backup::LeftOut;
 use pinfold_cluster::backup_jobs::{BackupTotals, ListedChange, RestoreSummary};
-use pinfold_cluster::counted;
 use pinfold_state::codec::cut;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::Deserialize;
@@ -98,15 +98,15 @@ pub(super) fn backup(output: &JobOutput, folder: &OpenFolder) -> Result<BackupTo
     let ContentReport { pins, bytes, scrubbed, damaged, unavailable, affected_files } = report.content;
     if report.pins == 0 && pins + unavailable > 0 {
         return Err(Error::conflict(
-            "the cluster is empty, and does not replace backups that have content: restore one, or choose another folder",
+            "the cluster is empty, and an empty backup does not replace ones with content: restore one, or choose another folder",
         ));
     }
     if unavailable > 0 {
         let disk = if damaged > 0 { "; also check the backup disk, which had damaged archives" } else { "" };
         return Err(Error::unavailable(format!(
-            "it has all but {} with {}, which no board could give: start the boards that are off, or remove what is lost{disk}",
+            "it has all but {} with {}, which no board could provide: start the boards that are off, or remove what is lost{disk}",
             counted(unavailable, "pin"),
-            counted(affected_files.len() as u64, "file")
+            counted(affected_files.len(), "file")
         )));
     }
     if !output.status.success() && damaged == 0 {

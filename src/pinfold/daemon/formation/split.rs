@@ -1,8 +1,8 @@
 //! Describes two clusters with one secret, and how to make them one.
 
 use pinfold_base::advice::elsewhere;
+use pinfold_base::text::counted;
 use pinfold_base::types::ClusterSplit;
-use pinfold_cluster::counted;
 use pinfold_raft::formation::{ClusterView, Contact};
 use pinfold_state::codec::cut;
 use pinfold_state::Member;
@@ -58,5 +58,5 @@ pub(super) fn describe(
 
 fn summary(cluster: &ClusterView) -> String {
     let pins = cluster.pins.map(|pins| format!(" and {}", counted(pins, "pin"))).unwrap_or_default();
-    format!("{:016x} with {}{pins}", cluster.id, counted(cluster.admission.member_count() as u64, "peer"))
+    format!("{:016x} with {}{pins}", cluster.id, counted(cluster.admission.member_count(), "peer"))
 }
