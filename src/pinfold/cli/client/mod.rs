@@ -443,6 +443,8 @@ impl Query {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::os::unix::net::UnixListener;
 
     #[test]
     fn queries_are_escaped() {
@@ -462,5 +464,36 @@ mod tests {
         assert_eq!(api_error(404, b"{\"code\":404,\"message\":\"no\"}\n"), body(404, "no"));
         assert_eq!(api_error(405, b""), body(405, "Method Not Allowed"));
         assert_eq!(api_error(502, b"<html>\x1b[1m"), body(502, "<html>\\u{1b}[1m"));
+    }
+
+    #[test]
+    fn only_repeatable_requests_fail_over_after_a_cut_off_response() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let listener = UnixListener::bind(dir.path().join("up")).expect("bind");
+        let (seen, requests) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            while let Ok((mut connection, _)) = listener.accept() {
+                let has_request =
+                    BufReader::new(&connection).lines().map_while(Result::ok).any(|line| line.is_empty());
+                if has_request && seen.send(()).is_ok() {
+                    let _ = connection.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{");
+                }
+            }
+        });
+        let at = |name: &str| Endpoint { place: Address::Unix(dir.path().join(name)), https: false };
+        let client = Client {
+            endpoints: vec![at("down"), at("up"), at("up")],
+            ..Client::at(at("up"), ServerTrust::Any, None, &Globals::default())
+        };
+        for (method, path, times) in [
+            (Method::GET, "/id", 2),
+            (Method::POST, "/pins/ipfs/bafkqaaa", 2),
+            (Method::DELETE, "/pins/ipfs/bafkqaaa", 2),
+            (Method::POST, "/links", 1),
+            (Method::DELETE, "/files/notes", 1),
+        ] {
+            assert!(matches!(client.call(&method, path), Err(Failure::Transport(_))), "{method} {path}");
+            assert_eq!(requests.try_iter().count(), times, "{method} {path}");
+        }
     }
 }
