@@ -5,7 +5,8 @@
 //! through [`pinfold_base::web`].
 //!
 //! API addresses are tried in order. Only a transport failure moves on to the next one; an error response is
-//! final. Every wait is bounded, by `--timeout` or by the limits below.
+//! final. A request that must not take effect twice moves on only if connecting fails. Every wait is bounded,
+//! by `--timeout` or by the limits below.
 //!
 //! If the address comes from a peer's folder, the client verifies that this peer is the one answering. While
 //! its daemon is off, another cluster may have taken the port.
@@ -177,8 +178,7 @@ impl Client {
 
     /// Sends a request and returns its JSON response; `None` if the body is empty.
     pub fn call(&self, method: &Method, path: &str) -> Outcome<Option<Value>> {
-        check_length(path)?;
-        self.first(|endpoint| self.call_one(endpoint, method, path))
+        self.with_failover(method, path, |endpoint| self.call_one(endpoint, method, path))
     }
 
     /// As [`Client::call`], for answers that always have a body.
@@ -198,8 +198,7 @@ impl Client {
 
     /// Sends a request and streams the response.
     pub fn open(&self, method: &Method, path: &str) -> Outcome<stream::StreamedResponse> {
-        check_length(path)?;
-        self.first(|endpoint| stream::open(self, endpoint, method, path, None, 0))
+        self.with_failover(method, path, |endpoint| stream::open(self, endpoint, method, path, None, 0))
     }
 
     /// Streams a file from `offset` on.
@@ -234,8 +233,27 @@ impl Client {
     ) -> Outcome<stream::StreamedResponse> {
         check_length(path)?;
         // Only connecting may be repeated elsewhere: an upload that began is not sent twice.
-        let endpoint = self.first(|e| stream::reach(self, e).map(|()| e))?;
+        let endpoint = self.first_reachable(method)?;
         stream::open(self, endpoint, method, path, Some(upload), 0)
+    }
+
+    /// Runs `ask` on one address after another if the request is repeatable, and otherwise only on the first
+    /// that accepts a connection.
+    fn with_failover<T>(
+        &self,
+        method: &Method,
+        path: &str,
+        ask: impl Fn(&Endpoint) -> Outcome<T>,
+    ) -> Outcome<T> {
+        check_length(path)?;
+        if self.endpoints.len() == 1 || is_repeatable(method, path) {
+            return self.first(ask);
+        }
+        ask(self.first_reachable(method)?)
+    }
+
+    fn first_reachable(&self, method: &Method) -> Outcome<&Endpoint> {
+        self.first(|endpoint| stream::reach(self, endpoint, method).map(|()| endpoint))
     }
 
     fn first<'c, T>(&'c self, mut ask: impl FnMut(&'c Endpoint) -> Outcome<T>) -> Outcome<T> {
@@ -288,6 +306,12 @@ impl Client {
             eprintln!("{}", super::text::plain(text.trim_end()));
         }
     }
+}
+
+/// Whether a request may be sent again although it may have taken effect. That holds for reads, and for the
+/// idempotent calls on pins, peers and garbage, which ipfs-cluster's client repeats too.
+fn is_repeatable(method: &Method, path: &str) -> bool {
+    method.is_safe() || ["/pins/", "/peers/", "/ipfs/gc"].iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// The folder of this user's peer. For root that is also the folder of the packaged service; others cannot

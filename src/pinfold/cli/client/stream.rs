@@ -51,8 +51,8 @@ pub struct StreamedResponse {
 }
 
 /// Checks that something listens at an address.
-pub(super) fn reach(client: &Client, endpoint: &Endpoint) -> Outcome {
-    runtime::block_on(connect(client, endpoint, &Method::POST)).map(|_| ())
+pub(super) fn reach(client: &Client, endpoint: &Endpoint, method: &Method) -> Outcome {
+    runtime::block_on(connect(client, endpoint, method)).map(|_| ())
 }
 
 async fn connect(client: &Client, endpoint: &Endpoint, method: &Method) -> Outcome<Box<dyn Connection>> {
