@@ -210,6 +210,7 @@ pub(super) fn forget_bootstrap(folder: &PeerFolder, invited: &[Multiaddr]) -> Re
 mod tests {
     use super::*;
     use pinfold_config::init::InitOptions;
+    use pinfold_config::SwarmKey;
 
     fn peer() -> (tempfile::TempDir, PeerFolder) {
         let dir = tempfile::tempdir().expect("temp dir");
@@ -297,5 +298,23 @@ mod tests {
         let fresh = FreshOptions::default();
         let refused = switch(&folder, &destination("/ip4/127.0.0.1/tcp/1"), &fresh, true, &env);
         assert!(refused.err().expect("refused").message().contains("CLUSTER_SECRET"));
+    }
+
+    #[test]
+    fn a_failed_attempt_restores_the_swarm_key() {
+        for before in [Some(SwarmKey::derived(&[1; 32]).to_text()), None] {
+            let (_dir, folder) = peer();
+            let path = folder.path().join(SWARM_KEY);
+            if let Some(text) = &before {
+                write_private(&path, text.as_bytes()).expect("write");
+            }
+            let fresh =
+                FreshOptions { swarm_key: Some(SwarmKey::derived(&[2; 32])), ..FreshOptions::default() };
+            let to = destination("/ip4/127.0.0.1/tcp/1");
+            let switched = switch(&folder, &to, &fresh, true, &Env::empty()).expect("switch");
+            assert_ne!(std::fs::read_to_string(&path).ok(), before);
+            drop(switched);
+            assert_eq!(std::fs::read_to_string(&path).ok(), before);
+        }
     }
 }
