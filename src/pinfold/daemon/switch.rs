@@ -35,11 +35,20 @@ enum ExistingData {
     Cluster { members: usize, pins: u64 },
 }
 
+/// What a switch has done to `swarm.key`.
+enum SwarmKeyChange {
+    Untouched,
+    Created,
+    /// Holds the file's previous contents.
+    Replaced(Vec<u8>),
+}
+
 /// A folder that has been made ready for another cluster. What was there before comes back on drop, unless
 /// the peer [has joined](SwitchedFolder::joined).
 pub(super) struct SwitchedFolder {
     folder: PeerFolder,
     service: Vec<u8>,
+    swarm_key: SwarmKeyChange,
     data: PathBuf,
     rotated: Option<PathBuf>,
     joined: bool,
@@ -75,7 +84,14 @@ pub(super) fn switch(
         .context(format!("reading {}", folder.service_json().display()))?;
     super::leftovers::record_offline(folder, &data);
     let rotated = rotate::rotate(&data, (config.consensus.backups_rotate as usize).max(1))?;
-    let switched = SwitchedFolder { folder: folder.clone(), service, data, rotated, joined: false };
+    let mut switched = SwitchedFolder {
+        folder: folder.clone(),
+        service,
+        swarm_key: SwarmKeyChange::Untouched,
+        data,
+        rotated,
+        joined: false,
+    };
     // Reload without environment overrides, which must not be saved.
     let (mut config, _) = Config::load(folder, &Env::empty())?;
     config.cluster.secret = to.secret.clone();
@@ -85,7 +101,13 @@ pub(super) fn switch(
         config.ipfs = IpfsSection::default();
     }
     if let (Some(key), IpfsSection::Embedded(node)) = (&fresh.swarm_key, &mut config.ipfs) {
-        write_private(&folder.path().join(SWARM_KEY), key.to_text().as_bytes())?;
+        let path = folder.path().join(SWARM_KEY);
+        switched.swarm_key = match std::fs::read(&path) {
+            Ok(previous) => SwarmKeyChange::Replaced(previous),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => SwarmKeyChange::Created,
+            Err(error) => return Err(Error::from_io(format!("reading {}", path.display()), &error)),
+        };
+        write_private(&path, key.to_text().as_bytes())?;
         node.swarm_key_file = SWARM_KEY.into();
     }
     open_for(&to.peers, &mut config)?;
@@ -164,6 +186,22 @@ impl SwitchedFolder {
 
     fn roll_back(&self) -> Result<()> {
         write_private(&self.folder.service_json(), &self.service)?;
+        // Each is restored even if the other fails.
+        self.restore_data().and(self.restore_swarm_key())
+    }
+
+    fn restore_swarm_key(&self) -> Result<()> {
+        let path = self.folder.path().join(SWARM_KEY);
+        match &self.swarm_key {
+            SwarmKeyChange::Replaced(previous) => write_private(&path, previous),
+            SwarmKeyChange::Created if path.exists() => {
+                std::fs::remove_file(&path).context(format!("removing {}", path.display()))
+            }
+            SwarmKeyChange::Created | SwarmKeyChange::Untouched => Ok(()),
+        }
+    }
+
+    fn restore_data(&self) -> Result<()> {
         let Some(rotated) = &self.rotated else { return Ok(()) };
         let doing = || format!("putting {} back", self.data.display());
         if self.data.exists() {
@@ -261,6 +299,7 @@ mod tests {
             SwitchedFolder {
                 folder: folder.clone(),
                 service: service.clone(),
+                swarm_key: SwarmKeyChange::Untouched,
                 data: data.clone(),
                 rotated,
                 joined,
