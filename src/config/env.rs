@@ -122,4 +122,13 @@ mod tests {
         assert_eq!(env.names().count(), 4);
         assert_eq!(Env::empty().with_credentials(Path::new("/nonexistent")), Env::empty());
     }
+
+    #[test]
+    fn an_unreadable_credential_is_refused_even_for_a_key_that_takes_any_text() {
+        let folder = tempfile::tempdir().expect("folder");
+        std::fs::create_dir(folder.path().join("CLUSTER_PEERNAME")).expect("a folder cannot be read");
+        let env = Env::empty().with_credentials(folder.path());
+        let error = crate::Config::default().with_env(&env).expect_err("unreadable").to_string();
+        assert!(error.contains("CLUSTER_PEERNAME") && error.contains("cannot be read"), "{error}");
+    }
 }
