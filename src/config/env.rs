@@ -22,6 +22,9 @@ const CREDENTIAL_PREFIX: &str = "pinfold.";
 /// Most bytes of a credential; systemd itself allows a mebibyte for all of them.
 const MAX_CREDENTIAL: u64 = 64 << 10;
 
+/// The value of a credential that cannot be read. Loading a configuration rejects it for every key.
+pub(super) const UNREADABLE: &str = "\u{fffd}";
+
 /// The `CLUSTER_*` variables.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Env(BTreeMap<String, String>);
@@ -73,17 +76,14 @@ impl Env {
 }
 
 /// Reads a credential, without its trailing newline. An unreadable one must not count as absent, or the peer
-/// would generate a new secret, so it becomes a value that validation rejects.
+/// would generate a new secret, so it becomes [`UNREADABLE`].
 fn credential(path: &Path) -> String {
     let mut bytes = Vec::new();
     let text = match File::open(path).and_then(|file| file.take(MAX_CREDENTIAL).read_to_end(&mut bytes)) {
         Ok(_) => text::whole(bytes).ok(),
         Err(_) => None,
     };
-    text.map_or_else(
-        || char::REPLACEMENT_CHARACTER.to_string(),
-        |text| text.trim_end_matches(['\n', '\r']).to_owned(),
-    )
+    text.map_or_else(|| UNREADABLE.to_owned(), |text| text.trim_end_matches(['\n', '\r']).to_owned())
 }
 
 impl fmt::Debug for Env {

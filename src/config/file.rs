@@ -144,6 +144,12 @@ impl KeyVisitor for ConfigReader<'_> {
         *value = self.in_file(at, default).map_err(|error| old::explain(error, self.changes))?;
         let name = env_name(&at.path);
         if let Some(text) = self.env.get(&name) {
+            if text == super::env::UNREADABLE {
+                return Err(Error::invalid(format!(
+                    "the credential {name} ({}) cannot be read as text; check its permissions and encoding",
+                    at.path
+                )));
+            }
             let raw = Value::String(text.to_owned());
             let parsed = T::from_env(text).and_then(|json| T::parse(&json)).map_err(|why| {
                 Error::invalid(format!(
