@@ -230,3 +230,33 @@ fn found_with(
     begin_after(&mut log, at)?;
     Ok(state.count(store::Table::Pins))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_config::init::{init, InitOptions};
+
+    #[test]
+    fn holders_in_the_configured_peerstore_are_known() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let folder = PeerFolder::new(dir.path().join("peer"));
+        let options = InitOptions { embedded: true, loopback: true, ..InitOptions::default() };
+        let mut config = init(&folder, &options, &Env::empty()).expect("init").config;
+        config.cluster.peerstore_file = "addresses".into();
+        config.save(&folder).expect("save");
+        let holder = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";
+        let address = format!("/ip4/127.0.0.1/tcp/1/p2p/{holder}\n");
+        std::fs::write(folder.path().join("addresses"), address).expect("write");
+        let pin = serde_json::json!({
+            "cid": "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o",
+            "allocations": [holder],
+            "replication_factor_min": 1,
+            "replication_factor_max": 1,
+        })
+        .to_string();
+        let outcome =
+            state_import(&folder, &mut pin.as_bytes(), &ImportOverrides::default(), &mut |_| Ok(false))
+                .expect("import");
+        assert_eq!((outcome.pins, outcome.unknown_peers.len()), (1, 0));
+    }
+}

@@ -120,3 +120,22 @@ fn judge(folder: &PeerFolder, peer: &str, dialled: Result<(), DialFailure>) -> F
     };
     Finding::fail("peers", error.message(), fix)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_config::init::{init, InitOptions};
+
+    #[test]
+    fn the_configured_peerstore_is_checked() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let folder = PeerFolder::new(dir.path().join("peer"));
+        let options = InitOptions { embedded: true, loopback: true, ..InitOptions::default() };
+        let mut config = init(&folder, &options, &Env::empty()).expect("init").config;
+        config.cluster.peerstore_file = "addresses".into();
+        std::fs::write(folder.path().join("addresses"), "/nonsense\n").expect("write");
+        let findings =
+            pinfold_base::runtime::block_on(Box::pin(check(&folder, &config, &Env::empty(), None)));
+        assert!(findings.iter().any(|finding| finding.what.contains("addresses, line 1")), "{findings:?}");
+    }
+}
