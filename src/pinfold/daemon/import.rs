@@ -74,7 +74,7 @@ pub fn state_import(
     let _lock = folder.lock("state import")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
-    let known = known_peers(folder, &identity);
+    let known = known_peers(&folder.clone().with_peerstore(&config.cluster.peerstore_file), &identity);
     let set = |n: i32| (n != 0).then_some(n);
     let options = transfer::ImportOptions {
         replication_min: set(overrides.replication_min),

@@ -29,6 +29,7 @@ pub(super) async fn check(
     env: &Env,
     report: Option<&DaemonReport>,
 ) -> Vec<Finding> {
+    let folder = &folder.clone().with_peerstore(&config.cluster.peerstore_file);
     let (stored, mut findings) = match folder.read_peerstore() {
         Ok((addresses, warnings)) => {
             let fix = format!("remove the line from {}", quoted(&folder.peerstore()));
