@@ -73,7 +73,7 @@ impl RequestFilter {
             return Vec::new();
         }
         // Pinning a file does not list it a second time.
-        let is_listed_as_file = self.beside_files && !pin.name.is_empty() && pins.has_twin(pin);
+        let is_listed_as_file = self.beside_files && !pin.name.is_empty() && pins.has_matching_file(pin);
         let is_own = !pin.only_requested && !is_listed_as_file;
         let own = (is_own || self.files_of.is_some() && pins.is_listed_entry(pin))
             .then(|| (&pin.name, &pin.metadata, pin.created()));

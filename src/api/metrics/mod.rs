@@ -119,7 +119,7 @@ impl MetricsApi {
     async fn read(&self, ipfs: &dyn Ipfs) -> Scrape {
         let (slow, store) =
             futures::join!(self.slow(), runtime::timeout(SCRAPE_TIMEOUT, "the IPFS node", ipfs.repo_stat()));
-        let (queued, pinning) = self.cluster.local().under_way();
+        let (queued, pinning) = self.cluster.local().pins_in_progress();
         Scrape {
             pins: self.cluster.local().count(),
             tree: self.cluster.local().tree_totals().ok(),

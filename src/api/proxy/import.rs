@@ -121,7 +121,7 @@ async fn pin(kubo: &Upstream, pins: &PinView, root: &Cid) -> Result<()> {
             return Err(Error::ipfs(upstream["Message"].as_str().unwrap_or("some blocks are missing")));
         }
     }
-    pins.pin_what_came_here(*root).await.map(drop)
+    pins.pin_local_content(*root).await.map(drop)
 }
 
 /// The roots that the archives of a form name, each once.

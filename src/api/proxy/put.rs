@@ -83,7 +83,7 @@ fn pinned(
 
 async fn pin_named(pins: &PinView, line: Value) -> Result<Value> {
     let cid = content::exact_cid(cid_in(&line)?)?;
-    pins.pin_what_came_here(cid).await?;
+    pins.pin_local_content(cid).await?;
     Ok(line)
 }
 

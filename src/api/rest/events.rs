@@ -204,7 +204,7 @@ impl EventWriter {
         for event in batch {
             match event {
                 ClusterEvent::Change(place, StateEvent::File(file)) => {
-                    if self.of_files && self.files.hears(file) {
+                    if self.of_files && self.files.may_receive(file) {
                         self.form.write(&mut out, Some(&self.id(*place)), "file", &json!(file));
                     }
                 }

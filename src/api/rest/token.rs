@@ -83,10 +83,10 @@ impl Rest {
             u64::from_str_radix(text, 16).map_err(|e| Error::internal(format!("invalid invitation id: {e}")))
         };
         let id = number(&invitation.id)?;
-        let opener = JoinCredential::Invitation { id, key: state::Invitation::key(id, &secret) };
+        let credential = JoinCredential::Invitation { id, key: state::Invitation::key(id, &secret) };
         let ContactPeers { cluster_name, peers, opens_page } = hosts;
         let token =
-            InviteToken { opener, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
+            InviteToken { credential, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
                 .to_token()?;
         let witness = if invitation.witness { " --witness" } else { "" };
         let command = format!("echo {token} | sudo pinfold join{witness}");

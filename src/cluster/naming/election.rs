@@ -16,7 +16,7 @@ use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::lan;
 use pinfold_net::rpc::{Call, Method};
-use pinfold_net::shared_name::{Advert, Adverts, NameLease, DEFAULT_LABEL, LISTEN, LOOK};
+use pinfold_net::shared_name::{Advert, Adverts, NameLease, DEFAULT_LABEL, ADVERT_WAIT, NAME_CHECK_INTERVAL};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -85,9 +85,9 @@ pub(super) fn answers(calls: &Handlers<'_, NameService>) {
 }
 
 pub(super) async fn until_listened(service: &NameService) {
-    let until = Instant::now() + LISTEN + STORE_LIMIT + LOOK;
+    let until = Instant::now() + ADVERT_WAIT + STORE_LIMIT + NAME_CHECK_INTERVAL;
     while service.is_announced() && !service.has_listened.load(Ordering::Relaxed) && Instant::now() < until {
-        runtime::sleep(LOOK / 20).await;
+        runtime::sleep(NAME_CHECK_INTERVAL / 20).await;
     }
 }
 
@@ -259,7 +259,7 @@ impl NameElection {
         let (own, is_chosen) = self.own_advert()?;
         service.announce_board(self.port);
         let heard = self.exchange_adverts(&own)?;
-        if self.waiting_since.elapsed() < LISTEN {
+        if self.waiting_since.elapsed() < ADVERT_WAIT {
             *service.candidacy.lock() = None;
             if !lan::has_link() {
                 self.waiting_since = Instant::now();
@@ -302,7 +302,7 @@ impl Worker for NameElection {
 
     async fn wait(&mut self, last: Option<Round>) {
         if let Some(last) = last {
-            runtime::sleep(LOOK.saturating_sub(last.took)).await;
+            runtime::sleep(NAME_CHECK_INTERVAL.saturating_sub(last.took)).await;
         }
     }
 

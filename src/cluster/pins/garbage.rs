@@ -43,7 +43,7 @@ struct ClusterContent {
 /// Registers the cluster's wanted content with the IPFS node.
 pub(crate) fn tell(service: &Arc<PinService>) {
     let wanted = ClusterContent { service: Arc::downgrade(service), caught_up: AtomicBool::new(false) };
-    service.local.ipfs.heed(Arc::new(wanted));
+    service.local.ipfs.set_wanted_content(Arc::new(wanted));
 }
 
 impl ClusterContent {

@@ -13,7 +13,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_net::lan::{self, MdnsResponder};
-use pinfold_net::shared_name::{Adverts, NameLease, DEFAULT_LABEL, LISTEN, LOOK};
+use pinfold_net::shared_name::{Adverts, NameLease, DEFAULT_LABEL, ADVERT_WAIT, NAME_CHECK_INTERVAL};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
@@ -114,11 +114,11 @@ pub fn own_label(name: &str) -> String {
 /// Answers the default name while no cluster does, so that the first card of a household can be found.
 async fn stand_in_for_cluster() -> Result<()> {
     let (mut adverts, mut lease) = (Adverts::watch()?, NameLease::new(&[("_http._tcp.local.", "/")], PORT));
-    runtime::sleep(LISTEN).await;
+    runtime::sleep(ADVERT_WAIT).await;
     loop {
         let is_free = adverts.current().iter().all(|advert| advert.label != DEFAULT_LABEL);
         lease.hold(is_free.then_some(DEFAULT_LABEL))?;
-        runtime::sleep(LOOK).await;
+        runtime::sleep(NAME_CHECK_INTERVAL).await;
     }
 }
 

@@ -211,7 +211,7 @@ pub fn examine(
         let blocks = config.resolve(folder, &section.data_folder);
         let place = StoreLocation { blocks: blocks.clone(), home: folder.path().to_owned() };
         // A missing disk must not pass for an empty, undamaged store.
-        if let Err(cause) = removable::look(&place) {
+        if let Err(cause) = removable::check_present(&place) {
             findings.add("blocks", "disk", false, cause.message(), "check again once the disk is connected");
         }
         report.blocks = blocks::scan(&blocks, lock.is_none(), options.blocks, progress, &mut findings);

@@ -147,7 +147,7 @@ fn notify(folder: &PeerFolder, message: Option<String>, encoding: Encoding) -> O
         }
         Ok(Some(_)) => {}
         // The peer is an older release, or is not running.
-        Ok(None) | Err(_) => notices::try_out(folder, None, message)?,
+        Ok(None) | Err(_) => notices::send_test_alert(folder, None, message)?,
     }
     writeln!(encoding.text_out(), "sent")?;
     encoding.print_json(&json!({ "sent": true }))

@@ -13,7 +13,7 @@ use pinfold_base::advice::{answer, own};
 use pinfold_base::text::counted;
 use pinfold_base::types::MemberHealth;
 use pinfold_cluster::{
-    roughly, BoardJob, BoardVitals, ContentHealth, Overview, Problem, ScrubStatus, StoreOf,
+    roughly, BoardJob, BoardVitals, ContentHealth, Overview, Problem, ScrubStatus, MemberStore,
 };
 
 pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
@@ -28,11 +28,11 @@ pub(crate) fn text(all: &Overview) -> String {
     let Overview { leader, boards, content, attention, .. } = all;
     let space = |member: &MemberHealth| match content.stores.iter().find(|store| store.peer == member.peer) {
         _ if member.role == "witness" => "votes only".to_owned(),
-        Some(StoreOf { used, limit, error, .. }) if error.is_empty() && *limit > 0 => {
+        Some(MemberStore { used, limit, error, .. }) if error.is_empty() && *limit > 0 => {
             format!("{} of {} free", bytes(limit.saturating_sub(*used)), bytes(*limit))
         }
-        Some(StoreOf { used, error, .. }) if error.is_empty() => format!("{} used", bytes(*used)),
-        Some(StoreOf { opening: true, .. }) => "opening".to_owned(),
+        Some(MemberStore { used, error, .. }) if error.is_empty() => format!("{} used", bytes(*used)),
+        Some(MemberStore { opening: true, .. }) => "opening".to_owned(),
         _ => "?".to_owned(),
     };
     let state = |member: &MemberHealth| match (member.connected, member.silent_since) {
@@ -198,7 +198,7 @@ mod tests {
             splits: Vec::new(),
             members: vec![member("cellar", true), member("attic", false), member("shed", true)],
         };
-        let store = |name: &str, used| StoreOf {
+        let store = |name: &str, used| MemberStore {
             opening: false,
             peer: format!("id-{name}"),
             peername: name.into(),

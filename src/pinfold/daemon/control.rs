@@ -29,7 +29,7 @@ impl DaemonControl {
 impl PeerControl for DaemonControl {
     async fn test_alert(&self, message: String) -> Result<()> {
         let (folder, cluster) = (self.folder.clone(), self.cluster.clone());
-        runtime::unblock(move || notices::try_out(&folder, Some(&cluster), message)).await
+        runtime::unblock(move || notices::send_test_alert(&folder, Some(&cluster), message)).await
     }
 
     async fn continue_alone(&self, by: &Principal, missing: &str) -> Result<()> {

@@ -270,7 +270,7 @@ async fn start(options: &DaemonOptions) -> Result<RunningPeer> {
     let surveyor = Surveyor::start(&rpc, &config, &state, merges, known.clone(), around.clone());
     known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
     let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
-    ipfs.heed(Arc::new(NotYetKnown));
+    ipfs.set_wanted_content(Arc::new(NotYetKnown));
     if state.applied().index == 0 && log_end.index == 0 {
         // A peer whose settings cannot work must not become a member.
         opening::wait(&*ipfs).await?;

@@ -5,7 +5,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::command;
 use pinfold_base::text::counted;
 use pinfold_base::types::ConnectGraph;
-use pinfold_cluster::{BoardScrub, ContentHealth, PinTally, StoreOf, UnfetchedPins};
+use pinfold_cluster::{BoardScrub, ContentHealth, PinTally, MemberStore, UnfetchedPins};
 use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
 use std::time::Duration;
 
@@ -155,7 +155,7 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
             .push(Finding::ok("content", describe(&health.copying, "is being copied", "are being copied")));
     }
     let mut unanswered = health.unanswered.clone();
-    for StoreOf { peername, error, .. } in health.stores.iter().filter(|store| store.opening) {
+    for MemberStore { peername, error, .. } in health.stores.iter().filter(|store| store.opening) {
         unanswered.retain(|name| name != peername);
         findings.push(Finding::warn(
             "content",
@@ -208,7 +208,7 @@ fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
 }
 
 /// A store that is full, or soon will be.
-fn free_space(store: &StoreOf, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
+fn free_space(store: &MemberStore, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
     let left = store.limit.saturating_sub(store.used);
     if store.limit == 0 || left >= (store.limit / NEARLY_FULL_PART).max(FULL) {
         return None;
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_store_is_full_before_its_last_byte() {
         let level = |used: u64, limit: u64| {
-            let store = StoreOf { used: used << 20, limit: limit << 20, ..StoreOf::default() };
+            let store = MemberStore { used: used << 20, limit: limit << 20, ..MemberStore::default() };
             free_space(&store, "pinfold", &IpfsSection::Embedded(EmbeddedSection::default())).map(|f| f.level)
         };
         assert_eq!(level(90, 100), None);

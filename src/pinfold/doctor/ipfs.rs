@@ -132,7 +132,7 @@ fn embedded(
             findings.push(Finding::fail("ipfs", what, format!("mv {0} {0}.aside", quoted(&blocks))));
         }
         Some(Err(_)) if report.is_some_and(|report| report.is_opening) => {}
-        Some(Err(error)) => match removable::look(&place) {
+        Some(Err(error)) => match removable::check_present(&place) {
             Err(cause) => findings.push(without_disk(cause.message())),
             Ok(()) => findings.push(Finding::fail(
                 "ipfs",
@@ -141,7 +141,7 @@ fn embedded(
             )),
         },
         Some(Ok(id)) => findings.push(Finding::ok("ipfs", format!("the embedded node runs: {id}"))),
-        None => findings.push(match removable::look(&place) {
+        None => findings.push(match removable::check_present(&place) {
             Err(cause) => without_disk(cause.message()),
             Ok(()) if blocks.exists() => {
                 Finding::ok("ipfs", format!("the embedded node keeps its blocks in {}", blocks.display()))

@@ -66,7 +66,7 @@ fn invitation(text: &str) {
         Ok(invite) => {
             let token = invite.to_token().expect("what was read can be written");
             assert_eq!(InviteToken::parse(&token).expect("read again"), invite);
-            let key = match &invite.opener {
+            let key = match &invite.credential {
                 JoinCredential::Secret(secret) => secret.psk(),
                 JoinCredential::Invitation { key, .. } => Some(*key),
             };

@@ -55,7 +55,7 @@ fn found(findings: &[Value], check: &str, level: &str, words: &str) -> String {
 fn with_clocks(peer: &Peer) -> Vec<Value> {
     wait_for("a member's time", PATIENCE, || {
         let findings = examine(peer);
-        let compares = |what: &str| what.contains("agrees with those of") || what.ends_with(" this machine");
+        let compares = |what: &str| what.contains("agrees with the time on") || what.ends_with(" this machine");
         let compared = |f: &Value| f["check"] == "clock" && f["what"].as_str().is_some_and(compares);
         if findings.iter().any(compared) {
             Ok(findings)
@@ -105,7 +105,7 @@ fn a_healthy_peer_is_well_whether_it_runs_or_not_and_is_left_as_it_is() {
     let findings = examine(&peer);
     all_well(&findings);
     found(&findings, "daemon", "OK", &format!("it runs as process {}", peer.pid()));
-    found(&findings, "cluster", "OK", "1 member(s), led by");
+    found(&findings, "cluster", "OK", "1 member, led by");
     found(&findings, "ports", "OK", "cluster.listen_multiaddress: ");
     found(&findings, "ports", "OK", "is used by the running daemon");
     found(&findings, "identity", "OK", &peer.id());
@@ -268,7 +268,7 @@ fn clocks_that_cannot_be_or_do_not_agree_are_found() {
     let mut second = Peer::init(tmp.path().join("p1"), "p1", SECRET);
     second.start(&["daemon", "--bootstrap", &first.address()]);
     first.wait_members(2);
-    found(&with_clocks(&first), "clock", "OK", "it agrees with those of 1 member(s)");
+    found(&with_clocks(&first), "clock", "OK", "it agrees with the time on 1 other member");
     second.stop();
     clock.set(365 * 86_400);
     clock.start(&mut second);
@@ -299,11 +299,11 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
     second.start(&["daemon", "--bootstrap", &first.address()]);
     first.wait_voters(2);
     first.wait_candidates(2);
-    found(&examine(&first), "peers", "OK", "the daemon reaches all 1 others");
+    found(&examine(&first), "peers", "OK", "the daemon reaches its 1 peer");
     let letter = tmp.path().join("letter.txt");
     std::fs::write(&letter, "two copies").expect("written");
     ok(first.ctl(&["add", "--rmin", "2", "--rmax", "2", "--wait", letter.to_str().expect("UTF-8")]));
-    found(&examine(&first), "content", "OK", "all 1 pins have their copies");
+    found(&examine(&first), "content", "OK", "the only pin has its copies");
     // Stopped: the daemon says who does not answer, and that there is no majority.
     second.stop();
     let id = second.id();

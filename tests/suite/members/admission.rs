@@ -323,7 +323,7 @@ fn a_token_of_the_time_before_invitations_still_opens() {
     let host = &cluster.peers[0];
     let mut invitation = InviteToken::parse(&invite(host, &[])).expect("a token");
     let own = HEXLOWER.decode(secret(host).as_bytes()).expect("hex");
-    invitation.opener =
+    invitation.credential =
         JoinCredential::Secret(pinfold_config::Secret::new(own.try_into().expect("32 bytes")));
     let token = invitation.to_token().expect("a token");
     let mut attic = Peer::fresh(cluster.path("attic"));
@@ -352,7 +352,7 @@ fn a_guest_that_claims_to_have_the_secret_learns_it_only_by_using_up_an_invitati
         [(&[][..], false, false), (&[], true, false), (&zone, true, false), (&zone, false, true)]
     {
         let token = InviteToken::parse(&invite(host, flags)).expect("a token");
-        let JoinCredential::Invitation { id, key } = &token.opener else { panic!("an invitation") };
+        let JoinCredential::Invitation { id, key } = &token.credential else { panic!("an invitation") };
         if is_revoked {
             host.does(&["invite", "rm", &format!("{id:016x}")]);
         }

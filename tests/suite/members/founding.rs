@@ -214,7 +214,7 @@ fn different_lists_never_count_for_each_other() {
         set.peers[waits].kill();
         log
     });
-    assert!(a.contains("has 12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct besides"), "{a}");
+    assert!(a.contains("has 12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct in addition"), "{a}");
     assert!(b.contains("lacks 12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct"), "{b}");
 }
 

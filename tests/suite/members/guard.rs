@@ -143,7 +143,7 @@ fn a_board_is_not_removed_while_the_other_is_too_full_for_its_files() {
     let words = output_text(&refused);
     assert_eq!(refused.status.code(), Some(2), "{words}");
     assert!(words.contains("remains a member") && words.contains(&cid), "{words}");
-    assert!(words.contains("0 of 1 pins verified"), "it showed no progress: {words}");
+    assert!(words.contains("0 of 1 pin verified"), "it showed no progress: {words}");
     small.wait_members(2);
     becomes(false, || is_drained(&small, &cluster.peers[0].id()));
 
@@ -208,7 +208,7 @@ fn removing_a_dead_or_stolen_board_names_what_is_lost() {
         let output = cluster.peers[0].ctl(command);
         let words = output_text(&output);
         assert!(output.status.success() && output.stdout.is_empty(), "{words}");
-        assert!(words.contains("1 pin(s)") && words.contains(&format!("in reach: {lost}.")), "{words}");
+        assert!(words.contains("1 pin of peer") && words.contains(&format!("in reach: {lost}.")), "{words}");
     }
     cluster.peers[0].wait_members(2);
 }

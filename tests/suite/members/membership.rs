@@ -779,7 +779,7 @@ fn copies_that_a_key_keeps_from_being_replaced_are_told_with_that_key() {
     });
     std::thread::sleep(Duration::from_secs(2));
     let log = cluster.peers[0].log();
-    assert!(log.contains(&format!("1 pins ({cid} for one)")) && log.matches(key).count() == 1, "{log}");
+    assert!(log.contains(&format!("1 pin (such as {cid})")) && log.matches(key).count() == 1, "{log}");
     let alerts = ok(cluster.peers[0].ctl(&["health", "alerts"]));
     assert!(alerts.contains(&format!("{}: {key}. ", cluster.peers[2].id())), "{alerts}");
     let looked = cluster.peers[0].ctl(&["doctor"]);

@@ -29,8 +29,8 @@ fn token(cluster: &Cluster) -> String {
 /// A token for the same place with a secret that nobody there has.
 fn useless(cluster: &Cluster) -> String {
     let peers = vec![cluster.peers[0].address().parse().expect("address")];
-    let opener = JoinCredential::Secret(Secret::random().expect("secret"));
-    InviteToken { opener, cluster_id: 0, cluster_name: String::new(), peers, opens_page: false }
+    let credential = JoinCredential::Secret(Secret::random().expect("secret"));
+    InviteToken { credential, cluster_id: 0, cluster_name: String::new(), peers, opens_page: false }
         .to_token()
         .expect("token")
 }
@@ -79,7 +79,7 @@ fn a_cluster_with_pins_is_given_up_only_when_told_so_and_one_with_members_never(
     let invitation = token(&cluster);
     let before = peer.config();
     let (well, message) = run(&mut peer, &["join", &invitation, "--once"]);
-    assert!(!well && message.contains("which has 3 pin(s)") && message.contains("--force"), "{message}");
+    assert!(!well && message.contains("which has 3 pins") && message.contains("--force"), "{message}");
     assert_eq!(peer.config(), before);
     let (well, message) = run(&mut peer, &["join", &invitation, "--once", "--force"]);
     assert!(well, "{message}");
@@ -88,7 +88,7 @@ fn a_cluster_with_pins_is_given_up_only_when_told_so_and_one_with_members_never(
     other.start(&["daemon"]);
     let lure = ok(other.ctl(&["invite"]));
     let (well, message) = run(&mut peer, &["join", lure.trim(), "--once", "--force"]);
-    assert!(!well && message.contains("with 1 other(s)") && message.contains("peers rm"), "{message}");
+    assert!(!well && message.contains("with 1 other peer") && message.contains("peers rm"), "{message}");
     peer.start(&["up"]);
     peer.wait_members(2);
     assert!(peer.pinned_cids().is_empty(), "the pins of the cluster that was given up");

@@ -415,7 +415,7 @@ fn a_person_is_asked() {
         let mut text = String::new();
         child.stdout.take().expect("piped").read_to_string(&mut text).expect("text");
         child.wait().expect("reaped");
-        assert!(text.contains("has lost the majority of its voters for good"), "{text}");
+        assert!(text.contains("has permanently lost the majority of its voters"), "{text}");
         assert_eq!(text.contains("recovered: the cluster"), done, "{text}");
         assert_eq!(text.contains("nothing was changed"), !done, "{text}");
     }

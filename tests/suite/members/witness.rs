@@ -327,7 +327,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     cluster.peers[3].spawn(&["daemon"]);
     let (ended, _) = cluster.peers[3].wait_end();
     let log = cluster.peers[3].log();
-    assert!(ended.code() == Some(5) && log.contains("1 pins have a copy here"), "{ended} {log}");
+    assert!(ended.code() == Some(5) && log.contains("this peer holds 1 pin:"), "{ended} {log}");
     assert!(log.contains(&format!(" drain {id}`")), "{log}");
     // As the sentence says.
     witness(&cluster.peers[3], false);
@@ -336,7 +336,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     wait_for("a drained peer", PATIENCE, || {
         let output = cluster.peers[0].ctl(&["drain", &id]);
         (output.status.success()
-            && words(&output).contains("pins moved; 1 stay, because they are kept on every board"))
+            && words(&output).contains(" moved; 1 stays, because it is kept on every board"))
         .then_some(())
         .ok_or_else(|| words(&output))
     });

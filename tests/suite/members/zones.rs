@@ -64,7 +64,7 @@ fn one_board_at_home_works_without_a_far_one_that_has_no_vote() {
     let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
     assert!(reports(home, "zone cottage, no vote"));
     home.refuses(&["peers", "vote", "p0", "off"], "last board");
-    home.refuses(&["peers", "zone", "far", "<b>"], "not a name");
+    home.refuses(&["peers", "zone", "far", "<b>"], "not a valid zone name");
     far.kill();
     let cid = home.put("letter", "dear");
     becomes(true, || reports(home, "1 file is not in the other house yet"));

@@ -226,7 +226,7 @@ fn a_dry_run_shows_the_pins_and_makes_none() {
     );
     for line in [
         &*pin,
-        "line 1: \"Ferien 2025\" is taken for a title\n",
+        "line 1: \"Ferien 2025\" is treated as a title\n",
         "line 3: the column \"Datum\" is not used\n",
         "there is no CID in its column 2\n",
         "1 added, 1 changed, 0 already there, 1 rejected\n",

@@ -82,7 +82,7 @@ fn the_forms_of_all_ages_are_read() {
             output_text(&output)
         );
         assert!(
-            output_text(&output).contains("1 holders that are unknown here"),
+            output_text(&output).contains("the pins name 1 unknown holder."),
             "{what}: {}",
             output_text(&output)
         );
@@ -334,11 +334,11 @@ fn holders_of_another_cluster_do_not_leave_the_pins_unheld() {
         peer.id()
     );
     let kept = import(&peer, line.as_bytes(), &[]);
-    assert!(output_text(&kept).contains("1 holders that are unknown here"), "{}", output_text(&kept));
+    assert!(output_text(&kept).contains("the pins name 1 unknown holder."), "{}", output_text(&kept));
     assert_eq!(export(&peer)[0]["allocations"], json!([OLD_PEER, peer.id()]));
     let dropped = import(&peer, line.as_bytes(), &["--reallocate"]);
-    assert!(output_text(&dropped).contains("1 pins lost holders"), "{}", output_text(&dropped));
-    assert!(!output_text(&dropped).contains("unknown here"), "{}", output_text(&dropped));
+    assert!(output_text(&dropped).contains("1 pin lost holders"), "{}", output_text(&dropped));
+    assert!(!output_text(&dropped).contains("unknown holder"), "{}", output_text(&dropped));
     assert_eq!(export(&peer)[0]["allocations"], json!([peer.id()]));
     // Peers that are known from before will be back: they keep what they hold.
     let address = format!("/ip4/10.0.0.1/tcp/9096/p2p/{OLD_PEER}\n");
@@ -378,7 +378,7 @@ fn a_backup_of_one_cluster_becomes_another() {
     let imported = cluster.peers[0].ctl(&["state", "import", "-f", file]);
     assert!(imported.status.success(), "{}", output_text(&imported));
     assert!(
-        !output_text(&imported).contains("unknown here"),
+        !output_text(&imported).contains("unknown holder"),
         "the other peer is in the peerstore: {}",
         output_text(&imported)
     );

@@ -205,7 +205,7 @@ fn what_the_backup_lacks_is_named() {
     let told = String::from_utf8_lossy(&done.stderr).into_owned();
     assert_eq!(done.status.code(), Some(1), "{told}");
     assert!(told.contains(&format!("not in the backup: {note} note\n")), "{told}");
-    assert!(told.contains("the content of 1 pins is back"), "{told}");
+    assert!(told.contains("the content of 1 pin is back"), "{told}");
     assert_eq!(ok(other.ctl(&["cat", "holiday/sub/day"])), "sun");
 
     // A backup of the list alone: there is a command for that.

@@ -247,7 +247,7 @@ fn a_daemon_that_tells_another_start_or_identity_is_compared_with_at_once() {
     let other = "12D3KooWKWqnCCKgxL8E7T4M1dz6YmkdihGUoo1NDrsZPAGH8AMH";
     daemon.become_other(Some(other), Some("2000.5"), &[]);
     back("the pin after a replacement");
-    assert!(peer.log().contains(&format!("has changed: {other}")), "{}", peer.log());
+    assert!(peer.log().contains(&format!("has changed: it is now {other}")), "{}", peer.log());
     // A connection that closes is no restart: one that only goes idle is not asked for all its pins.
     let before = lists(&daemon);
     daemon.hang_up();

@@ -128,7 +128,7 @@ fn a_restriction_ends_a_mark_and_a_rewind_brings_none_back() {
     board.does(&["rm", "poster"]);
     board.does(&["rewind", "/", &before]);
     let restricted = board.ctl(&["access", "Site", "--write", "ann"]);
-    assert!(String::from_utf8_lossy(&restricted.stderr).contains("marked public in it no longer is"));
+    assert!(String::from_utf8_lossy(&restricted.stderr).contains("marked public in it is no longer public"));
     let (added, control) = (board.put("Site/added", "by ann"), board.put("Other/control", "for all"));
     board.does(&["public", "Other"]);
     becomes([true, false, false, false], || [&control, &page, &added, &poster].map(|cid| spy.gets(cid)));

@@ -173,7 +173,7 @@ async fn store(ipfs: Arc<dyn Ipfs>, batch: Vec<Block>) -> Result<()> {
 async fn pin(blocks: Arc<dyn BlockGetter>, pins: PinView, root: Cid) -> Result<()> {
     let mut walk = BlockWalk::new(blocks, root);
     while walk.next().await.map_err(|(_, error)| error)?.is_some() {}
-    pins.pin_what_came_here(root).await.map(drop)
+    pins.pin_local_content(root).await.map(drop)
 }
 
 pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {

@@ -409,7 +409,7 @@ impl TreeMerge {
 
     async fn fits(&mut self, bytes: u64, to: &Destination) -> Result<bool> {
         let remaining =
-            |files: &Files| Ok::<_, Error>(files.tree.trail(to.id)?.and_then(|folder| folder.room()));
+            |files: &Files| Ok::<_, Error>(files.tree.trail(to.id)?.and_then(|folder| folder.remaining_quota()));
         if remaining(&self.files)?.is_some() {
             self.queue.flush().await?;
         }

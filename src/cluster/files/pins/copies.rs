@@ -44,7 +44,7 @@ impl Files {
             free[..free.len() - emptiest].iter().fold(0, |sum: u64, one| sum.saturating_add(*one))
                 / (copies - emptiest) as u64
         };
-        (0..copies).map(without).chain(folder.room()).min()
+        (0..copies).map(without).chain(folder.remaining_quota()).min()
     }
 
     pub(in crate::files) fn check_copies(&self, copies: Option<ReplicationFactors>) -> Result<()> {

@@ -61,7 +61,7 @@ impl Files {
         let path = self.existing_or_folder(target)?;
         let frees = path.node.id != target.folder && !self.principal.is_append_only();
         let freed = if frees { path.node.size } else { 0 };
-        let left = path.room().map_or(u64::MAX, |remaining| remaining.saturating_add(freed));
+        let left = path.remaining_quota().map_or(u64::MAX, |remaining| remaining.saturating_add(freed));
         Ok(QuotaBudget { left, files: self.clone(), top: path.top().cloned() })
     }
 
@@ -166,7 +166,7 @@ impl Files {
             Some(home) => self.tree.root()?.down(home),
             None => self.existing_or_folder(target)?,
         };
-        let Some(top) = to.top().filter(|top| top.access().is_some() || to.room().is_some()) else {
+        let Some(top) = to.top().filter(|top| top.access().is_some() || to.remaining_quota().is_some()) else {
             return Ok(());
         };
         let from = self.tree.trail(entry.id)?;
@@ -217,7 +217,7 @@ impl Files {
         // Only the tree knows the size of a staged folder.
         let size =
             self.tree.node(incoming.entry.id).ok().flatten().map_or(incoming.entry.size, |node| node.size);
-        let is_over_quota = error.kind() == Kind::TooLarge && folder.room().is_some_and(|left| size > left);
+        let is_over_quota = error.kind() == Kind::TooLarge && folder.remaining_quota().is_some_and(|left| size > left);
         folder
             .top()
             .filter(|top| is_over_quota && top.terms.history > 0)

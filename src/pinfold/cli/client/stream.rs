@@ -11,7 +11,7 @@ use http_body_util::{combinators::BoxBody, BodyExt, Empty, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::{Method, Request};
 use memchr::memchr;
-use pinfold_api::http::endpoint::{speak, Connection, Endpoint};
+use pinfold_api::http::endpoint::{http_handshake, Connection, Endpoint};
 use pinfold_api::rest::{KIND, PEER_ID};
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::runtime;
@@ -103,7 +103,7 @@ async fn send(
 ) -> Outcome<(hyper::Response<Incoming>, smol::Task<()>)> {
     let broken = |e: &hyper::Error| Failure::Transport(format!("{what}: {}", explain(endpoint, e)));
     let wire = connect(client, endpoint, request.method()).await?;
-    let (mut sender, connection) = speak(wire).await.map_err(|e| broken(&e))?;
+    let (mut sender, connection) = http_handshake(wire).await.map_err(|e| broken(&e))?;
     let answer = until(deadline, what, async { Ok(sender.send_request(request).await) }).await?;
     Ok((answer.map_err(|e| broken(&e))?, connection))
 }
