@@ -6,7 +6,6 @@ use super::output::{self, Encoding};
 use crate::daemon::{self, RecoveryOutcome, RecoveryPlan, SurvivorReport};
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::Error;
-use pinfold_base::text::counted;
 use pinfold_config::PeerFolder;
 use pinfold_state::RaftRole;
 use serde_json::{json, Value};
@@ -126,7 +125,7 @@ fn survivor_text(report: &SurvivorReport) -> String {
     line("peer", format!("{}, Raft id {:016x}", report.peer, s.raft_id));
     line("freshness", format!("term {}, entry {}", s.last.term, s.last.index));
     line("committed", format!("entry {}, as far as this peer knows", s.committed));
-    line("on disk", format!("{}, as of entry {}", counted(report.pins, "pin"), s.applied.index));
+    line("on disk", format!("{} pins, as of entry {}", report.pins, s.applied.index));
     line("last written", report.written.map_or_else(|| "unknown".into(), rfc3339));
     for member in report.others() {
         let role = if member.role == RaftRole::Voter { "voter" } else { "learner" };
@@ -158,9 +157,9 @@ fn plan_text(plan: &RecoveryPlan) -> String {
 fn outcome_text(done: &RecoveryOutcome) -> String {
     let r = &done.recovered;
     let mut text = format!(
-        "recovered: the cluster {:016x} of this peer alone, with {}\n  replayed {} log {}",
+        "recovered: the cluster {:016x} of this peer alone, with {} pins\n  replayed {} log {}",
         r.into,
-        counted(r.pins, "pin"),
+        r.pins,
         r.replayed,
         if r.replayed == 1 { "entry" } else { "entries" }
     );

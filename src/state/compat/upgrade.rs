@@ -22,7 +22,6 @@ use crate::store::Applied;
 use pinfold_base::advice::here;
 use pinfold_base::durable;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::text::counted;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +47,12 @@ impl std::fmt::Display for UpgradePlan {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "upgraded {} from data format {} to {}: {}, {}, entry {} applied; the old data is kept in {}",
+            "upgraded {} from data format {} to {}: {} pins, {} members, entry {} applied; the old data is kept in {}",
             self.data.display(),
             self.from,
             self.to,
-            counted(self.pins, "pin"),
-            counted(self.members, "member"),
+            self.pins,
+            self.members,
             self.applied.index,
             self.backup.display()
         )

@@ -275,7 +275,11 @@ fn without_a_peer_for_the_copy_it_is_said_once_and_done_when_there_is_one() {
         wait_ping(peer, &cluster.peers[0].id());
     }
     let complaints = |cluster: &Cluster| {
-        cluster.peers.iter().map(|peer| peer.log().matches("too few copies, for example").count()).sum::<usize>()
+        cluster
+            .peers
+            .iter()
+            .map(|peer| peer.log().matches("too few copies, for example").count())
+            .sum::<usize>()
     };
     let earlier = complaints(&cluster);
     cluster.peers[1].kill();
@@ -342,7 +346,7 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
     let everywhere = cid_of(4);
     cluster.peers[leader].json("POST", &format!("/pins/{everywhere}?replication=-1"));
     let words = ok(cluster.peers[leader].ctl(&["drain", &id]));
-    assert!(words.contains("0 pins moved; 1 stays, because it is kept on every board"), "{words}");
+    assert!(words.contains("0 pins moved; 1 stay, because they are kept on every board"), "{words}");
     let overview = ok(cluster.peers[leader].ctl(&["overview"]));
     assert!(overview.contains("takes no new files"), "{overview}");
 
@@ -397,7 +401,7 @@ fn a_dead_peer_is_emptied_by_drain_too() {
     cluster.peers[rest[0]].kill();
     wait_alert(&cluster.peers[leader], "ping", &id);
     let words = ok(cluster.peers[leader].ctl(&["drain", &id]));
-    assert!(words.contains("does not answer") && words.contains("1 pin moved, nothing is left"), "{words}");
+    assert!(words.contains("does not answer") && words.contains("1 pins moved, nothing is left"), "{words}");
     wait_moved(&cluster, leader, &cid, &rest[..1], 2);
     let (status, body) = cluster.peers[leader]
         .request("POST", "/peers/12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct/drain")
@@ -508,7 +512,7 @@ fn a_drain_says_what_cannot_be_moved_and_why() {
     let one = add(&cluster, 0, "one", &[1], 1, 1);
     let id = cluster.peers[1].id();
     let words = ok(cluster.peers[0].ctl(&["drain", &id]));
-    assert!(words.contains("1 pin moved; 1 stays, because no other peer can hold it"), "{words}");
+    assert!(words.contains("1 pins moved; 1 stay, because no other peer can hold them"), "{words}");
     assert_eq!(holders(&cluster, 0, &both), BTreeSet::from([0, 1]));
     assert_eq!(holders(&cluster, 0, &one), BTreeSet::from([0]));
     // The same over REST: lines, the last one done.

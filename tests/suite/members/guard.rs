@@ -143,7 +143,7 @@ fn a_board_is_not_removed_while_the_other_is_too_full_for_its_files() {
     let words = output_text(&refused);
     assert_eq!(refused.status.code(), Some(2), "{words}");
     assert!(words.contains("remains a member") && words.contains(&cid), "{words}");
-    assert!(words.contains("0 of 1 pin verified"), "it showed no progress: {words}");
+    assert!(words.contains("0 of 1 pins verified"), "it showed no progress: {words}");
     small.wait_members(2);
     becomes(false, || is_drained(&small, &cluster.peers[0].id()));
 

@@ -336,7 +336,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     wait_for("a drained peer", PATIENCE, || {
         let output = cluster.peers[0].ctl(&["drain", &id]);
         (output.status.success()
-            && words(&output).contains(" moved; 1 stays, because it is kept on every board"))
+            && words(&output).contains("pins moved; 1 stay, because they are kept on every board"))
         .then_some(())
         .ok_or_else(|| words(&output))
     });

@@ -18,7 +18,6 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
 use pinfold_state::Pin;
 use std::io::Write;
@@ -111,13 +110,12 @@ impl PlacementService {
             return Ok(last);
         }
         let moved = match last.left() {
-            0 => format!("{} moved", counted(last.moved, "pin")),
+            0 => format!("{} pins moved", last.moved),
             _ => last.message,
         };
-        let reason = if stay == 1 { "stays, because it is" } else { "stay, because they are" };
         last.message = here(format!(
-            "{moved}; {stay} {reason} kept on every board, as new pins are by default: \
-             `pinfold pin add -r 2 CID` gives a pin two copies, and \
+            "{moved}; {stay} stay, because they are kept on every board, and so are new ones by default: \
+             `pinfold pin add -r 2 CID` gives one two copies, and \
              `pinfold config set cluster.replication_factor_min=1 cluster.replication_factor_max=2` on every board changes \
              the default"
         ));

@@ -139,7 +139,7 @@ fn progress(through: u64, unread: u64, waiting: PendingCounts) -> MoveProgress {
     let PendingCounts { verifying, copying, stuck } = waiting;
     let total = through + unread;
     let moved = through - verifying - copying - stuck;
-    let mut message = format!("{moved} of {} verified on the other boards", counted(total, "pin"));
+    let mut message = format!("{moved} of {total} pins verified on the other boards");
     for (count, what) in
         [(verifying, "being verified"), (copying, "being copied"), (stuck, "could not be copied yet")]
     {

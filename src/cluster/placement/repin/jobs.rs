@@ -15,7 +15,6 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_base::text::counted;
 use pinfold_net::rpc::{Method, ResponseSink, StreamOf};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
@@ -234,7 +233,7 @@ pub(super) fn so_far(progress: &MoveProgress, verifying: u64) -> String {
     if *total == 0 {
         return "checking the pins".into();
     }
-    let mut words = format!("{moved} of {} moved", counted(total, "pin"));
+    let mut words = format!("{moved} of {total} pins moved");
     for (count, what) in [
         (&coming.saturating_sub(verifying), "being copied"),
         (&verifying, "being verified"),
@@ -249,22 +248,16 @@ pub(super) fn so_far(progress: &MoveProgress, verifying: u64) -> String {
 }
 
 fn final_message(progress: &MoveProgress) -> String {
-    let left = progress.left();
-    if left == 0 {
-        return format!("{} moved, nothing is left", counted(progress.total, "pin"));
-    }
-    let moved = counted(progress.moved, "pin");
-    let (stay, them, their) = if left == 1 { ("stays", "it", "its") } else { ("stay", "them", "their") };
-    if left == progress.short {
-        format!(
-            "{moved} moved; {left} {stay}, because no other peer can hold {them}: add a peer, or lower \
-             {their} replication_factor_min"
-        )
-    } else {
-        format!(
-            "{moved} moved; {left} {stay} for now, because {their} new holders have no intact copy yet (see \
-             `status --filter error`)"
-        )
+    match progress.left() {
+        0 => format!("{} pins moved, nothing is left", progress.total),
+        left if left == progress.short => format!(
+            "{} pins moved; {left} stay, because no other peer can hold them: add a peer, or lower their replication_factor_min",
+            progress.moved
+        ),
+        left => format!(
+            "{} pins moved; {left} stay for now, because their new holders have no intact copy yet (see `status --filter error`)",
+            progress.moved
+        ),
     }
 }
 

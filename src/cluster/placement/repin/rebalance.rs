@@ -24,7 +24,6 @@ use pinfold_allocator::repin::{exchange, HolderState};
 use pinfold_allocator::verification::Verifications;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_base::text::counted;
 use pinfold_net::rpc::Method;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -114,8 +113,7 @@ impl PlacementService {
             let mut after = planner;
             self.plan(&view, &mut after).await?;
             progress.peers = self.shares(&before, after.slots());
-            progress.message =
-                format!("{} would move{}", counted(progress.total, "pin"), self.left_out(&view));
+            progress.message = format!("{} pins would move{}", progress.total, self.left_out(&view));
             progress.done = true;
             return Ok(progress);
         }
@@ -126,8 +124,8 @@ impl PlacementService {
         progress.done = true;
         progress.message = match progress.left() {
             0 if progress.total == 0 => "the copies are already balanced".into(),
-            0 => format!("{} moved, the copies are balanced", counted(progress.moved, "pin")),
-            left => format!("{} moved; {left} stayed in place", counted(progress.moved, "pin")),
+            0 => format!("{} pins moved, the copies are balanced", progress.moved),
+            left => format!("{} pins moved; {left} stayed where they were", progress.moved),
         };
         progress.message.push_str(&self.left_out(&view));
         log::info!(target: "cluster", "rebalance: {}", progress.message);

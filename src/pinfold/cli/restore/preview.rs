@@ -13,7 +13,6 @@ use crate::cli::job;
 use crate::cli::output::Encoding;
 use crate::cli::text::plain;
 use hyper::Method;
-use pinfold_base::text::counted;
 use pinfold_base::types::PinJson;
 use pinfold_cluster::files::TreeRules;
 use serde_json::json;
@@ -55,9 +54,9 @@ pub fn run(
     ctl.out.flush()?;
     Ok(writeln!(
         io::stderr(),
-        "dry run: {} files and folders and {} would be restored",
+        "dry run: {} files and folders and {} pins would be restored",
         report.entries,
-        counted(count, "pin")
+        count
     )?)
 }
 
