@@ -26,6 +26,7 @@ pub mod scripted;
 pub mod slow_disk;
 #[cfg(test)]
 mod stage_delays;
+pub mod stall;
 pub mod unixfs;
 mod upload;
 mod wanted;

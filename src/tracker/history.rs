@@ -12,6 +12,7 @@ use super::runner::{Inner, Tracker};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
+use pinfold_ipfs::stall;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
@@ -34,11 +35,11 @@ pub enum FetchObstacle {
 }
 
 impl FetchObstacle {
-    /// Classifies the error messages of the embedded node and the Kubo connector.
+    /// Classifies a stored error by its [markers](stall).
     fn of(error: &str) -> FetchObstacle {
-        if error.contains("of the incomplete ") || error.contains("no node has all of it") {
+        if stall::is_incomplete(error) {
             FetchObstacle::Incomplete
-        } else if error.starts_with("no provider found") {
+        } else if error.starts_with(stall::NO_PROVIDER) {
             FetchObstacle::NoProvider
         } else {
             FetchObstacle::Other

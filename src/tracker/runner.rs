@@ -32,6 +32,7 @@ use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
+use pinfold_ipfs::stall::NO_PROVIDER;
 use pinfold_ipfs::{Ipfs, IpfsPin, PendingWrite, PinTask, StoreUnavailable};
 use pinfold_state::store::{StateStore, Table, WriteBatch};
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree};
@@ -895,9 +896,10 @@ impl Inner {
 
     /// Cancels a parked pin to make room for a first attempt.
     fn give_up(&self, job: &Job) {
-        let words =
-            "no provider found, or no progress, while other pins were waiting: it will be retried soon. Start or \
-             connect a node that has it";
+        let words = format!(
+            "{NO_PROVIDER}, or no progress, while other pins were waiting: it will be retried soon. Start or \
+             connect a node that has it"
+        );
         self.queue.lock().give_up(&job.key, self.now());
         report(conclude(self, job, Err(Error::timeout(words))));
         let mut running = self.running.lock();

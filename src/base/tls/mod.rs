@@ -113,10 +113,6 @@ struct TrustVerifier {
     certificates: Vec<CertificateDer<'static>>,
 }
 
-/// webpki's name for the error that [`TrustVerifier`] overrides. webpki has checked the validity period by
-/// then.
-const AUTHORITY: &str = "CaUsedAsEndEntity";
-
 impl ServerCertVerifier for TrustVerifier {
     fn verify_server_cert(
         &self,
@@ -127,8 +123,9 @@ impl ServerCertVerifier for TrustVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         match self.usual.verify_server_cert(certificate, others, name, ocsp, now) {
+            // webpki has checked the validity period before it reports this error.
             Err(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
-                if why.to_string() == AUTHORITY => {}
+                if matches!(why.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) => {}
             result => return result,
         }
         if !self.certificates.iter().any(|trusted| trusted.as_ref() == certificate.as_ref()) {

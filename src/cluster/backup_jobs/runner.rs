@@ -64,6 +64,11 @@ pub struct JobProgress {
     pub in_bytes: bool,
 }
 
+impl JobProgress {
+    /// The phase in which a restore sends content to the cluster.
+    pub const RESTORING: &'static str = "restoring";
+}
+
 #[derive(Default, Serialize, Deserialize)]
 pub struct BackupPlace {
     pub path: String,

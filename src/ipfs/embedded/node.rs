@@ -11,6 +11,7 @@ use super::uploaded::UploadedDags;
 use super::walk::{DagWalk, ReadPolicy};
 use super::{bitswap, gc, RootSources};
 use crate::damage::DamageReporter;
+use crate::stall::{INCOMPLETE, NO_PROVIDER};
 use crate::unixfs::BlockGetter;
 use crate::upload::verify_all;
 use crate::PinTask;
@@ -449,10 +450,10 @@ impl Node {
             Some(progress) => format!("On the public network: {progress}"),
             None => "Content on the public network needs `pinfold public` and `pin add --public`".to_owned(),
         };
-        let (which, or_upload) =
-            if missing == root { ("", "") } else { ("the incomplete ", ", or upload the rest") };
+        let (of, or_upload) =
+            if missing == root { ("of ", "") } else { (INCOMPLETE, ", or upload the rest") };
         Error::timeout(format!(
-            "no provider found for {missing}: no block of {which}{root} arrived for {} (pin_timeout), and no connected \
+            "{NO_PROVIDER} for {missing}: no block {of}{root} arrived for {} (pin_timeout), and no connected \
              node has it; start or connect one that does{or_upload}. {outside}",
             format_duration(self.timeout)
         ))

@@ -43,6 +43,7 @@ mod fake;
 mod tests;
 
 use crate::damage::DamageReporter;
+use crate::stall::{INCOMPLETE_IN_KUBO, NO_PROVIDER};
 use crate::unixfs::{self, hash, BlockGetter};
 use crate::upload::verify_all;
 use crate::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, NodeRun, PinProgress, PinTask, RepoFacts, RepoStat};
@@ -306,13 +307,14 @@ fn explain_timeout(cid: &Cid, blocks: u64, limit: Duration, error: Error) -> Err
     let limit = format_duration(limit);
     match (error.kind(), blocks) {
         (Kind::Timeout, 0) => Error::timeout(format!(
-            "no provider found: no progress for {limit} (ipfs_connector.ipfshttp.pin_timeout), not a single block of \
+            "{NO_PROVIDER}: no progress for {limit} (ipfs_connector.ipfshttp.pin_timeout), not a single block of \
              {cid} arrived. No node that the IPFS daemon can reach seems to have it: start or connect one that does"
         )),
         (Kind::Timeout, blocks) => Error::timeout(format!(
             "no progress for {limit} (ipfs_connector.ipfshttp.pin_timeout) after {} of {cid}: the node \
-             with the rest disconnected, or no node has all of it. What arrived is kept, and the next attempt \
-             continues from there", counted(blocks, "block")
+             with the rest disconnected, or {INCOMPLETE_IN_KUBO}. What arrived is kept, and the next attempt \
+             continues from there",
+            counted(blocks, "block")
         )),
         _ => error,
     }

@@ -46,6 +46,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::text::counted;
 use pinfold_cluster::backup::LeftOut;
+use pinfold_cluster::backup_jobs::JobProgress;
 use pinfold_cluster::files::{MergeChange, TreeReport, TreeRules};
 use pinfold_cluster::{ImportSummary, RefusedLine};
 use pinfold_state::PinMode;
@@ -115,7 +116,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     let permission = AccountPolicy::find(client, args, scope.is_everything())?;
     let is_older_board = older_boards::older(client, older_boards::MERGE).is_some();
     let mut restoring = Restorer {
-        sender: PinSender::new(client, Progress::start("restoring", Unit::Bytes, 0)),
+        sender: PinSender::new(client, Progress::start(JobProgress::RESTORING, Unit::Bytes, 0)),
         permission,
         rules: RestoreRules { provisional: true, partial: !is_older_board, ..RestoreRules::default() },
         scope,
