@@ -85,9 +85,14 @@ impl Rest {
         let id = number(&invitation.id)?;
         let credential = JoinCredential::Invitation { id, key: state::Invitation::key(id, &secret) };
         let ContactPeers { cluster_name, peers, opens_page } = hosts;
-        let token =
-            InviteToken { credential, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
-                .to_token()?;
+        let token = InviteToken {
+            credential,
+            cluster_id: number(&invitation.cluster)?,
+            cluster_name,
+            peers,
+            opens_page,
+        }
+        .to_token()?;
         let witness = if invitation.witness { " --witness" } else { "" };
         let command = format!("echo {token} | sudo pinfold join{witness}");
         Ok(IssuedInvitation { invitation, token, qr: picture(&command), command, opens_page })

@@ -69,13 +69,13 @@ impl AccountService {
         else {
             return Ok(false);
         };
-        let folder = self.local.tree().trail(scope.folder)?.filter(|folder| folder.area() == ROOT);
+        let folder = self.local.tree().path_to(scope.folder)?.filter(|folder| folder.area() == ROOT);
         Ok(folder.is_some_and(|folder| token.right(folder.access()) < token.right(None)))
     }
 
     /// The path of a token's folder. Inside somebody else's private folder, only the top level is shown.
     fn shown_folder(&self, by: &Principal, id: EntryId) -> Result<String> {
-        Ok(match self.local.tree().trail(id)?.filter(|node_path| node_path.area() == ROOT) {
+        Ok(match self.local.tree().path_to(id)?.filter(|node_path| node_path.area() == ROOT) {
             Some(node_path) if by.sees(node_path.access()) || node_path.above.len() < 2 => node_path.path(),
             Some(node_path) => format!("{}/…", node_path.above[1].name),
             None => String::new(),

@@ -148,7 +148,7 @@ impl AccountService {
         if let Err(error) = files.make_homes().await {
             log::debug!(target: "accounts", "the leader will create the private folder of {name:?}: {error}");
         }
-        let left = old_home.map(|old| tree.trail(old.id)).transpose()?.flatten();
+        let left = old_home.map(|old| tree.path_to(old.id)).transpose()?.flatten();
         let old_folder = left.filter(|left| left.area() == ROOT).map(|left| left.path());
         Ok(NewUserFolders { folder: files.home(&fold(&name))?.map(|home| home.name.clone()), old_folder })
     }
@@ -274,7 +274,7 @@ impl AccountService {
     /// Frees the name of a removed user's folder.
     async fn settle_home(&self, home: EntryId, disposal: FolderDisposal) -> Result<()> {
         let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
-        let Some(home) = tree.trail(home)?.filter(|home| home.area() == ROOT) else { return Ok(()) };
+        let Some(home) = tree.path_to(home)?.filter(|home| home.area() == ROOT) else { return Ok(()) };
         match disposal {
             FolderDisposal::Keep if !tree.is_empty(home.node.id)? => {}
             FolderDisposal::Keep | FolderDisposal::Remove => return files.trash(&home).await,

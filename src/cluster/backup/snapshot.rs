@@ -151,7 +151,7 @@ fn sharing(tree: &Tree) -> Result<SavedSharing> {
     let publicity = PublicSettings::read(&*tree.0)?;
     let mut public = Vec::new();
     for id in publicity.entries {
-        let Some(node_path) = tree.trail(id)?.filter(links::is_in_export) else { continue };
+        let Some(node_path) = tree.path_to(id)?.filter(links::is_in_export) else { continue };
         public.push(PublicEntry { id, path: node_path.path(), cid: node_path.node.cid().map(StoredCid) });
     }
     let followed = FollowedNames::read(&*tree.0)?.into_names();

@@ -64,7 +64,7 @@ impl Files {
             // The leader may have given the files other pins meanwhile.
             attempts += 1;
             self.service.local.catch_up().await?;
-            from = self.tree.trail(from.node.id)?.filter(|from| from.area() == ROOT).ok_or(error)?;
+            from = self.tree.path_to(from.node.id)?.filter(|from| from.area() == ROOT).ok_or(error)?;
         }
     }
 

@@ -114,7 +114,7 @@ impl Files {
     pub(super) fn folder_of(&self, target: &WriteTarget) -> Result<NodePath> {
         let gone = || Error::not_found("the folder has just been removed: restore it, or choose another one");
         let folder =
-            self.tree.trail(target.folder)?.filter(|folder| folder.area() == ROOT).ok_or_else(gone)?;
+            self.tree.path_to(target.folder)?.filter(|folder| folder.area() == ROOT).ok_or_else(gone)?;
         self.check_write(&folder).map(|()| folder)
     }
 
@@ -244,7 +244,7 @@ impl Files {
             is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, incoming);
         }
-        let from = if incoming.is_new { None } else { self.tree.trail(entry.id)? };
+        let from = if incoming.is_new { None } else { self.tree.path_to(entry.id)? };
         let mut leaves = None;
         if let Some(from) = from {
             if !existed
@@ -298,7 +298,7 @@ impl Files {
             let content = self.tree.node(from)?.and_then(|node| node.content).filter(|_| from != staged);
             let is_unchanged = |old: &Node| content.is_some() && old.content == content && !is_added(old);
             if let Some(folder) =
-                self.tree.trail(folder)?.filter(|old| !is_repeated && !is_unchanged(&old.node))
+                self.tree.path_to(folder)?.filter(|old| !is_repeated && !is_unchanged(&old.node))
             {
                 self.push(&mut batch, Vec::from_iter(Files::making_ordinary(&folder))).await?;
             }

@@ -85,8 +85,11 @@ impl Files {
             ops.push(Op::Set(what.node.id, setting));
         }
         if is_written {
-            let folder =
-                if what.node.is_folder() { Some(what.clone()) } else { self.tree.trail(what.node.folder)? };
+            let folder = if what.node.is_folder() {
+                Some(what.clone())
+            } else {
+                self.tree.path_to(what.node.folder)?
+            };
             ops.extend(folder.as_ref().and_then(Files::making_ordinary));
         }
         let was_public = is_hidden && what.node.folder == ROOT && Box::pin(self.end_marks(what)).await?;
@@ -170,7 +173,7 @@ impl Files {
         let mut ended = Vec::new();
         for (key, token) in &roster.tokens {
             let Some(token_as) = Principal::of_token(&roster, key) else { continue };
-            let scope = token_as.scope.map(|scope| self.tree.trail(scope.folder)).transpose()?.flatten();
+            let scope = token_as.scope.map(|scope| self.tree.path_to(scope.folder)).transpose()?.flatten();
             let is_inside =
                 scope.is_some_and(|scope| scope.top().is_some_and(|top| top.id == folder.node.id));
             let had = token_as.right(folder.access());

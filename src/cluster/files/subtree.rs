@@ -172,7 +172,7 @@ impl Files {
                 self.tree.node(incoming.entry.id)?.map_or((0, 0), |staged| (staged.size, staged.files()));
             self.check_shared_quota(&there, size.saturating_sub(there.node.size)).await?;
             let renamed = self.merge(incoming.entry.id, there.node.id, target.taken).await?;
-            let there = self.tree.trail(there.node.id)?.unwrap_or(there);
+            let there = self.tree.path_to(there.node.id)?.unwrap_or(there);
             if is_upload {
                 self.renew_folder(&there, &incoming, files).await?;
             }

@@ -199,7 +199,7 @@ impl RiskSearch {
     /// An entry, if it is a file that this pin keeps and that is to be listed.
     fn file(&self, id: EntryId, pin: &Cid) -> Result<Option<(Cid, FileAtRisk)>> {
         let tree = self.service.local.tree();
-        let Some(node_path) = tree.trail(id)? else { return Ok(None) };
+        let Some(node_path) = tree.path_to(id)? else { return Ok(None) };
         let bundle = node_path.node.keeper.map(|keeper| tree.bundle(&keeper.0)).transpose()?;
         let is_listed = !node_path.node.is_folder()
             && bundle.is_some_and(|bundle| bundle.pin.0 == *pin)

@@ -16,7 +16,7 @@ use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::lan;
 use pinfold_net::rpc::{Call, Method};
-use pinfold_net::shared_name::{Advert, Adverts, NameLease, DEFAULT_LABEL, ADVERT_WAIT, NAME_CHECK_INTERVAL};
+use pinfold_net::shared_name::{Advert, Adverts, NameLease, ADVERT_WAIT, DEFAULT_LABEL, NAME_CHECK_INTERVAL};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;

@@ -185,7 +185,7 @@ impl CatalogueUpdater {
         let node = {
             let mut folders = folders.lock();
             let Some(node_path) =
-                self.service.local.tree().trail(id)?.filter(|node_path| node_path.area() == ROOT)
+                self.service.local.tree().path_to(id)?.filter(|node_path| node_path.area() == ROOT)
             else {
                 folders.remove(&id);
                 return Ok(());

@@ -13,7 +13,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_net::lan::{self, MdnsResponder};
-use pinfold_net::shared_name::{Adverts, NameLease, DEFAULT_LABEL, ADVERT_WAIT, NAME_CHECK_INTERVAL};
+use pinfold_net::shared_name::{Adverts, NameLease, ADVERT_WAIT, DEFAULT_LABEL, NAME_CHECK_INTERVAL};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;

@@ -165,7 +165,7 @@ fn progress_text(JobProgress { phase, done, total, .. }: &JobProgress, size: u64
     let [done, total, size] = [*done, *total, size.max(*done)].map(humanize::bytes);
     match phase.as_str() {
         "" => "Reading the backup".into(),
-        "restoring" => format!("Restoring: {done} of at most {size}"),
+        JobProgress::RESTORING => format!("Restoring: {done} of at most {size}"),
         _ => format!("Reading the backup: {done} of {total}"),
     }
 }

@@ -48,12 +48,7 @@ pub(super) fn run(folder: &PeerFolder, args: &commands::Invite, encoding: Encodi
 fn text(known: &InvitationInfo) -> String {
     let (free, until) =
         (known.boards as usize - known.guests.len().min(known.boards as usize), known.until.plain());
-    let kind = match (known.witness, free) {
-        (true, 1) => "witness",
-        (true, _) => "witnesses",
-        (false, 1) => "board",
-        (false, _) => "boards",
-    };
+    let kind = if known.witness { "witness(es)" } else { "board(s)" };
     let zone = if known.zone.is_empty() { String::new() } else { format!(" in {}", plain(&known.zone)) };
     let vote = if known.no_vote { " without a vote" } else { "" };
     let by = author(known.by.as_deref());
@@ -94,7 +89,10 @@ mod tests {
             check: String::new(),
         };
         let words = text(&open);
-        assert!(words.starts_with("07 | open for 1 board until 2027-01-15 08:00:00\n  > attic"), "{words}");
+        assert!(
+            words.starts_with("07 | open for 1 board(s) until 2027-01-15 08:00:00\n  > attic"),
+            "{words}"
+        );
         assert_eq!(words.lines().count(), 2, "what a board calls itself breaks no line");
         assert!(text(&InvitationInfo { open: false, ..open }).starts_with("07 | ended\n"));
     }

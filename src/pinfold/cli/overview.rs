@@ -13,7 +13,7 @@ use pinfold_base::advice::{answer, own};
 use pinfold_base::text::counted;
 use pinfold_base::types::MemberHealth;
 use pinfold_cluster::{
-    roughly, BoardJob, BoardVitals, ContentHealth, Overview, Problem, ScrubStatus, MemberStore,
+    roughly, BoardJob, BoardVitals, ContentHealth, MemberStore, Overview, Problem, ScrubStatus,
 };
 
 pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
@@ -142,11 +142,14 @@ fn copies(content: &ContentHealth) -> String {
     let files = content.files.filter(|files| *files > 0).map(|files| counted(files, "file") + " and ");
     let kept = files.unwrap_or_default() + &counted(content.pins, "pin");
     let short = content.lost.count + content.awaited.count + content.short.count + content.copying.count;
+    let each = if content.files.unwrap_or(0) + content.pins == 1 { "" } else { "each " };
     let found = match short {
         0 if !content.complete => String::new(),
         0 if content.zone_backlog.is_some() => ", not all of them confirmed in every zone".into(),
-        0 if content.stores.iter().all(|store| store.error.is_empty()) => ", each with all its copies".into(),
-        0 => ", each with its copies on the boards that answer".into(),
+        0 if content.stores.iter().all(|store| store.error.is_empty()) => {
+            format!(", {each}with all its copies")
+        }
+        0 => format!(", {each}with its copies on the boards that answer"),
         _ => format!(", {short} of them still missing copies"),
     };
     let unchecked = match content.unanswered.as_slice() {

@@ -67,7 +67,7 @@ fn shown(link: &LinkInfo) -> String {
 
 impl commands::Share {
     /// Whether it has options that only a JSON request can carry.
-    pub(super) fn is_restricted(&self) -> bool {
+    pub(crate) fn is_restricted(&self) -> bool {
         self.until.is_some() || self.password || self.password_stdin || self.upload.is_some()
     }
 }

@@ -5,7 +5,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::command;
 use pinfold_base::text::counted;
 use pinfold_base::types::ConnectGraph;
-use pinfold_cluster::{BoardScrub, ContentHealth, PinTally, MemberStore, UnfetchedPins};
+use pinfold_cluster::{BoardScrub, ContentHealth, MemberStore, PinTally, UnfetchedPins};
 use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
 use std::time::Duration;
 

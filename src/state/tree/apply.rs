@@ -80,7 +80,7 @@ impl<'d> TreeEditor<'d> {
             Op::Put { folder, key, entry, rebuilds } => self.put(Node { folder, key, entry }, rebuilds),
             Op::Move { what, folder, key, name, line } => {
                 let path = self.expect_unchanged(what)?;
-                if self.txn.trail(folder)?.is_some_and(|to| to.nodes().any(|above| above.id == what.id)) {
+                if self.txn.path_to(folder)?.is_some_and(|to| to.nodes().any(|above| above.id == what.id)) {
                     return refuse(Error::invalid(
                         "a folder cannot be moved into itself: choose another one",
                     ));
@@ -214,7 +214,7 @@ impl<'d> TreeEditor<'d> {
     fn expect_unchanged(&self, what: ExpectedEntry) -> ApplyResult<NodePath> {
         let is_same =
             |path: &NodePath| path.node.version == what.version || planted::is(Bug::EntryWithoutCompare);
-        match self.txn.trail(what.id)?.filter(is_same) {
+        match self.txn.path_to(what.id)?.filter(is_same) {
             Some(path) if !is_area(what.id) && path.area() != DISCARDED => Ok(path),
             _ => refuse(changed()),
         }
@@ -248,7 +248,7 @@ impl<'d> TreeEditor<'d> {
             EntrySetting::Link(_) => path.node.folder == LINKED,
             _ => path.area() == ROOT,
         };
-        let Some(mut path) = self.txn.trail(id)?.filter(is_open) else {
+        let Some(mut path) = self.txn.path_to(id)?.filter(is_open) else {
             return refuse(changed());
         };
         let is_restricted = matches!(setting, EntrySetting::Access(Some(_)));
@@ -332,7 +332,7 @@ impl<'d> TreeEditor<'d> {
             let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
             to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)
         };
-        let Some(to) = self.txn.trail(node.folder)?.filter(is_open) else {
+        let Some(to) = self.txn.path_to(node.folder)?.filter(is_open) else {
             return refuse(Error::not_found(
                 "the folder has just been removed: restore it, or choose another one",
             ));

@@ -136,7 +136,7 @@ impl Transaction {
     /// The name for an ordinary file's pin; empty if the file is restricted.
     pub(crate) fn file_name(&self, cid: &Cid) -> Result<Option<String>> {
         let Some(id) = self.users(cid, None, 1)?.pop() else { return Ok(None) };
-        let Some(path) = self.trail(id)? else { return Ok(None) };
+        let Some(path) = self.path_to(id)? else { return Ok(None) };
         if self.is_restricted(&path)? {
             return Ok(Some(String::new()));
         }
@@ -169,7 +169,7 @@ pub(crate) fn mark_added(txn: &mut Transaction, cid: &Cid, on: bool) -> ApplyRes
 
 impl TreeEditor<'_> {
     pub(super) fn claim(&mut self, id: EntryId, claim: Claim) -> ApplyResult<()> {
-        let Some(mut path) = self.txn.trail(id)? else { return refuse(changed()) };
+        let Some(mut path) = self.txn.path_to(id)? else { return refuse(changed()) };
         match claim {
             Claim::Ordinary if path.node.terms.claim.added().is_some() => self.keep_mark(&path.node)?,
             Claim::Added(_) if path.node.own_pin().is_none() => return refuse(changed()),
@@ -245,7 +245,7 @@ impl TreeEditor<'_> {
         if let ClaimEnd::Expiry(at) = ending {
             if found.as_ref().is_none_or(|(_, added)| added.expires != Some(at)) {
                 // An ancestor may have become private. Demote the entry, so that it does not come due again.
-                let path = self.txn.trail(id)?.filter(|_| found.is_none());
+                let path = self.txn.path_to(id)?.filter(|_| found.is_none());
                 return path.map_or(Ok(()), |mut path| self.demote(&mut path));
             }
             self.expired.extend(found.as_ref().and_then(|(path, _)| path.node.own_pin()));
@@ -285,7 +285,7 @@ impl TreeEditor<'_> {
 
     /// Gives an entry another pin. Only what is in an unpinned folder can be left without one.
     pub(super) fn rekeep(&mut self, id: EntryId, keeper: Option<StoredCid>) -> ApplyResult<()> {
-        let Some(path) = self.txn.trail(id)? else { return refuse(changed()) };
+        let Some(path) = self.txn.path_to(id)? else { return refuse(changed()) };
         let is_released = path.top().is_some_and(|top| top.terms.claim.is_unpinned() && top.keeper.is_none());
         if keeper.is_none() && !is_released {
             return refuse(changed());
@@ -326,7 +326,7 @@ impl TreeEditor<'_> {
     }
 
     fn added(&self, id: EntryId) -> Result<Option<(NodePath, AddedClaim)>> {
-        let Some(path) = self.txn.trail(id)? else { return Ok(None) };
+        let Some(path) = self.txn.path_to(id)? else { return Ok(None) };
         Ok(self.txn.claim_of(&path)?.map(|added| (path, added)))
     }
 

@@ -321,7 +321,7 @@ impl TreeEditor<'_> {
     pub(super) fn indexed(&self, id: super::EntryId) -> ApplyResult<NodePath> {
         Ok(self
             .txn
-            .trail(id)?
+            .path_to(id)?
             .ok_or_else(|| Error::corrupt(format!("entry {id} of the file tree is missing")))?)
     }
 

@@ -20,7 +20,7 @@ impl TreeEditor<'_> {
             for id in publicity.entries.clone() {
                 if self
                     .txn
-                    .trail(id)?
+                    .path_to(id)?
                     .is_some_and(|marked| marked.above.iter().any(|above| above.id == node.id))
                 {
                     publicity.entries.remove(&id);
@@ -35,7 +35,7 @@ impl TreeEditor<'_> {
 
     /// Ends the marks of an entry that is about to be moved into a private folder from outside.
     pub(super) fn unmark_if_hidden(&mut self, moved: &NodePath, folder: EntryId) -> Result<()> {
-        let to = self.txn.trail(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
+        let to = self.txn.path_to(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
         let top = |path: &NodePath| path.top().map(|top| top.id);
         if to.is_some_and(|to| top(&to) != top(moved)) {
             self.unmark(&moved.node)?;

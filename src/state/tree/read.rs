@@ -181,7 +181,7 @@ pub trait Lookup {
         Ok(None)
     }
 
-    fn trail(&self, id: EntryId) -> Result<Option<NodePath>> {
+    fn path_to(&self, id: EntryId) -> Result<Option<NodePath>> {
         let Some(node) = self.node(id)? else { return Ok(None) };
         let (mut above, mut next) = (Vec::new(), node.folder);
         while next != 0 {
@@ -235,7 +235,7 @@ pub trait Lookup {
 
     /// The permissions of the folder that something came from, or the last ones that it had.
     fn folder_access(&self, origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
-        let folder = self.trail(origin.folder)?.filter(|folder| !folder.above.is_empty());
+        let folder = self.path_to(origin.folder)?.filter(|folder| !folder.above.is_empty());
         Ok(match folder.as_ref().and_then(|folder| Some((folder, folder.top()?.origin.as_ref()))) {
             Some((folder, None)) if folder.area() == ROOT => folder.access().cloned(),
             Some((_, Some(later))) => later.access.clone(),
@@ -302,7 +302,7 @@ pub trait Lookup {
         }
         let came_from = match path.top().and_then(|top| top.origin.as_ref()) {
             Some(origin) if origin.folder != ROOT => {
-                self.trail(origin.folder)?.filter(|folder| folder.area() == ROOT)
+                self.path_to(origin.folder)?.filter(|folder| folder.area() == ROOT)
             }
             _ => Some(path.clone()),
         };
@@ -403,7 +403,7 @@ impl Tree {
         mut visit: impl FnMut(NodePath, AddedClaim) -> Result<bool>,
     ) -> Result<bool> {
         let mut visit = |id: EntryId| {
-            let Some(path) = self.trail(id)? else { return Ok(false) };
+            let Some(path) = self.path_to(id)? else { return Ok(false) };
             self.claim_of(&path)?.map_or(Ok(false), |added| visit(path, added))
         };
         for (id, _) in self.added_rows(cid, usize::MAX)? {
@@ -419,7 +419,7 @@ impl Tree {
 
     /// Calls `visit` with the entries that need a pin until it returns true. Returns whether it did.
     pub fn any_user(&self, cid: &Cid, mut visit: impl FnMut(NodePath) -> Result<bool>) -> Result<bool> {
-        self.any_id(cid, |id| self.trail(id)?.map_or(Ok(false), &mut visit))
+        self.any_id(cid, |id| self.path_to(id)?.map_or(Ok(false), &mut visit))
     }
 
     /// Whether a pin keeps files or folders, and not just links to it.

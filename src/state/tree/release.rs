@@ -32,7 +32,7 @@ impl TreeEditor<'_> {
         kept_by: Option<StoredCid>,
         pin: Option<Pin>,
     ) -> ApplyResult<()> {
-        let Some(mut path) = self.txn.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
+        let Some(mut path) = self.txn.path_to(id)?.filter(NodePath::is_promised) else { return Ok(()) };
         let fits = match &pin {
             Some(pin) => !path.node.is_folder() && path.node.cid() == Some(pin.cid),
             None => path.node.is_folder() && !path.above.is_empty(),

@@ -59,7 +59,7 @@ pub fn continues(
     old: EntryId,
     shared_at: Option<&RemovalOrigin>,
 ) -> Result<bool> {
-    let path = state.trail(old)?;
+    let path = state.path_to(old)?;
     let is_recorded = state.speaks(version::SUCCESSION)?;
     let removed = path.as_ref().and_then(last_place);
     let last = removed.as_ref().or(shared_at);
@@ -107,7 +107,10 @@ fn was_moved(state: &impl Lookup, from: &NodePath, to: Option<&RemovalOrigin>, s
         let has_left = former.restored.is_none()
             && (former.line, former.folder, &former.name) == (from.line, from.folder, &from.name);
         if has_left
-            && state.trail(id)?.and_then(|moved| moved.removed_from()).is_some_and(|end| end.path == to.path)
+            && state
+                .path_to(id)?
+                .and_then(|moved| moved.removed_from())
+                .is_some_and(|end| end.path == to.path)
         {
             return Ok(true);
         }

@@ -177,7 +177,7 @@ impl Tree {
             let mut moves = Vec::new();
             for former in history.exported_places(&tree, entry.id)? {
                 // Show a former name only to viewers who may read its folder now, and could at the time.
-                let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
+                let folder = tree.path_to(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
                 let mut is_shown = folder.is_some_and(|access| reader.sees(access.as_ref()));
                 if is_shown && reader != Viewer::Board {
                     let inner = if former.folder == ROOT { entry.id } else { former.folder };

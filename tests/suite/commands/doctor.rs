@@ -55,7 +55,8 @@ fn found(findings: &[Value], check: &str, level: &str, words: &str) -> String {
 fn with_clocks(peer: &Peer) -> Vec<Value> {
     wait_for("a member's time", PATIENCE, || {
         let findings = examine(peer);
-        let compares = |what: &str| what.contains("agrees with the time on") || what.ends_with(" this machine");
+        let compares =
+            |what: &str| what.contains("agrees with the time on") || what.ends_with(" this machine");
         let compared = |f: &Value| f["check"] == "clock" && f["what"].as_str().is_some_and(compares);
         if findings.iter().any(compared) {
             Ok(findings)

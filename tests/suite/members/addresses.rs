@@ -93,6 +93,6 @@ fn a_board_that_has_not_heard_of_a_pin_is_no_copy() {
     wait_copies(2, "1 of them still missing copies");
     boards.hear(1, 2);
     boards.hear(2, 1);
-    wait_copies(3, "each with all its copies");
+    wait_copies(3, "1 pin, with all its copies");
     peers.iter_mut().for_each(Running::interrupt);
 }

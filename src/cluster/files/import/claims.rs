@@ -106,7 +106,7 @@ impl TreeMerge {
         let tree = self.files.tree.clone();
         if let MergeTarget::At(folder) = &mut self.level().place {
             if !std::mem::replace(&mut folder.is_ordinary, true) {
-                ops.extend(tree.trail(folder.id)?.as_ref().and_then(Files::making_ordinary));
+                ops.extend(tree.path_to(folder.id)?.as_ref().and_then(Files::making_ordinary));
             }
         }
         self.queue.push(ops, None).await

@@ -78,7 +78,7 @@ impl TreeMerge {
         let is_same = |known: &NodePath| {
             known.is_promised() && (known.node.created == entry.created || is_same_home(entry, &known.node))
         };
-        let known = tree.trail(entry.id)?.filter(is_same);
+        let known = tree.path_to(entry.id)?.filter(is_same);
         // Private folders and entries in Removed are matched by id, not by path.
         let is_found_by_id = |known: &&NodePath| match level.is_removed {
             true => known.area() == REMOVED,

@@ -408,8 +408,9 @@ impl TreeMerge {
     }
 
     async fn fits(&mut self, bytes: u64, to: &Destination) -> Result<bool> {
-        let remaining =
-            |files: &Files| Ok::<_, Error>(files.tree.trail(to.id)?.and_then(|folder| folder.remaining_quota()));
+        let remaining = |files: &Files| {
+            Ok::<_, Error>(files.tree.path_to(to.id)?.and_then(|folder| folder.remaining_quota()))
+        };
         if remaining(&self.files)?.is_some() {
             self.queue.flush().await?;
         }

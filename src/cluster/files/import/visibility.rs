@@ -9,7 +9,7 @@ use pinfold_state::tree::{Entry, Lookup as _, Viewer};
 impl Files {
     /// Whether the reader may see a saved entry, given that they see its saved folder.
     pub(crate) fn shows_saved(&self, reader: &Viewer, saved: &Entry) -> Result<bool> {
-        let present = self.tree.trail(saved.id)?.map(|path| self.tree.access(&path)).transpose()?;
+        let present = self.tree.path_to(saved.id)?.map(|path| self.tree.access(&path)).transpose()?;
         Ok(reader.sees(saved.access()) && reader.sees(present.flatten().as_ref()))
     }
 }

@@ -246,7 +246,7 @@ impl Files {
 
     /// The file or folder of an open link.
     pub(in crate::files) fn linked(&self, id: EntryId) -> Result<Option<NodePath>> {
-        let Some(link) = self.tree.trail(id)?.filter(|link| link.node.folder == LINKED) else {
+        let Some(link) = self.tree.path_to(id)?.filter(|link| link.node.folder == LINKED) else {
             return Ok(None);
         };
         if matches!(link.node.body, EntryKind::Pinned { .. }) || !self.service.is_open(&link.node)? {
@@ -258,10 +258,10 @@ impl Files {
             return Ok(Some(link));
         };
         let target = match terms.link.as_ref().and_then(|terms| terms.follows) {
-            Some(target) => self.tree.trail(target.id)?,
+            Some(target) => self.tree.path_to(target.id)?,
             None => {
                 let named = self.tree.child(origin.folder, &Name::new(name)?.key)?;
-                self.tree.trail(origin.folder)?.zip(named).map(|(folder, node)| folder.down(node))
+                self.tree.path_to(origin.folder)?.zip(named).map(|(folder, node)| folder.down(node))
             }
         };
         let target = target.filter(|target| target.area() == ROOT);

@@ -95,7 +95,7 @@ impl Files {
     }
 
     async fn mend(&self, batch: &mut OpBatch, id: EntryId, kept_by: Option<Cid>) -> Result<()> {
-        let Some(path) = self.tree.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
+        let Some(path) = self.tree.path_to(id)?.filter(NodePath::is_promised) else { return Ok(()) };
         let record = match self.own_pin(&path)? {
             Some(pin) => {
                 // If too few boards are available, allocate to all of them. The leader trims the list later.

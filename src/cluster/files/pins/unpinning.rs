@@ -110,7 +110,7 @@ impl Files {
             return Ok((Pin { cid, ..record }, outcome));
         }
         for folder in split_folders(&self.tree, &cid)? {
-            let Some(folder) = self.tree.trail(folder)? else { continue };
+            let Some(folder) = self.tree.path_to(folder)? else { continue };
             if self.principal.viewer.sees(self.tree.access(&folder)?.as_ref()) {
                 let mut pin = Pin::new(cid, Timestamp::from_unix_nanos(folder.node.created).trunc());
                 ReplicationFactors(pin.replication_min, pin.replication_max) = self.copies(&folder);

@@ -197,7 +197,8 @@ impl Files {
 
     /// Gives a file its own pin on the holders of its folder's pin. The leader then prunes the folder's pin.
     fn plan_own_pin(&self, plan: &mut EvictionPlan, file: &Node, folder: &Pin) -> Result<()> {
-        let Some(mut own) = self.tree.trail(file.id)?.map(|file| self.own_pin(&file)).transpose()?.flatten()
+        let Some(mut own) =
+            self.tree.path_to(file.id)?.map(|file| self.own_pin(&file)).transpose()?.flatten()
         else {
             return Ok(());
         };

@@ -147,7 +147,7 @@ impl Files {
 
     /// Something in Removed, at any depth.
     pub(in crate::files) fn one_removed(&self, id: EntryId, right: AccessLevel) -> Result<NodePath> {
-        match self.tree.trail(id)?.filter(|path| path.area() == REMOVED && id != REMOVED) {
+        match self.tree.path_to(id)?.filter(|path| path.area() == REMOVED && id != REMOVED) {
             Some(path)
                 if self.right(&path)? >= right && (path.node.folder == REMOVED || path.is_promised()) =>
             {

@@ -62,7 +62,7 @@ impl Files {
             return Ok(false);
         }
         let original =
-            node.terms.remnant.as_ref().map(|remnant| self.tree.trail(remnant.of)).transpose()?.flatten();
+            node.terms.remnant.as_ref().map(|remnant| self.tree.path_to(remnant.of)).transpose()?.flatten();
         let namesake = self.tree.child(folder, &Name::new(&node.name)?.key)?;
         let latest =
             self.tree.versions(node.line)?.into_iter().find(|version| version.terms.remnant.is_none());
@@ -130,7 +130,7 @@ impl Files {
                 now.access() == origin.access.as_ref() || now.top().map(|top| top.id) == old_top
             };
             if let Some(now) =
-                self.tree.trail(ancestor.id)?.filter(|now| now.area() == ROOT && has_same_readers(now))
+                self.tree.path_to(ancestor.id)?.filter(|now| now.area() == ROOT && has_same_readers(now))
             {
                 (missing, folder) = (above, Some(now.node.id));
                 break;

@@ -101,7 +101,7 @@ impl Files {
 
     /// A removed entry's retention: the value at its removal, or its folder's if that has since been raised.
     fn kept_for(&self, origin: &RemovalOrigin, node: &Node) -> Result<Duration> {
-        let folder = self.tree.trail(origin.folder)?.filter(|_| node.terms.keep.is_none());
+        let folder = self.tree.path_to(origin.folder)?.filter(|_| node.terms.keep.is_none());
         let more = folder.and_then(|folder| folder.keep()).max(node.terms.longest_keep);
         Ok(self.or_default(node.terms.retention.keep).max(Duration::from_secs(more.unwrap_or(0))))
     }
@@ -136,7 +136,7 @@ impl Files {
 
     /// The folder with a quota that something was removed from, and that quota.
     fn quota_at(&self, origin: &RemovalOrigin) -> Result<Option<(EntryId, u64)>> {
-        let folder = self.tree.trail(origin.folder)?.filter(|folder| folder.area() == ROOT);
+        let folder = self.tree.path_to(origin.folder)?.filter(|folder| folder.area() == ROOT);
         Ok(folder.as_ref().and_then(NodePath::top).and_then(|top| Some((top.id, top.as_folder()?.quota?))))
     }
 
@@ -170,8 +170,9 @@ impl Files {
         let mut versions = VersionsByLine::new();
         // A folder's removed files may take up as much space as its quota.
         let mut used = HashMap::<EntryId, u64>::new();
-        let is_live =
-            |id: EntryId| self.tree.trail(id).is_ok_and(|path| path.is_some_and(|path| path.area() == ROOT));
+        let is_live = |id: EntryId| {
+            self.tree.path_to(id).is_ok_and(|path| path.is_some_and(|path| path.area() == ROOT))
+        };
         let is_counted = |node: &Node| {
             !node.terms.retention.is_protected
                 && !node.terms.claim.is_unpinned()

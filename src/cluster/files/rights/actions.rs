@@ -9,7 +9,7 @@ use pinfold_state::tree::{EntryId, Lookup as _};
 impl Files {
     /// The allowed actions for an entry that the caller has already looked up, in the tree or in Removed.
     pub fn actions(&self, id: EntryId) -> Result<Vec<FileAction>> {
-        let Some(path) = self.tree.trail(id)? else { return Ok(Vec::new()) };
+        let Some(path) = self.tree.path_to(id)? else { return Ok(Vec::new()) };
         if !self.may_write(&path)? {
             return Ok(Vec::new());
         }

@@ -26,8 +26,10 @@ impl Files {
     pub(crate) fn marked_paths(&self) -> Result<Vec<String>> {
         let mut paths = Vec::new();
         for id in self.service.local.publicity()?.entries {
-            let path =
-                self.tree.trail(id)?.filter(|path| path.area() == ROOT && self.principal.sees(path.access()));
+            let path = self
+                .tree
+                .path_to(id)?
+                .filter(|path| path.area() == ROOT && self.principal.sees(path.access()));
             paths.extend(path.map(|path| path.path()));
         }
         paths.sort_unstable();
@@ -118,7 +120,7 @@ impl Files {
         for id in self.service.local.publicity()?.entries {
             if self
                 .tree
-                .trail(id)?
+                .path_to(id)?
                 .is_some_and(|marked| marked.top().is_some_and(|top| top.id == folder.node.id))
             {
                 self.service.network.change_publicity(PublicChange::MarkEntry(id, false)).await?;

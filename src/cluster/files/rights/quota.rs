@@ -114,7 +114,8 @@ impl Files {
 
     /// The bytes of a link's files that are no longer where they were. Blocks.
     fn kept_by_link(&self, link: &Node) -> Result<u64> {
-        let folder = link.origin.as_ref().map(|origin| self.tree.trail(origin.folder)).transpose()?.flatten();
+        let folder =
+            link.origin.as_ref().map(|origin| self.tree.path_to(origin.folder)).transpose()?.flatten();
         let Some(folder) = folder.filter(|folder| folder.area() == ROOT) else { return Ok(link.size) };
         let below = self
             .tree
@@ -166,10 +167,11 @@ impl Files {
             Some(home) => self.tree.root()?.down(home),
             None => self.existing_or_folder(target)?,
         };
-        let Some(top) = to.top().filter(|top| top.access().is_some() || to.remaining_quota().is_some()) else {
+        let Some(top) = to.top().filter(|top| top.access().is_some() || to.remaining_quota().is_some())
+        else {
             return Ok(());
         };
-        let from = self.tree.trail(entry.id)?;
+        let from = self.tree.path_to(entry.id)?;
         if from.as_ref().is_some_and(|from| self.pool(top).is_ok_and(|pool| pool.has(from))) {
             return Ok(());
         }
@@ -213,11 +215,12 @@ impl Files {
         target: &WriteTarget,
         error: Error,
     ) -> Error {
-        let Ok(Some(folder)) = self.tree.trail(target.folder) else { return error };
+        let Ok(Some(folder)) = self.tree.path_to(target.folder) else { return error };
         // Only the tree knows the size of a staged folder.
         let size =
             self.tree.node(incoming.entry.id).ok().flatten().map_or(incoming.entry.size, |node| node.size);
-        let is_over_quota = error.kind() == Kind::TooLarge && folder.remaining_quota().is_some_and(|left| size > left);
+        let is_over_quota =
+            error.kind() == Kind::TooLarge && folder.remaining_quota().is_some_and(|left| size > left);
         folder
             .top()
             .filter(|top| is_over_quota && top.terms.history > 0)

@@ -84,7 +84,7 @@ impl ReadGrant {
         }
         self.seen = applied;
         for id in self.entries.iter().chain(&self.in_scope) {
-            let Some(path) = tree.trail(*id)? else { continue };
+            let Some(path) = tree.path_to(*id)? else { continue };
             let is_readable =
                 if self.in_scope.contains(id) { self.reaches(&path)? } else { self.sees(&path)? };
             if !is_readable {
@@ -102,7 +102,9 @@ impl ReadGrant {
         if former.restored.is_some() || !self.is_within(former.folder, is_sent)? {
             return Ok(());
         }
-        let (Some(from), Some(now)) = (tree.trail(former.folder)?, tree.trail(*id)?) else { return Ok(()) };
+        let (Some(from), Some(now)) = (tree.path_to(former.folder)?, tree.path_to(*id)?) else {
+            return Ok(());
+        };
         let was_readable = self.reaches(&from)?
             && (former.folder != ROOT || self.files.principal.sees(now.node.own_access()));
         if !was_readable || ![ROOT, REMOVED].contains(&now.area()) {
@@ -136,7 +138,7 @@ impl ReadGrant {
     /// Whether an entry is a folder accepted by `is_one`, is inside one, or was removed from one.
     fn is_within(&self, mut id: EntryId, is_one: impl Fn(EntryId) -> bool) -> Result<bool> {
         for _ in 0..MAX_DEPTH {
-            let Some(path) = self.files.tree.trail(id)? else { break };
+            let Some(path) = self.files.tree.path_to(id)? else { break };
             if path.nodes().any(|node| is_one(node.id)) {
                 return Ok(true);
             }

@@ -81,7 +81,7 @@ impl Files {
             after = Some(*last);
             let mut cids = Vec::new();
             for id in ids {
-                let Some(file) = files.tree.trail(id)?.filter(|file| !file.node.is_folder()) else {
+                let Some(file) = files.tree.path_to(id)?.filter(|file| !file.node.is_folder()) else {
                     continue;
                 };
                 let is_visible = files.principal.sees(files.tree.access(&file)?.as_ref());
@@ -124,7 +124,7 @@ impl Files {
         }
         let mut is_hidden = false;
         for id in self.bundled_with(cid)? {
-            let Some(path) = self.tree.trail(id)?.filter(|path| has_content(&path.node, cid)) else {
+            let Some(path) = self.tree.path_to(id)?.filter(|path| has_content(&path.node, cid)) else {
                 continue;
             };
             if self.principal.sees(self.tree.access(&path)?.as_ref()) {

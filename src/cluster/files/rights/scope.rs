@@ -37,7 +37,7 @@ impl ScopePath {
 impl Files {
     /// The folder of a token, unless it is removed or cannot be read.
     fn scope_folder(&self) -> Option<NodePath> {
-        self.tree.trail(self.principal.scope?.folder).ok()?.filter(|path| path.area() == ROOT)
+        self.tree.path_to(self.principal.scope?.folder).ok()?.filter(|path| path.area() == ROOT)
     }
 
     pub(in crate::files) fn window(&self) -> ScopePath {
@@ -57,7 +57,7 @@ impl Files {
     pub(in crate::files) fn is_in_scope(&self, mut id: EntryId) -> Result<bool> {
         let Some(scope) = self.principal.scope else { return Ok(true) };
         for _ in 0..MAX_DEPTH {
-            let Some(path) = self.tree.trail(id)? else { break };
+            let Some(path) = self.tree.path_to(id)? else { break };
             if path.area() == ROOT {
                 return Ok(path.nodes().any(|node| node.id == scope.folder));
             }

@@ -47,7 +47,7 @@ impl Worker for UploadWorker {
 
     async fn work(&mut self) -> Result<()> {
         let Some((_, id)) = self.0.uploads.lock().pop_front() else { return Ok(()) };
-        let Some(file) = self.0.local.tree().trail(id)?.filter(|path| path.area() == ROOT) else {
+        let Some(file) = self.0.local.tree().path_to(id)?.filter(|path| path.area() == ROOT) else {
             return Ok(());
         };
         let name = file.node.name.to_ascii_lowercase();
@@ -97,7 +97,7 @@ impl Thumbnails {
     fn is_kept(&self, key: CacheKey, owner: PictureOwner) -> Result<bool> {
         match owner {
             PictureOwner::Pin(root) => Ok(self.local.find(&root)?.is_some()),
-            PictureOwner::Entry(id) => Ok(self.local.tree().trail(id)?.is_some_and(|path| {
+            PictureOwner::Entry(id) => Ok(self.local.tree().path_to(id)?.is_some_and(|path| {
                 let is_same_content = path.node.cid().is_some_and(|cid| CacheKey::of(&cid) == key);
                 is_same_content && path.area() != DISCARDED && path.node.keeper.is_some()
             })),

@@ -136,7 +136,7 @@ impl Files {
     }
 
     fn writable_file(&self, id: EntryId) -> Result<Option<NodePath>> {
-        match self.tree.trail(id)? {
+        match self.tree.path_to(id)? {
             Some(file) if file.area() == ROOT && has_versions(&file.node) && self.may_write(&file)? => {
                 Ok(Some(file))
             }

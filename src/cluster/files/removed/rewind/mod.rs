@@ -95,7 +95,7 @@ impl Files {
     /// Prepares an entry's return as for any move or restore: clears public marks and stages a remnant.
     async fn prepare_step(&self, step: &mut PlannedStep) -> Result<()> {
         let Some(returning) = &mut step.returning else { return Ok(()) };
-        let Some(from) = self.tree.trail(returning.id)? else { return Ok(()) };
+        let Some(from) = self.tree.path_to(returning.id)? else { return Ok(()) };
         if from.area() == REMOVED {
             self.unmark_added(&from.node).await?;
         }

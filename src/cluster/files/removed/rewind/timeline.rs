@@ -321,7 +321,7 @@ impl<'f> Timeline<'f> {
         for mask in [0].iter().chain(own).chain(&self.folder_remnants) {
             let is_there =
                 |path: &NodePath| path.is_promised() && found.iter().all(|(_, known)| known != mask);
-            let path = self.files.tree.trail(id ^ mask)?.filter(is_there);
+            let path = self.files.tree.path_to(id ^ mask)?.filter(is_there);
             found.extend(path.map(|path| (path, *mask)));
         }
         Ok(found)

@@ -38,7 +38,7 @@ pub fn after_step(site: &Site, before: &Copies, effect: &Effect) -> Copies {
         let answer = site.front().dav(&format!("GET {path}"), &[], "");
         assert_eq!(answer.status, 200, "{path} cannot be read: {}", answer.text());
     }
-    if overview.contains(", each with ") {
+    if [", each with ", "1 pin, with "].iter().any(|claim| overview.contains(claim)) {
         // The survey may be a moment older than the newest files.
         for ((path, _), count) in copies.iter().filter(|(file, _)| before.contains_key(file)) {
             let wanted = if path.starts_with("two/") { 2 } else { 1 };
