@@ -1,4 +1,4 @@
-//! The matrix in access.txt: every route of every listener, asked by every kind of caller.
+//! Checks the matrix in access.txt: every route of every listener, requested by every kind of caller.
 
 use super::routes::rows;
 use super::targets::Targets;
@@ -102,7 +102,7 @@ fn everybody_gets_what_the_matrix_says() {
         (board, &|| appending.clone()),
     ];
     let mut rows: Vec<Vec<&str>> = matrix().collect();
-    // Another secret would end tokens and links for a reason of its own.
+    // Changing the secret invalidates tokens and links, so that route goes last.
     rows.sort_by_key(|row| row[2] == "/secret");
     let mut wrong = Vec::new();
     for row in rows {
@@ -117,7 +117,7 @@ fn everybody_gets_what_the_matrix_says() {
             if status >= 400 {
                 return status.to_string();
             }
-            // It may have used up its target.
+            // A successful request may have consumed its target, so build a new one.
             request = None;
             "ok".to_owned()
         });

@@ -1,5 +1,5 @@
-//! Clusters of clusters: the IPFS daemons of the upper one are the proxies of the lower ones. Two levels and three, with
-//! embedded nodes and with a real Kubo at the bottom.
+//! Composite clusters, in which the upper cluster uses the proxies of the lower ones as its IPFS daemons.
+//! Covers two and three levels, with embedded nodes or a real Kubo at the bottom.
 
 use crate::support;
 
@@ -9,7 +9,7 @@ use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
 use support::proxied::{behind, ipfs_fed, ipfs_ok, proxy_of, Proxied};
 use support::wait_for;
 
-/// A cluster at the bottom, with embedded nodes that give up soon.
+/// A bottom-level cluster whose embedded nodes have a short pin timeout.
 fn leaf(peers: usize, name: &str) -> Cluster {
     Cluster::with(peers, |i, config| {
         config["cluster"]["peername"] = format!("{name}{i}").into();
@@ -18,7 +18,7 @@ fn leaf(peers: usize, name: &str) -> Cluster {
     })
 }
 
-/// A cluster whose peers have these clusters for IPFS daemons, each reached through the proxies of all its peers.
+/// A cluster with one peer per lower cluster, which it uses as its IPFS daemon through all its proxies.
 fn above(lower: &[&Cluster]) -> Cluster {
     let addresses: Vec<Vec<String>> = lower.iter().map(|c| c.peers.iter().map(proxy_of).collect()).collect();
     Cluster::with(lower.len(), |i, config| {
@@ -28,7 +28,7 @@ fn above(lower: &[&Cluster]) -> Cluster {
     })
 }
 
-/// What one peer of a cluster says about a pin: its status and error there.
+/// The status and error of a pin on the peer called `name`, as reported by `peer`.
 fn says(peer: &Peer, cid: &str, name: &str) -> (String, String) {
     let info = peer.json("GET", &format!("/pins/{cid}"));
     let map = info["peer_map"].as_object().cloned().unwrap_or_default();
@@ -48,7 +48,7 @@ fn wait_says(peer: &Peer, cid: &str, name: &str, status: &str) -> String {
     })
 }
 
-/// A file that is there.
+/// Writes a file and returns its path.
 fn file(at: &Cluster, name: &str, content: &[u8]) -> String {
     let path = at.folder.path().join(name);
     std::fs::write(&path, content).expect("a file");
@@ -63,7 +63,7 @@ fn two_levels() {
     let upper = above(&[&first, &second]);
     let top = &upper.peers[0];
 
-    // What is added above is stored and pinned below, on every peer of each cluster.
+    // Content added to the upper cluster is pinned on every peer of each lower cluster.
     let content: Vec<u8> = (0..200_000u32).flat_map(|n| n.to_le_bytes()).collect();
     let photo = file(&upper, "photo.raw", &content);
     let root = ok(top.ctl(&["add", "-Q", &photo])).trim().to_string();
@@ -72,21 +72,21 @@ fn two_levels() {
     second.peers[0].wait_status(&root, "pinned", 1);
     assert!(ok(first.peers[1].ctl(&["cat", &root])).len() > 100_000);
 
-    // What only one of them has comes to the other, for the nodes below are connected from above.
+    // Content in one lower cluster reaches the other, because the upper cluster connects their nodes.
     let only = ipfs_fed(&first.peers[0], &["add", "-q", "--pin=false", "--cid-version=1"], b"only there");
     let only = only.trim();
     top.json("POST", &format!("/pins/{only}?name=travels"));
     top.wait_status(only, "pinned", 2);
     second.peers[0].wait_status(only, "pinned", 1);
 
-    // What cannot be had is said above with the words from below.
+    // The upper cluster reports unavailable content with the lower cluster's error message.
     let nobodys = cid_of(99);
     top.json("POST", &format!("/pins/{nobodys}"));
     let words = wait_says(top, &nobodys, "upper1", "pin_error");
     assert!(words.contains("second0: ") && words.contains("no connected node has"), "{words}");
     assert_ne!(says(top, &nobodys, "upper0").0, "pinned");
 
-    // What goes away below behind our back is missed above, and recovered.
+    // The upper cluster notices a pin that was removed directly in a lower one, and can recover it.
     second.peers[0].json("DELETE", &format!("/pins/{root}"));
     wait_says(top, &root, "upper1", "unexpectedly_unpinned");
     assert_eq!(says(top, &root, "upper0").0, "pinned");
@@ -94,7 +94,7 @@ fn two_levels() {
     top.wait_status(&root, "pinned", 2);
     second.peers[0].wait_status(&root, "pinned", 1);
 
-    // The upper proxy is one IPFS daemon as well.
+    // The upper cluster's proxy also behaves like a single IPFS daemon.
     assert_eq!(ipfs_ok(top, &["cat", only]), "only there");
     assert!(ipfs_ok(top, &["id"]).contains("12D3Koo"));
     assert!(ipfs_ok(top, &["pin", "ls"]).contains(&root));
@@ -110,7 +110,7 @@ fn two_levels() {
     assert!(ipfs_ok(top, &["ls", &folder]).contains("a.txt"));
     assert_eq!(ipfs_ok(&second.peers[0], &["cat", &format!("{folder}/a.txt")]), "a");
 
-    // A peer below dies, the very one through which the upper peer asks: nothing is to be seen above.
+    // Killing the lower peer whose proxy is in use has no visible effect on the upper cluster.
     first.peers[0].kill();
     for cid in [root.as_str(), only, &folder] {
         top.wait_status(cid, "pinned", 2);
@@ -123,7 +123,7 @@ fn two_levels() {
     let id = top.json("GET", "/id");
     assert_eq!(id["ipfs"]["error"], "", "{id}");
 
-    // What is unpinned above is unpinned below.
+    // An unpin propagates to the lower clusters.
     top.json("DELETE", &format!("/pins/{only}"));
     wait_for("unpinned below", PATIENCE, || {
         let below = second.peers[0].pinned_cids();
@@ -150,12 +150,12 @@ fn three_levels() {
     below.wait_status(&root, "pinned", 1);
     assert_eq!(ipfs_ok(top, &["ls", &root]).lines().count(), 5, "a file of five blocks");
     assert_eq!(ipfs_ok(top, &["id", "-f", "<id>"]), ipfs_ok(below, &["id", "-f", "<id>"]));
-    // The reason comes up through both, with the names on its way.
+    // The error propagates through both levels, prefixed with the name of each peer on the way.
     let nobodys = cid_of(77);
     top.json("POST", &format!("/pins/{nobodys}"));
     let words = wait_says(top, &nobodys, "upper0", "pin_error");
     assert!(words.contains("upper0: bottom0: ") && words.contains("no connected node has"), "{words}");
-    // And goes away when somebody has it after all.
+    // The error clears once the content becomes available.
     let content = 77u64.to_be_bytes();
     let block = ipfs_fed(below, &["block", "put"], &content);
     assert_eq!(block.trim(), nobodys);
@@ -189,12 +189,12 @@ fn over_a_real_kubo() {
     top.json("POST", &format!("/pins/{direct}?mode=direct"));
     top.wait_status(&direct, "pinned", 1);
     assert!(kubo.has_pinned(&direct, "direct"));
-    // An update goes down as one.
+    // A pin update is passed down as an update.
     let next = kubo.add(&vec![6u8; 3 << 20], &["--pin=false"]);
     top.json("POST", &format!("/pins/{next}?pin-update={root}"));
     top.wait_status(&next, "pinned", 1);
     assert!(kubo.has_pinned(&next, "recursive") && kubo.has_pinned(&root, "recursive"));
-    // Kubo unpins behind the back of both: seen two levels above.
+    // An unpin made directly in Kubo is noticed two levels up.
     kubo.ok(&["pin", "rm", &next]);
     wait_for("what happened below is seen above", Duration::from_secs(30), || {
         match says(top, &next, "upper0") {

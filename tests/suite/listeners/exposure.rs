@@ -1,4 +1,5 @@
-//! What a peer opens, and to whom, after each way of starting it: the rows of the table in docs/operations/security.md.
+//! Checks the table in docs/operations/security.md: which ports a peer opens, and to whom, for each way of
+//! starting it.
 
 mod unix_sockets;
 
@@ -10,12 +11,12 @@ use support::wait_for;
 
 /// The heading of the table.
 const HEADING: &str = "## Which ports are open by default";
-/// Boards among themselves, REST API, proxy, pinning service API, gateway, figures, content.
+/// Cluster traffic, REST API, proxy, pinning service API, gateway, metrics, IPFS swarm.
 const PORTS: [u16; 7] = [9096, 9094, 9095, 9097, 8080, 8888, 4001];
-/// From where a port is looked at.
+/// The machine that probes the ports from outside.
 const VISITOR: usize = 3;
 
-/// The row of a board that runs, as the table has it.
+/// Probes a running board and formats the result as a row of the table.
 fn row(boards: &Boards, n: usize, started_by: &str) -> String {
     let reaches = |from: usize, ip: &str, port: u16| {
         boards.sh(from, &format!("timeout 5 bash -c '</dev/tcp/{ip}/{port}'")).status.success()

@@ -1,5 +1,5 @@
-//! The gateway over HTTP: the recordings of Kubo's own, sites with rules of their own, pages of strangers, and content that
-//! nobody has.
+//! The HTTP gateway: recordings of Kubo's gateway, sites with `_redirects` rules, untrusted pages, and
+//! unavailable content.
 
 mod sites;
 
@@ -38,7 +38,7 @@ const HEADERS: [&str; 17] = [
     "X-Ipfs-Roots",
 ];
 
-/// Asks under a host name, which is the address unless it is said.
+/// Sends a request. The `Host` header defaults to the address.
 fn ask(to: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)]) -> Answer {
     let stream = TcpStream::connect(to).expect("a gateway");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a limit");
@@ -51,7 +51,7 @@ fn ask(to: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)]) -> An
     send_over(stream, &host, method, path, &others, None).expect("an answer")
 }
 
-/// Puts an archive into a peer's node, without a pin.
+/// Imports a CAR into a peer's node without pinning it.
 fn import(peer: &Peer, car: &[u8]) {
     let disposition = "form-data; name=\"file\"; filename=\"f\"".to_owned();
     let (kind, body) = multipart(&[(vec![("Content-Disposition".to_owned(), disposition)], car.to_vec())]);
@@ -61,7 +61,7 @@ fn import(peer: &Peer, car: &[u8]) {
     assert_eq!((done.status, done.text().contains("rror")), (200, false), "{}", done.text());
 }
 
-/// The recordings, and the content that they are about.
+/// The recorded exchanges, and the CARs with the content that they request.
 fn recorded() -> (Value, Vec<Vec<u8>>) {
     let exchanges = serde_json::from_slice(&golden("gateway.json")).expect("JSON");
     let cars = String::from_utf8(golden("site.car.base64")).expect("text");
@@ -72,14 +72,14 @@ fn recorded() -> (Value, Vec<Vec<u8>>) {
     (exchanges, cars.collect())
 }
 
-/// Whether an answer may differ here, and why.
+/// Whether this header may differ from the recording.
 fn differs(header: &str, want: &Value, status: u64, ours: &Answer) -> bool {
     let made_by_kubo = want.get("page").is_some();
     let text = |name: &str| ours.header(name).unwrap_or_default();
     match header {
-        // Errors are no content: nobody is to keep them for ever, or under a name.
+        // Errors must not be cached like content, or saved under a file name.
         "Cache-Control" | "Etag" | "Content-Disposition" if status >= 400 => true,
-        // What a client has is said once more, as HTTP wants it.
+        // HTTP requires a 304 to repeat these headers.
         "Cache-Control" | "Etag" if status == 304 => true,
         // Our redirects and pages are shorter.
         "Content-Length"
@@ -93,13 +93,13 @@ fn differs(header: &str, want: &Value, status: u64, ours: &Answer) -> bool {
             true
         }
         "Etag" if made_by_kubo => text("Etag").starts_with("\"DirIndex-"),
-        // Kubo's hash of the options; any will do.
+        // Kubo's tag contains a hash of the CAR options, which we need not match.
         "Etag" if text("Etag").contains(".car.") => true,
-        // An error has no other form.
+        // An error has no alternative representation.
         "Content-Location" if status >= 400 => true,
-        // Small answers are told their length where Go happens to know it.
+        // Go sets the length of small responses where we use chunked encoding.
         "Content-Length" | "Transfer-Encoding" => ours.header("Transfer-Encoding").is_some(),
-        // Letters beyond ASCII do not survive in a header.
+        // Non-ASCII characters do not survive in a header.
         "X-Ipfs-Path" => !text("Ipfs-Uri").is_empty() && text("X-Ipfs-Path").is_empty(),
         "X-Ipfs-Roots" => (300..400).contains(&status) || status >= 400,
         _ => false,
@@ -121,20 +121,20 @@ fn play(to: SocketAddr, exchange: &Value) -> Vec<String> {
     let mut wrong = Vec::new();
     for header in HEADERS {
         let (message, ours) = (recorded.header(header), got.header(header));
-        // More than Kubo says is no fault.
+        // Headers that Kubo does not send are allowed.
         if message.is_some() && message != ours && !differs(header, want, status, &got) {
             wrong.push(format!("header {header}: {ours:?}, not {message:?}"));
         }
     }
     let tar = got.header("Content-Type").is_some_and(|kind| kind == "application/x-tar");
     if let Some(body) = want["body"].as_str() {
-        // Binary parts were recorded as text.
+        // Ranges are not compared, because binary parts were recorded as text.
         if got.text() != body && got.header("Content-Range").is_none() {
             wrong.push(format!("body {:?}, not {body:?}", got.text()));
         }
     } else if want.get("page").is_none() && request["method"] != "HEAD" {
         let digest = data_encoding::HEXLOWER.encode(&Sha256::digest(&got.body));
-        // Kubo's archives say when they were made, and names in another way.
+        // Kubo's tar archives have timestamps and different names, so only check that ours is valid.
         let same = match tar {
             true => {
                 tar::Archive::new(&got.body[..]).entries().is_ok_and(|mut all| all.all(|entry| entry.is_ok()))
@@ -168,7 +168,7 @@ fn it_answers_as_kubo_s_own_gateway() {
     assert!(wrong.is_empty(), "{} differences:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// The codecs of the blocks in an archive, in order; each block is checked.
+/// Verifies the blocks of a CAR and returns their codecs, in order.
 fn blocks(car: Vec<u8>) -> Vec<u64> {
     block_on(async {
         let stream = futures::stream::iter([Ok(bytes::Bytes::from(car))]);
@@ -201,7 +201,7 @@ fn an_archive_has_the_blocks_that_were_asked_for_and_no_others() {
     };
     const PB: u64 = 0x70;
     const RAW: u64 = 0x55;
-    // The folder, which proves the path, the file's own block, and leaves.
+    // The folder's block, which proves the path, then the file's root block, then its leaves.
     assert_eq!(car("file", "dag-scope=all"), [PB, PB, RAW, RAW, RAW]);
     assert_eq!(car("file", "dag-scope=all&car-dups=y"), [PB, PB, RAW, RAW, RAW, RAW]);
     assert_eq!(car("file", "dag-scope=block"), [PB, PB]);
@@ -210,14 +210,14 @@ fn an_archive_has_the_blocks_that_were_asked_for_and_no_others() {
         let found = car("file", &format!("dag-scope=entity&entity-bytes={bytes}"));
         assert_eq!(found.len() - 2, leaves, "{bytes}");
     }
-    // A large folder is many blocks: all of them, and nothing of what is in it.
+    // For a sharded folder, the CAR has all the shards but none of the files.
     let shards = car("many", "dag-scope=entity");
     assert!(shards.len() > 20 && shards.iter().all(|codec| *codec == PB), "{}", shards.len());
     let page = ask(peer.gateway(), "GET", &format!("/ipfs/{root}/many/"), &[]);
     assert_eq!(page.text().matches("class=\"ipfs-hash\"").count(), 6_000);
 }
 
-/// Adds files under names, and gives the folder's CID.
+/// Adds named files as a folder, and returns its CID.
 fn folder(peer: &Peer, files: &[(&str, &[u8])]) -> String {
     let parts: Vec<_> = files
         .iter()
@@ -241,7 +241,7 @@ fn folder(peer: &Peer, files: &[(&str, &[u8])]) -> String {
         .to_owned()
 }
 
-/// Two peers that keep one copy of everything, once each can fetch from the other.
+/// Starts two peers that keep one copy of everything, and waits until their IPFS nodes are connected.
 fn pair_with_one_copy() -> Cluster {
     let cluster = Cluster::with(2, |_, config| {
         config["api"]["gateway"]["retrieval_timeout"] = "6s".into();
@@ -274,7 +274,7 @@ fn strangers_pages_and_names_do_no_harm() {
         ],
     );
     for peer in &cluster.peers {
-        // One of them holds it; the other asks for it.
+        // One peer holds the content, and the other has to fetch it.
         let gateway = peer.gateway();
         let get = |path: &str, headers: &[(&str, &str)]| ask(gateway, "GET", path, headers);
         let page = get(&format!("/ipfs/{root}/"), &[]);
@@ -284,7 +284,7 @@ fn strangers_pages_and_names_do_no_harm() {
             .header("Content-Security-Policy")
             .is_some_and(|policy| policy.contains("default-src 'none'")));
 
-        // By IP address all contents share an origin: the script may not act as it.
+        // When accessed by IP address, all content shares one origin, so scripts must be sandboxed.
         let shared = get(&format!("/ipfs/{root}/site/"), &[]);
         let policy = shared.header("Content-Security-Policy").unwrap_or_default();
         assert!(policy.starts_with("sandbox") && !policy.contains("same-origin"), "{policy}");
@@ -298,7 +298,7 @@ fn strangers_pages_and_names_do_no_harm() {
         assert!(disposition.starts_with("attachment; filename=\"a___X: y\";"), "{disposition}");
         assert_eq!(named.header("X"), None);
 
-        // Rules count under an origin of their own, from the content's root.
+        // `_redirects` applies only on a site's own origin, and only at the root of the content.
         let site = text
             .split("ipfs-hash")
             .find_map(|row| row.split_once("/ipfs/")?.1.split_once("?filename=site\""));
@@ -311,7 +311,7 @@ fn strangers_pages_and_names_do_no_harm() {
         let plain = get(&format!("/ipfs/{site}/nothing"), &[]);
         assert!(plain.status == 404 && plain.text().starts_with("failed to resolve"), "{}", plain.text());
     }
-    // What nobody has is said within seconds, by the REST API as well.
+    // Both the gateway and the REST API report unavailable content within seconds.
     for listener in [cluster.peers[1].gateway(), cluster.peers[1].rest()] {
         let started = Instant::now();
         let nobody = ask(listener, "GET", &format!("/ipfs/{}", cid_of(7)), &[]);
@@ -352,7 +352,7 @@ fn a_part_of_a_file_needs_no_other_part() {
     let (last, time) = get(&[("Range", "bytes=1048000-1048575")]);
     assert_eq!((last.status, last.body), (206, vec![4; 576]));
     testkit::assert_in_time!(time < Duration::from_secs(4), "{time:?}");
-    // Nobody has all of it: that is an error, and not a film that breaks off.
+    // The whole file is unavailable, which must give an error rather than a truncated response.
     assert_eq!(get(&[]).0.status, 504);
 }
 
@@ -403,7 +403,7 @@ fn small_things_are_as_the_specification_has_them() {
     let tag = plan.header("Etag").expect("a tag");
     let status = |tag: &str| ask("GET", "holiday%20plan.txt", &[("If-Match", tag)]).status;
     assert_eq!((status(&tag), status("\"other\"")), (200, 412));
-    // From the link in the folder's page.
+    // Use the file name from the link in the folder listing.
     let page = ask("GET", "", &[]).text();
     let link = page
         .split("?filename=")
@@ -459,7 +459,7 @@ fn readers_that_do_not_read_keep_nobody_out() {
     let stuck: Vec<TcpStream> = (0..500)
         .map(|_| {
             let mut stream = TcpStream::connect(gateway).expect("a connection");
-            // Some are told at once that there is no place.
+            // The write may fail, because connections over the limit are refused at once.
             let _ = write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
             stream
         })

@@ -1,8 +1,8 @@
-//! Real pinfold processes with real Kubo daemons behind them, as an ipfs-cluster that is being replaced has them.
+//! Real pinfold processes backed by real Kubo daemons, as when pinfold replaces an ipfs-cluster.
 //!
-//! `tests/suite/library/ipfs.rs` shows that the connector does what the trait promises; here the whole way is walked, from the command
-//! line to the daemon and back, with the surprises that only a daemon of its own brings: somebody else pins and
-//! unpins in it, it dies, it comes back.
+//! `tests/suite/library/ipfs.rs` checks the connector against its trait. These tests run end to end, from the
+//! command line to the daemon, and cover what only an external daemon can do: be pinned to and unpinned from
+//! by others, die, and come back.
 
 use crate::support;
 
@@ -16,9 +16,9 @@ use support::executable::executable;
 use support::kubo::KuboDaemon;
 use support::wait_for;
 
-/// Between two comparisons with IPFS where a test waits for one.
+/// The interval between comparisons with IPFS, for tests that wait for one.
 const SOON: &str = "2s";
-/// Where a test must not see one.
+/// The same interval, for tests during which no comparison may run.
 const NEVER: &str = "24h";
 
 /// Peers with a Kubo each.
@@ -29,7 +29,7 @@ struct KuboCluster {
 }
 
 impl KuboCluster {
-    /// `n` of them; `None` where there is no Kubo.
+    /// Starts `n` peers. Returns `None` if Kubo is not installed.
     fn of(n: usize, recover: &str) -> Option<KuboCluster> {
         let kubos = (0..n).map(|_| KuboDaemon::start(None)).collect::<Option<Vec<_>>>()?;
         let cluster = Cluster::with(n, |i, config| {
@@ -48,7 +48,7 @@ impl KuboCluster {
     }
 }
 
-/// The status of a CID on the peer that is asked, as the long and the short way of REST say it.
+/// The local status of a CID according to `GET /pins/CID` and to `GET /pins`.
 fn statuses(peer: &Peer, cid: &str) -> (String, String) {
     let of = |info: &Value| info["peer_map"][peer.id()]["status"].as_str().unwrap_or("none").to_string();
     let one = of(&peer.json("GET", &format!("/pins/{cid}?local=true")));
@@ -71,7 +71,7 @@ fn three_peers_keep_content_in_three_kubos() {
     let Some(fold) = KuboCluster::of(3, NEVER) else { return };
     let (peers, kubos) = (&fold.cluster.peers, &fold.kubos);
 
-    // What is added through pinfold is in every Kubo, pinned, and can be read there without the others.
+    // Content added through pinfold is pinned in every Kubo, and can be read there offline.
     let dir = holiday(fold.cluster.folder.path());
     let root = ok(peers[0].ctl(&["add", "-Q", "-r", dir.to_str().expect("UTF-8")])).trim().to_string();
     assert_eq!(
@@ -84,7 +84,7 @@ fn three_peers_keep_content_in_three_kubos() {
         assert_eq!(kubo.ok(&["--offline", "cat", &format!("{root}/readme.txt")]), "hello world");
     }
 
-    // What only one of them has comes to all, for pinfold connects them.
+    // Content in one Kubo reaches all of them, because pinfold connects the daemons.
     let content: Vec<u8> = (0..200_000u32).flat_map(|n| (n * 7).to_le_bytes()).collect();
     let only = kubos[2].add(&content, &["--pin=false"]);
     peers[1].json("POST", &format!("/pins/{only}?name=only-there"));
@@ -105,11 +105,11 @@ fn three_peers_keep_content_in_three_kubos() {
         }
         Ok(())
     });
-    // Who is connected with whom is told as well.
+    // The connection graph maps each peer to its daemon.
     let graph = peers[0].json("GET", "/health/graph");
     assert_eq!(graph["cluster_to_ipfs"][peers[1].id()], ids[1].as_str(), "{graph}");
 
-    // Direct pins, by both ways of asking.
+    // Direct pins, by CID and by path.
     let direct =
         [kubos[0].add(b"direct by CID", &["--pin=false"]), kubos[1].add(b"direct by path", &["--pin=false"])];
     ok(peers[0].ctl(&["pin", "add", "--mode", "direct", &direct[0]]));
@@ -119,11 +119,11 @@ fn three_peers_keep_content_in_three_kubos() {
         assert_eq!(statuses(&peers[2], cid), ("pinned".into(), "pinned".into()));
         assert!(kubos.iter().all(|k| k.has_pinned(cid, "direct") && !k.has_pinned(cid, "recursive")));
     }
-    // A comparison with IPFS finds nothing to do about them.
+    // A comparison with IPFS leaves them unchanged.
     assert_eq!(peers[0].json("POST", "/pins/recover"), Value::Null);
     assert_eq!(statuses(&peers[0], &direct[0]).0, "pinned");
 
-    // An unpin reaches every Kubo; then the blocks are garbage there, and what is pinned is not.
+    // An unpin reaches every Kubo, and garbage collection then removes only the unpinned blocks.
     ok(peers[2].ctl(&["pin", "rm", &only]));
     peers[0].wait_status(&only, "unpinned", 3);
     assert!(!kubos.iter().any(|k| k.has_pinned(&only, "recursive")));
@@ -160,17 +160,17 @@ fn what_others_do_in_kubo_is_noticed_or_left_alone() {
     fold.cluster.peers[0].restart_past_first_comparison();
     let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
     peer.wait_candidates(1);
-    // Kubo remembers what it was asked for long enough.
+    // Make Kubo keep its request log for the rest of the test.
     kubo.ok(&["diag", "cmds", "set-time", "10m"]);
 
-    // The free space is Kubo's.
+    // The free space metric comes from Kubo's repository.
     let space = peer.json("GET", "/monitor/metrics/freespace");
     let free: u64 = space[0]["value"].as_str().expect("a value").parse().expect("a number");
     let repo: Value = serde_json::from_str(&kubo.ok(&["repo", "stat", "--enc", "json"])).expect("JSON");
     let (max, size) = (repo["StorageMax"].as_u64().expect("max"), repo["RepoSize"].as_u64().expect("size"));
     assert!(free.abs_diff(max - size) < 1 << 20, "{free} free of {max} with {size} used");
 
-    // Unpinned behind our back: noticed when somebody looks, repaired when somebody asks.
+    // A pin removed directly in Kubo is noticed by a status query, and restored by `recover`.
     let ours = kubo.add(b"ours", &["--pin=false"]);
     let hand = kubo.add(b"pinned by hand", &[]);
     let both = kubo.add(b"pinned by hand and by us", &[]);
@@ -186,18 +186,18 @@ fn what_others_do_in_kubo_is_noticed_or_left_alone() {
     ok(peer.ctl(&["recover", &ours]));
     peer.wait_status(&ours, "pinned", 1);
     assert!(kubo.has_pinned(&ours, "recursive"));
-    // The same by recovering everything.
+    // `recover` without a CID restores it too.
     kubo.ok(&["pin", "rm", &ours]);
     ok(peer.ctl(&["recover"]));
     peer.wait_status(&ours, "pinned", 1);
     assert!(kubo.has_pinned(&ours, "recursive"));
 
-    // Pinned by hand: not ours, so not touched, not listed, not removed.
+    // The cluster does not list, change or remove a pin that was made directly in Kubo.
     assert!(kubo.has_pinned(&hand, "recursive"));
     assert_eq!(statuses(peer, &hand), ("unpinned".into(), "none".into()));
     assert_eq!(peer.request("DELETE", &format!("/pins/{hand}")).expect("answer").0, 404);
     assert!(kubo.has_pinned(&hand, "recursive"));
-    // What is there is not made anew: names and pins of other people stay as they are.
+    // A pin that Kubo already has is not recreated, so it keeps its name and mode.
     let (named, whole) = (kubo.add(b"with a name", &["--pin=false"]), kubo.add(b"all of it", &[]));
     kubo.ok(&["pin", "add", "--name=mine", &named]);
     peer.json("POST", &format!("/pins/{named}?name=ours"));
@@ -208,12 +208,12 @@ fn what_others_do_in_kubo_is_noticed_or_left_alone() {
     }
     let names = kubo.ok(&["pin", "ls", "--names", "--type=recursive"]);
     assert!(names.lines().any(|line| line.contains(&named) && line.contains("mine")), "{names}");
-    // What we were told to keep and then not to keep goes, whoever pinned it first.
+    // Unpinning in the cluster removes Kubo's pin, even if that pin was there first.
     peer.json("DELETE", &format!("/pins/{both}"));
     peer.wait_status(&both, "unpinned", 1);
     assert!(!kubo.has_pinned(&both, "recursive"));
 
-    // An update tells Kubo from what, so that it walks only the difference.
+    // An update passes the old CID to Kubo, so that it walks only the difference.
     let mut content: Vec<u8> = (0..300_000u32).flat_map(|n| (n * 3).to_le_bytes()).collect();
     let old = kubo.add(&content, &["--pin=false"]);
     content.extend(b"and more");
@@ -236,7 +236,7 @@ fn a_comparison_every_now_and_then_repairs_what_others_undid() {
     }
 }
 
-/// The same for the interval of each kind of comparison.
+/// Checks that the periodic comparison whose interval is `key` restores pins removed directly in Kubo.
 fn repairs_what_others_undid(key: &str) {
     let Some(mut fold) = KuboCluster::of(1, NEVER) else { return };
     fold.cluster.peers[0].stop();
@@ -261,7 +261,7 @@ fn repairs_what_others_undid(key: &str) {
         fold.kubos[0].ok(&["pin", "rm", cid]);
     }
     all_are_back(&fold);
-    // Undone while pinfold was not there to see it.
+    // Remove the pins while pinfold is stopped.
     fold.cluster.peers[0].stop();
     for (cid, _) in &cids {
         fold.kubos[0].ok(&["pin", "rm", cid]);
@@ -282,7 +282,7 @@ fn a_kubo_that_dies_and_comes_back_is_caught_up_with() {
     fold.peer(0).json("POST", &format!("/pins/{gone}"));
     fold.peer(0).wait_status(&gone, "pinned", 2);
     fold.kubos[1].kill();
-    // The peer stays useful, and says what is wrong.
+    // The peer keeps working, and reports the error.
     let id = fold.peer(1).json("GET", "/id");
     assert!(!id["ipfs"]["error"].as_str().unwrap_or_default().is_empty(), "{id}");
     fold.peer(1).json("POST", &format!("/pins/{cid}"));
@@ -291,13 +291,13 @@ fn a_kubo_that_dies_and_comes_back_is_caught_up_with() {
     let error = info["peer_map"][fold.peer(1).id()]["error"].as_str().unwrap_or_default().to_string();
     let port = fold.kubos[1].api.to_string().rsplit('/').next().expect("port").to_string();
     assert!(error.contains(&port), "the error says which daemon was not reached: {error}");
-    // A comparison has a row for it, as for others, with what is wrong.
+    // `sync` lists the affected peer like any other, with its error.
     let compared = ok(fold.peer(0).ctl(&["sync"]));
     assert!(compared.contains(&gone) && compared.contains("CLUSTER_ERROR"), "{compared}");
     assert!(compared.contains(&port) && !compared.contains("An error occurred"), "{compared}");
     fold.peer(1).json("DELETE", &format!("/pins/{gone}"));
     fold.peer(0).wait_status(&gone, "unpin_error", 1);
-    // A restarted peer does not need it either.
+    // The peer can also restart while its daemon is down.
     fold.cluster.peers[1].stop();
     fold.cluster.peers[1].start(&["daemon"]);
     fold.peer(0).wait_status(&cid, "pin_error", 1);
@@ -368,7 +368,7 @@ fn a_configuration_of_ipfs_cluster_runs_as_before() {
     let Some(kubo) = KuboDaemon::start(None) else { return };
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = Peer::fresh(tmp.path().join("peer"));
-    // As ipfs-cluster-service 1.1.6 wrote them: the configuration, and an RSA identity of earlier days.
+    // The configuration written by ipfs-cluster-service 1.1.6, and an older RSA identity.
     let cases: Value = serde_json::from_str(include_str!("../../golden/service.json")).expect("golden");
     let case = cases.as_array().expect("cases").iter().find(|c| c["name"] == "the service.json of init");
     let recorded = case.expect("case")["response"]["stdout"].as_str().expect("text");
@@ -377,7 +377,7 @@ fn a_configuration_of_ipfs_cluster_runs_as_before() {
     std::fs::create_dir_all(&peer.folder).expect("folder");
     std::fs::write(peer.folder.join("service.json"), recorded).expect("service.json");
     std::fs::write(peer.folder.join("identity.json"), identities[0].to_string()).expect("identity.json");
-    // Nothing is changed but the ports.
+    // Change only the ports.
     peer.edit(|config| {
         let ports = [(); 5].map(|()| free_port());
         config["cluster"]["listen_multiaddress"] =
@@ -397,7 +397,7 @@ fn a_configuration_of_ipfs_cluster_runs_as_before() {
     assert_eq!(id["id"], identities[0]["id"]);
     assert_eq!(id["ipfs"]["id"], kubo.id().as_str());
     peer.wait_candidates(1);
-    // Its allocator goes by tag and free space.
+    // This configuration allocates by tag and free space.
     assert_eq!(peer.json("GET", "/monitor/metrics/tag:group")[0]["value"], "default");
     let cid = kubo.add(b"as before", &["--pin=false"]);
     peer.json("POST", &format!("/pins/{cid}?replication=1"));
@@ -416,7 +416,7 @@ fn a_configuration_of_ipfs_cluster_runs_as_before() {
     peer.wait_status(&cid, "pinned", 1);
 }
 
-/// A program of ipfs-cluster in a home of its own, where nothing names a folder.
+/// Runs an ipfs-cluster program with its own `$HOME` and without `$IPFS_CLUSTER_PATH`.
 fn at_home(program: &Path, home: &Path, args: &[&str]) -> Output {
     let mut command = under_test(program);
     command.env("HOME", home).env_remove("IPFS_CLUSTER_PATH").args(args).stdin(Stdio::null());
@@ -444,7 +444,7 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
     let fresh = ["`ipfs-cluster-service init`".to_owned(), format!("`pinfold -c {at} up`")];
     has(message(&service, &["daemon"], 1), &fresh);
     has(message(&service, &["-c", "/x", "daemon"], 1), &["`ipfs-cluster-service -c /x init`".into()]);
-    // Without a configuration there is nothing to start: the help, as later versions show it.
+    // With no command and no configuration, it prints the help, as later versions do.
     has(message(&service, &[], 1), &["COMMANDS:".into()]);
 
     message(&service, &["init", "--ipfs", "embedded", "--randomports"], 0);
@@ -453,7 +453,7 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
     }
     has(message(&ctl, &["drain", "x"], 3), &["No help topic for 'drain'".into(), ": pinfold drain".into()]);
 
-    // Pins of the Go program: every command says so, and what it advises works.
+    // With data from the Go program, every command refuses and gives advice that works.
     std::fs::create_dir(folder.join("raft")).expect("folder");
     std::fs::write(folder.join("raft/raft.db"), "bolt").expect("file");
     for words in [&["state", "upgrade"][..], &["daemon"], &[]] {
@@ -464,7 +464,7 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
     message(&service, &["state", "cleanup", "-f"], 0);
     has(message(&service, &["state", "upgrade"], 0), &["nothing to upgrade".into()]);
 
-    // As 0.3 was started: by its name alone, with or without the daemon's flags.
+    // Version 0.3 was started without a subcommand, optionally with the daemon's flags.
     let mut peer = Peer::fresh(folder.clone());
     peer.take_free_ports();
     peer.edit(|config| config["cluster"]["mdns_interval"] = "0s".into());

@@ -1,5 +1,5 @@
-//! `/machine`: what the peer passes on to the card's service, here a stand-in. `access` has who may ask; `tests/card` has
-//! the real one.
+//! `/machine`: what the peer forwards to the card's service, which is mocked here. `access` tests who may
+//! call it, and `tests/card` tests the real service.
 
 use crate::support;
 

@@ -1,4 +1,4 @@
-//! Requests share one memory budget. `benches/request_memory.py` tries it with a large folder.
+//! Requests share one memory budget. `benches/request_memory.py` tests it with a large folder.
 
 use crate::support::cluster::Peer;
 use crate::support::files::becomes;
@@ -22,7 +22,7 @@ fn assert_within_budget(peer: &Peer) {
     assert!(kib < MAX_KIB, "{kib} KiB");
 }
 
-/// By how many KiB the peer's memory grows at most during some work.
+/// The peak growth of the peer's memory during `work`, in KiB.
 fn growth_during(peer: &Peer, work: impl FnOnce() + Send) -> u64 {
     let before = anonymous_kib(peer);
     std::thread::scope(|scope| {
@@ -35,7 +35,7 @@ fn growth_during(peer: &Peer, work: impl FnOnce() + Send) -> u64 {
     })
 }
 
-/// The beginning of the response, if it has come.
+/// The start of the response, if any has arrived.
 fn head(stream: &TcpStream) -> Option<String> {
     let mut start = [0; 1024];
     stream.set_nonblocking(true).expect("a socket");
@@ -143,7 +143,7 @@ fn visitors_who_trickle_give_way_to_a_large_job() {
         let request = format!("PUT {}/{n}", link["path"].as_str().expect("a path"));
         Login::remote().with("Expect", "100-continue").begin(peer.rest(), &request, 8 << 20)
     };
-    // A client is asked for its body once it has its memory.
+    // The server sends `100 Continue` only after it has reserved memory for the request.
     let is_admitted = |stream: &TcpStream| head(stream).is_some_and(|head| head.starts_with("HTTP/1.1 100"));
     let visitors: Vec<_> = (0..25).map(send).collect();
     becomes(true, || visitors.iter().all(is_admitted));

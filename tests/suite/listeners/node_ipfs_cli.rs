@@ -1,8 +1,8 @@
-//! The real `ipfs` command against the proxy of a peer with the embedded node, beside the same command against a real
-//! Kubo: same words on standard output, same success or failure.
+//! Runs the real `ipfs` command against the embedded node's proxy and against a real Kubo. Standard output
+//! and success or failure must be the same.
 //!
-//! Commands run in the order of the list on both sides, so that each finds what the ones before left. Where pinfold says
-//! something else, the list says what and why.
+//! Commands run in the same order on both sides, and each builds on the state left by earlier ones.
+//! Deliberate differences are explained where they occur.
 
 use crate::support;
 
@@ -13,7 +13,7 @@ use support::kubo::KuboDaemon;
 use support::proxied::{ipfs, ipfs_fails, ipfs_fed, ipfs_ok, proxy_of};
 use support::wait_for;
 
-/// A peer and a Kubo with the same files beside them.
+/// A peer and a Kubo that share the same input files.
 struct Sides {
     cluster: Cluster,
     kubo: KuboDaemon,
@@ -37,7 +37,7 @@ impl Sides {
         self.cluster.folder.path().join(name).to_str().expect("UTF-8").to_owned()
     }
 
-    /// Runs a command on both sides; standard output and success must be the same. Its output.
+    /// Runs a command on both sides, asserts that standard output and success match, and returns the output.
     fn same(&self, args: &[&str]) -> String {
         let ours = output_text(&ipfs(self.peer(), args).output().expect("ipfs"));
         let kubo = output_text(&self.kubo.output(args));
@@ -45,7 +45,7 @@ impl Sides {
         ours.1
     }
 
-    /// The same where the order of lines means nothing.
+    /// Like `same`, but ignores the order of lines.
     fn same_lines(&self, args: &[&str]) -> Vec<String> {
         let sorted = |output: Output| {
             let (ok, text) = output_text(&output);
@@ -58,14 +58,14 @@ impl Sides {
         ours.1
     }
 
-    /// Both must fail; our words and Kubo's.
+    /// Asserts that both sides fail. Returns our error message and Kubo's.
     fn both_fail(&self, args: &[&str]) -> (String, String) {
         let kubo = self.kubo.output(args);
         assert!(!kubo.status.success(), "Kubo took {args:?}");
         (ipfs_fails(self.peer(), args), String::from_utf8_lossy(&kubo.stderr).into_owned())
     }
 
-    /// Both must fail with the same words.
+    /// Asserts that both sides fail with the same message.
     fn same_failure(&self, args: &[&str]) {
         let (ours, kubo) = self.both_fail(args);
         assert_eq!(ours.trim(), kubo.trim(), "ipfs {args:?}: ours, Kubo's");
@@ -100,7 +100,7 @@ fn files(folder: &Path) {
 
 const HELLO: &str = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o";
 
-/// Every byte below two folders is the same, and every link.
+/// Asserts that two folders have the same files, contents and symlinks.
 fn same_tree(one: &Path, other: &Path) {
     let list = |root: &Path| {
         let output = std::process::Command::new("find").arg(root).args(["-printf", "%P %y %l\\n"]).output();
@@ -228,12 +228,12 @@ fn the_ipfs_command_says_the_same_with_pinfold_and_with_kubo() {
     sides.same(&["pin", "add", &value]);
     sides.same_lines(&["pin", "ls", "--type=recursive", "-q", &value]);
     sides.same(&["pin", "rm", &value]);
-    // The words of ipfs-cluster's proxy, which its clients look for.
+    // This message is that of ipfs-cluster's proxy, because its clients match on it.
     let (ours, _) =
         sides.both_fail(&["pin", "rm", "bafkreifzjut3te7nhyekklss27nh3k72ysco7y32koao5eei66wof36n5e"]);
     assert!(ours.contains("pin is not part of the pinset"), "{ours}");
 
-    // who and how much
+    // identity and statistics
     sides.same(&["version", "-n"]);
     sides.same(&["repo", "version"]);
     sides.same(&["swarm", "peers"]);
@@ -248,7 +248,7 @@ fn the_ipfs_command_says_the_same_with_pinfold_and_with_kubo() {
     assert!(ipfs_ok(sides.peer(), &["repo", "verify"]).contains("all blocks validated"));
     assert!(ipfs_ok(sides.peer(), &["config", "Datastore.StorageMax"]).contains("10GB"));
 
-    // What the node does not do says so, and what to do instead.
+    // Unsupported commands say so, and suggest an alternative.
     for args in [
         &["name", "resolve", "/ipns/example.com"][..],
         &["routing", "findprovs", HELLO],
@@ -277,13 +277,13 @@ fn archives_go_from_kubo_to_pinfold_and_back() {
     let message = ipfs_ok(sides.peer(), &["dag", "import", "--stats", &file]);
     let again = sides.kubo.ok(&["dag", "import", "--stats", &file]);
     assert_eq!(message.trim(), again, "ours, Kubo's");
-    // The root is a pin of the cluster, and comes true.
+    // The root becomes a cluster pin and reaches the pinned state.
     sides.wait_pinned(&root);
     assert!(ipfs_ok(sides.peer(), &["pin", "ls", "-q"]).contains(&root));
     let back = ipfs(sides.peer(), &["dag", "export", "--progress=false", &root]).output().expect("ipfs");
     assert_eq!(back.stdout, car.stdout, "the same archive, byte for byte");
 
-    // Not pinned when it is not whole: a folder without what is in it.
+    // An incomplete DAG, here a folder without its children, is not pinned.
     let other = sides.kubo.ok(&["add", "-rQ", "--cid-version=1", &sides.path("in")]);
     let car = sides.kubo.output(&["dag", "export", "--progress=false", &other]);
     let head = 59 + 2 + 36; // header, and a length and CID; then some bytes of the first block
@@ -296,7 +296,7 @@ fn archives_go_from_kubo_to_pinfold_and_back() {
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     assert!(words.contains("FAILED") && words.contains("not found locally"), "{words}");
     assert!(!ipfs_ok(sides.peer(), &["pin", "ls", "-q"]).contains(&other));
-    // Cut in the middle of a block: an error that says after which.
+    // For a CAR truncated within a block, the error names the last complete block.
     std::fs::write(&file, &car.stdout[..car.stdout.len() - 7]).expect("file");
     let words = ipfs_fails(sides.peer(), &["dag", "import", "--pin-roots=false", &file]);
     assert!(words.contains("import failed after block"), "{words}");
@@ -331,7 +331,7 @@ fn nodes_connect_and_exchange_through_the_command_line() {
     let stranger = Cluster::of(1);
     let Some(_) = support::kubo::needed() else { return };
     let (one, other) = (&cluster.peers[0], &stranger.peers[0]);
-    // Two clusters of one secret are one private network of IPFS nodes.
+    // The IPFS nodes of two clusters with the same secret are in the same private network.
     let address = ipfs_ok(other, &["swarm", "addrs", "local", "--id"]);
     let address = address.lines().next().expect("an address").to_owned();
     let message = ipfs_ok(one, &["swarm", "connect", &address]);
@@ -351,7 +351,7 @@ fn nodes_connect_and_exchange_through_the_command_line() {
     std::fs::write(&file, vec![9; 700_000]).expect("file");
     let cid = ipfs_ok(other, &["add", "-Q", file.to_str().expect("UTF-8")]);
     assert_eq!(ipfs_ok(one, &["cat", cid.trim()]).len(), 700_000, "read from the neighbour");
-    // Reading stores nothing.
+    // Reading does not store the blocks locally.
     assert!(!ipfs_ok(one, &["refs", "local"]).contains(cid.trim()));
     let fails = ipfs_fails(one, &["cat", "--offline", cid.trim()]);
     assert!(fails.contains("not found locally (offline)"), "{fails}");

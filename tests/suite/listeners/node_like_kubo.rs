@@ -18,7 +18,7 @@ impl BothNodes {
         Some(BothNodes { kubo: KuboDaemon::start(None)?, cluster: Cluster::of(1) })
     }
 
-    /// Sends files by name and content, expects one answer from both, and returns its last hash.
+    /// Sends the files to both nodes, asserts that the responses match, and returns the last hash.
     fn same(&self, call: &str, files: &[(&str, &str)]) -> String {
         let part = |(name, content): &(&str, &str)| {
             let disposition = format!("form-data; name=\"file\"; filename=\"{name}\"");

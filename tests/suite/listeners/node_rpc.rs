@@ -1,5 +1,5 @@
-//! Kubo's RPC API as the embedded node answers it, over HTTP: the recordings of the real one, noise, clients that go away,
-//! and memory.
+//! The embedded node's implementation of Kubo's RPC API: recordings of the real one, fuzzing, clients that
+//! disconnect, and memory use.
 
 use crate::support;
 
@@ -43,7 +43,7 @@ fn json(answer: &Answer) -> Value {
     serde_json::from_slice(&answer.body).unwrap_or_else(|e| panic!("{e}: {}", answer.text()))
 }
 
-/// Recorded calls that cannot be the same, and why; matched from the beginning of the path.
+/// Path prefixes of recorded calls whose responses necessarily differ, with the reason.
 const OTHERWISE: &[(&str, &str)] = &[
     ("/api/v0/id", "another node"),
     ("/api/v0/version", "says who really answers"),
@@ -95,7 +95,7 @@ fn the_recordings_of_kubo_play() {
             headers.push(("Content-Type".into(), kind));
             body = Some(bytes);
         }
-        // Also what is not compared is asked: what comes later needs it.
+        // Send even the requests that are not compared, because later ones depend on them.
         let got = send(to, method, path, &headers, body.as_deref()).expect("an answer");
         let plain = method != "POST" || !headers.is_empty() && body.is_none();
         if !plain && OTHERWISE.iter().any(|(prefix, _)| path.starts_with(prefix)) {
@@ -138,7 +138,7 @@ fn the_recordings_of_kubo_play() {
     assert!(played >= 20, "only {played} cases were played");
     let config = json(&post(to, "config/show"));
     assert_eq!(config["Datastore"]["StorageMax"], "10GB");
-    // The cluster's repository has every field of Kubo's, of the same kind.
+    // The cluster's `repo/stat` has all of Kubo's fields, with the same types.
     for path in ["repo/stat", "repo/stat?size-only=true"] {
         let name = format!("POST /api/v0/{path}");
         let recorded = cases.iter().find(|case| case["name"] == name.as_str()).expect("recorded");
@@ -163,11 +163,11 @@ fn single_blocks_are_kept_and_removed_by_the_rules() {
         "{\"Key\":\"bafkreidwslb22nkaxoadyaqlhlxgntmiq4jdenhkbrxhcq6avxlt75br5u\",\"Size\":3}\n\
          {\"Key\":\"bafkreib7ytgp45cyodrmbwm7ohzq74dfnsg63va4yhl5hu3wwdn6nbpc6m\",\"Size\":3}\n"
     );
-    // Fresh, but nobody's: it goes when it is asked for.
+    // An unpinned block can be removed, even if it was only just written.
     let one = "bafkreidwslb22nkaxoadyaqlhlxgntmiq4jdenhkbrxhcq6avxlt75br5u";
     assert_eq!(post(to, &format!("block/rm?arg={one}")).text(), format!("{{\"Hash\":\"{one}\"}}\n"));
     assert_eq!(post(to, &format!("block/get?arg={one}&offline=true")).status, 500);
-    // Pinned: it stays, by itself, as a root, and below one.
+    // A pinned block cannot be removed, whether it is the root or a descendant.
     let folder = "{\"below\":{\"/\":\"bafkreib7ytgp45cyodrmbwm7ohzq74dfnsg63va4yhl5hu3wwdn6nbpc6m\"}}";
     let root =
         json(&upload(to, "dag/put", &[folder.as_bytes()]))["Cid"]["/"].as_str().expect("cid").to_owned();
@@ -211,7 +211,7 @@ fn a_part_of_an_archive_is_kept_without_a_pin() {
     assert_eq!(post(to, &format!("block/stat?arg={root}&offline=true")).status, 200);
     assert!(cluster.peers[0].pinned_cids().is_empty());
     assert!(import("local-only=true&pin-roots=true").text().contains("please drop one of them"));
-    // What is not offered says so.
+    // Unsupported calls return an error that says so.
     for call in ["cid/format", "multibase/list", "provide/stat"] {
         let refused = post(to, call);
         assert_eq!((refused.status, refused.text().contains(" offer")), (500, true), "{call}");
@@ -235,14 +235,14 @@ fn content_inside_of_cids_is_read_up_to_kubo_s_limit() {
     let folder = folder["Cid"]["/"].as_str().expect("a CID");
     assert_eq!(post(to, &format!("cat?arg={folder}/a")).body, content);
     assert!(post(to, &format!("get?arg={folder}")).body.windows(128).any(|bytes| bytes == content));
-    // As an archive it goes to another cluster, which pins it and shows it to browsers.
+    // Exported as a CAR, it can be pinned by another cluster and served by its gateway.
     let archive = post(to, &format!("dag/export?arg={folder}")).body;
     assert_eq!(json(&upload(other, "dag/import", &[&archive]))["Root"]["PinErrorMsg"], "");
     let peer = &clusters[1].peers[0];
     peer.wait_status(folder, "pinned", 1);
     let page = send(peer.gateway(), "GET", &format!("/ipfs/{folder}/a"), &[], None).expect("an answer");
     assert_eq!(page.body, content);
-    // Such a CID by itself is no pin of a cluster: peers of 0.7 could not read it.
+    // Such a CID cannot be a cluster pin itself, because 0.7 peers could not parse it.
     let refused = post(to, &format!("pin/add?arg={inline}"));
     assert!(refused.text().contains("at most 64 bytes inside a CID"), "{}", refused.text());
 }
@@ -260,7 +260,7 @@ fn thousands_of_pins_are_named_in_one_request() {
     let removed = post(socket(peer), &format!("pin/rm?arg={}", cids.join("&arg=")));
     assert_eq!(json(&removed)["Pins"].as_array().map(Vec::len), Some(cids.len()), "{}", removed.text());
     assert!(peer.pinned_cids().is_empty());
-    // Other calls name as many.
+    // Other calls accept as many arguments.
     let blocks = post(socket(peer), &format!("block/rm?force=true&arg={}", cids.join("&arg=")));
     assert_eq!((blocks.status, blocks.text().lines().count()), (200, cids.len()));
 }
@@ -269,10 +269,10 @@ fn thousands_of_pins_are_named_in_one_request() {
 fn answers_that_clients_of_kubo_look_for() {
     let cluster = Cluster::of(1);
     let (peer, to) = (&cluster.peers[0], socket(&cluster.peers[0]));
-    // Where the gateway is.
+    // The gateway's address.
     let gateway = peer.config()["api"]["gateway"]["http_listen_multiaddress"].clone();
     assert_eq!(json(&post(to, "config?arg=Addresses.Gateway"))["Value"], gateway);
-    // Mode and time of what is added.
+    // The mode and modification time of added files.
     let part = |name: &str, about: &str, kind: &str, content: &[u8]| {
         let disposition = format!("form-data; name=\"file?{about}\"; filename=\"{name}\"");
         let headers = [("Content-Disposition", disposition), ("Content-Type", kind.to_owned())];
@@ -293,7 +293,7 @@ fn answers_that_clients_of_kubo_look_for() {
             (&"0755".into(), &7.into(), &9.into())
         );
     }
-    // What lies in a pinned folder is pinned, too.
+    // The contents of a pinned folder are pinned indirectly.
     let [file, folder] = [0, 1].map(|n: usize| lines[n]["Hash"].as_str().expect("a CID"));
     peer.wait_status(folder, "pinned", 1);
     let stat = json(&post(to, &format!("files/stat?with-local=true&arg=/ipfs/{folder}")));
@@ -322,7 +322,7 @@ fn answers_that_clients_of_kubo_look_for() {
     let cid = put["Cid"]["/"].as_str().expect("a CID");
     assert_eq!(cid, "bagaaieraxfkttkfnawvyqnssiu44fzyalrx477zwbwh7lssbag5tqscr2zpa");
     assert_eq!(post(to, &format!("dag/get?arg={cid}/a/1")).text(), "2");
-    // How much of a folder is here.
+    // The locally stored size of an incomplete folder.
     assert_eq!(post(to, &format!("pin/rm?arg={folder}")).status, 200);
     wait_for("the file to be free", PATIENCE, || {
         let line = json(&post(to, &format!("block/rm?arg={file}")));
@@ -353,7 +353,7 @@ fn the_client_s_limit_and_wish_are_honoured() {
         let answer = post(to, &format!("{call}?arg={nobody}/x&offline=true"));
         assert_eq!(answer.status, 500, "{call}: {}", answer.text());
     }
-    // Traffic is told again and again until the limit.
+    // Polled bandwidth statistics repeat until the timeout.
     let answer = post(to, "stats/bw?poll=true&interval=100ms&timeout=1s");
     let lines = answer.text().lines().count();
     assert!(lines <= 12, "{lines} lines");
@@ -361,7 +361,7 @@ fn the_client_s_limit_and_wish_are_honoured() {
     testkit::assert_in_time!(lines >= 3, "{lines} lines");
 }
 
-/// A small generator of noise that repeats itself from its seed.
+/// A small, seeded pseudo-random generator.
 struct Noise(u64);
 
 impl Noise {
@@ -518,7 +518,7 @@ fn value(noise: &mut Noise, known: &[String]) -> String {
             .to_owned(),
         _ => noise.bytes(40).iter().map(|b| format!("%{b:02x}")).collect(),
     };
-    // Now and then a byte is another one.
+    // Occasionally corrupt one byte.
     let mut bytes: Vec<u8> = base.into_bytes();
     if noise.next(4) == 0 && !bytes.is_empty() {
         let at = noise.next(bytes.len());
@@ -543,7 +543,7 @@ fn no_noise_is_left_without_an_answer() {
         let answer = upload(to, &format!("block/put?cid-codec={codec}"), &[b"not at all what it says"]);
         known.push(self::json(&answer)["Key"].as_str().expect("key").to_owned());
     }
-    // Real folders and files as well.
+    // Include real folders and files too.
     let (kind, body) = multipart(&[file_part(&[7; 300_000])]);
     let added = send(
         to,
@@ -565,13 +565,13 @@ fn no_noise_is_left_without_an_answer() {
         if noise.next(12) == 0 {
             path.push_str(&format!("/{}", value(&mut noise, &known)));
         }
-        // Nothing here may take longer than this.
+        // Limit the duration of every call.
         path.push_str("?timeout=300ms&stream-channels=true");
         for n in 0..noise.next(5) {
             let name = if n == 0 { "arg" } else { noise.pick(OPTIONS) };
             path.push_str(&format!("&{name}={}", value(&mut noise, &known)));
         }
-        // Not for ever, though it may be asked to.
+        // Polling would never end, so disable that option.
         let path = path.replace("poll", "p0ll");
         let mut headers = Vec::new();
         let mut body = None;
@@ -628,7 +628,7 @@ fn no_noise_is_left_without_an_answer() {
     }
 }
 
-/// Resident memory of a process, bytes.
+/// A process's resident anonymous memory, in bytes.
 fn resident(pid: u32) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("status");
     let line = text.lines().find(|l| l.starts_with("RssAnon:")).expect("RssAnon");
@@ -652,7 +652,7 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];
     let to = socket(peer);
-    // A file that no socket buffer holds, made of different blocks.
+    // A file larger than any socket buffer, with no duplicate blocks.
     let words = (1..=8_u64 << 20).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let content: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
     let (kind, body) = multipart(&[file_part(&content)]);
@@ -666,7 +666,7 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     let cid = json(&added.expect("added"))["Hash"].as_str().expect("hash").to_owned();
     drop(body);
     let before = resident(peer.pid());
-    // Many who ask for all of it and read nothing.
+    // Several clients request the whole file and then stop reading.
     let mut waiting = Vec::new();
     for call in ["cat", "get", "dag/export", "cat", "get", "dag/export", "dag/stat", "refs/local"] {
         let mut stream = begin(to, &format!("{call}?arg={cid}"), "", b"");
@@ -678,7 +678,7 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     std::thread::sleep(Duration::from_secs(2));
     let grown = resident(peer.pid()).saturating_sub(before);
     assert!(grown < 48 << 20, "{grown} bytes more for {} slow readers of 64 MiB", waiting.len());
-    // One of them reads on: everything comes.
+    // A client that resumes reading gets the complete response.
     let mut rest = Vec::new();
     let mut cat = waiting.remove(0);
     cat.write_all(
@@ -688,7 +688,7 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     cat.read_to_end(&mut rest).expect("read on");
     assert!(rest.len() > 64 << 20 && String::from_utf8_lossy(&rest[rest.len() - 400..]).contains("Version"));
     drop(waiting);
-    // Uploads that break off.
+    // Aborted uploads.
     let form = "Content-Type: multipart/form-data; boundary=XX\r\nContent-Length: 1000000\r\n";
     let part = b"--XX\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n";
     for call in ["block/put", "dag/put", "dag/import"] {
@@ -699,7 +699,7 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
             }
         }
     }
-    // And downloads.
+    // Aborted downloads.
     for _ in 0..20 {
         for call in ["cat", "get", "dag/export", "refs/local"] {
             begin(to, &format!("{call}?arg={cid}"), "", b"");
@@ -709,7 +709,7 @@ fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     assert!(part_stored >= 1_024, "{part_stored} blocks");
     let answer = post(to, &format!("cat?arg={cid}&offset=67108860"));
     assert_eq!(answer.body, content[67_108_860..]);
-    // All that they held is given back: files, sockets and tasks.
+    // The peer releases the descriptors of the aborted requests.
     wait_for("the connections to be gone", PATIENCE, || {
         let open = std::fs::read_dir(format!("/proc/{}/fd", peer.pid())).expect("fd").count();
         if open < 60 {

@@ -1,4 +1,5 @@
-//! The cluster stays at one address when a board fails: by its name, a floating address or a reverse proxy.
+//! The cluster stays reachable at one address when a board fails, through its name, a floating address or a
+//! reverse proxy.
 
 use crate::support;
 
@@ -55,7 +56,7 @@ fn an_invitation_from_an_open_board_opens_the_page_to_the_local_network_only() {
     home.net.ok(2, OPEN);
     assert_eq!(home.status(&from_afar), "200");
 
-    // A service may be started with its token again.
+    // A service may be restarted with the same join token.
     home.net.ok(2, "pinfold close");
     home.kill(2);
     home.start(2, &join);
@@ -132,7 +133,7 @@ fn another_board_takes_over_the_name_and_everything_works_there() {
         let (_, took) = home.until_answered(NAME, &others);
         println!("{fault}: the name leads to a live board after {took:.1?}");
         testkit::assert_in_time!(took < Duration::from_secs(5), "{fault}: {took:?}");
-        // A junior board may stand in for a moment.
+        // Another board may answer briefly before the successor takes over.
         home.until_answered(NAME, &[heir]);
         for way in &ways_in {
             assert_eq!(home.status(way), "200", "{fault}: {way}");
@@ -150,14 +151,14 @@ fn another_board_takes_over_the_name_and_everything_works_there() {
         }
     }
 
-    // The last board can only read, and still answers.
+    // The last board has no majority and is read-only, but still answers.
     home.kill(3);
     home.until_answered(NAME, &[1]);
     assert_eq!(home.status(&ways_in[0]), "200");
     home.until_status("503", &format!("{PAGE}/health/ready"));
 }
 
-/// Shows the page at this URL to Ann, in a browser on the laptop that has the cluster's authority.
+/// Opens `url` and signs in as Ann, in a browser on the laptop that trusts the cluster's authority.
 fn with_page(home: &Household, url: &str, work: impl FnOnce(&Browser) + Send) {
     let install = "mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -N --empty-password
         certutil -d sql:.pki/nssdb -A -t C,, -n pinfold -i pinfold-ca.crt";
@@ -183,7 +184,7 @@ fn an_upload_from_the_page_ends_at_the_board_that_takes_over() {
         let began = Instant::now();
         home.net.plug(1, false);
         home.net.ok(home.laptop, "tc qdisc del dev eth0 root");
-        // A browser remembers an address for a minute.
+        // Browsers cache a resolved address for a minute.
         wait_for("the upload", PATIENCE * 3, || {
             let names = browser.run("return document.getElementById('names').innerText").to_string();
             names.contains("film.bin").then_some(()).ok_or(names)
@@ -278,7 +279,7 @@ fn two_clusters_get_two_names_and_keep_them() {
         let message = home.net.ok(2, &format!("! pinfold open --name '{bad}' 2>&1"));
         assert!(message.contains(why), "{message}");
     }
-    // Another cluster has the first of these, and Avahi on the laptop the second.
+    // Both names are taken: the first by another cluster, the second by Avahi on the laptop.
     for taken in ["pinfold", "laptop"] {
         home.net.ok(2, &format!("pinfold open --name {taken}"));
         until_says(
@@ -301,7 +302,7 @@ fn two_clusters_get_two_names_and_keep_them() {
 #[ignore = "slow: long waits"]
 fn when_two_clusters_with_one_name_meet_the_older_keeps_it() {
     let Some(mut home) = Household::new(2) else { return };
-    // Each is opened while the other is off.
+    // Open each cluster while the other is off, so that both claim the name.
     for board in [1, 2] {
         home.kill(1);
         home.start(board, "up");

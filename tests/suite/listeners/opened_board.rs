@@ -1,4 +1,5 @@
-//! `pinfold open` and `close` as another machine sees them: with curl, and in a browser with and without the authority.
+//! `pinfold open` and `close` as seen from another machine: with curl, and in a browser with and without the
+//! cluster's certificate authority.
 
 use crate::support;
 
@@ -21,7 +22,7 @@ fn start(boards: &Boards, log: &str) -> Running {
     peer
 }
 
-/// The status that curl gets on a machine; 000 without a connection that it trusts.
+/// The HTTP status that curl gets on machine `on`, or 000 if it cannot connect or verify the certificate.
 fn curl(boards: &Boards, on: usize, words: &str) -> String {
     let trust = if on == LAPTOP { "--cacert pinfold-ca.crt" } else { "" };
     boards.ok(on, &format!("curl -s {trust} -o /dev/null -w '%{{http_code}}' {words} || true"))
@@ -87,7 +88,7 @@ fn one_command_opens_a_board_to_its_users_and_another_closes_it() {
     drop(peer);
     let _peer = start(&boards, "second");
     assert_eq!(served(), first, "browsers would warn again");
-    // An address that the authority may not vouch for must not spoil the certificate for the others.
+    // An address that the authority may not sign for must not invalidate the certificate for the others.
     boards.ok(BOARD, "ip addr del 10.77.0.1/24 dev eth0; ip addr add 10.77.0.9/24 dev eth0; ip addr add 192.0.2.1/24 dev eth0");
     wait_for("a certificate for the new address", PATIENCE, || {
         let status = curl(&boards, LAPTOP, "https://10.77.0.9:9094/health");
@@ -130,7 +131,7 @@ fn on_a_terminal_it_asks_first() {
     assert_eq!(curl(&boards, BOARD, &format!("-k -u 'ann:sun and sea' {PAGE}/id")), "200");
 }
 
-/// From `pinfold open` to an upload by a second user, who is then removed.
+/// Runs through a first use: `pinfold open`, an upload by a second user, and that user's removal.
 fn first_evening(boards: &Boards, with_authority: bool) {
     let _peer = start(boards, "peer");
     let began = Instant::now();

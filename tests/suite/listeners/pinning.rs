@@ -1,5 +1,5 @@
-//! The pinning service API: the recordings of ipfs-cluster's, `ipfs pin remote` of the real Kubo, requests that end one by one,
-//! and pages.
+//! The pinning service API: recordings of ipfs-cluster, the real Kubo's `ipfs pin remote`, removal of
+//! individual requests, and pagination.
 
 use crate::support;
 
@@ -18,14 +18,14 @@ fn ask(to: SocketAddr, method: &str, path: &str, body: Option<&Value>) -> Answer
     send(to, method, path, &[kind], body.as_deref()).expect("an answer")
 }
 
-/// An answer that must be of this status; its JSON.
+/// Sends a request, asserts the response's status, and returns its JSON.
 fn json_of(to: SocketAddr, method: &str, path: &str, body: Option<&Value>, status: u16) -> Value {
     let answer = ask(to, method, path, body);
     assert_eq!(answer.status, status, "{method} {path}: {}", answer.text());
     serde_json::from_slice(&answer.body).unwrap_or_default()
 }
 
-/// Makes a request; its id.
+/// Creates a pin request and returns its id.
 fn request(peer: &Peer, cid: &str, name: &str) -> String {
     let made = json_of(peer.pinning(), "POST", "/pins", Some(&json!({ "cid": cid, "name": name })), 202);
     assert_eq!((&made["pin"]["cid"], &made["pin"]["name"]), (&cid.into(), &name.into()));
@@ -36,7 +36,7 @@ fn end(peer: &Peer, id: &str) -> u16 {
     ask(peer.pinning(), "DELETE", &format!("/pins/{id}"), None).status
 }
 
-/// The requests of a page: ids, and the count beside them.
+/// One page of pin requests, and the total count.
 fn page(peer: &Peer, query: &str) -> (Vec<Value>, u64) {
     let page = json_of(peer.pinning(), "GET", &format!("/pins?{query}"), None, 200);
     (page["results"].as_array().expect("results").clone(), page["count"].as_u64().expect("a count"))
@@ -44,7 +44,7 @@ fn page(peer: &Peer, query: &str) -> (Vec<Value>, u64) {
 
 const ALL: &str = "status=queued,pinning,pinned,failed";
 
-/// Puts the one block of a small file into a peer's node, without a pin; its CID, as version 0.
+/// Stores a small single-block file in a peer's node without pinning it. Returns its version 0 CID.
 fn put(peer: &Peer, text: &str) -> String {
     let length = text.len() as u8;
     let unixfs = [&[0x08, 0x02, 0x12, length], text.as_bytes(), &[0x18, length]].concat();
@@ -62,14 +62,14 @@ fn put(peer: &Peer, text: &str) -> String {
     put["Key"].as_str().expect("a CID").to_owned()
 }
 
-/// What may differ from ipfs-cluster, and why.
+/// The status that we return for a recorded case, which sometimes differs from ipfs-cluster's.
 fn status_wanted(name: &str, recorded: u16) -> u16 {
     match name {
-        // As the specification has it.
+        // The specification requires 202.
         "pinsvc create" | "pinsvc replace" => 202,
-        // It pins nothing and says nothing.
+        // ipfs-cluster silently ignores this request.
         "pinsvc create, no cid" => 400,
-        // What a client sends is not the server's fault.
+        // Bad input is a client error, not a server error.
         _ if recorded == 500 => 400,
         _ => recorded,
     }
@@ -83,7 +83,7 @@ fn it_answers_as_ipfs_cluster_s_own() {
     let (one, two) = (put(peer, "hello world\n"), put(peer, "b\n"));
     assert_eq!(one, "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o");
     assert_eq!(two, "QmR9pC5uCF3UExca8RSrCVL8eKv7nHMpATzbEQkAHpXmVM");
-    // There a pin is its own request; here a request has an id, which stands for it.
+    // ipfs-cluster uses the CID as the request id. We assign separate ids, so substitute ours in paths.
     let mut id = one.clone();
     for exchange in &recorded {
         let name = exchange["name"].as_str().expect("a name");
@@ -130,13 +130,13 @@ fn it_answers_as_ipfs_cluster_s_own() {
             });
         }
         if name == "pinsvc replace" {
-            // The recording goes on with the old CID, which it has pinned again by the next request.
+            // Later recorded paths still use the old CID, which now maps to the replacement's id.
             id = message["requestid"].as_str().expect("an id").to_owned();
         }
     }
 }
 
-/// `ipfs` of the real Kubo on a repository without a daemon.
+/// The real Kubo's `ipfs` command, on a repository without a daemon.
 struct Ipfs {
     program: std::path::PathBuf,
     home: tempfile::TempDir,
@@ -165,7 +165,7 @@ fn ipfs_pin_remote_of_kubo_works() {
     let cid = put(peer, "of the laptop\n");
     ok(ipfs.run(&["pin", "remote", "service", "add", "home", &format!("http://{}", peer.pinning()), "key"]));
     for name in ["mine", "yours"] {
-        // It waits until the cluster has it.
+        // The command waits until the cluster has pinned the content.
         let done = ok(ipfs.run(&["pin", "remote", "add", "--service=home", &format!("--name={name}"), &cid]));
         assert!(done.contains("pinned"), "{done}");
     }
@@ -176,12 +176,12 @@ fn ipfs_pin_remote_of_kubo_works() {
         |filter: &str| ok(ipfs.run(&["pin", "remote", "ls", "--service=home", filter])).lines().count();
     assert_eq!((listed("--name=mine"), listed(&format!("--cid={cid}")), listed("--name=nobody")), (1, 2, 0));
     assert!(ok(ipfs.run(&["pin", "remote", "service", "ls", "--stat"])).contains("0/0/2/0"));
-    // Both boards know both, and each ends alone.
+    // Both boards know both requests, and each request can be removed separately.
     ok(ipfs.run(&["pin", "remote", "rm", "--service=home", "--name=mine"]));
     assert_eq!(other.pinned_cids(), [cid.as_str()]);
     ok(ipfs.run(&["pin", "remote", "rm", "--service=home", "--name=yours"]));
     assert_eq!(peer.pinned_cids(), Vec::<String>::new());
-    // Who has the wrong port hears it, and pins nothing.
+    // A client that uses the REST API's port by mistake is told so, and pins nothing.
     ok(ipfs.run(&["pin", "remote", "service", "add", "wrong", &peer.url(), "key"]));
     let refused = ipfs.run(&["pin", "remote", "add", "--service=wrong", "--background", &cid]);
     assert!(
@@ -222,7 +222,7 @@ fn a_pin_lives_until_the_last_who_wants_it_goes() {
     assert_eq!((end(peer, &first), end(peer, &first)), (202, 404));
     assert_eq!(peer.json("GET", &format!("/allocations/{shared}"))["name"], "second");
 
-    // What the owner pins besides stays when the requests end; and the requests stay when the owner's wish does.
+    // The owner's own pin and a request for the same CID are listed and removed separately.
     let asked = request(peer, &owned, "guest");
     peer.json("POST", &format!("/pins/{owned}?name=own"));
     let (listed, count) = page(peer, &format!("{ALL}&cid={owned}"));
@@ -231,12 +231,12 @@ fn a_pin_lives_until_the_last_who_wants_it_goes() {
     assert_eq!(end(peer, &owned), 202);
     assert_eq!((end(peer, &owned), peer.pinned_cids().len()), (404, 2));
 
-    // The owner's own command ends all of it.
+    // An unpin through the REST API also removes the requests for that CID.
     request(peer, &ended, "guest");
     peer.json("DELETE", &format!("/pins/{ended}"));
     assert_eq!(page(peer, &format!("{ALL}&cid={ended}")).1, 0);
 
-    // Instead of another, in one step.
+    // Replace a request in one step.
     let instead = json_of(
         peer.pinning(),
         "POST",
@@ -250,7 +250,7 @@ fn a_pin_lives_until_the_last_who_wants_it_goes() {
     let gone = ask(peer.pinning(), "POST", &format!("/pins/{asked}"), Some(&json!({ "cid": cid_of(5) })));
     assert_eq!((gone.status, peer.pinned_cids()), (404, left));
 
-    // All of it is as durable as the pins.
+    // Requests survive a crash, as pins do.
     cluster.peers[0].kill();
     cluster.peers[0].start(&["daemon"]);
     let peer = &cluster.peers[0];
@@ -269,16 +269,17 @@ fn every_request_is_on_one_page_although_many_were_made_in_one_second() {
     let done = send(peer.rest(), "POST", "/pins", &[], Some(list.as_bytes())).expect("an answer");
     assert_eq!(done.status, 200, "{}", done.text());
     let asked = request(peer, &cid_of(1), "also asked for");
-    // Clients in JavaScript know times to the millisecond only.
+    // JavaScript clients keep times only to the millisecond.
     for digits in ["2026-01-01T00:00:00.000000000".len(), "2026-01-01T00:00:00.000".len()] {
         let seen = listed_by_time(peer, PINS + 1, digits);
         assert_eq!((seen.len() as u64, seen.contains(&asked)), (PINS + 1, true), "{digits}");
     }
-    // Nobody has any of it.
+    // None of the content exists, so the default filter for pinned requests matches nothing.
     assert_eq!(page(peer, "limit=1").1, 0);
 }
 
-/// The ids of all requests, read page by page by a client that keeps so much of a time.
+/// Pages through all requests like a client that keeps only `digits` characters of each timestamp. Returns
+/// their ids.
 fn listed_by_time(peer: &Peer, all: u64, digits: usize) -> BTreeSet<String> {
     let (mut seen, mut before, mut created) = (BTreeSet::new(), String::new(), "9999".to_owned());
     loop {
@@ -330,18 +331,18 @@ fn what_is_no_request_is_refused_and_pins_nothing() {
     }
     assert_eq!(post(&" ".repeat(200 << 10)).status, 413);
     assert_eq!(peer.pinned_cids(), Vec::<String>::new());
-    // As many as one pin may have, and no more.
+    // One pin can have at most 64 requests.
     let named = |n: usize| post(&format!("{{\"cid\":\"{cid}\",\"name\":\"{n}\"}}")).status;
     assert!((0..64).all(|n| named(n) == 202));
     assert_eq!((named(64), named(7)), (409, 202), "one more, and one that is there");
-    // As programs on Windows write it.
+    // Windows programs may send a byte order mark, or UTF-16.
     let body = format!("\u{feff}{{\"cid\":\"{cid}\",\"name\":\"7\"}}");
     let wide: Vec<u8> = body.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for body in [body.as_bytes(), &wide] {
         let answer = send(peer.pinning(), "POST", "/pins", &bearer, Some(body)).expect("an answer");
         assert_eq!(answer.status, 202, "{}", answer.text());
     }
-    // Pages of others may not read it: nobody had this API when their origins were allowed.
+    // Cross-origin requests are refused: an existing list of allowed origins was not meant for this API.
     let mut foreign = bearer.to_vec();
     foreign.push(("Origin".to_owned(), "https://example.org".to_owned()));
     assert_eq!(send(peer.pinning(), "GET", "/pins", &foreign, None).expect("an answer").status, 403);

@@ -1,7 +1,7 @@
-//! A private storage network without any way out: keys, who is let in, and IPFS nodes that stay connected.
+//! An isolated private IPFS network: keys, admission, and keeping the nodes connected.
 //!
-//! The story from start to end is `docs/guides/private-network.md`, which `tests/suite/commands/guides.rs` plays. Here is what it does
-//! not show: other keys, the connections being kept, and the key commands' refusals.
+//! `tests/suite/commands/guides.rs` runs the whole set-up in `docs/guides/private-network.md`. These tests
+//! cover what the guide leaves out: wrong keys, lasting connections, and errors of the key commands.
 
 use crate::support;
 
@@ -12,7 +12,7 @@ use support::cluster::{ok, run, Cluster, PATIENCE};
 use support::kubo::KuboDaemon;
 use support::wait_for;
 
-/// When the IPFS nodes are connected after the start.
+/// The delay between start-up and connecting the IPFS nodes.
 const DELAY: Duration = Duration::from_secs(3);
 
 fn connected(one: &KuboDaemon, other: &KuboDaemon) -> bool {
@@ -58,11 +58,11 @@ fn an_embedded_node_with_another_key_is_left_outside() {
     std::fs::copy(&other, boards.home(2).join("key")).expect("copied");
     let mut second = boards.start(2, "second", &format!("pinfold join {token} --swarm-key key"));
     second.wait_for("2 member(s)");
-    // The cluster has its own key, so it forms; content does not flow between the nodes.
+    // The cluster forms because it has a separate key, but the IPFS nodes cannot exchange content.
     let cid = boards.ok(1, "echo secret > s.txt; pinfold add -Q s.txt --local --rmin 1 --rmax 1 --wait");
     let denied = boards.sh(2, &format!("timeout 5 pinfold cat {cid}"));
     assert!(!denied.status.success(), "read through another network's key");
-    // With the right key it does: what was wrong above is the key and nothing else.
+    // With the right key the read succeeds, which shows that the key alone caused the failure above.
     second.interrupt();
     let ours = boards.ok(1, "cat ours");
     std::fs::write(boards.home(2).join(".pinfold/swarm.key"), ours + "\n").expect("written");

@@ -1,4 +1,5 @@
-//! Figures for Prometheus: the page and the files for its users name what is served, and a scrape is answered whatever is wrong.
+//! Prometheus metrics: the manual and the shipped files name the metrics that are served, and scrapes succeed
+//! even when the cluster is unhealthy.
 
 use crate::support;
 
@@ -19,7 +20,7 @@ fn scrape(peer: &Peer) -> Answer {
     send(peer.figures(), "GET", "/metrics", &[], None).expect("an answer")
 }
 
-/// What is served, without labels.
+/// Scrapes a peer, and returns the value of each series.
 fn figures(peer: &Peer) -> BTreeMap<String, f64> {
     let text = scrape(peer).text();
     let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -69,7 +70,7 @@ fn dashboard_and_alerts_ask_for_figures_that_there_are() {
 fn a_scrape_is_answered_whatever_is_wrong() {
     let mut cluster = Cluster::with(3, |_, config| {
         config["observations"]["metrics"]["reporting_interval"] = "1s".into();
-        // A stall must not cost an election. A leader that is killed is missed at once all the same.
+        // A stall must not trigger an election. A killed leader is still detected at once.
         config["consensus"]["raft"]["heartbeat_timeout"] = "500ms".into();
         config["consensus"]["raft"]["election_timeout"] = "10s".into();
         config["cluster"]["replication_factor_min"] = 2.into();
@@ -95,7 +96,7 @@ fn a_scrape_is_answered_whatever_is_wrong() {
         Some("text/plain; version=0.0.4; charset=utf-8")
     );
 
-    // Two of three are gone: it has no leader, and says so at once.
+    // With two of three boards gone, the last one promptly reports that it has no leader.
     cluster.peers[leader].kill();
     cluster.peers[(leader + 2) % 3].kill();
     wait_for("a board that knows no leader", PATIENCE, || {

@@ -1,9 +1,8 @@
-//! Plays what the IPFS proxy of the real ipfs-cluster answered, in the recorded order, against ours with a real Kubo
-//! behind it.
+//! Replays a recording of the real ipfs-cluster's IPFS proxy, in order, against our proxy and a real Kubo.
 //!
-//! Compared are status, the headers that clients act on, and the body: to the byte where it does not depend on the
-//! machine, else by its shape. Where pinfold answers otherwise on purpose, [`DIFFERENCES`] says what and why;
-//! anything else is a failure, all of them listed at once.
+//! The test compares the status, the headers that clients act on, and the body: byte for byte, or by shape if
+//! it depends on the machine. [`DIFFERENCES`] lists the deliberate differences and their reasons. All other
+//! mismatches are reported together as a failure.
 
 use crate::support::{self, http};
 
@@ -12,11 +11,11 @@ use support::cluster;
 use support::http::Answer;
 use support::proxied::Proxied;
 
-/// What pinfold answers instead.
+/// A case in which pinfold deliberately responds differently.
 struct Difference {
     case: &'static str,
     status: u16,
-    /// Our body contains this.
+    /// Text that our body must contain.
     says: &'static str,
     #[allow(dead_code)]
     reason: &'static str,
@@ -88,10 +87,10 @@ const HEADERS: [&str; 11] = [
     "Access-Control-Allow-Headers",
 ];
 
-/// Bodies that depend on the machine: compared by the names in their lines.
+/// Calls whose bodies depend on the machine, and are compared only by field names.
 const SHAPES: [&str; 6] = ["/id", "/repo/stat", "/swarm/peers", "/repo/gc", "/pin/ls", "/pin/ls?stream=true"];
 
-/// The names in the first JSON value of a body, in order; of a map with data as names, those of its first value.
+/// The field names of a body's first JSON value, in order, followed by those of the first entry in `Keys`.
 fn names(body: &str) -> Vec<String> {
     let first = serde_json::Deserializer::from_str(body).into_iter::<Value>().next();
     let Some(Ok(Value::Object(map))) = first else { return Vec::new() };
@@ -135,7 +134,7 @@ fn compare(case: &Value, got: &Answer) -> Vec<String> {
     if got.status == 200
         && SHAPES.iter().any(|s| *s == call || call.starts_with(&format!("{s}?")) && !call.contains("arg="))
     {
-        // What there is to be listed or removed differs; what is there has the recorded form.
+        // The listed or removed items differ, so compare only their shape.
         if !text.is_empty()
             && !body.is_empty()
             && !text.contains(r#"{"Keys":{}}"#)

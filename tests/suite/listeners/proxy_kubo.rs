@@ -1,5 +1,5 @@
-//! The IPFS proxy in front of real Kubo daemons, asked by the real `ipfs` command; and what clients, daemons and web
-//! pages do to it on bad days.
+//! The IPFS proxy in front of real Kubo daemons, driven by the real `ipfs` command, and its handling of
+//! misbehaving clients, daemons and web pages.
 
 use crate::support::{self, http, proxied};
 
@@ -34,12 +34,12 @@ fn post(to: SocketAddr, path: &str) -> http::Answer {
     http::send(to, "POST", &format!("/api/v0/{path}"), &[], Some(b"")).expect("an answer")
 }
 
-/// Open descriptors of a process.
+/// The number of file descriptors that a peer has open.
 fn descriptors(peer: &Peer) -> usize {
     std::fs::read_dir(format!("/proc/{}/fd", peer.pid())).expect("descriptors").count()
 }
 
-/// A line of /proc/…/status, kB.
+/// A value from `/proc/PID/status`, in kB.
 fn memory(peer: &Peer, line: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).expect("status");
     let value = status.lines().find_map(|l| l.strip_prefix(line)).expect("the line");
@@ -55,7 +55,7 @@ fn the_ipfs_command_works_through_the_proxy() {
     let file = dir.join("readme.txt");
     let (dir, file) = (dir.to_str().expect("UTF-8"), file.to_str().expect("UTF-8"));
 
-    // Added through the proxy is added to the cluster: pinned on both peers, with Kubo's own CIDs.
+    // Content added through the proxy is pinned on both peers, with the same CIDs as in Kubo.
     let added = ipfs_ok(peer, &["add", "-Q", file]).trim().to_string();
     assert_eq!(added, kubos[1].ok(&["add", "-Q", "--only-hash", file]));
     peer.wait_status(&added, "pinned", 2);
@@ -70,7 +70,7 @@ fn the_ipfs_command_works_through_the_proxy() {
     assert_eq!(lines[3], format!("added {folder} holiday"));
     let fed = ipfs_fed(peer, &["add", "-q"], b"from standard input");
     peer.wait_status(fed.trim(), "pinned", 2);
-    // What asks for no pin gets none.
+    // `--pin=false` and `--only-hash` create no pin.
     let unpinned = ipfs_fed(peer, &["add", "-q", "--pin=false"], b"not pinned");
     let hashed = ipfs_fed(peer, &["add", "-q", "-n"], b"only hashed");
     let before = peer.pinned_cids();
@@ -85,7 +85,7 @@ fn the_ipfs_command_works_through_the_proxy() {
         assert!(words.contains("omit it"), "{refused}: {words}");
     }
 
-    // Reading is Kubo's.
+    // Reads are forwarded to Kubo.
     assert_eq!(ipfs_ok(peer, &["cat", &format!("{folder}/readme.txt")]), "hello world\n");
     assert!(ipfs_ok(peer, &["ls", &folder]).contains("beach/"));
     let out = fold.cluster.folder.path().join("out");
@@ -94,7 +94,7 @@ fn the_ipfs_command_works_through_the_proxy() {
         (std::fs::read(format!("{dir}/beach/photo.raw")), std::fs::read(out.join("beach/photo.raw")));
     assert!(photo.expect("photo") == copy.expect("copy"), "the photo came back");
 
-    // Pins. Kubo knows of indirect ones only once it has pinned the folder.
+    // Pins. Kubo reports indirect pins only after it has pinned the folder.
     peer.wait_status(&folder, "pinned", 2);
     let listed = ipfs_ok(peer, &["pin", "ls", "--stream"]);
     assert_eq!(listed.lines().count(), before.len(), "{listed}");
@@ -132,7 +132,7 @@ fn the_ipfs_command_works_through_the_proxy() {
     ipfs_ok(peer, &["pin", "rm", beach, &wrapped]);
     assert!(ipfs_fails(peer, &["pin", "rm", beach]).contains("pin is not part of the pinset"));
 
-    // Nodes and blocks; the ones that say so are pinned.
+    // DAG nodes and blocks are pinned only with `--pin`.
     let node = ipfs_fed(peer, &["dag", "put", "--pin"], b"{\"a\":[1,2]}").trim().to_string();
     assert_eq!(ipfs_ok(peer, &["dag", "get", &node]).trim(), "{\"a\":[1,2]}");
     let block = last(&ipfs_fed(peer, &["block", "put", "--pin"], b"a block"));
@@ -144,7 +144,7 @@ fn the_ipfs_command_works_through_the_proxy() {
     assert_eq!(ipfs_ok(peer, &["block", "get", &loose]), "a loose block");
     assert!(ipfs_ok(peer, &["block", "stat", &block]).contains("Size: 7"));
 
-    // The daemons as one.
+    // `repo stat` adds up all daemons.
     let sizes: u64 = kubos
         .iter()
         .map(|k| {
@@ -183,7 +183,7 @@ fn an_imported_archive_is_pinned_by_the_cluster() {
     let Some(fold) = Proxied::of(2) else { return };
     let (peer, kubos) = (fold.peer(0), &fold.kubos);
     let dir = holiday(&fold);
-    // Made somewhere else: nobody here has it any more.
+    // Build a CAR whose content no daemon has any more.
     let root = kubos[1].ok(&["add", "-r", "-Q", "--pin=false", dir.to_str().expect("UTF-8")]);
     let archive = kubos[1].output(&["dag", "export", "--progress=false", &root]).stdout;
     kubos[1].ok(&["repo", "gc"]);
@@ -198,12 +198,12 @@ fn an_imported_archive_is_pinned_by_the_cluster() {
     assert!(lines.len() == 2 && lines[1].starts_with("Imported "), "{message}");
     peer.wait_status(&root, "pinned", 2);
     assert!(kubos.iter().all(|kubo| kubo.has_pinned(&root, "recursive")));
-    // Again, the pin stays as it was.
+    // Importing it again leaves the existing pin unchanged.
     peer.json("POST", &format!("/pins/{root}?name=summer"));
     ipfs_ok(peer, &["dag", "import", file]);
     assert_eq!(peer.json("GET", &format!("/allocations/{root}"))["name"], "summer");
 
-    // A root without all that hangs on it would be looked for for ever.
+    // An incomplete DAG is not pinned, because the cluster would search for the rest forever.
     let node = format!("{{\"more\":{{\"/\":\"{}\"}}}}", cid_of(77));
     let half = fold.cluster.path("node.json");
     std::fs::write(&half, node).expect("a file");
@@ -218,7 +218,7 @@ fn an_imported_archive_is_pinned_by_the_cluster() {
     let message = String::from_utf8_lossy(&message);
     assert!(message.contains(&half) && message.contains("FAILED"), "{message}");
     assert_eq!(peer.pinned_cids(), [root]);
-    // No archive at all is the daemon's to refuse.
+    // The daemon itself rejects a file that is not a CAR.
     let words = ipfs_fails(peer, &["dag", "import", dir.join("readme.txt").to_str().expect("UTF-8")]);
     assert!(words.contains("EOF"), "{words}");
 }
@@ -231,13 +231,13 @@ fn errors_travel_with_their_text() {
         return;
     };
     let peer = fold.peer(0);
-    // Nobody has it: with progress the client learns that, and why.
+    // With `--progress`, the client learns that the content is unavailable, and why.
     let nobodys = cid_of(4711);
     let words = ipfs_fails(peer, &["pin", "add", "--progress", &nobodys]);
     assert!(words.contains("p0: ") && words.contains("no progress"), "{words}");
     assert!(ipfs_fails(peer, &["cat", "/ipfs/nosuch"]).contains("invalid path"));
     assert!(ipfs_fails(peer, &["pin", "add", "nosuch"]).contains("path does not have enough components"));
-    // A cluster above sees what is kept, programs see what is decided.
+    // An upper cluster sees only completed pins, while other clients see the whole pinset.
     let proxy = peer.proxy();
     assert!(post(proxy, "pin/ls").text().contains(&nobodys));
     let above = [("X-Pinfold-Composite".to_string(), "1".to_string())];
@@ -261,13 +261,13 @@ fn a_daemon_that_is_down_is_said_and_the_proxy_lives() {
         let words = error["Message"].as_str().expect("a message");
         assert!(words.contains("does not answer") && words.contains("is it running?"), "{words}");
     }
-    // Scripts ask this to know that we are up: any answer will do, silence would not.
+    // Scripts poll this to see whether the proxy is up. Any status will do, but there must be a response.
     let ready = http::send(proxy, "GET", "/api/v0/version", &[], None).expect("an answer");
     assert_eq!(ready.status, 502);
-    // What the cluster knows, it says.
+    // Calls that the cluster can answer by itself still work.
     let listed = post(proxy, "pin/ls");
     assert!(listed.status == 200 && listed.text().contains(&cid), "{}", listed.text());
-    // But not to a page whose rights nobody knows now.
+    // Web pages are refused, because the daemon cannot be asked which origins it allows.
     let page = [("Origin".to_string(), "http://127.0.0.1:9095".to_string())];
     assert_eq!(http::send(proxy, "POST", "/api/v0/pin/ls", &page, Some(b"")).expect("answer").status, 403);
     let words = ipfs_fails(peer, &["id"]);
@@ -306,7 +306,7 @@ fn a_client_that_goes_away_leaves_no_pin_and_no_leak() {
         "--{boundary}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\
          Content-Type: application/octet-stream\r\n\r\n"
     );
-    // Uploads to the cluster and to the daemon, cut at different moments; downloads that nobody reads.
+    // Abort uploads to the cluster and to the daemon at various points, and abandon downloads.
     for round in 0..4usize {
         for call in ["add", "add?progress=true", "block/put", "block/put?pin=true", "dag/import"] {
             let mut stream = TcpStream::connect(proxy).expect("connected");
@@ -353,7 +353,7 @@ fn a_large_file_goes_through_at_constant_memory() {
     let mut random = 1u64;
     let mut block = vec![0u8; 1 << 20];
     for _ in 0..SIZE >> 20 {
-        // Blocks that differ: equal ones would be stored once.
+        // Make the blocks differ, because identical ones would be deduplicated.
         for word in block.chunks_exact_mut(8) {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             word.copy_from_slice(&random.to_le_bytes());
@@ -364,7 +364,7 @@ fn a_large_file_goes_through_at_constant_memory() {
     let output = child.wait_with_output().expect("output");
     assert!(output.status.success());
     let cid = last(&String::from_utf8_lossy(&output.stdout));
-    // And back, to a reader that is in no hurry at first.
+    // Download it again, with a client that pauses before it reads.
     let mut stream = TcpStream::connect(peer.proxy()).expect("connected");
     write!(stream, "POST /api/v0/cat?arg={cid} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         .expect("asked");
@@ -401,7 +401,7 @@ fn a_page_of_the_web_cannot_command_it() {
         assert_eq!((answer.status, answer.text()), (403, "403 - Forbidden\n".into()), "{name}: {value}");
     }
     assert!(peer.pinned_cids().contains(&cid));
-    // A page that the daemon lets in is let in, with the daemon's own headers.
+    // An origin that the daemon allows is accepted, and gets the daemon's CORS headers.
     let api = fold.kubos[0].api.to_string();
     let port = api.rsplit('/').next().expect("port");
     let own = format!("http://127.0.0.1:{port}");
@@ -424,9 +424,9 @@ fn its_limits_are_those_of_the_config() {
         return;
     };
     let proxy = fold.peer(0).proxy();
-    // How long a connection lives on which this was sent, and what came back.
+    // Sends `sent`, and returns how long the connection stayed open and what was received.
     let lives = |sent: &str| {
-        // The proxy's clock runs from the connection on.
+        // The proxy's timeout starts when the connection opens.
         let begun = Instant::now();
         let mut stream = TcpStream::connect(proxy).expect("connected");
         let written = stream.write_all(sent.as_bytes());
@@ -455,7 +455,7 @@ fn its_limits_are_those_of_the_config() {
     let long = "x".repeat(10_000);
     let (_, answer) = lives(&format!("POST /api/v0/version HTTP/1.1\r\nHost: x\r\nX-Long: {long}\r\n\r\n"));
     assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
-    // A client that asks for much and reads nothing is let go, and so is the daemon.
+    // If a client stops reading a large response, the proxy closes its connection and the daemon's.
     let big = fold.kubos[0].add(&vec![3u8; 32 << 20], &["--pin=false"]);
     let before = descriptors(fold.peer(0));
     let mut stream = TcpStream::connect(proxy).expect("connected");
@@ -468,7 +468,7 @@ fn its_limits_are_those_of_the_config() {
             Err(format!("{now}, before {before}"))
         }
     });
-    // What the daemon says of itself is copied when it is asked for; who answers stays ours.
+    // Listing `Server` in `extract_headers_extra` does not replace the proxy's own value.
     let answer = post(proxy, "repo/stat");
     assert!(answer.header("Server").is_some_and(|s| s.starts_with("ipfs-cluster/ipfsproxy/")), "{answer:?}");
 }
@@ -495,7 +495,7 @@ fn it_asks_for_a_password_when_it_is_told_to() {
     let id = ipfs_ok(peer, &[&known[..], &["id", "-f", "<id>"]].concat());
     assert_eq!(id, fold.kubos[0].id());
     ipfs_ok(peer, &[&known[..], &["pin", "ls"]].concat());
-    // Who asked is in the access log, which is a file here.
+    // The access log, here a file, records the user.
     wait_for("a line of the access log", PATIENCE, || {
         let lines = std::fs::read_to_string(peer.folder.join("proxy.log")).unwrap_or_default();
         let ours = lines.lines().any(|l| l.contains("- ann [") && l.contains("POST /api/v0/pin/ls"));

@@ -1,4 +1,4 @@
-//! Users who may read and change nothing: by request and by command, at each API that knows them, with tokens old and new.
+//! Read-only users can change nothing: by request or by command, on any API, with old or new tokens.
 
 use crate::support;
 
@@ -8,7 +8,7 @@ use std::process::Output;
 use support::cluster::{cid_of, ok, pinfold, Peer, SECRET};
 use support::http::{send, Answer};
 
-/// Comes before the other in the file, and may only read.
+/// The read-only user, who comes first in the configuration file.
 const READER: &str = "ada:sun";
 const OTHER: &str = "bob:sea";
 const KEY: &str = "api.restapi.read_only_users";
@@ -36,7 +36,7 @@ fn ask(to: SocketAddr, authorization: &str, method: &str, path: &str, body: &str
     send(to, method, path, &headers, Some(body.as_bytes())).expect("an answer")
 }
 
-/// The same, refused in a sentence that names user and key.
+/// Asserts that a request is refused with a message that names the user and the configuration key.
 fn refused(to: SocketAddr, authorization: &str, method: &str, path: &str) {
     let answer = ask(to, authorization, method, path, "");
     let message = answer.text();
@@ -52,7 +52,7 @@ fn token(peer: &Peer, pair: &str) -> String {
     format!("Bearer {}", body["token"].as_str().expect("a token"))
 }
 
-/// A command that reaches the peer as this user does from another machine.
+/// Runs a command with this user's credentials, as if from another machine.
 fn command(peer: &Peer, pair: &str, args: &[&str]) -> Output {
     let host = format!("/ip4/127.0.0.1/tcp/{}", peer.rest().port());
     let mut command = pinfold();
@@ -170,7 +170,7 @@ fn a_reader_sees_everything_and_changes_nothing() {
     }
     assert_eq!(everything(OTHER)[..3], before[..3], "nothing has changed");
 
-    // The folder's owner may change everything, also where only the address is left to ask.
+    // The owner of the peer's folder keeps write access, even over TCP when the socket is missing.
     std::fs::remove_file(peer.folder.join("api.sock")).expect("the socket");
     ok(peer.ctl(&["pin", "rm", &cid]));
 }
@@ -208,7 +208,7 @@ fn a_name_without_a_password_is_refused() {
         );
     };
     is_refused("adda");
-    // Where nobody is asked for a password, nobody is kept from anything.
+    // The key is refused when there are no passwords, because it would restrict nobody.
     peer.edit(|config| config["api"]["restapi"]["basic_auth_credentials"] = Value::Null);
     is_refused("ada");
     assert_eq!(peer.config()["api"]["restapi"]["read_only_users"], json!(["bob"]), "as it was");

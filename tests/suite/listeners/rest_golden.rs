@@ -1,9 +1,9 @@
-//! Plays what the real ipfs-cluster answered, in the recorded order, against three pinfold processes.
+//! Replays recordings of the real ipfs-cluster's REST API, in order, against three pinfold processes.
 //!
-//! Compared are status, the headers that clients act on, the structure of every JSON value (the same keys in the
-//! same order, the same types, `null` against `[]`), trailers, and the text of messages. Peer ids, times and
-//! addresses differ from run to run and count only as what they are. Where pinfold answers otherwise on purpose,
-//! [`DIFFERENCES`] says what and why; anything else is a failure, all of them listed at once.
+//! The test compares the status, the headers that clients act on, the structure of every JSON value (key
+//! order, types, `null` versus `[]`), trailers, and the text of messages. Peer ids, times and addresses vary
+//! between runs, so only their types are compared. [`DIFFERENCES`] lists the deliberate differences and their
+//! reasons. All other mismatches are reported together as a failure.
 
 use crate::support::{self, http};
 
@@ -12,15 +12,14 @@ use serde_json::{json, Value};
 use support::cluster::{Cluster, PATIENCE};
 use support::http::Answer;
 
-/// What pinfold answers instead: the status, and how the body or trailer is judged.
+/// A case in which pinfold deliberately responds differently.
 struct Difference {
-    /// The case's name begins with this.
+    /// A prefix of the case's name.
     case: &'static str,
     /// Our status.
     status: u16,
-    /// Our message contains this; empty: any.
+    /// Text that our message must contain. If empty, any message passes.
     says: &'static str,
-    /// Why.
     #[allow(dead_code)]
     reason: &'static str,
 }
@@ -36,7 +35,6 @@ const REFUSED: &str =
     "ipfs-cluster answers 400 and pins all the same; we pin nothing, so there is no second object";
 const SYNC: &str = "1.x has no sync any more; we answer it as 0.3 did, for those who still ask";
 
-/// Where we answer otherwise.
 const DIFFERENCES: &[Difference] = &[
     differs("GET /health/bandwidth", 200, "", "the protocols are ours"),
     differs("GET /monitor/metrics/ping", 200, "", "the value is text whose content is ours"),
@@ -166,10 +164,10 @@ const MAPS: [&str; 9] = [
     "token",
 ];
 
-/// Keys that come and go with what a peer knows at that moment.
+/// Keys that are present or not, depending on what a peer knows at the moment.
 const OPTIONAL: [&str; 2] = ["ipfs_peer_id", "ipfs_peer_addresses"];
 
-/// The JSON values of a recorded body; long recordings were cut in the middle of a value.
+/// The JSON values of a recorded body. Long recordings are truncated in the middle of a value.
 fn recorded_values(body: &str) -> Vec<Value> {
     serde_json::Deserializer::from_str(body).into_iter().map_while(Result::ok).collect()
 }
@@ -182,13 +180,13 @@ fn values(body: &str) -> Result<Vec<Value>, String> {
         .map_err(|e| format!("invalid JSON: {e}: {body:?}"))
 }
 
-/// How `got` is not of the same shape as `want`.
+/// Appends to `wrong` each way in which the shape of `got` differs from that of `want`.
 fn shape(at: &str, want: &Value, got: &Value, wrong: &mut Vec<String>) {
     match (want, got) {
         (Value::Object(want), Value::Object(got)) => {
             let last = at.rsplit('.').next().unwrap_or(at);
             if MAPS.contains(&last) {
-                // Which peer comes first is a matter of its id: each of ours must look like one of theirs.
+                // The order of peers depends on their ids, so each of ours may match any recorded entry.
                 for got in got.values() {
                     let tried = want.values().map(|want| {
                         let mut wrong = Vec::new();
@@ -217,7 +215,7 @@ fn shape(at: &str, want: &Value, got: &Value, wrong: &mut Vec<String>) {
             }
         }
         (Value::String(want), Value::String(got)) => {
-            // Words of the protocol are compared, data is not.
+            // Compare strings that belong to the protocol, but not data.
             let word = [".message", ".mode", ".type"].iter().any(|k| at.ends_with(k));
             if word && want != got {
                 wrong.push(format!("{at}: {got:?}, not {want:?}"));
@@ -276,11 +274,11 @@ fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
     let recorded = recorded_values(body);
     match values(&got.text()) {
         Ok(mut got) => {
-            // Lists of pins are as long as what could be added; see "add …" above.
+            // The length of a pin list depends on which "add …" cases above succeed.
             if recorded.is_empty() != got.is_empty() {
                 wrong.push(format!("{} values, not {}", got.len(), recorded.len()));
             }
-            // Lists come in any order: each is compared with the one that speaks of the same thing.
+            // Lists are unordered, so match their items by CID or name.
             for want in recorded {
                 let key = ["cid", "peername", "name"].into_iter().find(|k| want.get(k).is_some());
                 let same = got.iter().position(|g| key.is_some_and(|k| g.get(k) == want.get(k)));
@@ -295,10 +293,11 @@ fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
     wrong
 }
 
-/// How long a read may take to become what was recorded.
+/// How long a read is retried until it matches the recording.
 const SETTLE: std::time::Duration = std::time::Duration::from_secs(20);
 
-/// Restarts a peer with pings that outlive it by many seconds. The recording pins to a dead peer whose last ping still counts.
+/// Restarts a peer with pings that stay valid long after it dies, because the recording allocates pins to a
+/// dead peer whose last ping has not expired.
 fn prolong_pings(cluster: &mut Cluster, n: usize) {
     let peer = &mut cluster.peers[n];
     peer.stop();
@@ -318,11 +317,11 @@ fn prolong_pings(cluster: &mut Cluster, n: usize) {
     asked.wait_candidates(3);
 }
 
-/// Plays a recording against three peers, some of them killed.
+/// Replays a recording against three peers, after killing those in `killed`.
 fn play(file: &str, killed: &[usize]) {
     let cases: Vec<Value> =
         serde_json::from_slice(&support::cluster::golden(file)).expect("a recording is JSON");
-    // What was recorded ran with the configuration that ipfs-cluster writes.
+    // The recording was made with ipfs-cluster's default configuration.
     let mut cluster = Cluster::with(3, |_, config| {
         config["api"]["restapi"]["cors_allowed_origins"] = json!(["*"]);
     });
@@ -330,7 +329,7 @@ fn play(file: &str, killed: &[usize]) {
         prolong_pings(&mut cluster, *dead);
     }
     if !killed.is_empty() {
-        // The recordings go on where rest.json ended: something is pinned.
+        // These recordings continue from the end of rest.json, which leaves a pin behind.
         cluster.peers[0].json("POST", "/pins/QmR9pC5uCF3UExca8RSrCVL8eKv7nHMpATzbEQkAHpXmVM");
     }
     for peer in killed {
@@ -342,7 +341,7 @@ fn play(file: &str, killed: &[usize]) {
     for case in &cases {
         let name = case["name"].as_str().unwrap_or_default();
         let (request, response) = (&case["request"], &case["response"]);
-        // Command lines are tests/suite/commands/cli_golden.rs's; an empty status was never recorded.
+        // Skip command lines, which tests/suite/commands/cli_golden.rs covers, and cases without a status.
         if request["method"].is_null() || response["status"].as_str().unwrap_or_default().is_empty() {
             continue;
         }
@@ -353,7 +352,7 @@ fn play(file: &str, killed: &[usize]) {
                 Ok(answer) => compare(name, path, response, &answer),
                 Err(error) => vec![error],
             };
-            // The recordings were made at rest: what was just added may still be on its way to a peer.
+            // The recording shows a settled cluster, so retry reads while changes are still propagating.
             let reads = request["method"] == "GET";
             if wrong.is_empty() || !reads || std::time::Instant::now() >= deadline {
                 break wrong;

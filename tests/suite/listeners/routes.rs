@@ -1,5 +1,6 @@
-//! Who may do what: every row of docs/reference/api.md, asked by the users of service.json and by web pages, at each listener of a
-//! running peer. `access` has the cluster's users, and the record of what was decided.
+//! Checks every route in docs/reference/api.md on each listener of a running peer, as the users of
+//! service.json and as web pages. `access` covers the cluster's users and holds the expected results for
+//! them.
 
 use crate::support;
 
@@ -12,19 +13,19 @@ use support::cluster::{Peer, PATIENCE, SECRET};
 
 const READER: &str = "ada:sun";
 const OWNER: &str = "bob:sea";
-/// A page that `cors_allowed_origins` names, beside a `*`.
+/// An origin that `cors_allowed_origins` lists explicitly, in addition to `*`.
 const FRIEND: &str = "https://friend.example";
 
-/// Somebody who asks, by his headers.
+/// A kind of caller, identified by its request headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
     Stranger,
     Reader,
     Owner,
-    /// Web pages in a browser that knows the owner's password.
+    /// This and `NamedPage` are web pages in a browser that knows the owner's password.
     AnyPage,
     NamedPage,
-    /// A page of others that shows the answer as a part of itself.
+    /// A third-party page that embeds the response.
     Embedded,
 }
 
@@ -51,12 +52,12 @@ impl Caller {
     }
 }
 
-/// A row of the page.
+/// A row of a route table in the manual.
 pub(super) struct Row {
     pub(super) method: String,
     pub(super) path: String,
     who: String,
-    /// Whether ipfs-cluster has it.
+    /// Whether ipfs-cluster has this route too.
     known: bool,
 }
 
@@ -78,7 +79,7 @@ pub(super) fn rows(page: &str, heading: &str) -> Vec<Row> {
     rows
 }
 
-/// An address of this kind, which means nothing that there is.
+/// A path that matches the pattern, with dummy values for its placeholders.
 pub(super) fn example(pattern: &str) -> String {
     let words = pattern.trim_end_matches("/..").split('/').map(|word| match word {
         "SCRIPT.js" => "page.js",
@@ -88,7 +89,7 @@ pub(super) fn example(pattern: &str) -> String {
     words.collect::<Vec<_>>().join("/")
 }
 
-/// The status that a request is answered with; what follows is not waited for.
+/// Returns the status of a response without waiting for the rest.
 fn status(to: SocketAddr, method: &str, path: &str, headers: &str) -> u16 {
     let mut stream = TcpStream::connect(to).expect("connect");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -102,7 +103,8 @@ fn status(to: SocketAddr, method: &str, path: &str, headers: &str) -> u16 {
     status.unwrap_or_else(|| panic!("{method} {path}: {line:?}"))
 }
 
-/// The refusal that a caller has to expect; `None`: he may ask. `star`: whether `*` lets pages ask what ipfs-cluster has.
+/// The status with which a caller must be refused, or `None` if it is allowed. `star` says whether the origin
+/// `*` grants access to the routes that ipfs-cluster has.
 fn refusal(row: &Row, caller: Caller, star: bool) -> Option<u16> {
     let needs = match row.who.as_str() {
         "anyone" | "link" => 0,
@@ -165,7 +167,7 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
     let mut wrong = Vec::new();
     let listeners = [
         (peer.rest(), rest, true),
-        // There `*` was never meant for pinfold.
+        // The origin `*` does not apply to the pinning service API.
         (peer.pinning(), rows(&page, "Pinning service API"), false),
     ];
     for (listener, rows, star) in &listeners {
@@ -184,13 +186,13 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
-    // What is in no table is for owners to learn of; escapes do not make another route of one.
+    // Only owners learn that a route does not exist, and percent-encoding does not bypass a route's rules.
     let at = |method: &str, path: &str, caller: Caller| status(peer.rest(), method, path, &caller.headers());
     for (caller, answered) in [(Caller::Stranger, 401), (Caller::Reader, 403), (Caller::Owner, 404)] {
         assert_eq!(at("PUT", "/nowhere", caller), answered, "{caller:?}");
     }
     assert_eq!(at("GET", "/%6Eames", Caller::AnyPage), 403);
-    // The other listeners only read, but for the proxy.
+    // The other listeners are read-only, except for the proxy.
     for (listener, path) in
         [(peer.gateway(), "/ipfs/x"), (peer.figures(), "/metrics"), (peer.proxy(), "/api/v0/version")]
     {

@@ -1,5 +1,5 @@
-//! Who gets in, and who does not: TLS and its certificates, passwords and tokens, web pages, what listens where, how many
-//! connections, and what is never printed. Real processes throughout.
+//! Access control in real processes: TLS and certificates, passwords and tokens, cross-origin requests,
+//! listen addresses, connection limits, and keeping secrets out of the output.
 
 use crate::support::{self, certificates};
 
@@ -23,10 +23,10 @@ fn port(peer: &Peer) -> u16 {
     peer.url().rsplit(':').next().expect("port").parse().expect("number")
 }
 
-/// One request, as raw as it is written; the whole answer.
+/// Sends a request verbatim and returns the whole response.
 fn raw(to: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(to).expect("connect");
-    // A debug build takes a second and more for each password, and a busy machine several.
+    // Checking a password takes over a second in a debug build, and several on a busy machine.
     stream.set_read_timeout(Some(PATIENCE * 4)).expect("timeout");
     stream.write_all(request.as_bytes()).expect("send");
     let mut answer = Vec::new();
@@ -34,7 +34,7 @@ fn raw(to: SocketAddr, request: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// A request with these header lines; status and the whole answer.
+/// Sends a request with these header lines. Returns the status and the whole response.
 fn ask(peer: &Peer, method: &str, path: &str, headers: &[&str]) -> (u16, String) {
     let host = if headers.iter().any(|h| h.starts_with("Host:")) { "" } else { "Host: 127.0.0.1\r\n" };
     let lines: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
@@ -53,7 +53,7 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// Starts what must not get ready; its words.
+/// Starts a peer that must exit without becoming ready. Returns its log.
 fn refused(peer: &mut Peer, args: &[&str]) -> String {
     peer.spawn(args);
     wait_for("its end", PATIENCE, || {
@@ -69,7 +69,7 @@ fn refused(peer: &mut Peer, args: &[&str]) -> String {
     peer.log()
 }
 
-/// `version` over HTTPS, trusting this certificate only.
+/// Runs `pinfold id` over HTTPS, trusting only this certificate.
 fn https(port: u16, trusted: &Path, change: impl FnOnce(&mut Command)) -> Output {
     let mut command = pinfold();
     command.env("SSL_CERT_FILE", trusted).env("HOME", "/nonexistent").stdin(Stdio::null());
@@ -78,7 +78,7 @@ fn https(port: u16, trusted: &Path, change: impl FnOnce(&mut Command)) -> Output
     command.args(["--host", &host, "id"]).output().expect("the executable starts")
 }
 
-/// The peer serves TLS with files beside its service.json.
+/// Configures the peer to serve TLS from files in its own folder.
 fn with_tls(peer: &Peer, pair: &certificates::Pair) {
     install(peer, pair);
     peer.edit(|config| {
@@ -87,7 +87,7 @@ fn with_tls(peer: &Peer, pair: &certificates::Pair) {
     });
 }
 
-/// Puts a pair in place as renewing programs do: each file whole, one after the other.
+/// Installs a certificate and key as renewal tools do: each file atomically, one after the other.
 fn install(peer: &Peer, pair: &certificates::Pair) {
     let folder = peer.folder.join("tls");
     std::fs::create_dir_all(&folder).expect("folder");
@@ -115,7 +115,7 @@ fn a_certificate_is_followed_when_its_files_change() {
         "{}",
         text(&stranger)
     );
-    // The folder's own client asks for no proof.
+    // A client that uses the peer's folder needs no trusted certificate.
     ok(peer.ctl(&["id"]));
 
     install(&peer, &second);
@@ -130,7 +130,7 @@ fn a_certificate_is_followed_when_its_files_change() {
     assert!(!https(port, &first.certificate, |_| {}).status.success(), "the old one is gone");
     assert!(peer.log().contains("now using the changed certificate"), "{}", peer.log());
 
-    // Broken files: the second pair goes on serving, and one warning says why.
+    // With broken files, the peer keeps serving the second pair and logs one warning with the reason.
     let file = |name: &str| peer.folder.join("tls").join(name);
     let broken: [(&str, &dyn Fn()); 3] = [
         ("contains no PEM certificate", &|| std::fs::write(file("cert.pem"), "garbage").expect("written")),
@@ -163,7 +163,7 @@ fn a_certificate_is_followed_when_its_files_change() {
             Err(text(&answer))
         }
     });
-    // A hang-up is a stop, as ever.
+    // SIGHUP stops the peer rather than reloading the certificate.
     peer.signal("HUP");
     assert!(peer.wait_end().0.success());
 }
@@ -285,7 +285,7 @@ fn hashed_passwords_and_their_tokens_let_in_and_keep_out() {
         assert_eq!(status(&[&basic(wrong)]), 401, "{wrong}");
     }
     assert_eq!(status(&[]), 401);
-    // The folder's owner needs no password: the hash itself vouches for him.
+    // The folder's owner needs no password, because being able to read the hash is proof enough.
     ok(peer.ctl(&["id"]));
     ok(peer.ctl(&["peers", "ls"]));
     assert!(ok(peer.ctl(&["invite"])).len() > 40);
@@ -339,7 +339,7 @@ fn strangers_who_guess_passwords_burn_no_more_than_one_core_and_keep_nobody_out(
         let guesses: Vec<_> = (0..60)
             .map(|n| scope.spawn(move || ask(peer, "GET", "/id", &[&basic(&format!("ann:guess{n}"))]).0))
             .collect();
-        // Who was let in once is let in at once, in the middle of it.
+        // A user whose password has already been verified is not delayed by the guesses.
         let began = Instant::now();
         for _ in 0..20 {
             assert_eq!(ask(peer, "GET", "/id", &[&basic("ann:secret")]).0, 200);
@@ -453,7 +453,7 @@ fn the_ipfs_proxy_asks_for_passwords_and_knows_its_names() {
     }
 }
 
-/// The origin checks and every CORS key, at a real API.
+/// Covers the origin checks and every CORS key against a real API.
 #[test]
 fn web_pages_do_what_the_configuration_lets_them() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -463,7 +463,7 @@ fn web_pages_do_what_the_configuration_lets_them() {
         ask(peer, method, path, &[&format!("Origin: {origin}")])
     };
     let readable = |answer: &str| answer.to_lowercase().contains("access-control-allow-origin");
-    // Of a new folder: no page of others reads anything, and none learns what is kept here by showing it.
+    // By default, other origins can neither read responses nor probe for content by embedding it.
     let (_, answer) = from(&peer, "GET", "/id", "http://page.example");
     assert!(!readable(&answer), "{answer}");
     let picture = ["Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors"];
@@ -477,7 +477,7 @@ fn web_pages_do_what_the_configuration_lets_them() {
     assert!(!peer.log().contains("any web page"), "nothing is open: {}", peer.log());
     peer.stop();
 
-    // ipfs-cluster's default: any page reads what is in its API, none changes anything.
+    // With ipfs-cluster's default, any origin can read ipfs-cluster's routes, but none can write.
     peer.edit(|config| config["api"]["restapi"]["cors_allowed_origins"] = json!(["*"]));
     peer.start(&["daemon"]);
     assert!(peer.log().contains("any web page"), "the start says what is open: {}", peer.log());
@@ -506,7 +506,7 @@ fn web_pages_do_what_the_configuration_lets_them() {
         &[&format!("Origin: {same}"), &format!("Host: 127.0.0.1:{}", port(&peer))],
     );
     assert!(status < 300, "the API's own page: {answer}");
-    // Rebound names, in the API's own JSON.
+    // DNS rebinding is refused, with an error in the API's JSON format.
     for host in ["evil.example", "evil.example:9094"] {
         let (status, answer) = ask(&peer, "GET", "/id", &[&format!("Host: {host}")]);
         assert_eq!(status, 403, "{answer}");
@@ -556,7 +556,7 @@ fn web_pages_do_what_the_configuration_lets_them() {
     assert!(!preflight("x-other").contains("access-control-allow-methods"));
 }
 
-/// An address of this machine that is not its loopback.
+/// A non-loopback address of this machine.
 fn own_address() -> Option<IpAddr> {
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
     // Nothing is sent: the kernel only chooses the address it would send from.
@@ -581,13 +581,13 @@ fn one_address_gets_only_so_many_connections() {
     });
     peer.start(&["daemon"]);
     let request = "GET /id HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-    // Busy ones, so that none of them can make room: uploads whose body is under way.
+    // Hold connections with uploads in progress, because idle ones would be evicted.
     let hold = |ip: IpAddr| {
         let mut stream = TcpStream::connect((ip, port)).expect("connect");
         let head = "POST /add HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; boundary=b\r\n\
                     Content-Length: 1000\r\nExpect: 100-continue\r\n\r\n";
         stream.write_all(head.as_bytes()).expect("send");
-        // The API asks for the body: from now on the request is under way.
+        // `100 Continue` shows that the request is now in progress.
         let mut answer = [0; 25];
         stream.read_exact(&mut answer).expect("100 Continue");
         assert!(answer.starts_with(b"HTTP/1.1 100 "), "{}", String::from_utf8_lossy(&answer));
@@ -614,7 +614,7 @@ fn one_address_gets_only_so_many_connections() {
             Err(answer)
         }
     });
-    // Those who make their own requests wait give way when all places are taken.
+    // When all slots are taken, connections with stalled requests are evicted.
     let held: Vec<TcpStream> = (0..8).map(|_| hold([127, 0, 0, 1].into())).collect();
     wait_for("a place taken from a stalled upload", PATIENCE, || {
         let answer = raw(([127, 0, 0, 1], port).into(), request);
@@ -641,7 +641,7 @@ fn secrets_are_in_their_files_and_nowhere_else() {
             .expect("JSON");
     let private = identity["private_key"].as_str().expect("key").to_owned();
     let mut heard = String::new();
-    // Every level there is, and the libraries' too.
+    // Log at every level, including the libraries.
     peer.start(&["daemon", "--loglevel", "*:trace"]);
     let (_, token) = ask(&peer, "POST", "/token", &[&basic("ann:correcthorse")]);
     let token =
@@ -668,7 +668,7 @@ fn secrets_are_in_their_files_and_nowhere_else() {
     heard += &peer.log();
     peer.stop();
     heard += &peer.log();
-    // --debug on its own, and settings that are wrong.
+    // Also try `--debug` alone, and invalid settings.
     peer.start(&["--debug", "daemon"]);
     peer.stop();
     heard += &peer.log();
@@ -698,7 +698,7 @@ fn secrets_are_in_their_files_and_nowhere_else() {
         let line = heard.lines().find(|line| line.contains(secret));
         assert!(line.is_none(), "{what} was printed: {line:?}");
     }
-    // Only who asks for a token gets it: the invite.
+    // An invitation token is printed to the caller only, and never logged.
     peer.start(&["daemon"]);
     let invite = ok(peer.ctl(&["invite"]));
     assert!(!peer.log().contains(invite.trim()));

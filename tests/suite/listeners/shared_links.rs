@@ -1,4 +1,4 @@
-//! Links to give away: what they show, what they do not, and how they end.
+//! Share links: what they expose, what they hide, and how they expire or are revoked.
 
 use crate::support;
 
@@ -13,7 +13,7 @@ fn get(peer: &Peer, path: &str) -> Answer {
     send(peer.rest(), "GET", path, &[], None).expect("an answer")
 }
 
-/// Shares something; the path of the link and its id.
+/// Creates a share link and returns its path and id.
 fn share(peer: &Peer, args: &[&str]) -> (String, String) {
     let link: Value =
         serde_json::from_str(&ok(peer.ctl(&[&["--enc", "json", "share"], args].concat()))).expect("JSON");
@@ -44,7 +44,7 @@ fn a_link_shows_one_thing_until_it_ends() {
     ok(peer.ctl(&["add", folder.path().join("holiday").to_str().expect("UTF-8")]));
 
     let (album, id) = share(peer, &["holiday/2024"]);
-    // At every board, and without a password, which everything else wants.
+    // The link works on every board without a password, although all other routes need one.
     for peer in [peer, other] {
         wait_for("the link to be known", PATIENCE, || match get(peer, &album).status {
             200 => Ok(()),
@@ -69,12 +69,12 @@ fn a_link_shows_one_thing_until_it_ends() {
         entries.map(|entry| String::from_utf8_lossy(&entry.expect("an entry").path_bytes()).into()).collect();
     assert_eq!(names.first().map(String::as_str), Some("2024"), "{names:?}");
 
-    // A film or a song plays in a page of its own, which this policy binds.
+    // Browsers play media in a generated page, to which this policy applies.
     let policy =
         get(other, &format!("{album}/beach.txt")).header("content-security-policy").expect("a policy");
     assert!(policy.contains("media-src 'self'") && !policy.contains("sandbox"), "{policy}");
 
-    // What strangers wrote is not run, and nothing else is shown.
+    // Untrusted content is not executed, and nothing outside the shared folder is served.
     let active = get(other, &format!("{album}/%3Cscript%3Ealert(1)%3C%2Fscript%3E.html"));
     assert_eq!(active.status, 404, "a name with a slash leads nowhere");
     for outside in
@@ -88,7 +88,7 @@ fn a_link_shows_one_thing_until_it_ends() {
     };
     assert_eq!(["DELETE", "PUT"].map(change), [401, 404]);
 
-    // Others cannot be guessed from one.
+    // A link cannot be guessed from another one.
     let mut guessed = album.clone().into_bytes();
     let last = guessed.last_mut().expect("a letter");
     *last = if *last == b'a' { b'i' } else { b'a' };
@@ -113,7 +113,7 @@ fn a_link_shows_one_thing_until_it_ends() {
     let began = Instant::now();
     let (short, _) = share(peer, &["--for", "5s", "holiday/diary.txt"]);
     let shown = get(peer, &short);
-    // Its end may be rounded down to a whole second.
+    // The expiry may be rounded down to a whole second.
     let may_have_ended = began.elapsed() >= Duration::from_secs(4);
     testkit::assert_in_time!(shown.status != 404 || !may_have_ended, "the link ended before it was opened");
     assert_eq!(shown.text(), "private\n");
@@ -122,7 +122,7 @@ fn a_link_shows_one_thing_until_it_ends() {
         status => Err(format!("{status}")),
     });
 
-    // A link is a claim of its own, which an unpin does not end.
+    // A link is a separate claim, so it survives an unpin.
     let (kept, id) = share(peer, &["holiday/diary.txt"]);
     ok(peer.ctl(&["pin", "rm", "holiday"]));
     ok(peer.ctl(&["ipfs", "gc"]));

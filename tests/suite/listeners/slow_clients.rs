@@ -1,5 +1,5 @@
-//! Clients that dawdle: each of the four timeouts, heads that are too large, and hundreds of slow connections at every
-//! port of a real process, beside which a fast client is served as ever.
+//! Slow clients: the four timeouts, oversized headers, and hundreds of slow connections to every port of a
+//! real process, which must keep serving a fast client.
 
 use crate::support::{self, certificates};
 
@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use support::cluster::{ok, pinfold, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// As many slow clients as there are in the bad days.
+/// The number of simultaneous slow clients.
 const MANY: usize = 500;
-/// A fast client's request may take this long beside them, on a machine that compiles at the same time.
+/// The time limit for a fast client's request, generous enough for a machine that is also compiling.
 const FAST: Duration = Duration::from_secs(15);
 
 fn one(tmp: &tempfile::TempDir) -> Peer {
@@ -24,7 +24,7 @@ fn connect(to: SocketAddr) -> TcpStream {
     stream
 }
 
-/// Reads to the end of the connection: what came, and after how long it ended.
+/// Reads until the connection closes. Returns the data and the time that took.
 fn until_closed(stream: &mut TcpStream) -> (String, Duration) {
     let began = Instant::now();
     let mut all = Vec::new();
@@ -39,7 +39,7 @@ fn until_closed(stream: &mut TcpStream) -> (String, Duration) {
     (String::from_utf8_lossy(&all).into_owned(), began.elapsed())
 }
 
-/// Asks `GET /id` on a fresh connection; how long the answer took.
+/// Times `GET /id` on a new connection.
 fn fast(to: SocketAddr) -> Duration {
     let began = Instant::now();
     let mut stream = connect(to);
@@ -54,7 +54,7 @@ fn slowest(to: SocketAddr) -> Duration {
     (0..30).map(|_| fast(to)).max().expect("some")
 }
 
-/// Adds so many MB of content; the path it is read under.
+/// Adds a file of this size and returns its `/ipfs/` path.
 fn content(peer: &Peer, megabytes: usize) -> String {
     let file = peer.folder.with_extension("content");
     std::fs::write(&file, vec![7; megabytes * 1_000_000]).expect("written");
@@ -62,7 +62,7 @@ fn content(peer: &Peer, megabytes: usize) -> String {
     format!("/ipfs/{}", cid.trim())
 }
 
-/// The pauses of a client. On a busy machine, one may last longer than a timeout that the client means to keep.
+/// Tracks a client's pauses. On a busy machine, one may exceed a timeout that the test means to stay under.
 struct Pace {
     began: Instant,
     last: Instant,
@@ -86,7 +86,7 @@ impl Pace {
         self.last = now;
     }
 
-    /// An assertion that holds only if the client was never silent for a second, which may span two steps.
+    /// Asserts a condition that depends on the client never pausing for a second, which may span two steps.
     #[track_caller]
     fn assert(&self, holds: bool, what: &str) {
         let longest = self.longest;
@@ -110,7 +110,7 @@ impl Pace {
 fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);
-    // The timeouts would apply to this upload too.
+    // Upload before setting the timeouts, which would apply to this request too.
     peer.start(&["daemon"]);
     let path = content(&peer, 40);
     peer.stop();
@@ -124,7 +124,7 @@ fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     peer.start(&["daemon", "--loglevel", "info,restapilog:debug"]);
     let to = peer.rest();
 
-    // read_header_timeout: a head that never ends, although bytes keep coming.
+    // read_header_timeout: the headers never end, although bytes keep arriving.
     let (mut head, pace) = Pace::begin(to, "GET /id HTTP/1.1\r\n");
     let mut feeder = head.try_clone().expect("clone");
     let feeding = std::thread::spawn(move || {
@@ -136,13 +136,13 @@ fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     pace.lasted(1.0, "read_header_timeout");
     feeding.join().expect("thread");
 
-    // idle_timeout: nothing after an answered request.
+    // idle_timeout: the client sends nothing after its first request.
     let (mut idle, pace) = Pace::begin(to, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n");
     let (answer, _) = until_closed(&mut idle);
     pace.assert(answer.starts_with("HTTP/1.1 200 "), &answer);
     pace.lasted(2.0, "idle_timeout");
 
-    // read_timeout: silence in the middle of a body is answered in words; slow progress is no silence.
+    // read_timeout: a stalled body gets an error message, but slow progress is accepted.
     let multipart = |length: usize| {
         format!("POST /add HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: {length}\r\n\r\n")
     };
@@ -162,7 +162,7 @@ fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     let (answer, _) = until_closed(&mut slow);
     pace.assert(answer.contains("\"cid\""), &format!("three seconds of slow progress are welcome: {answer}"));
 
-    // write_timeout: an answer that nobody takes is cut; one that is taken slowly is not.
+    // write_timeout: a response that is not read is aborted, but one that is read slowly is not.
     let ask = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
     let mut stuck = connect(to);
     stuck.write_all(ask.as_bytes()).expect("send");
@@ -220,9 +220,10 @@ fn hundreds_of_slow_clients_keep_no_fast_one_out() {
     let to = peer.rest();
     let path = content(&peer, 8);
 
-    // More heads under way than there are places, each fed a byte now and then.
+    // Open more connections than there are slots, and trickle header bytes into each.
     std::thread::scope(|scope| {
-        // They connect first: the oldest connection without a request makes room, and that must not be the fast one.
+        // The slow clients connect first, because the oldest connection without a request is evicted, and
+        // that must not be the fast one.
         let mut slow: Vec<TcpStream> = (0..MANY + 50).map(|_| connect(to)).collect();
         let asking = scope.spawn(|| slowest(to));
         for byte in
@@ -240,7 +241,7 @@ fn hundreds_of_slow_clients_keep_no_fast_one_out() {
         testkit::assert_in_time!(took < FAST, "{took:?} beside {MANY} slow heads");
     });
 
-    // Answers that nobody takes: their connections are busy, and there are still places.
+    // Unread responses keep their connections busy, but some slots are still free.
     let stuck: Vec<TcpStream> = (0..MANY)
         .map(|_| {
             let mut stream = connect(to);
@@ -250,7 +251,7 @@ fn hundreds_of_slow_clients_keep_no_fast_one_out() {
         .collect();
     let took = slowest(to);
     testkit::assert_in_time!(took < FAST, "{took:?} beside {MANY} clients that do not read");
-    // And beyond the places: those who make us wait give way after a moment.
+    // Once the slots run out, stalled connections are evicted after a moment.
     let more: Vec<TcpStream> = (0..50)
         .map(|_| {
             let mut stream = connect(to);
@@ -290,7 +291,7 @@ fn tls_handshakes_that_never_begin_keep_nobody_out() {
     let to = peer.rest();
     let mut silent: Vec<TcpStream> = (0..MANY + 100).map(|_| connect(to)).collect();
     for stream in silent.iter_mut().step_by(2) {
-        // Half a greeting.
+        // The start of a TLS ClientHello.
         let _ = stream.write_all(b"\x16\x03\x01\x02\x00\x01");
     }
     let began = Instant::now();
@@ -317,7 +318,7 @@ fn half_open_connections_at_the_cluster_port_stop_no_cluster() {
     let to: SocketAddr = ([127, 0, 0, 1], port).into();
     let mut silent: Vec<TcpStream> = (0..MANY).map(|_| connect(to)).collect();
     for stream in silent.iter_mut().step_by(2) {
-        // A nonce of the private network, and nothing behind it.
+        // Send only the nonce of the private network's handshake.
         let _ = stream.write_all(&[7; 24]);
     }
     let mut second = Peer::init(tmp.path().join("p1"), "p1", SECRET);
@@ -334,7 +335,7 @@ fn half_open_connections_at_the_cluster_port_stop_no_cluster() {
             Err(format!("{pins:?}"))
         }
     });
-    // They do not stay either.
+    // The peer eventually closes the silent connections.
     let began = Instant::now();
     for stream in &mut silent {
         let _ = until_closed(stream);

@@ -1,4 +1,4 @@
-//! The cluster's name and floating address stay with a board that works, under one certificate.
+//! The cluster's name and floating address move to a working board, and the certificate stays the same.
 
 use crate::support;
 
@@ -17,7 +17,7 @@ use support::{has, older_build, wait_for};
 const NAME: &str = "pinfold.local";
 const PAGE: &str = "https://pinfold.local:9094";
 
-/// The fingerprint of what a board shows for a name, or without one.
+/// The fingerprint of the certificate that a board presents, with or without a server name.
 fn shown(home: &Household, at: &str, name: Option<&str>) -> String {
     let name = name.map_or("-noservername".to_owned(), |name| format!("-servername {name}"));
     let fingerprint = "openssl x509 -noout -fingerprint -sha256 | cut -d = -f 2";
@@ -25,7 +25,8 @@ fn shown(home: &Household, at: &str, name: Option<&str>) -> String {
         .ok(home.laptop, &format!("openssl s_client {name} -connect {at}:9094 2>/dev/null | {fingerprint}"))
 }
 
-/// Waits until these boards show one certificate for the name, other than `old`; its fingerprint and its public key.
+/// Waits until these boards present the same certificate for the name, other than `old`. Returns its
+/// fingerprint and public key.
 fn shared(home: &Household, boards: &[usize], old: &str) -> (String, String) {
     let fingerprint = wait_for("one certificate", PATIENCE, || {
         let all: Vec<String> = boards.iter().map(|board| shown(home, &address(*board), Some(NAME))).collect();
@@ -90,7 +91,7 @@ fn one_certificate_outlasts_joins_and_addresses_but_not_its_authority() {
     }
 }
 
-/// Goes past the browser's warning, as most people do.
+/// Clicks through the browser's certificate warning, as most people do, and signs in.
 fn sign_in_at(browser: &Browser, url: &str) {
     browser.visit(url);
     browser.wait("document.body.innerText.includes('ERR_CERT_AUTHORITY_INVALID')");
@@ -105,7 +106,7 @@ enum Fault {
     Filled,
 }
 
-/// In a browser that has clicked through the warning, an upload must end although its board fails.
+/// Checks that an upload completes despite its board failing, in a browser that clicked through the warning.
 fn upload_survives(fault: Fault, host: &str, limit: Duration) {
     let Some(mut home) = Household::new(3).filter(|_| has("chromedriver") && has("keepalived")) else {
         return;
@@ -228,7 +229,7 @@ fn a_board_that_is_cut_off_or_was_unplugged_leaves_the_name_to_another() {
     home.until_status("204", "https://10.77.0.1:9094/health/ready");
     assert_eq!(answering(&home), [address(heir)], "the name stays where it works");
 
-    // The laptop hears nothing while the next board takes over and announces itself twice.
+    // The laptop misses the next board's takeover and both of its announcements.
     home.net.ok(home.laptop, "nft 'add table ip deaf; add chain ip deaf in { type filter hook input priority 0; }; add rule ip deaf in udp dport 5353 drop'");
     home.net.plug(heir, false);
     let next = wait_for("another board", PATIENCE, || answering(&home).pop().ok_or("none".into()));
@@ -307,7 +308,7 @@ fn the_name_can_be_typed_and_discovered_and_a_board_of_that_name_takes_an_alias(
     assert!(!home.net.ok(2, "ss -Hltn").contains(":80 "));
 }
 
-/// Otherwise its board would yield a name that clients already use.
+/// Otherwise the board would give up a name that clients already use.
 #[test]
 fn a_lease_knows_that_it_has_the_name_before_its_next_round() {
     let Some(home) = Household::new(1) else { return };

@@ -1,4 +1,4 @@
-//! For each row of access.txt, a request that succeeds for whoever may make it.
+//! For each row of access.txt, a request that succeeds if the caller is authorised.
 
 use super::routes::example;
 use crate::support;
@@ -17,11 +17,11 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// What follows the status is not waited for.
+    /// Returns the status of the response without waiting for the rest.
     pub(super) fn status(&self, to: SocketAddr, login: Login) -> u16 {
         let login = self.headers.iter().fold(login, |login, (name, value)| login.with(name, value));
         let mut stream = login.begin(to, &self.line, self.body.len());
-        // It may have been refused already.
+        // The server may already have refused the request and closed the connection.
         let _ = stream.write_all(&self.body);
         let mut line = String::new();
         BufReader::new(stream).read_line(&mut line).expect("an answer");
@@ -32,7 +32,7 @@ impl Request {
     }
 }
 
-/// Files are in the common folder `Shared`.
+/// The objects that the requests act on. Files are in the common folder `Shared`.
 pub(super) struct Targets<'p> {
     board: &'p Peer,
     cid: String,

@@ -1,4 +1,4 @@
-//! What people upload, with the options, names and archives that they have: the same CIDs as from the real Kubo.
+//! Uploads with real-world options, names and archives must give the same CIDs as the real Kubo.
 
 use crate::support;
 
@@ -17,7 +17,7 @@ use support::http::{multipart, send, Answer};
 use support::kubo::KuboDaemon;
 use support::proxied::{behind, ipfs, ipfs_ok, Proxied};
 
-/// Bytes that cut into pieces of many lengths, the same in every run.
+/// Deterministic bytes that content-defined chunkers split into chunks of varied lengths.
 fn content(length: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = move || {
@@ -33,7 +33,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
 }
 
-/// One file as a form, to any of the APIs.
+/// Uploads one file as a multipart form, to any of the APIs.
 fn upload(to: SocketAddr, path: &str, name: &str, content: &[u8]) -> Answer {
     let disposition = format!("form-data; name=\"file\"; filename=\"{name}\"");
     let part = (vec![("Content-Disposition".to_owned(), disposition)], content.to_vec());
@@ -90,7 +90,7 @@ fn every_option_of_an_upload_gives_kubo_s_cid() {
         assert_eq!(ours.trim(), kubo.ok(&args), "{options}");
         last = ours.trim().to_owned();
     }
-    // What was kept is listed and comes back, by either command.
+    // The added content is listed as in Kubo, and both `pinfold` and `ipfs` can download it.
     let listed = |to: SocketAddr| {
         let answer = send(to, "POST", &format!("/api/v0/ls?arg={last}/sub"), &[], None).expect("an answer");
         serde_json::from_slice::<Value>(&answer.body).expect("JSON")["Objects"][0]["Links"].clone()
@@ -113,7 +113,7 @@ fn names_from_old_disks_are_kept_as_they_are() {
     let Some(kubo) = KuboDaemon::start(None) else { return };
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];
-    // "Café" as Latin-1 writes it.
+    // "Café" in Latin-1.
     let (folder, name) = (cluster.path("old"), OsStr::from_bytes(b"Caf\xe9.jpg"));
     fs::create_dir(&folder).expect("a folder");
     fs::write(folder.join(name), b"a picture").expect("a file");
@@ -126,13 +126,13 @@ fn names_from_old_disks_are_kept_as_they_are() {
     let back = cluster.path("back");
     ok(peer.ctl(&["get", "-o", text(&back), &root]));
     assert_eq!(fs::read(back.join(name)).expect("under its own name"), b"a picture");
-    // One file of it, named on the command line by its bytes.
+    // Read one file, passing the raw bytes of its name on the command line.
     let mut path = root.clone().into_bytes();
     path.extend_from_slice(b"/Caf\xe9.jpg");
     let message = pinfold().args(["--host", &peer.url(), "cat"]).arg(OsStr::from_bytes(&path)).output();
     assert_eq!(ok(message.expect("pinfold")), "a picture");
 
-    // The other way: Kubo's own folder, imported here.
+    // In the other direction, import the folder that Kubo built.
     let archive = kubo.output(&["dag", "export", "--progress=false", &root]).stdout;
     let fresh = Cluster::of(1);
     let (cid, _) = added(&upload(fresh.peers[0].rest(), "/add?format=car", "old.car", &archive));
@@ -154,7 +154,7 @@ fn names_in_uploads_are_cleaned_as_kubo_cleans_them() {
         let path = "/add?wrap-with-directory=true";
         assert_eq!(added(&upload(peer.rest(), path, name, b"x")).0, wanted, "{name}");
     }
-    // As old proxies and small devices speak.
+    // HTTP/1.0, as used by old proxies and small devices.
     let (kind, body) = multipart(&[(
         vec![("Content-Disposition".into(), "form-data; name=\"file\"; filename=\"f\"".into())],
         b"x".to_vec(),
@@ -170,12 +170,12 @@ fn names_in_uploads_are_cleaned_as_kubo_cleans_them() {
         assert!(answer.starts_with("HTTP/1.0 200") && answer.trim_end().ends_with('}'), "{answer}");
         assert!(!answer.to_lowercase().contains("transfer-encoding"), "{answer}");
     }
-    // As Python's client spells it.
+    // Python's client capitalises booleans.
     let plain = upload(peer.proxy(), "/api/v0/add?trickle=False&pin=True", "f", b"x");
     assert_eq!(plain.status, 200, "{}", plain.text());
 }
 
-/// The second version of the format around the first: what it adds is a head that says where the first begins.
+/// Wraps a CARv1 in a CARv2, whose header gives the payload's offset and length.
 fn second_version(archive: &[u8]) -> Vec<u8> {
     let mut car = b"\x0a\xa1gversion\x02".to_vec();
     car.extend_from_slice(&[0; 16]);
@@ -219,7 +219,7 @@ fn an_archive_that_lacks_a_block_is_refused_on_request() {
     let root = ok(peer.ctl(&["add", "-rQ", text(&folder)]));
     let path = format!("/ipfs/{}?format=car&dag-scope=block", root.trim());
     let block = send(peer.rest(), "GET", &path, &[], None).expect("an answer").body;
-    // Here the rest of it is at hand, elsewhere nobody has it.
+    // This cluster already has the remaining blocks, while the second one does not.
     let there = upload(peer.rest(), "/add?format=car", "a.car", &block);
     assert_eq!(added(&there).0, root.trim());
     let other = Cluster::of(1);
@@ -268,12 +268,12 @@ fn a_kubo_that_asks_for_a_secret_gets_it() {
     let peer = &cluster.peers[0];
     ok(peer.ctl(&["pin", "add", &cid]));
     peer.wait_status(&cid, "pinned", 1);
-    // Its pins may need a moment more, which is for others to test.
+    // Check only that the daemon answers. Its pins may lag, and other tests cover them.
     assert!(String::from_utf8_lossy(&peer.ctl(&["doctor"]).stdout).contains(" answers: "));
-    // Who reaches the proxy has what the cluster offers, not the daemon's secret.
+    // The proxy does not lend the daemon's secret to its clients.
     let shown = send(peer.proxy(), "POST", "/api/v0/config/show", &[], None).expect("an answer");
     assert_eq!(shown.status, 403, "{}", shown.text());
-    // With a secret of his own he imports, and the peer asks for itself whether all of it came.
+    // A client with its own credentials can import, and the peer checks the DAG's completeness itself.
     let block = b"imported";
     let root = hash::cid_of(1, hash::RAW, block);
     let archive = [car::header(&[root]), car::section_head(&root, block.len()), block.to_vec()].concat();

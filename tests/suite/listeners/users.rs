@@ -1,4 +1,5 @@
-//! Users, sessions and tokens of the cluster: valid on every board at once, revoked at once, and what bad days do to them.
+//! Users, sessions and tokens: they become valid and are revoked on all boards at once, and how they behave
+//! when boards fail.
 
 use crate::support;
 
@@ -40,7 +41,7 @@ fn doctor(peer: &Peer) -> String {
     String::from_utf8_lossy(&peer.ctl(&["doctor"]).stdout).into_owned()
 }
 
-/// An event stream that has begun.
+/// Opens an event stream and waits for its status line.
 fn events(login: &Login, at: &Peer) -> TcpStream {
     let (mut stream, mut status) = (login.begin(at.rest(), "GET /events", 0), [0; 12]);
     stream.read_exact(&mut status).expect("an answer");
@@ -126,7 +127,7 @@ fn a_token_grants_no_more_than_it_has() {
     wait_closed(stream);
     assert_eq!(derived.map(|login| login.status(peer.pinning(), "GET /pins")), [401; 2]);
     assert_eq!(Login::named(peer, &["script"]).status(peer.rest(), "POST /invitations?token=true"), 403);
-    // Nor does it pass for a session, which may manage users.
+    // A token is not accepted as a session cookie, which would let it manage users.
     let token = Login::basic("ann", PASSWORD).exchanged(peer, "").0[1].1.replace("Bearer ", "");
     let disguised = Login::remote().with("Cookie", &format!("pinfold-{}={token}", peer.rest().port()));
     assert_eq!(disguised.status(peer.rest(), "GET /users"), 403);
@@ -259,7 +260,7 @@ fn secrets_reach_boards_that_were_off_or_lost_them_and_never_a_witness() {
     assert_eq!(files_with(first, "pbkdf2"), "vault.json");
     first.kill();
 
-    // The only board with the hash is off: the other knows of the user, and says what is missing.
+    // The only board with the hash is off. The other one knows the user, and reports the missing password.
     second.start(&["daemon"]);
     wait_status(&ann, second, 503);
     assert!(doctor(second).contains("the password of \"ann\" has not reached this board"));
@@ -285,7 +286,7 @@ fn a_board_without_a_majority_admits_passwords_but_adds_nobody() {
     let from_elsewhere = bob.exchanged(&cluster.peers[1], "");
     cluster.peers.iter_mut().for_each(|peer| assert!(peer.stop().0.success()));
     let [alone, second, third] = &mut cluster.peers[..] else { panic!("three peers") };
-    // Its start waits this long for a leader.
+    // Shorten the wait for a leader at start-up.
     alone.edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = "4s".into());
     alone.start(&["daemon"]);
     assert!(Login::session(alone, "bob", PASSWORD).gets_in(alone));

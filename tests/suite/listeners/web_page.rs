@@ -1,4 +1,4 @@
-//! The page of a board in a real browser: names stay text, files and boards come and go, pictures are shown.
+//! A board's page in a real browser: escaping of names, adding and removing files and boards, and previews.
 
 mod boards;
 mod losses;
@@ -11,7 +11,7 @@ use support::browser::Browser;
 use support::cluster::{is_root, ok, Cluster, Peer, PATIENCE};
 use support::wait_for;
 
-/// A picture of one red point.
+/// A PNG of one red pixel.
 const PICTURE: &str =
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAIAAACQd1PeAAAADElEQVR4nGP4z8AAAAMBAQDJ/pLvAAAAAElFTkSuQmCC";
 
@@ -53,7 +53,7 @@ fn a_person_adds_finds_sees_and_removes_files() {
     browser.click("Close");
     assert_eq!(browser.run("return document.title"), "pinfold", "nothing of it has run");
 
-    // The picture's preview follows its upload.
+    // The picture's preview is uploaded after the picture itself.
     browser.wait("!document.querySelector('#uploads li')");
     let before = peer.pinned_cids();
     browser.run("document.getElementById('search').value = 'HOLI'; document.getElementById('search').dispatchEvent(new Event('input'))");

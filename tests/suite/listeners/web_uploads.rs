@@ -1,4 +1,4 @@
-//! Uploads from the page of a board in a real browser, over connections that are cut and to a board that is restarted.
+//! Uploads from a board's page in a real browser, across dropped connections and restarts of the board.
 
 use crate::support;
 
@@ -11,12 +11,12 @@ use support::browser::Browser;
 use support::cluster::{ok, Cluster, Peer, PATIENCE};
 use support::wait_for;
 
-/// A way to a board that can be cut: what the browser may still send, and what it has sent in all.
+/// A TCP proxy to a board. It counts the bytes that the browser sends, and cuts it off when `left` runs out.
 struct Wire {
     at: SocketAddr,
     left: Arc<AtomicI64>,
     sent: Arc<AtomicU64>,
-    /// Longest piece that it lets pass, as proxies have it.
+    /// The largest `PATCH` body allowed through, to mimic a reverse proxy's limit.
     largest: Arc<AtomicU64>,
 }
 
@@ -56,7 +56,7 @@ impl Wire {
         wire
     }
 
-    /// Lets the browser send so much more, then nothing.
+    /// Lets the browser send this many more bytes before it is cut off.
     fn allow(&self, bytes: i64) {
         self.left.store(bytes, Ordering::SeqCst);
     }
@@ -66,15 +66,16 @@ impl Wire {
     }
 }
 
-/// The length of the body of a request that begins here.
+/// The `Content-Length` of a `PATCH` request that starts in `data`, or 0.
 fn announced(data: &[u8]) -> u64 {
     let head = String::from_utf8_lossy(&data[..data.len().min(2_000)]).to_lowercase();
     let length = head.split_once("\r\ncontent-length: ").filter(|_| head.starts_with("patch "));
     length.and_then(|(_, rest)| rest.split("\r\n").next()?.parse().ok()).unwrap_or(0)
 }
 
-/// Passes bytes on until one side ends or `may_pass` says no; then both are cut. No handle may outlive that: what a browser
-/// sends into a socket that is shut but not closed is taken until its buffer is full, and then the browser waits.
+/// Forwards bytes until one side closes or `may_pass` returns false, then shuts down both. No handle may
+/// outlive this: a socket that is shut down but not closed accepts data until its buffer is full, and the
+/// browser then hangs.
 fn pass(mut from: TcpStream, mut to: TcpStream, mut may_pass: impl FnMut(&[u8]) -> bool) {
     let mut buffer = vec![0; 16 << 10];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
@@ -86,7 +87,7 @@ fn pass(mut from: TcpStream, mut to: TcpStream, mut may_pass: impl FnMut(&[u8]) 
     let _ = to.shutdown(Shutdown::Both);
 }
 
-/// A file whose every part differs.
+/// Writes a file with no repeated chunks. Returns its path and contents.
 fn file(folder: &tempfile::TempDir, name: &str, size: usize) -> (String, Vec<u8>) {
     let content: Vec<u8> = (0..size as u64 / 8).flat_map(|n| (n ^ size as u64).to_le_bytes()).collect();
     let path = folder.path().join(name);
@@ -121,7 +122,7 @@ fn an_upload_whose_connection_is_cut_goes_on_where_it_was() {
     browser.wait(&format!("{UPLOADS_TEXT}.includes('Waiting to continue')"));
     browser.picture("upload-waits");
     wire.allow(i64::MAX);
-    // Whoever looks at the page again need not wait.
+    // The `online` event makes the page retry at once.
     browser.run("dispatchEvent(new Event('online'))");
     wait_kept(&browser, peer, "film.bin", &content);
     let sent = wire.sent.load(Ordering::SeqCst);
@@ -146,7 +147,7 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
     wire.allow(i64::MAX);
     wait_kept(&browser, &cluster.peers[0], "first.bin", &content);
 
-    // Given up, one leaves nothing; one that changed meanwhile is not sent half old and half new.
+    // A cancelled upload leaves nothing behind, and neither does one whose file disappears midway.
     for (name, gone) in [("second.bin", false), ("third.bin", true)] {
         let (path, _) = file(&folder, name, 24 << 20);
         wire.allow(20 << 20);
@@ -195,7 +196,7 @@ fn a_file_never_replaces_another_one_unasked() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];
     let folder = tempfile::tempdir().expect("a folder");
-    // As phones name what somebody sends: all alike, each in a folder of its own.
+    // Phones give every uploaded photo the same name, so each needs its own folder here.
     let photo = |n: usize| {
         let path = folder.path().join(n.to_string()).join("image.jpeg");
         std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
@@ -235,7 +236,7 @@ fn a_file_never_replaces_another_one_unasked() {
     for photo in 14..16 {
         choose(photo..photo + 1);
         asked(&browser);
-        // Whoever closes the question loses nothing.
+        // Dismissing the dialog keeps both files.
         match photo {
             14 => browser.click("Keep both"),
             _ => drop(browser.run("document.getElementById('taken').close()")),
@@ -257,7 +258,7 @@ fn a_file_never_replaces_another_one_unasked() {
     browser.run("document.querySelector('#taken input').click()");
     browser.click("Replace");
     browser.wait("!document.getElementById('taken').open");
-    // What was replaced stays as a version.
+    // The replaced file is kept as a version.
     kept(18);
     assert_eq!(ok(peer.ctl(&["cat", "image.jpeg"])), "photo 20");
     assert_eq!(ok(peer.ctl(&["cat", "other.txt"])), "changed");

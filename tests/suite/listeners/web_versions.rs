@@ -1,5 +1,5 @@
-//! Versions and links on the page, in a real browser: a new one takes the name, an older one comes back, and who has a link
-//! sees what it shows.
+//! Versions and links on the page, in a real browser: uploading a new version, restoring an older one, and
+//! opening a share link.
 
 use crate::support;
 
@@ -20,7 +20,7 @@ fn a_person_goes_back_to_an_older_version_and_shows_it_to_others() {
         browser.choose("#files", plan.to_str().expect("UTF-8"));
     };
     let name = "plan <b>100 %.txt";
-    // The line may be that of the version before for a moment.
+    // The row may briefly still refer to the previous version.
     let shows = |content: &str| {
         wait_for(content, PATIENCE, || {
             browser.click(name);

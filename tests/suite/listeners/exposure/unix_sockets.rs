@@ -8,7 +8,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use tempfile::TempDir;
 
-/// Each section, the key of its address, and a request that it answers.
+/// For each API: its section, the key of its address, and a request that it answers.
 const APIS: [(&str, &str, &str); 4] = [
     ("restapi", "http_listen_multiaddress", "GET /id"),
     ("pinsvcapi", "http_listen_multiaddress", "GET /pins"),
@@ -24,7 +24,7 @@ fn address(peer: &Peer, section: &str) -> String {
     format!("/unix{}", socket(peer, section).display())
 }
 
-/// A peer whose APIs have no ports. It is not running yet.
+/// A peer, not yet started, whose APIs listen only on Unix sockets.
 fn on_sockets() -> (TempDir, Peer) {
     let folder = tempfile::tempdir().expect("a folder");
     let peer = Peer::init(folder.path().join("peer"), "peer", SECRET);
@@ -86,7 +86,7 @@ fn a_socket_without_a_login_makes_nobody_an_admin() {
         &["open", "--user", "ann"],
         &format!("={},/ip4/127.0.0.1/tcp/9094", address(&peer, "restapi")),
     );
-    // This closes the socket and makes it anew.
+    // This closes the socket and recreates it.
     peer.does(&["close"]);
     assert_eq!(ask("GET /id", forwarded), 200);
 }

@@ -1,5 +1,5 @@
-//! Whole sites, asked as browsers, campaigns and crawlers do. Our gateway and the real Kubo's must both answer as `sites.txt`
-//! says.
+//! Whole sites, requested as browsers, campaign links and crawlers request them. Both our gateway and the
+//! real Kubo's must respond as `sites.txt` specifies.
 
 use super::ask;
 use crate::support::cluster::{Cluster, PATIENCE};
@@ -14,7 +14,7 @@ const APP_RULES: &[u8] = b"# R\xe8gles\r\n/api/* https://example.com/:splat 200\
     /people/* /users/:splat 302\n/en/* /:splat\n/shop HTTPS://example.com/shop\n/sale /shop?off=50%\n\
     /help /docs/:splat\n/caf\xe9 /th\xc3\xa9\n/terms /terms%20v2.html 200\n/*    /index.html    200\n";
 
-/// The first name of each path is that of its site.
+/// The first component of each path names the site.
 const FILES: &[(&[u8], &[u8])] = &[
     (b"app/_redirects", APP_RULES),
     (b"app/index.html", b"<html>app"),
@@ -39,7 +39,7 @@ const FILES: &[(&[u8], &[u8])] = &[
     (b"media/playlist", b"#EXTM3U\n"),
 ];
 
-/// `add` stores a folder, and gives its CID.
+/// Checks a gateway against `sites.txt`. `add` stores a folder and returns its CID.
 fn compare(gateway: SocketAddr, is_kubo: bool, add: impl Fn(&str) -> String) {
     let folder = tempfile::tempdir().expect("a folder");
     for (name, content) in FILES {

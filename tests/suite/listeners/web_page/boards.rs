@@ -19,7 +19,7 @@ fn write(peer: &Peer, file: &str, text: &str) {
     std::fs::write(path, text).expect("written");
 }
 
-/// Restarts it with the sensors of a Raspberry Pi, and a month in which its content has grown to what it is.
+/// Restarts a peer with a Raspberry Pi's sensors, and a month's history of growth up to its current usage.
 fn restart_as_pi(peer: &mut Peer) {
     let used = peer.json("GET", "/health/content")["stores"][0]["used"].as_i64().expect("a size");
     peer.stop();
@@ -78,7 +78,7 @@ fn under_voltage_raises_an_alert_and_all_facts_reach_overview_and_metrics() {
     }
 }
 
-/// With `$PINFOLD_PICTURES`, it makes the picture `boards.png` of `docs/pictures`.
+/// With `$PINFOLD_PICTURES`, this test also generates `docs/pictures/boards.png`.
 #[test]
 #[ignore = "slow: drives a browser"]
 fn each_board_has_a_card_in_its_zone() {

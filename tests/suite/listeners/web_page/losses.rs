@@ -1,4 +1,4 @@
-//! Content without a copy: whether it was lost or never fetched, and the way to its remedy.
+//! Content without a copy: telling lost from never fetched, and pointing the user to the remedy.
 
 use crate::support::browser::Browser;
 use crate::support::cluster::{cid_of, Cluster, Peer};
@@ -17,13 +17,13 @@ fn impatient(boards: usize) -> Cluster {
     Cluster::with(boards, |_, config| config["ipfs_connector"]["embedded"]["pin_timeout"] = "500ms".into())
 }
 
-/// How many pins are lost, and why others were never fetched.
+/// The number of lost pins, and the reason why the first never-fetched pin is missing.
 fn verdict(peer: &Peer) -> Value {
     let content = peer.json("GET", "/health/content");
     json!([content["lost"]["count"], content["never_fetched"][0]["reason"]])
 }
 
-/// Makes a plain pin that only this board has.
+/// Creates a plain pin whose only copy is on this board.
 fn keep_on(cluster: &Cluster, board: usize) -> String {
     let peer = &cluster.peers[board];
     let cid =
@@ -36,7 +36,7 @@ fn keep_on(cluster: &Cluster, board: usize) -> String {
     cid
 }
 
-/// Pins it again, which gives it a new date, and waits until that has failed.
+/// Checks that a lost pin still counts as lost after it is pinned again, which gives it a new date.
 fn stays_lost(peer: &Peer, cid: &str) {
     peer.wait_status(cid, "pin_error", 1);
     becomes(json!([1, null]), || verdict(peer));
