@@ -126,7 +126,7 @@ fn an_upload_link_shows_nothing_replaces_nothing_and_cannot_fill_the_disk() {
     }
     assert_eq!(put("large", &"x".repeat(100_000)).0, 413);
 
-    // What breaks off takes room until the next garbage collection, so it is paid for too.
+    // An aborted upload occupies space until the next garbage collection, so it counts against the limit.
     let left = || peer.json("GET", "/links")[0]["upload"].take();
     let mut broken = Login::remote().begin(peer.rest(), &format!("PUT {link}/broken"), 80_000);
     broken.write_all(b"some").expect("sent");

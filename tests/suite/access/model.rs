@@ -1,5 +1,5 @@
-//! Random callers make random calls at all APIs while permissions change. A model of the rules says what each may learn and
-//! change.
+//! Random callers make random calls to all APIs while permissions change. A model of the rules decides what
+//! each caller may see and change.
 
 use crate::support;
 
@@ -11,7 +11,7 @@ use support::dice::Dice;
 use support::http::send;
 use support::logins::{opened, Login};
 
-/// Unless `$PINFOLD_STEPS` says otherwise.
+/// The default for `$PINFOLD_STEPS`.
 const STEPS: usize = 60;
 const USERS: [&str; 4] = ["ann", "bob", "kim", "max"];
 const ROLES: [&str; 4] = ["admin", "member", "guest", "read-only"];
@@ -24,9 +24,9 @@ struct Caller {
     login: Login,
     user: Option<&'static str>,
     role: &'static str,
-    /// The only folder of a token.
+    /// The folder that a token is restricted to.
     scope: Option<String>,
-    /// The names, CIDs and contents that it was ever allowed to see.
+    /// The names, CIDs and contents that this caller has ever been allowed to see.
     known: BTreeSet<String>,
 }
 
@@ -48,7 +48,7 @@ struct Permissions {
 struct AccessModel<'c> {
     peer: &'c Peer,
     dice: Dice,
-    /// By top-level folder.
+    /// Keyed by top-level folder.
     permissions: BTreeMap<&'static str, Permissions>,
     folders: Vec<String>,
     files: Vec<File>,
@@ -164,7 +164,8 @@ impl<'c> AccessModel<'c> {
         self.permissions.entry(top).and_modify(|known| (known.users, known.others) = (users, others));
     }
 
-    /// Makes a call, whose answer must not tell the caller anything new. Whether it has succeeded, and its text.
+    /// Makes a call and asserts that the response leaks nothing to the caller. Returns whether it succeeded,
+    /// and the response text.
     fn call(&self, caller: &Caller, api: SocketAddr, request: &str, body: &str) -> (bool, String) {
         let (method, path) = request.split_once(' ').expect("a method");
         let login =
@@ -211,7 +212,7 @@ impl<'c> AccessModel<'c> {
         ] {
             self.call(caller, peer.proxy(), &format!("POST /api/v0/{call}"), "");
         }
-        // The pin of an uploaded folder leads to all its files.
+        // The pin of an uploaded folder would give access to all its files.
         let (_, pins) = self.call(caller, peer.rest(), "GET /allocations", "");
         for pin in pins
             .lines()
@@ -325,7 +326,7 @@ fn nobody_learns_or_changes_what_the_rules_deny() {
                 .cloned()
                 .collect::<Vec<_>>(),
         );
-        // What was removed from a folder, or moved out of it, goes by that folder's permissions.
+        // A folder's permissions also apply to files that were removed from it or moved out of it.
         for caller in &mut callers {
             let seen: Vec<&File> =
                 ever.iter().filter(|file| world.right(caller, &file.folder) >= READ).collect();

@@ -1,11 +1,11 @@
-//! Revoking a link or the access to a folder ends the transfers that are running.
+//! Revoking a link, or access to a folder, aborts the transfers in progress.
 
 use crate::support::cluster::Cluster;
 use crate::support::logins::{opened, Login};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-/// More than the sockets of a connection hold.
+/// More than a connection's socket buffers can hold.
 const SIZE: usize = 16 << 20;
 
 /// A board with `Club/film`, and that file's CID.

@@ -1,4 +1,4 @@
-//! Tokens for one folder, and what malware can do with an append-only one.
+//! Tokens restricted to one folder, and what malware can do with an append-only token.
 
 use crate::support;
 
@@ -12,7 +12,7 @@ use support::logins::{opened, Login};
 
 const LAPTOP: [&str; 4] = ["laptop", "--folder", "Backups", "--append-only"];
 
-/// The bytes of the files below a folder by their paths, those that only the drive lists too.
+/// The contents of the files below a folder, by path, including files that only the drive lists.
 fn contents(peer: &Peer, folder: &str) -> BTreeMap<String, Vec<u8>> {
     let archive = support::http::send(peer.rest(), "GET", &format!("/files/{folder}?format=tar"), &[], None)
         .expect("an archive")

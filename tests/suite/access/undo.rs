@@ -1,4 +1,4 @@
-//! Moving, restoring and rewinding among people with different rights.
+//! Moving, restoring and rewinding by users with different permissions.
 
 mod hidden;
 
@@ -30,7 +30,7 @@ fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Creates files, with their paths as contents, and their folders.
+/// Creates files and their parent folders. Each file contains its own path.
 fn fill(peer: &Peer, paths: &[&str]) {
     for path in paths {
         peer.json("POST", &format!("/files/{}?parents=true", path.rsplit_once('/').expect("a folder").0));

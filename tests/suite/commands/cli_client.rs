@@ -208,7 +208,7 @@ fn the_pin_is_shown_with_its_status_or_alone_and_waited_for() {
     assert!(ran.out.contains("PINNED") && asked.load(Ordering::SeqCst) >= 3, "{}", ran.out);
     let query = server.requests().iter().rfind(|r| r.method == "POST").expect("POST").query.clone();
     assert_eq!(query, "replication-min=2&replication-max=2");
-    // Three of three are not, and the time ends.
+    // Three copies are never reached, so the wait times out.
     let ran = run(&["-w", "--wl", "3", "--wt", "1500ms"]);
     assert_eq!(ran.code, 62, "{ran:?}");
     assert!(ran.out.contains("is pinned on 2 of 3 peers after 1.5s"), "{}", ran.out);
@@ -284,7 +284,7 @@ fn a_folder_is_uploaded_in_the_order_of_its_names() {
     let (all, query) = parts("add -H holiday/.hidden holiday/sub");
     assert_eq!(all[0], format!(".hidden {file} h"));
     assert!(query.contains("wrap-with-directory=true") && query.contains("hidden=true"), "{query}");
-    // A link that is named itself stands for what it leads to; one inside of a folder stays a link.
+    // A symlink given as an argument is followed; a symlink inside a folder is added as a link.
     std::os::unix::fs::symlink("holiday/sub", folder.path().join("Photos")).expect("link");
     std::os::unix::fs::symlink("../b.txt", root.join("sub/inner")).expect("link");
     let (all, query) = parts("add Photos");
@@ -315,8 +315,8 @@ fn a_folder_is_uploaded_in_the_order_of_its_names() {
 
 #[test]
 fn results_are_read_while_the_upload_goes_on() {
-    // As many results as fit in no socket buffer, sent while the client still uploads: a client that only
-    // reads when it has sent everything stands still for ever.
+    // The server sends more results than the socket buffers hold while the upload is still running. A client
+    // that read only after sending everything would deadlock.
     let server = Server::raw(|_, mut reader, mut stream| {
         write!(stream, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Stream-Error\r\n\r\n")?;
         let line = format!("{{\"name\":\"{}\",\"cid\":\"QmX\"}}\n", "x".repeat(32 << 10));
@@ -342,7 +342,7 @@ fn an_early_refusal_of_an_upload_is_understood() {
             .status(401)
             .write(&mut stream)?;
         stream.shutdown(std::net::Shutdown::Write)?;
-        // What is left unread makes the system reset the connection, some time after the answer.
+        // Closing with unread data resets the connection, so give the client time to read the response.
         std::thread::sleep(Duration::from_millis(300));
         Ok(())
     });
@@ -419,7 +419,7 @@ fn a_download_is_whole_or_not_there() {
     assert!(ran.err.contains("it already exists"), "{}", ran.err);
     std::fs::write(folder.path().join("holiday/more"), "x").expect("file");
     let ran = pinfold(&server, folder.path(), &format!("get --force -o holiday {CID}"));
-    // -o names a folder that is there: the download goes into it.
+    // `-o` names an existing folder, so the download goes into it.
     assert_eq!(ran.out, format!("Saved holiday/{CID} (2 files, 6 B)\n"), "{ran:?}");
 
     let broken = [
@@ -497,7 +497,7 @@ fn a_folder_tells_where_its_api_is_and_how_to_log_in() {
         assert_eq!(ran.code, 0, "{name} {line}: {ran:?}");
         assert!(ran.out.starts_with("x | n | Sees 0 other peers\n"), "{}", ran.out);
     }
-    // pinfold's own folder is found without being named; ipfs-cluster-ctl never looked for one.
+    // pinfold finds its default folder without `-c`; ipfs-cluster-ctl does not look for one.
     std::fs::rename(&peer, folder.path().join(".pinfold")).expect("rename");
     assert_eq!(run_as("pinfold", &words("id"), folder.path(), "").code, 0);
     let ran = run_as("pinfold", &words("-c nosuch id"), folder.path(), "");
@@ -577,7 +577,7 @@ fn the_api_is_reached_over_a_unix_socket() {
             } else {
                 Answer::stream(&status_line(1), "")
             };
-            // The client may be gone.
+            // The client may have disconnected.
             let _ = answer.write(&mut stream);
         }
     });
@@ -590,7 +590,7 @@ fn the_api_is_reached_over_a_unix_socket() {
 
 #[test]
 fn uploads_are_read_to_their_end_by_the_helper_of_these_tests() {
-    // The helper itself: a chunked body arrives whole.
+    // Checks that the test helper reads a chunked body completely.
     let mut asked = cli_support::http::ReceivedRequest {
         headers: vec![("Transfer-Encoding".into(), "chunked".into())],
         ..Default::default()
@@ -676,7 +676,7 @@ fn https_is_verified_unless_told_otherwise() {
             let ran = run_as("ipfs-cluster-ctl", &words(&format!("--host {host} {line}")), folder.path(), "");
             assert_eq!(ran.code, 1, "{host} {line}: {ran:?}");
             assert!(ran.out.contains("--no-check-certificate"), "{}", ran.out);
-            // The very certificate is trusted, as `openssl req -x509` makes it.
+            // A self-signed certificate, as made by `openssl req -x509`, can be trusted directly.
             let mut trusting =
                 command("ipfs-cluster-ctl", &words(&format!("--host {host} {line}")), folder.path());
             let ran = finish(trusting.env("SSL_CERT_FILE", &trusted).spawn().expect("starts"));
@@ -723,7 +723,7 @@ fn what_cannot_be_added_is_told_before_anything_is_sent() {
     std::fs::create_dir_all(at("x")).expect("folder");
     std::fs::write(at("x/letter"), "another").expect("file");
 
-    // Two files of one name would be one in the end.
+    // Two files with the same name would overwrite each other.
     let ran = pinfold(&server, folder.path(), "add letter x-photo.jpg x/letter");
     assert_eq!(ran.code, 1, "{ran:?}");
     assert!(
@@ -751,14 +751,14 @@ fn what_cannot_be_added_is_told_before_anything_is_sent() {
         assert!(ran.err.contains(named), "{named}: {}", ran.err);
     }
     assert!(!ran.err.contains("film") && !ran.err.contains("dangling"), "{}", ran.err);
-    // The flag is pinfold's own.
+    // Only `pinfold` has `--skip-unreadable`, not `ipfs-cluster-ctl`.
     let ran = ctl(&server, folder.path(), "add -r proj");
     assert!(ran.code == 1 && !ran.out.contains("--skip"), "{ran:?}");
     assert_eq!(ctl(&server, folder.path(), "add -r --skip-unreadable proj").code, 1);
     assert_eq!(pinfold(&server, folder.path(), "add --skip-unreadable proj/pipe proj/loop").code, 1);
     assert_eq!(server.asked(), [""; 0], "nothing was sent");
 
-    // What was named itself is left out like the rest.
+    // Unreadable paths are skipped even when they are given as arguments.
     let ran = pinfold(&server, folder.path(), "add --skip-unreadable letter proj/pipe");
     assert!(ran.code == 0 && ran.err.contains("skipped:\n    proj/pipe: neither a file"), "{ran:?}");
     let body = String::from_utf8(server.requests().remove(0).body).expect("UTF-8");
@@ -785,7 +785,7 @@ fn what_changes_while_it_is_uploaded_is_told() {
     let folder = dir();
     let root = folder.path().join("proj");
     std::fs::create_dir(&root).expect("folder");
-    // More than what is read ahead, so that the client waits in the first file until the server reads on.
+    // Larger than the read-ahead, so the client blocks in the first file until the server reads more.
     std::fs::write(root.join("a"), vec![7; 64 << 20]).expect("file");
     for file in ["b", "c"] {
         std::fs::write(root.join(file), file).expect("file");
@@ -876,10 +876,10 @@ fn only_the_peer_of_a_folder_gets_what_is_meant_for_it() {
                 server.asked()
             );
         }
-        // Who names the API means it.
+        // An explicit `--host` skips the check of the peer's identity.
         let host = format!("-c q --host {} health metrics", server.multiaddr());
         assert_eq!(run_as("pinfold", &words(&host), folder.path(), "").code, 0);
-        // Whatever is not surely this machine gets no password in the clear, unless that is said.
+        // Without `--force-http`, a password is sent in the clear only to an address known to be local.
         let elsewhere = server.multiaddr().replace("/ip4/127.0.0.1/", "/ip4/0.0.0.0/");
         for (flag, sent) in [("", false), ("--force-http", true)] {
             server.requests();

@@ -1,8 +1,8 @@
-//! The recorded command lines of the real ipfs-cluster-ctl and -service, played against pinfold.
+//! Replays recorded command lines of the real ipfs-cluster-ctl and ipfs-cluster-service against pinfold.
 //!
-//! The answers that the recorded programs got are rebuilt from what they printed (or taken from the recorded
-//! REST API), served by a small server, and pinfold must print the same bytes and end with the same exit
-//! code. Where it answers better on purpose, [`BETTER`] lists the difference with its reason.
+//! A mock server returns the responses that the recorded programs received, reconstructed from their output
+//! or taken from the REST API recording. pinfold must print the same bytes and exit with the same code.
+//! [`BETTER`] lists the deliberate differences and their reasons.
 
 use crate::cli_support;
 
@@ -21,7 +21,7 @@ const PEERS: [(&str, &str); 3] = [
     ("12D3KooWNUfLafUxLcHFg89f7Zx473UHz1f2tw4AR227DP6ZP2L3", "p2"),
 ];
 
-/// What differs on purpose: the case, which output, how ours begins, and why.
+/// Deliberate differences: the case, the output stream, the start of our output, and the reason.
 const BETTER: &[(&str, Stream, &str, &str)] = &[
     (
         "ctl pin add",
@@ -107,7 +107,7 @@ fn ctl_prints_what_the_recorded_program_printed() {
         let ran = run_as("ipfs-cluster-ctl", &words, folder.path(), "");
         if let Some(difference) = differs(name, &ran, expected) {
             if stdout.contains("Expires in: ") {
-                // Whole seconds are printed, so a request that takes one changes them.
+                // The output is in whole seconds, so a request that takes a second changes it.
                 testkit::assert_in_time!(started.elapsed() < Duration::from_secs(1), "{name}: {difference}");
             }
             wrong.push(format!("case {number}, {name}: {difference}\nasked: {:?}", server.asked()));
@@ -168,7 +168,7 @@ fn service_answers_as_the_recorded_program() {
         "pinfold tells a script that nothing was done"
     );
     assert_eq!(before, config(), "nothing changed");
-    // Three answers that are none count as "no"; a yes overwrites; the identity always stays.
+    // Three invalid answers count as "no", and "y" overwrites. The identity is kept either way.
     let identity = std::fs::read(folder.path().join("refinit/identity.json")).expect("identity.json");
     let ran = run_as("ipfs-cluster-service", &words, folder.path(), "maybe\nperhaps\nwell\ny\n");
     assert_eq!((ran.code, ran.out.matches("[y/n]").count()), (0, 3));
@@ -203,7 +203,7 @@ fn differs(name: &str, ran: &CommandResult, expected: &Value) -> Option<String> 
     None
 }
 
-/// The API that makes the recorded program print `stdout`.
+/// A mock API whose responses would make the recorded program print `stdout`.
 fn answers(
     name: &str,
     stdout: &str,
@@ -215,7 +215,7 @@ fn answers(
     };
     let (id, mut peers) = (recorded("GET /id"), recorded("GET /peers"));
     if name == "ctl peers ls" {
-        // Peers answer in any order; the recording's is taken.
+        // Peers can answer in any order, so use the order of the recording.
         let mut lines: Vec<&str> = peers.lines().collect();
         lines.sort_by_key(|line| {
             let peer: Value = serde_json::from_str(line).expect("peer");
@@ -312,7 +312,8 @@ fn statuses(text: &str) -> Vec<Value> {
     all
 }
 
-/// The client reads its clock before it asks, so it sees a little more time left, and rounds that down.
+/// Rebuilds metrics from their printed form. The client reads its clock before the request, so it sees
+/// slightly more time left, which it rounds down.
 fn metrics(text: &str) -> Value {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("clock").as_nanos() as i64;
     let all = text.lines().map(|line| {

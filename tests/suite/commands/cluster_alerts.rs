@@ -20,12 +20,13 @@ fn set(peer: &Peer, settings: &Value) {
     assert_eq!(answer.status, 204, "{}", answer.text());
 }
 
-/// A mail server without TLS, for one connection: its address, and all that it is sent.
+/// Starts a mail server without TLS for one connection. Returns its address, and a thread that yields
+/// everything it received.
 fn mail_server() -> (String, JoinHandle<String>) {
     mail_server_with(None)
 }
 
-/// The same, with STARTTLS if it has a certificate.
+/// Like `mail_server`, but offers STARTTLS if given a certificate.
 fn mail_server_with(pair: Option<&Pair>) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -45,7 +46,7 @@ fn mail_server_with(pair: Option<&Pair>) -> (String, JoinHandle<String>) {
     (address, server)
 }
 
-/// Returns all that was received until the connection ended, or TLS began.
+/// Speaks SMTP until the connection ends or TLS begins. Returns everything received.
 fn converse(stream: impl Read + Write, offers_tls: bool) -> String {
     let (mut stream, mut received) = (BufReader::new(stream), String::new());
     while let Some(Ok(line)) = stream.by_ref().lines().next() {
@@ -88,7 +89,7 @@ fn a_self_signed_relay_gets_the_mail_but_never_a_password() {
     assert!(!server.join().expect("a connection").contains("AUTH"));
 }
 
-/// A chat service behind a password, which refuses everything until it `is_mended`. Returns its address.
+/// Starts a password-protected chat service that fails until `is_mended` is set. Returns its URL.
 fn chat(is_mended: Arc<AtomicBool>) -> String {
     let server = tiny_http::Server::http("127.0.0.1:0").expect("a server");
     let url = format!("http://ann:p%40ss@{}/s3cret", server.server_addr());

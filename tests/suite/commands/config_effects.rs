@@ -1,5 +1,5 @@
-//! What keys of service.json do, seen from outside: each is changed, and the peer behaves otherwise. (What can only be
-//! seen inside is tested there: `tests/suite/library/consensus_settings.rs`, `src/raft/tests.rs`.)
+//! Changes keys of service.json and observes the peer's behaviour from outside. Keys with only internal
+//! effects are tested in `tests/suite/library/consensus_settings.rs` and `src/raft/tests.rs`.
 
 use crate::support;
 
@@ -59,8 +59,8 @@ fn a_write_waits_for_a_leader_as_long_as_both_timeouts_allow() {
     assert!(long >= Duration::from_millis(3_900), "wait_for_leader_timeout 4s: {long:?}");
 }
 
-/// How long a cluster of three is without a leader when the leader stands still. (Had it died, its connections would
-/// tell, and nobody would wait.)
+/// How long a cluster of three has no leader after the leader is suspended. If it were killed instead, the
+/// others would see its connections close and not wait for the timeout.
 fn leaderless(heartbeat: &str, election: &str) -> Duration {
     let cluster = Cluster::with(3, |_, config| {
         set(config, "consensus.raft.heartbeat_timeout", json!(heartbeat));
@@ -92,7 +92,7 @@ fn a_leader_that_stands_still_is_replaced_after_the_election_timeout() {
     testkit::assert_in_time!(fast < slow.min(Duration::from_secs(4)), "election_timeout 400ms: {fast:?}");
 }
 
-/// Whether a peer that was away while 60 pins were made got the state as a whole.
+/// Whether a peer that missed 60 pins catches up from a snapshot.
 fn catches_up_by_snapshot(trailing: u64, threshold: u64, interval: &str) -> bool {
     let mut cluster = Cluster::with(3, |_, config| {
         set(config, "consensus.raft.trailing_logs", json!(trailing));
@@ -105,7 +105,7 @@ fn catches_up_by_snapshot(trailing: u64, threshold: u64, interval: &str) -> bool
     for cid in &pins {
         cluster.peers[stays].json("POST", &format!("/pins/{cid}"));
     }
-    // The state is flushed within a second of the last change, and the log looked at after that.
+    // The state is flushed within a second of the last change, and only then can the log be compacted.
     std::thread::sleep(Duration::from_millis(2_500));
     cluster.peers[away].start(&["daemon"]);
     let mut pins = pins;
@@ -271,7 +271,7 @@ fn every_number_and_duration_can_be_as_large_as_it_is_accepted() {
             "size" => [json!(u64::MAX), json!("8PiB"), json!("1TiB")],
             _ => continue,
         };
-        // Sections that are off stay off, and crdt's are another file's.
+        // Skip sections that are absent from this file, such as disabled ones and `crdt`.
         let section = key.path.rsplit_once('.').map_or("", |(section, _)| section);
         if section.split('.').try_fold(&tree, |at, name| at.get(name)).is_none() {
             continue;
@@ -291,7 +291,7 @@ fn every_number_and_duration_can_be_as_large_as_it_is_accepted() {
         set(&mut tree, "cluster.replication_factor_max", json!(max));
         peer.edit(|c| *c = tree.clone());
         ok(peer.ctl(&["config", "check"]));
-        // Not even the tests' own variables.
+        // The harness's environment variables would override the values in the file.
         peer.spawn_with(&["daemon"], |c| {
             c.env_remove("CLUSTER_MDNSINTERVAL").env_remove("CLUSTER_MONITORPINGINTERVAL");
         });

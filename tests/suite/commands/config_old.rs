@@ -1,5 +1,5 @@
-//! Files of ipfs-cluster's first years with a real process: they start as they are, they are checked, they are
-//! upgraded; data of the Go program beside them is never passed over in silence.
+//! Starting with, checking and upgrading the configuration files of early ipfs-cluster releases. Data that
+//! the Go program left next to them is never silently ignored.
 
 use crate::support;
 
@@ -10,7 +10,7 @@ use support::cluster::{cid_of, free_port, ok, pinfold, Peer, SECRET};
 
 const FLAT: &str = include_str!("../../data/config/0.0.12-flat.json");
 const SECTIONS: &str = include_str!("../../data/config/0.3.5.json");
-/// The peer id that both files carry with its key.
+/// The peer id in both files, which also contain its key.
 const ID: &str = "QmVhpRX8en8cZyb9GSxFFAtgPB1d7t1aKWW6iBf8nsuP4p";
 
 fn at(port: u16) -> Value {
@@ -25,7 +25,7 @@ fn folder(tmp: &tempfile::TempDir, config: &Value) -> Peer {
     Peer::fresh(path)
 }
 
-/// The flat file for a peer alone, on ports of its own.
+/// The flat configuration, adapted to a single peer on free ports.
 fn flat() -> Value {
     let mut config: Value = serde_json::from_str(FLAT).expect("JSON");
     config["cluster_peers"] = json!([]);
@@ -59,7 +59,7 @@ fn sections() -> Value {
 
 fn config_command(peer: &Peer, args: &[&str]) -> Output {
     let mut command = pinfold();
-    // What these tests' other processes get by variable must not hide what the file says.
+    // The harness's environment variables must not override the values in the file.
     command.env_remove("CLUSTER_MDNSINTERVAL").env_remove("CLUSTER_MONITORPINGINTERVAL");
     command.args(["-c", peer.path(), "config"]).args(args).output().expect("the executable starts")
 }
@@ -75,7 +75,7 @@ fn names(folder: &Path) -> Vec<String> {
     names
 }
 
-/// `GET path` at a port.
+/// Sends `GET path` to the port of a multiaddress.
 fn get(port: &Value, path: &str) -> (u16, String) {
     let port = port.as_str().expect("address").rsplit('/').next().expect("port").to_string();
     let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
@@ -98,7 +98,7 @@ fn a_flat_file_starts_as_it_is_and_again_after_its_upgrade() {
     let port = config["api_listen_multiaddress"].as_str().expect("address").rsplit('/').next().expect("port");
     ureq::post(format!("http://127.0.0.1:{port}{pin}")).send_empty().expect("pinned");
     assert!(peer.folder.join("data").is_dir(), "consensus_data_folder");
-    // While it runs nobody writes its file; looking is free.
+    // The file cannot be upgraded while the peer runs, but a dry run is allowed.
     let refused = config_command(&peer, &["upgrade"]);
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
     assert!(err(&refused).contains("is in use by process"), "{}", err(&refused));
@@ -120,7 +120,7 @@ fn a_flat_file_starts_as_it_is_and_again_after_its_upgrade() {
     assert!(again.starts_with("nothing to do: "), "{again}");
     assert!(!names(&peer.folder).contains(&"service.json.bak.1".to_owned()));
 
-    // The same peer with the same pins, by today's file, which says where the API is.
+    // The upgraded file starts the same peer with the same pins, and tells the harness where the API is.
     peer.start(&["daemon"]);
     assert!(!peer.log().contains("of older versions"), "{}", peer.log());
     assert_eq!(peer.json("GET", "/id")["id"], ID);
@@ -222,7 +222,7 @@ fn pins_of_the_go_program_are_never_passed_over_in_silence() {
     after.retain(|n| n != "cluster.lock" && n != "identity.json");
     assert_eq!(after, before, "nothing was made or changed");
 
-    // The way that the message names: what the old program exported comes in, its data is kept.
+    // Follow the message's advice: importing the old program's export works and preserves the old data.
     let export = format!("{{\"cid\":\"{}\",\"name\":\"old\",\"allocations\":[]}}\n", cid_of(7));
     let file = tmp.path().join("pins.json");
     std::fs::write(&file, export).expect("export");

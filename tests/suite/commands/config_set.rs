@@ -1,4 +1,4 @@
-//! `pinfold config set`, as people and scripts meet it: exit codes, sentences, and a peer that obeys.
+//! `pinfold config set`: its exit codes, its messages, and its effect on the peer.
 
 use crate::cli_support;
 
@@ -129,7 +129,7 @@ fn files_are_looked_at_where_they_are_named() {
         assert!(refused.err.contains("service.json was not changed"), "{refused:?}");
         assert_eq!(file(folder), before);
     }
-    // Written by hand, it is told by the check, and the next change of another key is not refused for it.
+    // `config check` reports the same mistake if it was made by hand, but it does not block other changes.
     let mut tree: Value = serde_json::from_str(&before).expect("JSON");
     tree["api"]["restapi"]["ssl_cert_file"] = "cert.pem".into();
     tree["api"]["restapi"]["ssl_key_file"] = "key.pem".into();

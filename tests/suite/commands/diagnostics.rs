@@ -1,4 +1,4 @@
-//! The diagnostics file can be given to a stranger.
+//! The diagnostics file is safe to give to a stranger.
 
 use crate::support::cluster::{cid_of, Cluster, SECRET};
 use crate::support::files::becomes;

@@ -1,5 +1,5 @@
-//! `pinfold doctor` before every kind of trouble: each is broken on purpose, found, and told with what mends it. What is
-//! well is said to be well, and nothing is changed by looking.
+//! `pinfold doctor` detects each kind of fault, caused here on purpose, and suggests a fix. It reports
+//! healthy checks as OK and modifies nothing.
 
 use crate::support::{self, certificates, kubo};
 
@@ -19,7 +19,7 @@ fn one(tmp: &tempfile::TempDir) -> Peer {
 
 fn run(peer: &Peer, change: impl FnOnce(&mut Command)) -> (i32, Vec<Value>) {
     let mut command = pinfold();
-    // Another user's IPFS repository is none of this test's business.
+    // Keep the doctor away from the IPFS repository of whoever runs the tests.
     command.env("IPFS_PATH", peer.folder.join("no-ipfs"));
     change(&mut command);
     let output: Output =
@@ -38,7 +38,7 @@ fn examine(peer: &Peer) -> Vec<Value> {
     run(peer, |_| {}).1
 }
 
-/// The finding of this check and level that has these words; its fix.
+/// Returns the fix of the finding that has this check and level and contains `words`.
 fn found(findings: &[Value], check: &str, level: &str, words: &str) -> String {
     let hit = findings.iter().find(|f| {
         f["check"] == check
@@ -51,7 +51,8 @@ fn found(findings: &[Value], check: &str, level: &str, words: &str) -> String {
     fix
 }
 
-/// The findings once a clock has been compared: a member that takes over two seconds to tell its time is left out.
+/// Retries until the findings include a clock comparison, because the doctor skips a member that takes over
+/// two seconds to report its time.
 fn with_clocks(peer: &Peer) -> Vec<Value> {
     wait_for("a member's time", PATIENCE, || {
         let findings = examine(peer);
@@ -66,7 +67,7 @@ fn with_clocks(peer: &Peer) -> Vec<Value> {
     })
 }
 
-/// Nothing but OK, apart from what the machine of the test may have.
+/// Asserts that all findings are OK, except for checks that depend on the test machine.
 fn all_well(findings: &[Value]) {
     let bad: Vec<&Value> = findings
         .iter()
@@ -77,7 +78,7 @@ fn all_well(findings: &[Value]) {
     assert!(bad.is_empty(), "{bad:#?}");
 }
 
-/// Every file below a folder with its bytes and time.
+/// Every file below a folder, with its contents and modification time.
 fn contents(of: &Path) -> Vec<(PathBuf, Vec<u8>, std::time::SystemTime)> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(of).expect("folder").map(|e| e.expect("entry").path()) {
@@ -116,7 +117,7 @@ fn a_healthy_peer_is_well_whether_it_runs_or_not_and_is_left_as_it_is() {
     all_well(&examine(&peer));
     assert_eq!(before, contents(&peer.folder), "neither is one with data");
 
-    // For people: the same in lines.
+    // The text format has the same findings as lines.
     let text = peer.ctl(&["doctor"]);
     let text = String::from_utf8_lossy(&text.stdout);
     assert!(
@@ -125,7 +126,7 @@ fn a_healthy_peer_is_well_whether_it_runs_or_not_and_is_left_as_it_is() {
             .all(|l| l.starts_with("OK") || l.starts_with("WARN") || l.starts_with(' ') || l.ends_with('.')),
         "{text}"
     );
-    // A command for pinfold only.
+    // `ipfs-cluster-ctl` has no such command.
     let link = tmp.path().join("ipfs-cluster-ctl");
     std::os::unix::fs::symlink(executable(), &link).expect("link");
     assert_eq!(Command::new(&link).arg("doctor").status().expect("starts").code(), Some(3));
@@ -305,7 +306,7 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
     std::fs::write(&letter, "two copies").expect("written");
     ok(first.ctl(&["add", "--rmin", "2", "--rmax", "2", "--wait", letter.to_str().expect("UTF-8")]));
     found(&examine(&first), "content", "OK", "the only pin has its copies");
-    // Stopped: the daemon says who does not answer, and that there is no majority.
+    // With one of two peers stopped, the doctor names the silent peer and reports the lost majority.
     second.stop();
     let id = second.id();
     wait_for("the loss of the majority", PATIENCE, || {
@@ -317,7 +318,7 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
         }
     });
     let findings = examine(&first);
-    // A removal would need the majority that is lost.
+    // `peers rm` would need a majority, so the advice must be `state recover`.
     let recover = format!("pinfold -c {} state recover", first.path());
     let fix = found(&findings, "cluster", "FAIL", "no leader: 1 of 2 voters answer but 2 must");
     assert!(fix.contains(&recover), "{fix}");
@@ -326,7 +327,8 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
     found(&findings, "peers", "FAIL", &format!("cannot reach peer {id}"));
     assert!(fix.contains(&recover) && !fix.contains("peers rm"), "{fix}");
     found(&findings, "content", "WARN", "has too few copies");
-    // Without the daemon they are dialled: alive, refused, another secret, another peer at the address.
+    // With its daemon stopped, the doctor dials the peers itself. The cases: reachable, connection refused,
+    // wrong secret, and a different peer at the address.
     let other = libp2p::PeerId::random();
     let closed = format!("/ip4/127.0.0.1/tcp/{}/p2p/{other}", free_port());
     let misdial = first.address().replace(&first.id(), &other.to_string());
@@ -346,7 +348,7 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
         assert!(fix.contains(advice), "{fix}");
         assert!(!fix.contains(SECRET) && !fix.contains(&"7".repeat(64)), "{fix}");
     }
-    // Those who were dialled took the doctor for nobody.
+    // The dialled peer did not mistake the doctor for a new member.
     assert_eq!(first.json("GET", "/id")["cluster_peers"].as_array().expect("peers").len(), 2);
     std::fs::write(second.folder.join("peerstore"), "/ip4/nonsense\n").expect("written");
     found(&examine(&second), "peers", "WARN", "line 1: not a multiaddress");
@@ -377,7 +379,7 @@ fn an_ipfs_daemon_that_is_down_and_a_key_that_is_none_are_found() {
     std::fs::write(peer.folder.join("swarm.key"), "not a key").expect("written");
     found(&examine(&peer), "ipfs", "FAIL", "is not a swarm.key");
     let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "5".repeat(64));
-    // Whatever form a start takes is a key here, too.
+    // The doctor accepts every key encoding that the daemon does, such as UTF-16.
     let saved: Vec<u8> = format!("\u{feff}{key}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(peer.folder.join("swarm.key"), saved).expect("written");
     found(&examine(&peer), "ipfs", "OK", "fingerprint");
@@ -391,7 +393,7 @@ fn a_full_store_and_content_that_nobody_has_are_found_with_what_helps() {
     peer.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = "20MB".into());
     peer.start(&["daemon"]);
     let file = tmp.path().join("file");
-    // Until nothing more is taken.
+    // Add files until the store is full.
     let refused = (0..100u64).find(|n| {
         let noise: Vec<u8> = (0..1u64 << 17)
             .flat_map(|i| ((i + n) << 20 | i).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes())
@@ -405,7 +407,7 @@ fn a_full_store_and_content_that_nobody_has_are_found_with_what_helps() {
     let pins = peer.pinned_cids();
     peer.stop();
 
-    // The pins alone, on a board without the content.
+    // Import only the pins, on a board that lacks their content.
     let list = tmp.path().join("pins.json");
     let list = list.to_str().expect("UTF-8");
     ok(peer.ctl(&["state", "export", "-f", list]));
@@ -440,7 +442,7 @@ fn content_in_an_open_folder_is_private_and_the_folder_is_reported() {
     ok(peer.ctl(&["add", "--wait", concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")]));
     peer.stop();
     assert_eq!(find(&["-perm", "/077"]), "");
-    // As releases before 0.8 leave them.
+    // Releases before 0.8 leave block files world-readable.
     let blocks = find(&["-name", "*.blocks"]);
     chmod(Path::new(blocks.lines().next().expect("a block file")), 0o644);
     peer.start(&["daemon"]);

@@ -1,27 +1,29 @@
-//! The guides in docs/start, docs/guides and docs/operations, executed as they stand: their `sh` blocks on boards of their
-//! own, with the usual ports.
+//! Runs the `sh` blocks of the guides in docs/start, docs/guides and docs/operations verbatim, on isolated
+//! boards with the default ports.
 //!
-//! What follows `sh` in a block's first line says where and how it runs; a reader does not see it:
+//! Words after `sh` in a block's opening fence control where and how it runs. Readers do not see them:
 //!
 //! | word | meaning |
 //! |---|---|
 //! | `board2` | on the second board (default: the first); `board1 board2` on both, one after the other |
-//! | `stays` | it keeps running, in a terminal of its own; the lines of the `text` block after it are waited for |
+//! | `stays` | keeps running in its own terminal; the test waits for the lines of the next `text` block |
 //! | `until` | repeated until it prints what the `text` block after it shows |
-//! | `captures=NAME` | what it prints is `$NAME` from then on, on all boards: what a person would copy |
-//! | `types=NAME` | what it asks for is answered with `$NAME` |
-//! | `fails` | it must end with an exit code that is not 0 |
+//! | `captures=NAME` | saves its output as `$NAME` on all boards, as if the reader had copied it |
+//! | `types=NAME` | answers its prompt with `$NAME` |
+//! | `fails` | must exit with a non-zero code |
 //! | `manual` | it is not run: it needs Docker, the Internet or a program that the tests do not have |
-//! | `ends=WORD,…` | the blocks that stay and are named by these words are stopped (Ctrl-C) first; `stays` blocks name themselves by `name=WORD` |
+//! | `ends=WORD,…` | first stops (Ctrl-C) the `stays` blocks that are marked `name=WORD` |
 //!
-//! Blocks on one board share variables and working directory, like lines typed into one terminal. A `text` block after
-//! a block shows what is printed: its lines must come in this order, other lines may stand between them; `…` stands for
-//! anything within a line. `scp FILE boardN:` copies to another board's home; `ssh HOST COMMAND` runs in a folder of that
-//! name; `sudo` does nothing but run the command. What is indented instead of fenced is the text of a file, or output. Blocks
-//! inside an HTML comment, which a rendered page does not show, set up what the reader has already, or check a result.
+//! Blocks on one board share variables and the working directory, like lines typed into one terminal. A
+//! `text` block after a block shows the expected output: its lines must appear in that order, possibly with
+//! others in between, and `…` matches anything within a line. `scp FILE boardN:` copies to another board's
+//! home; `ssh HOST COMMAND` runs in a folder of that name; `sudo` just runs the command. Indented blocks are
+//! file contents or output, and are not run. Blocks inside an HTML comment, which a rendered page hides, set
+//! up what the reader already has, or check a result.
 //!
-//! `ipfs-cluster-service` is the real one, and `ipfs-cluster-ctl` is pinfold under that name. Kubos are connected by hand
-//! once they are ready, with mDNS off: a Kubo never fetches from a node that it met while starting (ipfs/boxo#1201).
+//! `ipfs-cluster-service` is the real one, and `ipfs-cluster-ctl` is pinfold under that name. Kubo daemons
+//! run with mDNS off and are connected explicitly once they are ready, because Kubo never fetches from a node
+//! that it met while starting (ipfs/boxo#1201).
 
 use crate::support;
 
@@ -31,10 +33,10 @@ use std::time::Duration;
 use support::boards::{Boards, Running};
 use support::wait_for;
 
-/// One block must be over after this long.
+/// The time limit for one block.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A block of commands with what it prints.
+/// A block of commands and its expected output.
 struct Block {
     line: usize,
     words: Vec<String>,
@@ -51,7 +53,7 @@ impl Block {
         self.words.iter().find_map(|w| w.strip_prefix(key)?.strip_prefix('='))
     }
 
-    /// Whether it runs this program.
+    /// Whether the block runs `program`.
     fn types(&self, program: &str) -> bool {
         let mut commands = self.script.lines().flat_map(|line| line.split(['|', ';', '&', '(', '`']));
         commands.any(|command| {
@@ -76,7 +78,7 @@ fn read(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-/// The pages for users, without the one that the packages' tests follow.
+/// The pages for users, except start/install.md, which the package tests cover.
 fn pages() -> Vec<String> {
     let mut pages = Vec::new();
     for part in ["start", "guides", "operations"] {
@@ -117,7 +119,7 @@ fn blocks(text: &str) -> Vec<Block> {
     blocks
 }
 
-/// Whether `line` looks like `shown`, in which `…` stands for anything.
+/// Whether `line` matches `shown`, in which `…` is a wildcard.
 fn looks_like(line: &str, shown: &str) -> bool {
     let mut parts = shown.trim().split('…');
     let first = parts.next().unwrap_or_default();
@@ -133,14 +135,14 @@ fn looks_like(line: &str, shown: &str) -> bool {
     ends_open || rest.is_empty()
 }
 
-/// The first line that should be there and is not.
+/// The first expected line that is missing from the output.
 fn missing<'s>(printed: &str, shows: &'s [String]) -> Option<&'s str> {
     let mut lines = printed.lines();
     shows.iter().find(|shown| !lines.by_ref().any(|line| looks_like(line, shown))).map(String::as_str)
 }
 
-/// The shell around a block: variables and working directory of the blocks before it. Those of one that stays are not for
-/// others: it ends after some of them.
+/// Wraps a block so that it inherits the variables and working directory of earlier blocks. A `stays` block
+/// does not save its own, because it exits after later blocks have run.
 fn wrapped(block: &Block, captured: &BTreeMap<String, String>) -> String {
     let (script, stays) = (&block.script, block.says("stays"));
     let given: String = captured.iter().map(|(k, v)| format!("export {k}='{v}'\n")).collect();
@@ -198,7 +200,7 @@ fn play(name: &str, count: usize) {
         let script = wrapped(&block, &captured);
         if block.says("stays") {
             let name = block.value("name").map_or_else(|| at.replace([':', '/'], "-"), str::to_string);
-            // A log of its own, or the lines of an earlier block with this name would end the wait.
+            // Use a separate log, or output of an earlier block with the same name would end the wait.
             let mut started = boards.start(block.boards()[0], &format!("{name}-{}", block.line), &script);
             for shown in &block.shows {
                 started.wait_until(&at, |log| log.lines().any(|line| looks_like(line, shown)).then_some(()));
@@ -238,7 +240,7 @@ fn play(name: &str, count: usize) {
     }
 }
 
-/// One test for each guide, with the number of its boards.
+/// Defines one test per guide, given the number of boards it needs.
 macro_rules! guides {
     ($($(#[$tier:meta])* $test:ident: $file:literal on $boards:literal;)*) => {
         $(

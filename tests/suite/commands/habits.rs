@@ -1,4 +1,4 @@
-//! What people expect of a command line: errors on standard error, suggestions, local time, and tables on a terminal.
+//! Command-line conventions: errors on standard error, suggestions, local time, and tables on a terminal.
 
 use crate::support::cluster::{ok, pinfold, run, under_test, Cluster};
 use crate::support::{executable::executable, has};

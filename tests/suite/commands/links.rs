@@ -1,4 +1,4 @@
-//! Links between the pages of the manual lead somewhere, and so do the pages that the code names.
+//! Links between pages of the manual, and references to pages in the code, must resolve.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +24,7 @@ fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// What a link to this heading has after its `#`.
+/// The URL fragment that links to this heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
     kept.collect::<String>().to_lowercase().replace(' ', "-")

@@ -42,7 +42,7 @@ fn after_a_login_commands_need_no_flags() {
         boards.ok(LAPTOP, "echo hi > f; pinfold add f --into ann >/dev/null; pinfold cat ann/f"),
         "hi"
     );
-    // Another address gets no token.
+    // The saved token is not sent to a different address.
     refused("pinfold --https --no-check-certificate --host 10.77.0.1:9097 status", "401");
 
     boards.ok(BOARD, "pinfold open --new-authority");

@@ -1,7 +1,8 @@
-//! Manual pages and completions: the committed copies are what the program writes, `man` and mandoc have nothing to say
-//! against the pages, and real shells complete what they should.
+//! Manual pages and completions: the committed copies match the program's output, `man` and mandoc accept the
+//! pages without warnings, and real shells offer the right completions.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test --test suite commands::manual` writes `packaging/man` and `packaging/completions` anew.
+//! To regenerate `packaging/man` and `packaging/completions`, run `UPDATE_GOLDENFILES=1 cargo test --test
+//! suite commands::manual`.
 
 use crate::support;
 
@@ -18,7 +19,7 @@ fn packaging(folder: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(folder)
 }
 
-/// Where a shell's completions for a name are kept.
+/// The path of the committed completion script for a shell and a program name.
 fn kept(shell: &str, name: &str) -> PathBuf {
     packaging("completions").join(match shell {
         "bash" => format!("{name}.bash"),
@@ -27,7 +28,7 @@ fn kept(shell: &str, name: &str) -> PathBuf {
     })
 }
 
-/// snapd tells a hook only of the sections that it asks for.
+/// snapd gives a hook only the sections that it asks for.
 #[test]
 fn the_hook_of_the_snap_asks_for_every_section() {
     let hook = std::fs::read_to_string(packaging("snap/hooks").join("configure")).expect("the hook");
@@ -91,7 +92,7 @@ fn what_is_not_there_is_refused_with_what_is() {
         assert!(String::from_utf8_lossy(&refused.stderr).contains(message), "{refused:?}");
     }
     assert_eq!(ok(run(["man"])), ok(run(["man", "pinfold"])));
-    // Scripts compare what the programs of ipfs-cluster list.
+    // The ipfs-cluster programs get no extra commands, because scripts compare their command lists.
     let folder = tempfile::tempdir().expect("folder");
     for name in &NAMES[1..] {
         let link = folder.path().join(name);
@@ -136,14 +137,14 @@ fn man_and_mandoc_have_nothing_to_say_against_the_pages() {
             .env("MANPAGER", "cat")
             .output()
             .expect("man");
-        // Bold and italic are overstrikes or colours.
+        // Strip bold and italic, which are rendered as overstrikes or colours.
         let text = String::from_utf8_lossy(&shown.stdout).into_owned();
         let plain = Command::new("col").arg("-bx").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut plain = plain.expect("col");
         std::io::Write::write_all(&mut plain.stdin.take().expect("stdin"), text.as_bytes()).expect("written");
         String::from_utf8_lossy(&plain.wait_with_output().expect("col").stdout).into_owned()
     };
-    // What can be copied from a page can be typed.
+    // Text copied from a page must work when pasted into a shell.
     let page = whole("pinfold.1");
     for text in ["--replication-min", "pinfold pin add -r 2 --wait CID", "~/.pinfold", "pinfold state check"]
     {
@@ -152,7 +153,7 @@ fn man_and_mandoc_have_nothing_to_say_against_the_pages() {
     assert!(whole("pinfold.5").contains("CLUSTER_RAFT_WITNESS"));
 }
 
-/// What a shell offers at the end of a line.
+/// A real shell that can be asked for completions.
 struct Shell {
     name: &'static str,
     home: tempfile::TempDir,
@@ -168,7 +169,7 @@ impl Shell {
         std::fs::create_dir_all(at.join("files/folder")).expect("folder");
         std::fs::write(at.join("files/some file"), "x").expect("file");
         std::fs::create_dir(at.join("bin")).expect("folder");
-        // A peer whose answer would do harm if a shell ran it.
+        // A fake `pinfold` whose output would create a file if the shell evaluated it.
         let fake = at.join("bin/pinfold");
         let listing = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy | attic | Sees 2 other peers\\n\
                        $(touch harm)`touch harm` | x | y\\n  > Addresses: none\\n\
@@ -194,7 +195,7 @@ impl Shell {
         command
     }
 
-    /// The words that are offered for the last word of a line.
+    /// The completions offered for the last word of a line.
     fn offers(&self, line: &str) -> BTreeSet<String> {
         let program = line.split(' ').next().expect("a program");
         let script = kept(self.name, program);
@@ -211,7 +212,7 @@ impl Shell {
         assert!(!self.home.path().join("files/harm").exists(), "{line}: a shell ran what a peer answered");
         text.lines()
             .map(|word| word.trim_end_matches(['/', ' ']))
-            // Some shells offer the whole word, some what is behind the comma or the equals sign.
+            // Some shells offer the whole word, others only the part after the comma or equals sign.
             .map(|word| word.strip_prefix(flag.as_deref().unwrap_or_default()).unwrap_or(word))
             .map(|word| word.strip_prefix(before.as_str()).unwrap_or(word))
             .filter(|word| !word.is_empty())
@@ -219,7 +220,7 @@ impl Shell {
             .collect()
     }
 
-    /// As bash itself does it: the words are cut at spaces and equals signs.
+    /// Splits the line at spaces and equals signs, as bash does, and calls the completion function.
     fn bash(&self, script: &str, line: &str) -> String {
         const DRIVER: &str = "source \"$1\"; shift; COMP_WORDS=(\"$@\"); COMP_CWORD=$(($# - 1)); \
              function=$(complete -p \"$1\" | sed 's/.*-F \\([^ ]*\\) .*/\\1/'); \"$function\"; \
@@ -239,8 +240,8 @@ impl Shell {
         out.lines().map(|l| l.split('\t').next().unwrap_or_default().to_owned() + "\n").collect()
     }
 
-    /// An interactive zsh on a terminal of its own types the line and asks its completion system; what is added to the
-    /// matches is written down.
+    /// Types the line into an interactive zsh on a pseudo-terminal, triggers completion, and records the
+    /// matches.
     fn zsh(&self, script: &str, line: &str) -> String {
         let inside = self.home.path().join("inside.zsh");
         let (offered, done) = (self.home.path().join("offered"), self.home.path().join("done"));
@@ -276,7 +277,7 @@ fn set(words: &str) -> BTreeSet<String> {
     words.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// What every shell must offer: exactly.
+/// Command lines, and the exact completions that every shell must offer for them.
 const EXACT: &[(&str, &str)] = &[
     ("pinfold pin ", "add rm update import ls"),
     ("pinfold pin i", "import"),
@@ -322,7 +323,7 @@ fn completes(name: &'static str) {
         let offered = shell.offers(line);
         let wanted =
             if *wanted == "some file" { BTreeSet::from(["some file".to_owned()]) } else { set(wanted) };
-        // A name with a space is offered as it has to be typed.
+        // Spaces in a name may be offered escaped.
         let offered: BTreeSet<String> = offered.into_iter().map(|word| word.replace("\\ ", " ")).collect();
         assert_eq!(offered, wanted, "{name}: {line:?}");
     }

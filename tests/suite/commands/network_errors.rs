@@ -1,5 +1,5 @@
-//! Why two peers do not meet, in plain words: each of libp2p's failures is caused for real and read where a person would
-//! read it, in the log of the peer that cannot join and in `peers ls` of one that lost another.
+//! Connection failures are explained in plain words. Each libp2p failure is really provoked, and its message
+//! is checked where users see it: in the log of a peer that cannot join, and in `peers ls`.
 
 use crate::support;
 
@@ -15,7 +15,7 @@ use support::cluster::{free_port, Peer, PATIENCE, SECRET};
 use support::executable::executable;
 use support::wait_for;
 
-/// Lets a fresh peer try to join through `address`, until its log has these words; the log.
+/// Has a new peer try to join through `address` until its log contains `words`. Returns the log.
 fn joiner(tmp: &tempfile::TempDir, address: &str, secret: &str, words: &[&str]) -> String {
     joiner_by(tmp, None, address, secret, words)
 }
@@ -82,7 +82,7 @@ fn whoever_cannot_join_reads_why() {
     let named = format!("/dns4/no-such-board.invalid/tcp/9096/p2p/{}", first.id());
     joiner(&tmp, &named, SECRET, &["the name no-such-board.invalid has no address", "is the name right"]);
 
-    // Somebody listens who is no peer: one who says nothing, and a web server.
+    // Listeners that are not peers: a silent one, and a web server.
     let silent = TcpListener::bind("127.0.0.1:0").expect("bound");
     let log = joiner(
         &tmp,
@@ -112,7 +112,7 @@ fn whoever_cannot_join_reads_why() {
 
 #[test]
 fn networks_without_a_way_are_told_apart() {
-    // Two in one: no route at all, and a network in which nobody answers.
+    // This set-up covers two cases: no route at all, and a subnet in which nobody answers.
     let network = "ip link set lo up; ip link add quiet type veth peer name deaf; ip link set deaf up; \
                    ip addr add 10.9.9.1/24 dev quiet; ip link set quiet up; \
                    ip neigh add 10.9.9.2 lladdr 02:00:00:00:00:09 dev quiet";
@@ -139,7 +139,7 @@ fn networks_without_a_way_are_told_apart() {
     );
 }
 
-/// Somebody who has our secret and does not speak our protocol.
+/// A host that has the cluster secret but does not speak our protocol.
 fn of_another_kind(keypair: Keypair) -> Host {
     let listen: Multiaddr = "/ip4/127.0.0.1/tcp/0".parse().expect("address");
     let mut psk = [0; 32];
@@ -161,7 +161,7 @@ fn of_another_kind(keypair: Keypair) -> Host {
 
 #[test]
 fn a_peer_that_does_not_speak_our_protocol_is_told_so() {
-    // One that speaks another version of it is in tests/suite/machine/upgrade.rs.
+    // tests/suite/machine/upgrade.rs covers a peer that speaks another version of the protocol.
     let tmp = tempfile::tempdir().expect("folder");
     let host = of_another_kind(Keypair::generate_ed25519());
     let (id, address) = (
@@ -198,7 +198,7 @@ fn peers_ls_says_why_a_peer_does_not_answer() {
     };
     second.kill();
     says("connection refused; is the daemon running there");
-    // Somebody else at its address.
+    // A different peer takes over the address.
     let port = second.address().split('/').nth(4).expect("port").to_owned();
     let mut impostor = Peer::init(tmp.path().join("p2"), "p2", SECRET);
     impostor.edit(|config| {
@@ -207,7 +207,7 @@ fn peers_ls_says_why_a_peer_does_not_answer() {
     impostor.start(&["daemon"]);
     says("answers there, not");
     impostor.kill();
-    // The peer itself, with another secret.
+    // The original peer returns with a different secret.
     second.edit(|config| config["cluster"]["secret"] = "7".repeat(64).into());
     second.spawn(&["daemon"]);
     says("the cluster secret there differs from ours");

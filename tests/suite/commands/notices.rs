@@ -1,4 +1,4 @@
-//! Section `notifications`: people are told once, by one of the boards, what is wrong and that it is well again.
+//! The `notifications` section: each problem and each recovery is reported once, by one board.
 
 use crate::support::{self, certificates};
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// A web server that keeps what it gets.
+/// A web server that records the request bodies it receives.
 pub(crate) struct Webhook {
     pub(crate) url: String,
     pub(crate) got: Arc<Mutex<Vec<String>>>,
@@ -37,7 +37,7 @@ impl Webhook {
         Webhook { url, got }
     }
 
-    /// What was told so far: event, state, board.
+    /// The notifications received so far, each as "event state board".
     pub(crate) fn told(&self) -> Vec<String> {
         let told = self.got.lock().expect("unpoisoned");
         let text = |notice: &Value, key: &str| notice[key].as_str().expect(key).to_owned();
@@ -55,7 +55,7 @@ impl Webhook {
     }
 }
 
-/// A program that puts its input and its variables into a file.
+/// Writes a script that appends its variables, arguments and input to a file. Returns both paths.
 fn program(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
     let (program, file) = (folder.join(name), folder.join(format!("{name}.txt")));
     let text = format!(
@@ -70,7 +70,7 @@ fn program(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
 #[ignore = "slow: long waits"]
 fn people_are_told_once_whoever_of_the_boards_dies() {
     let webhook = Webhook::start();
-    // The third board has no such section: nobody has to set it everywhere.
+    // The third board has no such section, which need not be set on every board.
     let mut cluster = Cluster::with(3, |n, config| {
         if n < 2 {
             config["notifications"] = json!({ "webhook": webhook.url, "delay": "2s" });
@@ -79,7 +79,7 @@ fn people_are_told_once_whoever_of_the_boards_dies() {
     cluster.peers[2].kill();
     webhook.wait_for("silent begun p2");
     let teller = if cluster.peers[0].id() < cluster.peers[1].id() { 0 } else { 1 };
-    // Until the other board repeats it in its own ping, the teller's death would cost a second message.
+    // If the sender died before the other board's ping repeats the alert, it would be sent twice.
     let other = cluster.peers[1 - teller].id();
     wait_for("what was told reaches the other board", PATIENCE, || {
         let pings = cluster.peers[1 - teller].json("GET", "/monitor/metrics/ping");
@@ -88,7 +88,7 @@ fn people_are_told_once_whoever_of_the_boards_dies() {
             .then_some(())
             .ok_or_else(|| pings.to_string())
     });
-    // Whoever told it dies, and the other one goes on, without a majority.
+    // The sender dies, and the other board takes over although it has no majority.
     cluster.peers[teller].kill();
     let dead = format!("silent begun p{teller}");
     webhook.wait_for(&dead);
@@ -113,13 +113,13 @@ fn what_expires_and_a_certificate_that_ends_are_told_by_name() {
         config["cluster"]["state_sync_interval"] = "200ms".into();
         config["notifications"] = json!({ "webhook": webhook.url, "delay": "2s" });
         if n == 1 {
-            // The API stays without: figures have a certificate of their own.
+            // The metrics listener has its own certificate, so the API keeps using plain HTTP.
             config["observations"]["metrics"]["ssl_cert_file"] = pair.certificate.to_str().into();
             config["observations"]["metrics"]["ssl_key_file"] = pair.key.to_str().into();
         }
     });
     let peer = &cluster.peers[0];
-    // One moment for both, however long each request takes.
+    // Both pins expire at the same moment, however long each request takes.
     let end = Timestamp::now().plus(Duration::from_secs(5)).trunc();
     for (n, name) in [(1, "holiday"), (2, "concert")] {
         let pin = format!("/pins/{}?name={name}&expire-at={end}", cid_of(n));
@@ -160,7 +160,7 @@ fn who_follows_a_board_hears_what_people_are_told() {
     let mut cluster = Cluster::with(3, |_, config| {
         config["notifications"] = json!({ "webhook": webhook.url, "delay": "2s" });
     });
-    // Not the one that tells people.
+    // Pick the board that does not send the notifications.
     let follower = if cluster.peers[0].id() < cluster.peers[1].id() { 1 } else { 0 };
     let url = format!("{}/events?format=lines", cluster.peers[follower].url());
     let follow = || {
@@ -217,7 +217,7 @@ fn a_message_can_be_tried_in_every_way() {
     assert!(!mail.contains("\nBcc"), "{mail}");
 }
 
-/// As the packages install it: the peer may start no program, and hands alerts over to a unit that may.
+/// In the packaged set-up, the peer may not start programs and passes alerts to a systemd unit that may.
 #[test]
 fn a_peer_that_may_start_no_program_hands_its_alerts_over() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -241,7 +241,7 @@ fn a_peer_that_may_start_no_program_hands_its_alerts_over() {
     assert!(ok(peer.ctl(&["--enc", "json", "notify"])).contains("\"sent\": true"));
     assert_eq!(ok(peer.ctl(&["notify", "dinner"])), "sent\n");
     assert!(std::fs::read_to_string(&told).expect("it was run").contains("dinner"));
-    // What it says of a program that is gone comes from there, too.
+    // The notifier's error for a missing program is passed back to the caller.
     std::fs::remove_file(&script).expect("removed");
     let failed = peer.ctl(&["notify"]);
     let why = String::from_utf8_lossy(&failed.stderr).into_owned();
@@ -253,7 +253,7 @@ fn a_peer_that_may_start_no_program_hands_its_alerts_over() {
 fn an_address_that_never_answers_is_told_of_and_is_in_no_message() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = Peer::init(tmp.path().join("p"), "cellar", SECRET);
-    // It takes connections, and says nothing.
+    // A server that accepts connections but never replies.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("its address");
     let notify = |key: &str, value: &str| {

@@ -19,7 +19,7 @@ fn is_empty(folder: &Path) -> bool {
     folder.read_dir().expect("a folder").next().is_none()
 }
 
-/// The peers that run in a folder below this one, as their ids and folders.
+/// The process ids and folders of the peers that run below `folder`.
 fn peers_in(folder: &Path) -> Vec<(u32, PathBuf)> {
     let peer = |process: std::fs::DirEntry| {
         let command = std::fs::read_to_string(process.path().join("cmdline")).ok()?;
@@ -30,7 +30,7 @@ fn peers_in(folder: &Path) -> Vec<(u32, PathBuf)> {
     Path::new("/proc").read_dir().expect("/proc").flatten().filter_map(peer).collect()
 }
 
-/// A full run, which is long enough to be disturbed, once all its peers answer.
+/// Starts a full run, which lasts long enough to be interrupted, and waits until all its peers are ready.
 fn started(folder: &Path) -> (Child, Vec<(u32, PathBuf)>) {
     let child = selftest(folder, &[]).spawn().expect("it starts");
     let peers = wait_for("three peers", PATIENCE, || {
@@ -41,7 +41,7 @@ fn started(folder: &Path) -> (Child, Vec<(u32, PathBuf)>) {
     (child, peers)
 }
 
-/// The local addresses of a process's TCP and UDP sockets, as the kernel writes them.
+/// The local addresses of a process's TCP and UDP sockets, in the format of `/proc/net`.
 fn local_addresses(pid: u32) -> Vec<String> {
     let files = Path::new(&format!("/proc/{pid}/fd")).read_dir().expect("its files").flatten();
     let open = Vec::from_iter(files.filter_map(|file| file.path().read_link().ok()));
@@ -57,7 +57,7 @@ fn it_passes_beside_a_running_peer_and_leaves_nothing() {
     let (cluster, folder) = (Cluster::of(1), tempfile::tempdir().expect("a folder"));
     let real = &cluster.peers[0];
     let mut command = selftest(folder.path(), &["--quick", "--enc", "json"]);
-    // Peers that took these over would join the real cluster.
+    // If the self-test's peers inherited these variables, they would join the real cluster.
     command.env("IPFS_CLUSTER_PATH", real.path()).env("CLUSTER_BOOTSTRAP", real.address());
     command.env("CLUSTER_SECRET", real.config()["cluster"]["secret"].as_str().expect("a secret"));
     let text = ok(command.output().expect("it runs"));

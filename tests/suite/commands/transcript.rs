@@ -1,8 +1,10 @@
-//! What scripts see of earlier releases, replayed against this build: `tests/golden/transcript-RELEASE.txt`.
+//! Checks that scripts written for earlier releases still work, by replaying
+//! `tests/golden/transcript-RELEASE.txt` against this build.
 //!
-//! Each `$` line is a shell command for a cluster of one board, followed by its standard output and, unless it is 0, its exit
-//! code. This build must give the same exit code, every recorded line in its order, and every recorded JSON field. It may
-//! add lines, fields and audit records. `…` stands for a word or a value that differs from run to run.
+//! Each `$` line is a shell command for a cluster of one board, followed by its standard output and, unless
+//! it is 0, its exit code. This build must give the same exit code, every recorded line in order, and every
+//! recorded JSON field. It may add lines, fields and audit records. `…` stands for a word or value that
+//! differs from run to run.
 //!
 //! To record one for a new release, copy the latest to its name, add commands, and run:
 //!
@@ -18,11 +20,12 @@ use std::process::Stdio;
 use support::cluster::{under_test, Cluster};
 
 const ANY: &str = "…";
-/// Fields that depend on the machine or the moment although two recordings may agree on them, and sentences for people.
+/// Fields to mask: messages for people, and values that depend on the machine or the time even if two
+/// recordings happen to agree on them.
 const VOLATILE: [&str; 8] =
     ["attention", "commit", "complete", "limit", "message", "used", "value", "weight"];
 
-/// One command and what it did.
+/// One command and its result.
 #[derive(Debug, Default)]
 struct Step {
     command: String,
@@ -79,7 +82,7 @@ fn play(script: &[Step]) -> Vec<Step> {
     script.iter().map(run).collect()
 }
 
-/// Errors are worded for people, so of them only the exit code and the shape of the JSON count.
+/// Error messages are meant for people, so only an error's exit code and JSON shape are compared.
 fn normalise(command: &str, printed: &str, code: i32) -> Vec<String> {
     if is_json(command) {
         let values = serde_json::Deserializer::from_str(printed).into_iter();
@@ -101,7 +104,7 @@ fn normalise(command: &str, printed: &str, code: i32) -> Vec<String> {
     printed.lines().map(words).filter(|line| !line.is_empty()).collect()
 }
 
-/// A date, a time of day, or both; not the zero time that means "never".
+/// Whether a word is a date, a time of day, or both. The zero time, which means "never", does not count.
 fn is_time(word: &str) -> bool {
     let shape: String = word.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
     (shape.starts_with("0000-00-00") || shape.starts_with("00:00")) && !word.starts_with("0001-")
@@ -139,7 +142,7 @@ fn has_fields(recorded: &Value, found: &Value) -> bool {
     }
 }
 
-/// The audit log may record more kinds of changes.
+/// Whether the recorded audit records appear in order. This build may log additional kinds of changes.
 fn has_records(recorded: &Value, found: &Value) -> bool {
     let mut rest = found.as_array().into_iter().flatten();
     recorded.as_array().expect("records").iter().all(|record| rest.any(|found| has_fields(record, found)))
@@ -177,7 +180,7 @@ fn common_fields(one: &mut Value, other: &Value) {
     }
 }
 
-/// A line, with [`ANY`] where two runs differ.
+/// Merges a line from two runs, with [`ANY`] where they differ.
 fn common(command: &str, one: &str, other: &str) -> String {
     if is_json(command) {
         let mut value = json_of(one);

@@ -1,12 +1,12 @@
-//! docs/operations/troubleshooting.md quotes what the program says: every quoted sentence must stand in the source, so that who
-//! searches the page for a line of the log finds it, and nobody changes a sentence without changing the page.
+//! Every message quoted in docs/operations/troubleshooting.md must occur in the source, so that users can
+//! search the page for a log line, and a message cannot change without the page.
 
 use std::path::Path;
 
-/// Fragments shorter than this are words, not sentences: they prove nothing.
+/// Shorter fragments would match by accident, and prove nothing.
 const SENTENCE: usize = 12;
 
-/// All of src/ as one text, with the line breaks inside of string literals taken out.
+/// All of src/ as one string, with line continuations in string literals joined.
 fn source() -> String {
     fn read(folder: &Path, all: &mut String) {
         let mut entries: Vec<_> =
@@ -41,7 +41,7 @@ fn source() -> String {
     joined.replace("\\\"", "\"")
 }
 
-/// The sentences of the page: what stands in code style in the first column of its tables.
+/// The messages that the page quotes: the code spans in the first column of its tables.
 fn quoted(page: &str) -> Vec<String> {
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     rows.filter_map(|row| row.split('`').nth(1).map(str::to_owned)).collect()

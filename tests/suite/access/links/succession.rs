@@ -14,7 +14,7 @@ fn versions(peer: &Peer, path: &str) -> usize {
     peer.json("GET", &format!("/versions/{path}")).as_array().expect("versions").len()
 }
 
-/// Takes a step on the drive: `PUT path`, `DELETE path` or `from to`.
+/// Performs one step on the drive: `PUT path`, `DELETE path`, or `from to` for a move.
 fn act(login: &Login, peer: &Peer, step: &str) {
     let answer = match step.split_once(' ').expect("two words") {
         ("PUT", _) => login.dav(peer, step, &[], "new"),
@@ -24,7 +24,7 @@ fn act(login: &Login, peer: &Peer, step: &str) {
     assert!(answer.status < 300, "{step}: {}", answer.text());
 }
 
-/// Makes `diary` out of `letter (2)`, which must then lead neither to `letter` nor from it.
+/// Renames `letter (2)` to `diary`, and checks that it shares neither links nor versions with `letter`.
 fn check_apart(peer: &Peer, letters: usize) {
     peer.does(&["mv", "letter (2)", "diary"]);
     let [letter, diary] = ["letter", "diary"].map(|path| share(peer, path));
@@ -54,7 +54,7 @@ fn a_restored_version_is_another_file() {
     check_apart(peer, 2);
 }
 
-/// Makes `letter` and `letter (2)`, which share a line.
+/// Creates `letter` and `letter (2)` with the same `line`, the id that a file's versions share.
 fn make_copies(cluster: &Cluster) -> &Peer {
     let peer = &cluster.peers[0];
     let backup = cluster.path("backup").display().to_string();

@@ -1,4 +1,4 @@
-//! A rewind shows nobody what a folder had while it was out of their sight.
+//! A rewind does not reveal what a folder contained while the user had no access to it.
 
 use super::{fill, member, now, removed};
 use crate::support::logins::{opened, Login};
