@@ -1,4 +1,4 @@
-//! What the other tests rely on: that each is compiled, and is not disturbed by an election or by other tests.
+//! Checks the harness: every test file is compiled, and tests are not disturbed by elections or each other.
 
 use crate::support::cluster::{free_port, ok, Cluster, PATIENCE};
 use crate::support::files::becomes;
@@ -61,7 +61,8 @@ fn an_unplugged_disk_is_released_by_other_mount_namespaces() {
 #[test]
 fn a_port_belongs_to_one_test_at_a_time() {
     let ours = free_port();
-    // More threads than there are groups of ports: what one has reserved is free again after its end, and not before.
+    // Use more threads than there are port groups, to check that a group is released when its thread ends,
+    // and not before.
     for _ in 0..1_100 {
         let other = std::thread::spawn(free_port).join().expect("a port");
         assert_ne!(other, ours);

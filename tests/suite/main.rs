@@ -1,5 +1,6 @@
-//! Everything that runs side by side, in one program: compiled once, and what waits does not keep the rest from working.
-//! `cargo test --test suite pins::names::` runs one file; `tests/README.md` says what is in each folder.
+//! All tests that can run in parallel, in one program, so that it is compiled once and waiting tests do not
+//! hold up the rest. `cargo test --test suite pins::names::` runs one file; `tests/README.md` describes each
+//! folder.
 
 #[path = "../cli_support/mod.rs"]
 mod cli_support;

@@ -1,4 +1,4 @@
-//! A card's backup disk, and what the card says before it erases a disk.
+//! A card's backup disk, and the warning that the card shows before it erases a disk.
 
 use crate::support::card::{shows, Card, UsbDisk, PASSWORD, USER};
 use crate::support::cluster::PATIENCE;
@@ -26,7 +26,7 @@ fn assert_refused(machine: &Value, why: &str) {
     assert!(machine["job"]["state"] == "failed" && machine["job"].to_string().contains(why), "{machine}");
 }
 
-/// With a backup that somebody else owns, and a file of theirs.
+/// A disk with a backup and an unrelated file, both owned by another user.
 fn written_by_hand(card: &Card) -> UsbDisk {
     card.sh("echo sea >/tmp/sea; pinfold add /tmp/sea --wait; pinfold backup --content /saved")
         .expect("saved");
@@ -64,7 +64,7 @@ fn the_backup_disk_comes_back_after_replugging_and_a_restart() {
     let id = card.plug(&disk);
     await_state(&card, "mounted");
 
-    // Pulled out without a release, and replaced by a disk with the same label.
+    // Unplug the disk without releasing it, and replace it with one that has the same label.
     card.unplug(id);
     let other = UsbDisk::blank();
     other.sh("mkfs.ext4 -q -L pinfold-backup $DISK");
@@ -92,7 +92,7 @@ fn the_backup_disk_comes_back_after_replugging_and_a_restart() {
 fn a_disk_with_backups_is_only_read_once_and_not_erased_unknowingly() {
     let Some(card) = Card::set_up() else { return };
     let disk = written_by_hand(&card);
-    // As after a power cut: an ordinary read-only mount would write to it.
+    // Mark the journal as dirty, as after a power cut. An ordinary read-only mount would write to it.
     disk.sh("debugfs -w -R 'feature needs_recovery' $DISK");
     let (_, written) = disk.traffic();
     let id = card.plug(&disk);

@@ -12,7 +12,7 @@ const DIARY: &str = "/files/diary";
 const TEXT: &str = "the only copy";
 const STRANGER: &str = "eve";
 
-/// The disk that is left of a cluster with a diary, on which a script has made backups in /saved.
+/// The backup disk of a lost cluster that held a diary. `script` must write the backups to `/saved`.
 fn left_of_a_cluster(script: &str) -> Option<UsbDisk> {
     let lost = Card::set_up()?;
     lost.sh(&format!("cd /tmp; echo {TEXT} >diary; pinfold add diary --wait; {script}")).expect("saved");
@@ -26,7 +26,7 @@ fn backups(card: &Card) -> Value {
     card.await_welcome("/backups", |choices| choices["backups"][0].is_object())["backups"].take()
 }
 
-/// Begins a restore that gets no further than to its last step, the opening of the page.
+/// Starts a restore that hangs before its last step, which opens the page.
 fn restore_without_opening(card: &Card, form: &Value) {
     card.sh("cp /usr/lib/pinfold-card/with-disk /tmp/with-disk; mkfifo /tmp/never
         echo '[ $purpose = look ] || { touch /tmp/restored; cat /tmp/never; }' >>/tmp/with-disk
@@ -175,7 +175,7 @@ fn of_a_damaged_backup_the_rest_comes_back_and_an_admin_reads_what_is_missing() 
 fn what_needs_more_room_or_more_boards_does_not_keep_the_accounts_from_coming_back() {
     let script = format!("head -c 100M /dev/urandom >film; echo twice >twice; pinfold add film --wait; pinfold add twice --rmin 1 --rmax 2 --wait; {BACK_UP}");
     let Some(disk) = left_of_a_cluster(&script) else { return };
-    // As a cluster of two would have saved it.
+    // Edit the backup to look like that of a two-board cluster.
     disk.change(&format!(
         r#"(cd {FOLDER}; sum() {{ sha256sum <pinset-000001.ndjson | cut -c -64; }}; before=$(sum)
         sed -i '/"replication_factor_max":2/s/"replication_factor_min":1/"replication_factor_min":2/' pinset-000001.ndjson

@@ -1,4 +1,5 @@
-//! A change costs what changed, and an idle content disk is left alone. `benches/reference_board.py` measures the same at real sizes.
+//! The disk work for a change is proportional to its size, and an idle content disk is not touched.
+//! `benches/reference_board.py` measures the same at realistic sizes.
 
 use crate::support::cluster::{cid_of, is_root, Cluster, Peer, SECRET};
 use crate::support::files::becomes;
@@ -8,7 +9,7 @@ use serde_json::json;
 const PHOTO: usize = 1_000_000;
 const PHOTOS: usize = 8;
 
-/// No two chunks are alike.
+/// A fake photo in which no two chunks are alike.
 fn photo(number: usize) -> Vec<u8> {
     (0..PHOTO / 1_000).map(|row| format!("{number:4}{row:6}").repeat(100)).collect::<String>().into_bytes()
 }
@@ -21,7 +22,7 @@ fn local_photos(cluster: &Cluster) -> String {
     folder
 }
 
-/// What a peer has read with system calls, whether or not it was cached.
+/// The bytes that a peer has read through system calls, including cache hits.
 fn bytes_read(peer: &Peer) -> usize {
     let counts = std::fs::read_to_string(format!("/proc/{}/io", peer.pid())).expect("the counts");
     counts.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok()).expect("rchar")
@@ -35,7 +36,7 @@ fn can_count() -> bool {
     can
 }
 
-/// Peers also read a little from `/proc`, every second.
+/// Allows reads smaller than a photo, because peers read a little from `/proc` every second.
 #[track_caller]
 fn assert_reads_no_photo(peers: &[Peer], action: impl FnOnce()) {
     let before = Vec::from_iter(peers.iter().map(bytes_read));
@@ -137,11 +138,11 @@ fn polling_and_retrying_write_nothing_to_the_content_disk() {
     let peer = &mut cluster.peers[0];
     let cid = peer.put("file", "content");
     peer.wait_status(&cid, "pinned", 1);
-    // The store has nothing left to write after that.
+    // After this, the store has nothing left to write.
     peer.restart_past_first_comparison();
     let modified = || {
         Vec::from_iter(damage::files_below(&peer.folder.join("ipfs")).into_iter().map(|path| {
-            // Only the first write to a clean page of a mapped file changes its time.
+            // Flush first: a mapped file's modification time changes only on the first write to a clean page.
             std::fs::File::open(&path).and_then(|file| file.sync_all()).expect("flushed");
             (path.metadata().and_then(|meta| meta.modified()).expect("a time"), path)
         }))

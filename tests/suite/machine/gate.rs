@@ -1,4 +1,4 @@
-//! What the gate retries: `.ci/retry` runs a test of this program that fails on its first attempt only.
+//! Which failures the CI gate retries. `.ci/retry` runs a test of this program that fails on demand.
 
 use crate::support;
 
@@ -24,7 +24,7 @@ fn panicked_peer(folder: &Path) -> Peer {
     peer
 }
 
-/// Takes the next line of the file `$PINFOLD_TEST_FAILURES`, and fails that way.
+/// Fails in the way named by the next line of the file `$PINFOLD_TEST_FAILURES`, and consumes that line.
 #[test]
 #[ignore = "runs in a child"]
 fn fails_as_told() {
@@ -60,7 +60,7 @@ fn fails_as_told() {
     }
 }
 
-/// Runs `.ci/retry` on a shell script in `folder`. Returns whether it passed, and the retries that it has listed.
+/// Runs `.ci/retry` on a shell script in `folder`. Returns whether it passed, and the retries it listed.
 fn retry(folder: &Path, args: &[&str], script: &str) -> (bool, String) {
     write_script(&folder.join("tests"), &format!("#!/bin/sh\n{script}\n"));
     let retries = folder.join("retries");
@@ -76,8 +76,8 @@ fn retry(folder: &Path, args: &[&str], script: &str) -> (bool, String) {
     (output.status.success(), std::fs::read_to_string(retries).unwrap_or_default())
 }
 
-/// The same for the test above under a stand-in for cargo, with one failure for each attempt. `more` is what cargo says
-/// of other targets.
+/// Like `retry`, but runs `fails_as_told` under a fake cargo, with one failure per attempt. `more` is cargo's
+/// output for other targets.
 fn retry_by_name(failures: &[&str], more: &str) -> (bool, String) {
     let folder = tempfile::tempdir().expect("a folder");
     let plan: String = failures.iter().map(|failure| format!("{failure}\n")).collect();

@@ -1,5 +1,5 @@
-//! From the start to the end of a peer: under systemd, with signals at any moment, with streams that nobody reads,
-//! killed and killed again while it makes its folder.
+//! A peer's start-up and shutdown: under systemd, with signals at any moment, with unread output streams, and
+//! when it is killed while creating its folder.
 
 use crate::support;
 
@@ -17,7 +17,7 @@ fn one(tmp: &tempfile::TempDir) -> Peer {
     Peer::init(tmp.path().join("p"), "p", SECRET)
 }
 
-/// The end of systemd's side of sd_notify.
+/// systemd's end of the `sd_notify` socket.
 struct Systemd(UnixDatagram);
 
 impl Systemd {
@@ -26,7 +26,7 @@ impl Systemd {
         Systemd(socket)
     }
 
-    /// Every message up to the first that has this line.
+    /// Returns all messages up to the first that contains this line.
     fn until(&self, line: &str) -> Vec<String> {
         let (mut messages, mut buffer) = (Vec::new(), [0; 4096]);
         loop {
@@ -66,7 +66,7 @@ fn systemd_hears_ready_the_watchdog_and_stopping() {
     let ready = messages.last().expect("a message");
     assert!(ready.lines().any(|l| l.starts_with("STATUS=ready")), "{ready:?}");
     assert!(!messages.iter().any(|m| m.contains("STOPPING")), "{messages:?}");
-    // Ready means ready: whoever systemd starts next finds an API that answers.
+    // After READY=1 the API must answer, because systemd then starts dependent units.
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     let fed = Instant::now();
     systemd.drain();
@@ -92,7 +92,7 @@ fn a_watchdog_for_another_process_is_not_fed_and_an_abstract_socket_is_heard() {
         c.env("NOTIFY_SOCKET", format!("@{name}")).env("WATCHDOG_USEC", "100000").env("WATCHDOG_PID", "1");
     });
     systemd.until("READY=1");
-    // Enough time for several feedings, measured by its own work.
+    // Keep the peer busy for several watchdog intervals.
     let until = Instant::now() + Duration::from_millis(500);
     let mut n = 0;
     while Instant::now() < until {
@@ -103,7 +103,7 @@ fn a_watchdog_for_another_process_is_not_fed_and_an_abstract_socket_is_heard() {
     let messages = systemd.until("STOPPING=1");
     assert!(!messages.iter().any(|m| m.contains("WATCHDOG")), "{messages:?}");
     peer.wait_end();
-    // Nobody listens there: no reason not to run.
+    // A missing notification socket does not prevent start-up.
     drop(systemd);
     peer.spawn_with(&["daemon"], |c| {
         c.env("NOTIFY_SOCKET", "/nonexistent/socket").env("WATCHDOG_USEC", "garbage");
@@ -140,7 +140,7 @@ fn the_ready_lines_name_the_other_peers() {
     let mut cluster = Cluster::of(2);
     cluster.peers[1].stop();
     cluster.peers[1].start(&["daemon"]);
-    // The last of the ready lines.
+    // Wait for the last line of the start-up summary.
     becomes(true, || cluster.peers[1].log().contains("  next    "));
     let log = cluster.peers[1].log();
     let list = log.split("Cluster Peers").nth(1).expect("a list of peers");
@@ -150,7 +150,7 @@ fn the_ready_lines_name_the_other_peers() {
 
 #[test]
 fn a_joiner_is_a_candidate_at_once() {
-    // The next round of measuring is minutes away: what is not told at the joining is not known in time.
+    // The next metrics are minutes away, so the pin succeeds only if they were sent on joining.
     let cluster = Cluster::with(2, |_, config| config["informer"]["disk"]["metric_ttl"] = "10m".into());
     let cid = cid_of(1);
     let pin = cluster.peers[0].json("POST", &format!("/pins/{cid}?replication-min=2&replication-max=2"));
@@ -162,7 +162,7 @@ fn a_second_signal_warns_and_a_third_ends_the_process() {
     let mut cluster = Cluster::with(2, |_, config| config["cluster"]["leave_on_shutdown"] = true.into());
     let cid = cid_of(1);
     cluster.peers[0].json("POST", &format!("/pins/{cid}"));
-    // It wants to leave, and the other half of the cluster does not answer: a stop that takes its time.
+    // The peer tries to leave while the only other member is suspended, which makes its shutdown slow.
     cluster.peers[1].signal("STOP");
     let expect = |peer: &Peer, word: &str| {
         wait_for(word, PATIENCE, || {
@@ -183,7 +183,7 @@ fn a_second_signal_warns_and_a_third_ends_the_process() {
     let (status, _) = cluster.peers[0].wait_end();
     assert_eq!(status.code(), Some(1), "{}", cluster.peers[0].log());
     assert!(cluster.peers[0].log().contains("third signal"));
-    // It did not leave, and nothing is lost.
+    // The peer is still a member, and has lost nothing.
     cluster.peers[1].signal("CONT");
     cluster.peers[0].start(&["daemon"]);
     cluster.peers[0].wait_members(2);
@@ -214,7 +214,7 @@ fn a_signal_while_it_waits_to_be_let_in_is_a_clean_stop() {
     peer.start(&["daemon"]);
 }
 
-/// `up` on ports of its own: two that look for free ones at the same moment may find the same.
+/// Runs `up` on reserved ports, because two peers that search for free ports at once may pick the same.
 struct Up([String; 4]);
 
 impl Up {
@@ -235,10 +235,10 @@ impl Up {
     }
 }
 
-/// What `up` makes, in about this order: the moments at which it is interrupted.
+/// The paths that `up` creates, roughly in order. It is interrupted after each one.
 const STAGES: [&str; 7] = ["", "cluster.lock", "service.json", "identity.json", "raft", "raft/log", "ipfs"];
 
-/// Starts `up` in a fresh folder, interrupts it as soon as this is there, and starts it again.
+/// Starts `up` in a new folder, interrupts it as soon as the path `stage` exists, and starts it again.
 fn interrupt_at(stage: &str, signal: &str) {
     let tmp = tempfile::tempdir().expect("folder");
     let (mut peer, up) = (Peer::fresh(tmp.path().join("p")), Up::new());
@@ -249,7 +249,7 @@ fn interrupt_at(stage: &str, signal: &str) {
     let (status, _) = peer.wait_end();
     let log = peer.log();
     assert!(!log.contains("panic"), "{log}");
-    // Before it catches signals, TERM is the system's own end.
+    // Until the signal handlers are installed, TERM kills the process.
     let expected = if signal == "KILL" { 9 } else { 15 };
     assert!(status.success() || status.signal() == Some(expected), "{signal} at {stage}: {status}\n{log}");
     let identity = std::fs::read(peer.folder.join("identity.json")).ok();
@@ -273,7 +273,7 @@ fn a_lost_configuration_is_made_anew_only_where_there_is_no_data() {
     peer.stop();
     let service = peer.folder.join("service.json");
     std::fs::remove_file(&service).expect("removed");
-    // Another secret under the old data would be a peer that nobody knows.
+    // A regenerated configuration would have a new secret, which would cut the peer off from its cluster.
     for command in ["up", "daemon"] {
         match command {
             "up" => up.spawn(&mut peer),
@@ -283,7 +283,7 @@ fn a_lost_configuration_is_made_anew_only_where_there_is_no_data() {
         assert_eq!(status.code(), Some(4), "{}", peer.log());
         assert!(peer.log().contains("service.json") && !service.exists(), "{}", peer.log());
     }
-    // With an identity alone, as after a first start that was cut off, it goes on with that.
+    // If only the identity exists, as after an interrupted first start, `up` reuses it.
     std::fs::remove_dir_all(peer.folder.join("raft")).expect("removed");
     up.spawn(&mut peer);
     peer.wait_ready();
@@ -308,7 +308,7 @@ fn a_first_start_that_is_told_to_stop_at_any_moment_is_finished_by_the_next() {
 fn output_that_nobody_reads_ends_nothing() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);
-    // The reader of the first line has gone, as `pinfold daemon | head -1` does.
+    // The output pipe has no reader, as after `pinfold daemon | head -1`.
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let again = writer.try_clone().expect("a pipe");
@@ -319,11 +319,11 @@ fn output_that_nobody_reads_ends_nothing() {
         Ok((200, _)) => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    // It answers before it announces itself; a pin says that it is past that.
+    // The API answers before the peer prints its summary; a successful pin shows that it got past that.
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     let (status, _) = peer.stop();
     assert!(status.success(), "{status}");
-    // A full disk behind the output, a closed output.
+    // The output goes to a full disk.
     let full = || Stdio::from(std::fs::File::options().write(true).open("/dev/full").expect("/dev/full"));
     peer.spawn_with(&["daemon"], |c| {
         c.stdout(full()).stderr(full());
@@ -334,7 +334,7 @@ fn output_that_nobody_reads_ends_nothing() {
     });
     let (status, _) = peer.stop();
     assert!(status.success(), "{status}");
-    // What a first start tells, too.
+    // The same for the messages of a first start.
     let mut fresh = Peer::fresh(tmp.path().join("fresh"));
     fresh.spawn_with(&["up"], |c| {
         Up::new().set_ports(c);

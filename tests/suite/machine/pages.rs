@@ -1,8 +1,8 @@
-//! Databases made with memory pages of 16 KiB, as on a Raspberry Pi 5, under a kernel with pages of 4 KiB, and the other
-//! way round: a card or a disk may go from one board to the other and back.
+//! Databases created with 16 KiB memory pages, as on a Raspberry Pi 5, must work with 4 KiB pages and vice
+//! versa, because a card or disk may move between boards.
 //!
-//! The page size of this machine's kernel cannot be changed, but LMDB asks for it once, when it makes a file: a preloaded
-//! library answers. What follows is LMDB's own work with real pages of that size.
+//! The test cannot change the kernel's page size. However, LMDB queries it only once, when it creates a file,
+//! so a preloaded library can fake the answer. LMDB then really uses pages of that size.
 
 use crate::support;
 
@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use support::cluster::{ok, Peer, SECRET};
 
-/// Where the meta page of a 64-bit LMDB file tells the page size: behind page header, magic, version, address and size.
+/// The offset of the page size in a 64-bit LMDB file: after the page header, magic, version, address and map
+/// size.
 const PAGE_SIZE_AT: usize = 16 + 8 + 8 + 8;
 
-/// The library; `None`, having said so, where there is no C compiler, or none for this kind of executable.
+/// Builds the preload library. Reports a skip and returns `None` if there is no C compiler for this target.
 fn sixteen(folder: &Path) -> Option<PathBuf> {
     let library = folder.join("sixteen.so");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pages/sixteen.c");
@@ -54,14 +55,14 @@ fn page_sizes(peer: &Peer) -> Vec<u32> {
     files.iter().map(size).collect()
 }
 
-/// A CID that has its content in itself, so that pinning it is done at once.
+/// An identity CID, which contains its content and is therefore pinned at once.
 fn inline(n: usize) -> String {
     let content = format!("{n:08}");
     let bytes = [&[1, 0x55, 0, content.len() as u8], content.as_bytes()].concat();
     format!("b{}", data_encoding::BASE32_NOPAD.encode(&bytes).to_lowercase())
 }
 
-/// A peer, and the library for its life under large pages.
+/// A peer, and the library that makes it use 16 KiB pages.
 struct Board {
     peer: Peer,
     library: PathBuf,
@@ -75,7 +76,7 @@ impl Board {
         Some(Board { peer: Peer::init(tmp.path().join("p"), "p", SECRET), library, _tmp: tmp })
     }
 
-    /// Runs under pages of this many KiB: looks at what earlier lives have left, and adds to it.
+    /// Runs the peer with this page size, verifies the content of earlier runs, and adds more.
     fn live(&mut self, kibibytes: u32, contents: &mut Vec<(String, String)>) {
         let library = self.library.clone();
         self.peer.spawn_with(&["daemon"], |command| {

@@ -1,7 +1,7 @@
-//! Three peers of an older release, upgraded one after the other while somebody writes: from the first release, from the
-//! last one without users and files, and from the one before this.
+//! Upgrades three peers one at a time under a write load, starting from the first release, from the last one
+//! without users and files, and from the previous one.
 //!
-//! `tests/old_build.sh` builds them from this repository's history. Without them the tests are skipped.
+//! `tests/old_build.sh` builds those releases from the Git history. Without them, the tests are skipped.
 
 use crate::support;
 
@@ -16,16 +16,16 @@ use support::cluster::{cid_of, ok, under_test, Peer, PATIENCE, SECRET};
 use support::files::becomes;
 use support::{older_build, wait_for};
 
-/// The longest that writing may be impossible while peers come and go: an election, and a machine that compiles.
+/// The longest allowed write outage during the upgrade: one election, on a machine that is also compiling.
 const ELECTION: Duration = Duration::from_secs(10);
 
-/// A release that the cluster comes from.
+/// A release to upgrade from.
 struct Old {
     release: &'static str,
     program: PathBuf,
     /// The cluster version that it speaks.
     speaks: u16,
-    /// Its data has to be brought to another format first.
+    /// Whether its data must be converted to a newer format first.
     older_data: bool,
 }
 
@@ -74,13 +74,13 @@ fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// Content that is in its own name: it is pinned wherever it is asked for, at once.
+/// An identity CID, which contains its content and is therefore pinned at once on any peer.
 fn inline(n: u64) -> String {
     let hash = multihash::Multihash::wrap(0x00, format!("inline {n}").as_bytes()).expect("a short text");
     cid::Cid::new_v1(0x55, hash).to_string()
 }
 
-/// Somebody who pins without a pause, at whichever peer answers.
+/// A client that pins continuously, on whichever peer answers.
 struct Writer {
     stop: Arc<AtomicBool>,
     done: Arc<Mutex<Vec<String>>>,
@@ -110,7 +110,7 @@ impl Writer {
                         number += 1;
                         std::thread::sleep(Duration::from_millis(5));
                     }
-                    // Not acknowledged: it may or may not be there. Somebody else is asked.
+                    // The pin was not acknowledged, so it may or may not exist. Try the next peer.
                     _ => {
                         at += 1;
                         std::thread::sleep(Duration::from_millis(20));
@@ -126,7 +126,7 @@ impl Writer {
         self.done.lock().expect("list").len()
     }
 
-    /// What was acknowledged, sorted, and the longest time without an acknowledgement.
+    /// Stops the writer. Returns the acknowledged pins, sorted, and the longest gap between two of them.
     fn end(self) -> (Vec<String>, Duration) {
         self.stop.store(true, Ordering::Relaxed);
         let longest = self.thread.join().expect("writer");
@@ -136,7 +136,7 @@ impl Writer {
     }
 }
 
-/// Waits until the cluster speaks this build's version everywhere, and every member has told what it runs.
+/// Waits until all peers speak this build's cluster version, and every member has reported its release.
 fn wait_raised(peers: &[Peer]) {
     for peer in peers {
         wait_for("this build's cluster version, and everybody's version in it", PATIENCE, || {
@@ -149,7 +149,7 @@ fn wait_raised(peers: &[Peer]) {
     }
 }
 
-/// Whether one peer says that it is connected to another.
+/// Whether `peer` reports a connection to `other`.
 fn sees(peer: &Peer, other: &Peer) -> bool {
     let (health, id) = (peer.consensus(), other.id());
     health["members"]
@@ -159,7 +159,7 @@ fn sees(peer: &Peer, other: &Peer) -> bool {
         .any(|m| m["peer"] == id.as_str() && m["connected"] == true)
 }
 
-/// Asks everything that one peer asks another, at this peer: builds that differ must understand each other.
+/// Triggers every kind of peer-to-peer call from this peer, to check that different builds interoperate.
 fn every_call(peer: &Peer, peers: usize, known: &str, file: &Path) {
     let ids = peer.lines("/peers");
     assert_eq!(ids.len(), peers);
@@ -257,7 +257,7 @@ fn upgrade_one_by_one(old: &Old) {
     }
     let known = inline(1_000_000);
     peers[0].json("POST", &format!("/pins/{known}?name=known"));
-    // Content that one peer alone holds, to be moved when the cluster can.
+    // Content with a single holder, to be drained once the cluster version allows it.
     let (file, holder) = (tmp.path().join("single"), peers[2].id());
     std::fs::write(&file, "held by one").expect("file");
     let single = ["add", "-Q", "--rmin", "1", "--rmax", "1", "--allocations", &holder];
@@ -269,7 +269,7 @@ fn upgrade_one_by_one(old: &Old) {
         let leader = peers[0].consensus()["leader"].clone();
         peers.iter().position(|p| leader == p.id().as_str()).ok_or_else(|| leader.to_string())
     });
-    // The leader last, as the guide says; it hands over when it stops, so that any order would do.
+    // The leader goes last, as the guide advises. Any order would work, since it hands over when it stops.
     let order: Vec<usize> = (0..3).filter(|n| *n != leader).chain([leader]).collect();
     for (turn, &n) in order.iter().enumerate() {
         let before = writer.count();
@@ -291,11 +291,11 @@ fn upgrade_one_by_one(old: &Old) {
             (writer.count() > before + 20).then_some(()).ok_or_else(String::new)
         });
         if turn < 2 {
-            // A peer is ready as soon as it has found the leader.
+            // A peer is ready as soon as it finds the leader, so wait for its other connections.
             for other in [(n + 1) % 3, (n + 2) % 3] {
                 becomes(true, || sees(&peers[n], &peers[other]) && sees(&peers[other], &peers[n]));
             }
-            // Whoever is old and whoever is new, each asks each.
+            // Have every peer, old or new, call every other.
             for (n, peer) in peers.iter().enumerate() {
                 let file = tmp.path().join(format!("file-{turn}-{n}"));
                 std::fs::write(&file, format!("file {n} of turn {turn}")).expect("file");
@@ -305,7 +305,7 @@ fn upgrade_one_by_one(old: &Old) {
             if old.speaks < REALLOCATE {
                 let early = peers[n].ctl(&["drain", &holder]);
                 assert!(!early.status.success(), "{}", output_text(&early));
-                // Refused by the version, or by an old peer that has to take part.
+                // The refusal comes from the version check, or from an old peer that is involved.
                 let told = ["still speaks version 1", "runs another version of pinfold"];
                 assert!(
                     told.iter().any(|words| output_text(&early).contains(words)),
@@ -316,7 +316,7 @@ fn upgrade_one_by_one(old: &Old) {
         }
     }
     wait_raised(&peers);
-    // What the first release could not do works now.
+    // Draining, which the first release lacks, works now.
     ok(peers[0].ctl(&["drain", &holder]));
     let pin = peers[1].json("GET", &format!("/allocations/{single}?consistency=strong"));
     let now = pin["allocations"].as_array().cloned().unwrap_or_default();
@@ -345,13 +345,13 @@ fn upgrade_one_by_one(old: &Old) {
             assert!(at != other_at || digest == other, "{digests:?}");
         }
     }
-    // Last, so that a retry cannot hide a lost write.
+    // This timing check comes last, so that a retry cannot hide a lost write.
     testkit::assert_in_time!(longest < ELECTION, "nobody could write for {longest:?}");
 }
 
-/// Brings the data of a stopped peer to this build's format. `next`, which runs, has to wait meanwhile.
+/// Converts a stopped peer's data to this build's format. The running peer `next` must wait its turn.
 fn upgrade_data(old: &Old, peer: &Peer, next: Option<&Peer>) {
-    // Without both there is no majority.
+    // Stopping `next` as well would lose the majority.
     if let Some(next) = next {
         becomes(false, || sees(next, peer));
         let early = next.ctl(&["state", "upgrade", "--turn", "1s"]);
@@ -359,14 +359,14 @@ fn upgrade_data(old: &Old, peer: &Peer, next: Option<&Peer>) {
         let name = peer.folder.file_name().and_then(|name| name.to_str()).expect("UTF-8");
         assert!(output_text(&early).contains(&format!("not here: {name}")), "{}", output_text(&early));
     }
-    // The new build refuses the old data with the command, and the command works.
+    // The new build refuses the old data and suggests a command, which works.
     let refused = peer.ctl(&["daemon"]);
     assert_eq!(refused.status.code(), Some(13), "{}", output_text(&refused));
     let command = format!("`pinfold -c {} state upgrade`", peer.path());
     assert!(output_text(&refused).contains(&command), "{}", output_text(&refused));
     let done = ok(peer.ctl(&["state", "upgrade", "--yes"]));
     assert!(done.contains("from data format 1 to 2"), "{done}");
-    // There is no way back, and the old build says so instead of trying.
+    // The old build refuses the converted data with a clear message.
     let back = by(&old.program, peer, &["daemon"]);
     assert!(
         !back.status.success() && output_text(&back).contains("written by a newer pinfold"),
@@ -375,7 +375,7 @@ fn upgrade_data(old: &Old, peer: &Peer, next: Option<&Peer>) {
     );
 }
 
-/// A cluster that has been raised lets no old peer in, and both sides say why.
+/// Once its version has been raised, a cluster refuses old peers, and both sides say why.
 fn refuse_late(old: &Old, folder: &Path, member: &Peer) {
     let mut late = old.init(folder, "late");
     late.spawn_as(&old.program, &["daemon", "--bootstrap", &member.address()]);
@@ -438,7 +438,8 @@ fn mix(old: &Old) {
     for cid in &many {
         peers[0].json("POST", &format!("/pins/{cid}?name=x&meta-a=b&expire-in=1000h"));
     }
-    // A new peer gets an old one's snapshot, an old peer that of whoever leads, asked through the new one.
+    // A new peer joins from an old peer's snapshot. An old peer then joins through the new one, and gets the
+    // leader's snapshot.
     let (first, second) = (peers[0].address(), peers[1].address());
     peers[1].start(&["daemon", "--bootstrap", &first]);
     peers[2].start_as(&old.program, &["daemon", "--bootstrap", &second]);
@@ -454,7 +455,7 @@ fn mix(old: &Old) {
             _ => Value::Null,
         };
     }
-    // The new one leads too: what it puts into the log, the old ones must understand.
+    // Restart each peer so that the new one can lead too: the old ones must understand its log entries.
     for n in [2, 0, 1] {
         let (status, _) = peers[n].stop();
         assert!(status.success(), "{}", peers[n].log());
@@ -478,7 +479,7 @@ fn mix(old: &Old) {
     }
     let digests: Vec<_> = peers.iter().map(digest).collect();
     assert!(digests.iter().all(|(_, _, version)| *version == old.speaks), "{digests:?}");
-    // All together now, each from where it was killed.
+    // Start all peers as this build at once, each from the state in which it was killed.
     for peer in &mut peers {
         peer.spawn(&["daemon"]);
     }
@@ -486,7 +487,8 @@ fn mix(old: &Old) {
         peer.wait_ready();
     }
     wait_raised(&peers);
-    // The leader converts named pins and checks claims in the background, and a peer that stops first would miss that.
+    // The leader converts named pins and checks claims in the background. Wait for that, or a peer that stops
+    // first would miss those changes.
     if old.speaks < FILES {
         becomes(true, || peers.iter().any(|peer| peer.log().contains("named pins are now in the file tree")));
     }
@@ -504,6 +506,6 @@ fn mix(old: &Old) {
         peer.stop();
     }
     let digests: Vec<_> = peers.iter().map(digest).collect();
-    // Nothing but elections stands in the log after that.
+    // Any later log entries come from elections, which do not change the digest.
     assert!(digests.iter().all(|d| d.1 == digests[0].1), "{digests:?}");
 }

@@ -1,5 +1,5 @@
-//! What a board does by itself when nobody is there: data of an older version, a predecessor that hangs, a disk that is
-//! no disk of this machine. `systemd.rs` has what systemd is told, `packaging/deb/test` the units themselves, booted.
+//! How an unattended board handles data from an older version, a previous process that hangs, and a network
+//! file system. `systemd.rs` tests the notifications to systemd, and `packaging/deb/test` boots the units.
 
 use crate::support;
 
@@ -12,7 +12,7 @@ use support::cluster::{cid_of, ok, Peer, PATIENCE, SECRET};
 use support::loop_disk::LoopDisk;
 use support::{copy_tree, wait_for};
 
-/// What the unit runs, without the name of the executable.
+/// The arguments in the unit's `ExecStart`.
 fn words_of_the_unit() -> Vec<&'static str> {
     let unit = include_str!("../../../systemd/pinfold.service");
     let line =
@@ -32,18 +32,18 @@ fn the_service_brings_older_data_forward_and_keeps_it() {
     copy_tree(&old.join("raft"), &peer.folder.join("raft"));
     std::fs::copy(old.join("identity.json"), peer.folder.join("identity.json")).expect("identity");
     peer.edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = "1s".into());
-    // Nothing runs: it is this board's turn, whoever else there may be.
+    // A stopped peer may always upgrade, whatever the state of the other members.
     let turn = ok(peer.ctl(&["state", "upgrade", "--turn", "0s"]));
     assert!(turn.contains("this peer is not running"), "{turn}");
     peer.start(&words_of_the_unit());
     assert_eq!(peer.lines("/allocations").len(), 9);
     assert!(peer.folder.join("raft.format1.0/log/data.mdb").exists(), "the old data");
-    // Beside a daemon that has the data open.
+    // The command also works while the daemon has the data open.
     let turn = ok(peer.ctl(&["state", "upgrade", "--turn", "0s"]));
     assert!(turn.contains("nothing to upgrade"), "{turn}");
 }
 
-/// The disk of the data takes no write, so that whoever writes to it cannot even be killed.
+/// A frozen data disk. A process that writes to it blocks and cannot even be killed.
 struct Frozen<'d>(&'d LoopDisk);
 
 impl Frozen<'_> {
@@ -73,10 +73,10 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     let frozen = Frozen(&disk);
     assert!(frozen.set("--freeze"), "fsfreeze");
     let url = format!("{}/pins/{}", first.url(), cid_of(1));
-    // Nobody answers it.
+    // This request never gets a response.
     let write = std::thread::spawn(move || drop(ureq::post(&url).send_empty()));
     let status = format!("/proc/{}/task", first.pid());
-    // Any busy disk puts a thread into that state for a moment. One that hangs stays in it and is never scheduled.
+    // Any busy disk puts a thread into state D briefly. A hung thread stays there and is never scheduled.
     let mut since = HashMap::new();
     wait_for("a thread that hangs in the disk", PATIENCE, || {
         let threads = std::fs::read_dir(&status).expect("threads").flatten();
@@ -91,7 +91,7 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     });
     first.signal("KILL");
 
-    // A person is told whom it waits for, and not kept waiting long.
+    // An interactive start fails quickly, and names the process that holds the folder.
     let began = Instant::now();
     let refused = second.ctl(&["daemon"]);
     assert_eq!(refused.status.code(), Some(5), "{}", output_text(&refused));
@@ -99,7 +99,7 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     let whom = format!("in use by process {} (daemon), which was killed but cannot end", first.pid());
     assert!(output_text(&refused).contains(&whom), "{}", output_text(&refused));
 
-    // Under systemd it waits until the disk answers, and goes on.
+    // Under systemd, the peer waits until the disk responds and then starts.
     let path = tmp.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("bound");
     socket.set_read_timeout(Some(PATIENCE)).expect("timeout");
@@ -122,7 +122,7 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     write.join().expect("the writer");
 }
 
-/// Runs the executable as if its folders lay on a share of another machine: that is what mountinfo tells it.
+/// Runs the executable with a fake `mountinfo` that puts its folders on an NFS share.
 fn on_a_share(peer: &Peer, args: &[&str]) -> Output {
     let root = peer.folder.parent().expect("above");
     let fake = root.join("mountinfo");
@@ -160,7 +160,7 @@ fn no_database_is_made_on_a_network_file_system() {
         }
         assert!(!peer.folder.join("raft").exists(), "a database was made");
     }
-    // The log is elsewhere; the index of the blocks is a database like it.
+    // Moving the Raft log off the share is not enough, because the block index is a database too.
     let elsewhere = tempfile::tempdir().expect("folder");
     peer.edit(|config| {
         let raft = elsewhere.path().join("raft");
@@ -174,7 +174,7 @@ fn no_database_is_made_on_a_network_file_system() {
         output_text(&refused)
     );
 
-    // One that was made there all the same is its owner's data: it is opened, and he is told.
+    // A database that already exists on the share is opened anyway, with a warning.
     peer.start(&["daemon"]);
     assert!(peer.stop().0.success(), "{}", peer.log());
     let started = on_a_share(&peer, &["daemon"]);

@@ -8,7 +8,7 @@ use serde_json::json;
 use std::os::unix::net::UnixDatagram;
 use std::time::{Duration, Instant};
 
-/// Kills the peer, and starts it on a disk that sleeps. Returns systemd's end of the notifications.
+/// Kills the peer and restarts it on a spun-down disk. Returns systemd's end of the notification socket.
 fn restart_asleep(peer: &mut Peer, disk: &SleepingDisk) -> UnixDatagram {
     peer.kill();
     disk.sleep();
@@ -19,7 +19,7 @@ fn restart_asleep(peer: &mut Peer, disk: &SleepingDisk) -> UnixDatagram {
     systemd
 }
 
-/// Waits for so many reports of the store's progress, which come a second apart.
+/// Waits for this many progress reports from the store, which arrive a second apart.
 fn wait_for_progress(systemd: &UnixDatagram, reports: usize) {
     let began = Instant::now();
     let messages = std::iter::repeat_with(|| {
@@ -154,7 +154,7 @@ fn reads_and_uploads_wait_for_a_disk_that_takes_twenty_seconds_to_spin_up() {
     assert_eq!(other.read("file"), "content");
     disk.sleep();
     std::thread::scope(|scope| {
-        // More readers than a peer has threads for, as from a page of thumbnails.
+        // More readers than the peer has threads, as a page of thumbnails would cause.
         for _ in 0..20 {
             scope.spawn(|| assert_eq!(sleepy.read("file"), "content"));
         }

@@ -1,5 +1,5 @@
-//! What a peer tells systemd, heard on a socket of our own: that it takes longer, that it is ready and how it is, that it
-//! lives; and that it falls silent when its disk hangs, but not when there is much to be written.
+//! A peer's notifications to systemd, received on a test socket: timeout extensions, readiness, status and
+//! watchdog pings. The pings stop when the disk hangs, but not under heavy writes.
 
 use crate::support;
 
@@ -18,7 +18,7 @@ use support::files::becomes;
 use support::slow_disk::SlowDisk;
 use support::{skip, wait_for};
 
-/// Half of it is the time between two feedings.
+/// The watchdog timeout. The peer pings at half this interval.
 const WATCHDOG: Duration = Duration::from_millis(600);
 
 /// systemd's side of sd_notify.
@@ -34,7 +34,7 @@ impl Systemd {
         Systemd { socket: UnixDatagram::bind(&path).expect("bound"), path }
     }
 
-    /// The next message within a time, if there is one.
+    /// The next message, if one arrives in time.
     fn next(&self, within: Duration) -> Option<String> {
         let mut buffer = [0; 4096];
         self.socket.set_read_timeout(Some(within.max(Duration::from_millis(1)))).expect("timeout");
@@ -42,7 +42,7 @@ impl Systemd {
         Some(String::from_utf8_lossy(&buffer[..n]).into_owned())
     }
 
-    /// Every message up to the first that `is` it.
+    /// Returns all messages up to the first that satisfies `is`.
     fn until(&self, what: &str, is: impl Fn(&str) -> bool) -> Vec<String> {
         let (mut messages, deadline) = (Vec::new(), Instant::now() + PATIENCE);
         while Instant::now() < deadline {
@@ -60,12 +60,12 @@ impl Systemd {
         self.until(line, |message| message.lines().any(|l| l == line))
     }
 
-    /// Nothing more to read.
+    /// Discards the pending messages.
     fn drain(&self) {
         while self.next(Duration::from_millis(1)).is_some() {}
     }
 
-    /// Waits until the watchdog has not been fed for this long. Fails when more than `late` feedings come first.
+    /// Waits for a period of `within` without a watchdog ping. Fails if more than `late` pings come first.
     fn no_food(&self, within: Duration, late: u32, why: &str) {
         let (mut end, mut fed) = (Instant::now() + within, 0);
         while let Some(left) = end.checked_duration_since(Instant::now()) {
@@ -77,7 +77,8 @@ impl Systemd {
         }
     }
 
-    /// Stops the peer cleanly; its messages up to the last stage. They are read meanwhile: a full socket blocks the sender.
+    /// Stops the peer cleanly and returns its messages up to the last stage. They must be read during the
+    /// shutdown, because a full socket blocks the sender.
     fn stop(&self, peer: &mut Peer) -> Vec<String> {
         peer.signal("TERM");
         let messages = self.until("the export", |m| m.contains("STATUS=stopping: exporting"));
@@ -120,7 +121,7 @@ fn a_start_and_a_stop_ask_for_time_and_say_what_they_are_at() {
     assert!(messages.iter().filter(|m| asks_for_time(m)).count() >= 2, "{messages:?}");
 }
 
-/// The upgrade of older data is the longest start there is.
+/// Upgrading old data is the slowest kind of start.
 #[test]
 fn an_upgrade_at_the_start_asks_for_time() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -129,7 +130,8 @@ fn an_upgrade_at_the_start_asks_for_time() {
     support::copy_tree(&old.join("raft"), &peer.folder.join("raft"));
     std::fs::copy(old.join("identity.json"), peer.folder.join("identity.json")).expect("identity");
     let systemd = Systemd::listen(tmp.path());
-    // Without --upgrade a person must decide: an exit after which systemd does not start it again.
+    // Without `--upgrade`, the peer leaves the decision to the user, with an exit code that systemd does not
+    // restart on.
     systemd.start(&mut peer, &["up"]);
     assert_eq!(peer.wait_end().0.code(), Some(13), "{}", peer.log());
     systemd.drain();
@@ -149,13 +151,13 @@ fn the_status_line_follows_the_cluster() {
     systemd.until("a follower of three", |m| {
         m.contains("STATUS=ready: follower of ") && m.contains(", 3 of 3 peers here, 0 pins")
     });
-    // Alone it has no leader, and says what that means.
+    // Left alone, the peer reports that it has no leader and is read-only.
     cluster.peers[0].kill();
     cluster.peers[1].kill();
     systemd.until("the silence", |m| m.contains("STATUS=ready: no leader, so reads only, 1 of 3 peers here"));
 }
 
-/// A folder that somebody else works on for a moment is waited for: nobody is there to try again.
+/// Under systemd, the peer waits for a locked folder, because nobody is there to retry.
 #[test]
 fn a_peer_that_systemd_starts_waits_for_the_folder() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -169,14 +171,14 @@ fn a_peer_that_systemd_starts_waits_for_the_folder() {
     systemd.until_line("READY=1");
 }
 
-/// A file system in a file that can be frozen: whoever writes to it waits. Taken down with the value.
+/// A loop-mounted file system that can be frozen, which blocks all writers. It is unmounted on drop.
 struct Freezer {
     at: PathBuf,
     frozen: bool,
 }
 
 impl Freezer {
-    /// `None`, having said so, where that is not possible.
+    /// Reports a skip and returns `None` if mounting is not possible.
     fn mount(folder: &Path) -> Option<Freezer> {
         let (image, at) = (folder.join("disk"), folder.join("mounted"));
         std::fs::create_dir(&at).expect("mount point");
@@ -213,9 +215,9 @@ impl Drop for Freezer {
 fn the_watchdog_starves_while_the_disk_takes_no_write_and_is_fed_when_it_does_again() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
-    // Dropped before the peer, which cannot be killed while it hangs in the disk.
+    // Dropped before the peer, which cannot be killed while it is blocked on the disk.
     let Some(mut disk) = Freezer::mount(tmp.path()) else { return };
-    // Only the data is there: the log of the process must not hang with the disk.
+    // Put only the data on this disk, so that logging does not block too.
     let data = disk.at.join("raft");
     peer.edit(|config| config["consensus"]["raft"]["data_folder"] = Value::from(data.to_str()));
     let systemd = Systemd::listen(tmp.path());
@@ -224,15 +226,15 @@ fn the_watchdog_starves_while_the_disk_takes_no_write_and_is_fed_when_it_does_ag
     for _ in 0..3 {
         systemd.until_line("WATCHDOG=1");
     }
-    // Nobody asks anything of it, and an idle driver has nothing to write.
+    // The hang must be detected although there are no requests and the Raft driver has nothing to write.
     disk.set(true);
     systemd.drain();
-    // The next question to the disk is asked before a feeding, so two answers may date from before the freeze.
+    // The next disk probe starts before each ping, so two results may predate the freeze.
     systemd.no_food(WATCHDOG * 4, 2, "the disk takes no write");
     becomes(true, || peer.log().contains("has shown no sign of life"));
     disk.set(false);
     systemd.until_line("WATCHDOG=1");
-    // It goes on as if nothing had been.
+    // The peer works normally again.
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     systemd.stop(&mut peer);
     drop(disk);
@@ -244,14 +246,14 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Bytes that a process has had written to a disk, through whatever call or mapping.
+/// The bytes that a peer has written to disk, through system calls or memory maps.
 fn written(peer: &Peer) -> u64 {
     let io = std::fs::read_to_string(format!("/proc/{}/io", peer.pid())).expect("the figures of a process");
     let line = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).expect("bytes written");
     line.parse().expect("a number")
 }
 
-/// A card lasts as long as nobody writes to it.
+/// Writes wear out an SD card.
 #[test]
 fn an_idle_board_writes_nothing_although_its_watchdog_is_fed() {
     let mut cluster = Cluster::of(3);
@@ -261,9 +263,9 @@ fn an_idle_board_writes_nothing_although_its_watchdog_is_fed() {
     systemd.until_line("READY=1");
     let written = || cluster.peers.iter().map(written).collect::<Vec<_>>();
     wait_for("a cluster that writes nothing", PATIENCE, || {
-        // A page that waits for the disk already is not counted again when it changes.
+        // Flush first, because writes to a page that is already dirty are not counted again.
         for file in cluster.peers.iter().flat_map(|peer| files(&peer.folder)) {
-            // One that is gone by now was no idle one.
+            // Ignore errors: a file may have been deleted since it was listed.
             let _ = std::fs::File::open(&file).and_then(|file| file.sync_all());
         }
         let (before, began) = (written(), SystemTime::now());
@@ -283,17 +285,17 @@ fn an_idle_board_writes_nothing_although_its_watchdog_is_fed() {
     });
 }
 
-/// Pins of a board, each with a record of its own that no snapshot brings.
+/// The number of pins. Each also has a local record, which snapshots do not contain.
 const PINS: u32 = 60_000;
-/// What a flush takes on a worn card.
+/// The duration of a flush on a worn card.
 const WORN: Duration = Duration::from_millis(200);
-/// Flushes for which the driver may stand still while it installs a snapshot, however much there is on the board.
+/// The most flushes that may block the driver while it installs a snapshot, whatever the state's size.
 const MOST_FLUSHES: u64 = 10;
-/// The folder in which the board is, for the child.
+/// The variable that passes the board's folder to the child process.
 const BOARD: &str = "PINFOLD_TEST_BOARD";
 
-/// A board that was away for weeks gets the whole state. The driver, whose steps feed the watchdog, waits for nothing but
-/// the exchange of the new one for the old one.
+/// A board that was away for weeks receives a snapshot. The Raft driver, whose progress feeds the watchdog,
+/// blocks only while the new state is swapped in.
 #[test]
 fn a_large_snapshot_on_a_slow_disk_is_installed_long_before_the_watchdog_bites() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -337,7 +339,7 @@ fn a_board_comes_back() {
     assert_eq!((state.count(Table::Pins), state.count(Table::Local)), (PINS.into(), PINS.into()));
 }
 
-/// Secrets as credentials of systemd.
+/// Secrets can be passed as systemd credentials.
 #[test]
 fn a_credential_stands_in_for_a_variable() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -347,7 +349,7 @@ fn a_credential_stands_in_for_a_variable() {
     let credential = credentials.join("pinfold.CLUSTER_SECRET");
     std::fs::write(&credential, format!("{secret}\n")).expect("written");
     let peer = Peer::init(tmp.path().join("p"), "p", SECRET);
-    // The key of the embedded node's network is made from the secret.
+    // The embedded node's swarm key is derived from the secret.
     let key = |name: &str, value: &str| {
         let mut show = pinfold();
         show.args(["-c", peer.path(), "swarm-key", "--show"]).env(name, value);
@@ -357,7 +359,7 @@ fn a_credential_stands_in_for_a_variable() {
     let by_credential = ok(key("CREDENTIALS_DIRECTORY", folder));
     assert_eq!(by_credential, ok(key("CLUSTER_SECRET", &secret)));
     assert_ne!(by_credential, ok(key("CREDENTIALS_DIRECTORY", "/nonexistent")), "the file's own");
-    // One that is no secret is refused as if it stood in the file.
+    // An invalid secret is refused, as it would be in the configuration file.
     std::fs::write(&credential, "nonsense").expect("written");
     let refused = key("CREDENTIALS_DIRECTORY", folder);
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");

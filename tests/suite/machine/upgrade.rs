@@ -1,6 +1,6 @@
-//! Data of the release before, and peers of another protocol, as a person meets them.
+//! What users see when data comes from an older release, or a peer speaks another protocol version.
 //!
-//! The data in `tests/data/format1` was written by the real pinfold 0.1.0. `rolling_upgrade.rs` has whole clusters.
+//! The real pinfold 0.1.0 wrote `tests/data/format1`. `rolling_upgrade.rs` tests whole clusters.
 
 use crate::support;
 
@@ -29,7 +29,7 @@ fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// Names in the peer's folder that have to do with its data.
+/// The names of the data folders in the peer's folder.
 fn data_names(peer: &Peer) -> Vec<String> {
     let entries = std::fs::read_dir(&peer.folder).expect("folder");
     let names = entries.map(|e| e.expect("entry").file_name().into_string().expect("text"));
@@ -50,7 +50,7 @@ fn older_data_is_refused_with_the_command_and_the_command_works() {
         assert!(output_text(&refused).contains(&command), "{words:?}: {}", output_text(&refused));
         assert!(output_text(&refused).contains("older format 1"), "{words:?}: {}", output_text(&refused));
     }
-    // Asked and not agreed to, nothing happens.
+    // Without confirmation, nothing changes.
     let mut asked = pinfold();
     asked.args(["-c", peer.path(), "state", "upgrade"]).stdin(Stdio::null());
     let asked = ok(asked.output().expect("starts"));
@@ -67,10 +67,10 @@ fn older_data_is_refused_with_the_command_and_the_command_works() {
     let again = ok(peer.ctl(&["state", "upgrade", "-f"]));
     assert!(again.contains("nothing to upgrade"), "{again}");
     assert_eq!(data_names(&peer), ["raft", "raft.format1.0"]);
-    // Everything is there, with every option, and what stood only in the log too.
+    // All pins survive with all their options, including those that were only in the log.
     assert_eq!(String::from_utf8(peer.ctl(&["state", "export"]).stdout).expect("text"), EXPORT);
 
-    // It runs: alone of three it has no majority, but it knows what it knew.
+    // The peer starts. As one of three it has no majority, but it still has its pins and members.
     peer.start(&["daemon"]);
     assert_eq!(peer.lines("/allocations").len(), 9);
     let health = peer.consensus();
@@ -83,9 +83,9 @@ fn older_data_is_refused_with_the_command_and_the_command_works() {
         .collect();
     assert_eq!(names.len(), 3, "{health}");
     assert!(["board0", "board1", "board2"].iter().all(|name| names.contains(name)), "{health}");
-    // The tracker's own records came along: it goes on from them instead of starting from nothing.
+    // The tracker's records were migrated too, so it does not start from scratch.
     assert!(!peer.lines("/pins?local=true").is_empty());
-    // In use: the upgrade waits for its stop.
+    // The upgrade is refused while the peer runs.
     let busy = peer.ctl(&["state", "upgrade", "-y"]);
     assert!(
         busy.status.code() == Some(5) && output_text(&busy).contains("stop it first"),
@@ -103,7 +103,7 @@ fn the_daemon_upgrades_by_itself_when_it_is_told_to() {
     assert_eq!(data_names(&peer), ["raft", "raft.format1.0"]);
     let (status, _) = peer.stop();
     assert!(status.success(), "{}", peer.log());
-    // Nothing to do is no reason not to start.
+    // `--upgrade` also starts the peer if there is nothing to upgrade.
     peer.start(&["daemon", "--upgrade"]);
     assert_eq!(data_names(&peer), ["raft", "raft.format1.0"]);
 }
@@ -124,7 +124,7 @@ fn a_folder_without_data_has_nothing_to_upgrade() {
     assert!(ok(peer.ctl(&["state", "upgrade"])).contains("the data already has the present format, 2"));
 }
 
-/// The plug is pulled at any moment: the data is the old or the new, whole, and running it again ends well.
+/// Whenever the upgrade is killed, either the old or the new data is intact, and a second run succeeds.
 #[test]
 #[ignore = "slow: CPU time"]
 fn an_upgrade_that_is_killed_leaves_the_old_data_or_the_new() {
@@ -176,7 +176,7 @@ fn an_upgrade_that_does_not_fit_on_the_disk_is_refused_and_changes_nothing() {
     assert_eq!(export.status.code(), Some(13), "still the old data: {}", output_text(&export));
 }
 
-/// A host that has the secret and speaks the cluster's protocol under the number of another age.
+/// A host that has the cluster secret but speaks a future version of the protocol.
 fn from_the_future() -> (pinfold_net::Host, async_channel::Receiver<(libp2p::PeerId, pinfold_net::Stream)>) {
     let mut psk = [0; 32];
     for (byte, pair) in psk.iter_mut().zip(SECRET.as_bytes().chunks(2)) {
@@ -203,7 +203,7 @@ fn from_the_future() -> (pinfold_net::Host, async_channel::Receiver<(libp2p::Pee
 fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     let tmp = tempfile::tempdir().expect("folder");
     let (host, _taker) = from_the_future();
-    // We want to join it.
+    // Our peer tries to join the future host.
     let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
     peer.spawn(&["daemon", "--bootstrap", &format!("{}/p2p/{}", host.addresses()[0], host.peer_id())]);
     let (status, _) = peer.wait_end();
@@ -218,7 +218,7 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     for word in words {
         assert!(peer.log().contains(word), "\"{word}\" is missing:\n{}", peer.log());
     }
-    // It comes to us.
+    // The future host connects to our peer.
     peer.start(&["daemon"]);
     let (place, id) = (peer.address(), peer.id());
     let place = place.split("/p2p/").next().expect("address").parse().expect("address");
@@ -231,7 +231,7 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
             && message.contains("update this peer");
         told.then_some(()).ok_or(message)
     });
-    // And is told the same, from its side, when it asks: as soon as both have introduced themselves.
+    // Once both sides have identified themselves, the future host gets the matching error.
     let peer_id = id.parse().expect("id");
     let refused = wait_for("a refusal", PATIENCE, || {
         let opened = host.open(peer_id, "/pinfold/rpc/9", PATIENCE);
@@ -241,7 +241,7 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     assert!(refused.message().contains(&format!("it runs pinfold/{}", pinfold_base::VERSION)), "{refused}");
 }
 
-/// A member that is gone is known by what it ran.
+/// The cluster remembers which version a dead member ran.
 #[test]
 fn the_version_of_a_dead_peer_is_told() {
     let mut cluster = support::cluster::Cluster::of(2);
@@ -262,8 +262,8 @@ fn the_version_of_a_dead_peer_is_told() {
     assert!(told["error"] != "" && told["version"] == pinfold_base::VERSION, "{told}");
 }
 
-/// Peers of both builds must write the same bytes for the same thing, or their digests differ: what the real 0.1.0 put
-/// into its log and its rows is read here, and written again.
+/// Both builds must encode the same value identically, or their digests differ. This test decodes the log and
+/// rows that the real 0.1.0 wrote, and encodes them again.
 #[test]
 fn what_the_first_release_wrote_is_written_the_same_today() {
     use pinfold_state::store::{LogStore, StateStore, Table};

@@ -1,5 +1,5 @@
-//! Three boards with files, upgraded one at a time while a script of the old release keeps adding more. Names, versions,
-//! links and bytes must be the same afterwards, on every board.
+//! Three boards with files are upgraded one at a time while the old release's client keeps adding more.
+//! Names, versions, links and contents must be the same afterwards, on every board.
 
 use crate::support;
 
@@ -19,7 +19,7 @@ struct ObservedState {
     contents: String,
     /// The CID and the bytes of each version of one name.
     versions: BTreeSet<(String, String)>,
-    /// Status and bytes behind each link.
+    /// The status and body that each link returns.
     linked: Vec<(u16, String)>,
 }
 
@@ -38,7 +38,7 @@ fn look(peer: &Peer, names: &[&str], links: &[String]) -> ObservedState {
     }
 }
 
-/// Adds files that contain their own name, at one board after the other.
+/// Adds files that contain their own name, on each board in turn.
 #[derive(Default)]
 struct Writer {
     acknowledged: Mutex<Vec<String>>,

@@ -1,4 +1,4 @@
-//! What files and pins cost a card, and that a kill loses nothing of what is committed lazily.
+//! How much files and pins wear a card, and that a kill loses no lazily committed data.
 
 use crate::support;
 
@@ -25,7 +25,7 @@ fn counted(peer: &mut Peer) -> Option<SlowDisk> {
     Some(disk)
 }
 
-/// Allows a few more for the start, and for the commits that come with time.
+/// Asserts at most `most` flushes, plus an allowance for start-up and for periodic commits.
 #[track_caller]
 fn assert_flushes(disk: &SlowDisk, most: u64, work: impl FnOnce()) {
     let (before, began) = (disk.flushes(), Instant::now());
@@ -94,7 +94,8 @@ fn a_pin_that_the_embedded_node_loses_in_a_kill_is_spared_and_made_again() {
 fn the_overview_does_not_touch_the_block_index() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];
-    // Every read of the index changes this mapped file, which the kernel notes at the first change after a flush.
+    // Every read of the index modifies this mapped file. The kernel updates its modification time on the
+    // first change after a flush.
     let lock = std::fs::File::open(peer.folder.join("ipfs/lock.mdb")).expect("a file");
     let modified = || lock.sync_all().and_then(|()| lock.metadata()?.modified()).expect("a time");
     becomes(true, || {

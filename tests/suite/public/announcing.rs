@@ -29,7 +29,7 @@ fn every_server_gets_the_record_although_few_connections_are_allowed() {
     let poster = home.peers[0].put("poster", "a poster");
     becomes(1, || figure("announced"));
     drop(home);
-    // They do not know each other, so each answers from its own store.
+    // The servers do not know each other, so each answers from its own store.
     assert_eq!(servers.iter().filter(|server| server.finds(&poster)).count(), servers.len());
 }
 
@@ -99,7 +99,7 @@ fn a_renewal_keeps_what_is_public_and_drops_what_was_withdrawn() {
 
     clock.set(23 * 3_600);
     clock.start(board);
-    // Longer than the entry of either region alone.
+    // The journal must grow by more than one region's entry.
     becomes((1, true), || (figure(board, "announced"), size() > before + 32));
     board.kill();
     clock.set(40 * 3_600);

@@ -1,4 +1,4 @@
-//! Whole DAGs from gateways, as CAR.
+//! Fetching whole DAGs from gateways as CARs.
 
 use crate::support;
 
@@ -15,8 +15,8 @@ use support::slow_disk::SleepingDisk;
 
 const FOREIGN: &[u8] = b"no part of the file";
 
-/// Pins a file of three levels, with repeated blocks, from a gateway that changes its CAR. Returns the number of blocks that
-/// were asked for one by one.
+/// Pins a three-level file with repeated blocks from a gateway that applies `change` to its CAR. Returns the
+/// number of blocks that were requested individually.
 fn pin_with(change: fn(&mut Vec<u8>)) -> usize {
     let (source, text) =
         (boards(1, &json!({})), String::from_iter((0..400).map(|n| format!("{:32}", n / 2))));
@@ -73,7 +73,7 @@ fn a_stall_of_our_own_disk_does_not_end_the_download() {
     const STALL: Duration = Duration::from_secs(10);
     let source = boards(1, &json!({}));
     let Some(disk) = SleepingDisk::new(source.folder.path()).map(Arc::new) else { return };
-    // More than a walk keeps unwritten, so that it pauses while it waits for the last of three branches.
+    // Larger than the walk's write buffer, so that it pauses while waiting for the last of three branches.
     let film = Vec::from_iter((0..400_u16).map(|n| n.to_le_bytes().repeat(32 << 10))).concat();
     let file = source.peers[0].add_bytes("film", film, &["--chunker", "size-65536"]);
     let (real, stalling, (tell, requests)) = (source.peers[0].gateway(), disk.clone(), mpsc::channel());

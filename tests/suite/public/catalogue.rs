@@ -22,7 +22,7 @@ fn a_long_list_is_built_again_after_damage_and_after_a_kill() {
     let mut home = boards(1, &json!({}));
     let board = &mut home.peers[0];
     let spy = Stranger::at(&board.go_public("--marked"));
-    // More than one review can walk in an unoptimised build.
+    // More blocks than one review of the catalogue can walk in an unoptimised build.
     let content = String::from_iter((0..150_000).map(|n| format!("{n:32}")));
     board.add_bytes("list", content, &["--chunker", "size-32", "--raw-leaves", "--public"]);
     let leaves =

@@ -1,4 +1,4 @@
-//! What Kubo can pin and how it adds files, compared with a real one.
+//! Compares the codecs that can be pinned, and the way files are added, with a real Kubo.
 
 use crate::support;
 

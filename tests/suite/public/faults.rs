@@ -1,4 +1,4 @@
-//! Providers, routers and gateways that lie or hang, strangers who want too much, a full disk, and an older board.
+//! Providers, routers and gateways that lie or hang, greedy strangers, a full disk, and an older board.
 
 use crate::support;
 
@@ -59,7 +59,7 @@ fn gateways_that_hang_or_send_an_error_page_are_passed_over() {
     let home = boards(1, &json!({ "public": "marked", "gateways": [hanging.url, broken.url, real] }));
     home.peers[0].does(&["pin", "add", "--public", &film]);
     home.peers[0].wait_status(&film, "pinned", 1);
-    // The board does not wait for them, so their threads may note its requests later.
+    // The board does not wait for these gateways, so they may record its requests later.
     becomes([true; 2], || [&hanging, &broken].map(|gateway| gateway.was_asked_for(&film)));
     assert!(home.peers[0].does(&["cat", &film]) == text);
     // Three of the film's four blocks differ from each other.
@@ -102,7 +102,7 @@ fn connections_are_limited_in_number_and_rate() {
     let address = home.peers[0].go_public("--marked");
     let strangers: Vec<Stranger> =
         (0..15).map(|_| Stranger::new(false)).filter(|one| one.connects(&address)).collect();
-    // Those who were dropped may dial again, which counts too.
+    // Dropped strangers may redial, which also counts against the rate limit.
     assert!((5..=10).contains(&strangers.len()), "{} got in; one source may use a sixth", strangers.len());
     becomes(true, || home.peers[0].json("GET", "/public")["connections"].as_u64() <= Some(4));
 }
@@ -126,7 +126,7 @@ fn a_stranger_who_trickles_and_hoards_is_dropped() {
     let (address, poster) = (home.peers[0].go_public("--all"), home.peers[0].put("poster", "a poster"));
     let (hoarder, honest) = (Stranger::at(&address), Stranger::at(&address));
     let board = hoarder.host.connected()[0];
-    // Messages of 2 MiB that are never finished.
+    // Start messages of 2 MiB and never finish them.
     let hoard = |mut stream: pinfold_net::Stream| async move {
         let mut piece = [&[0x80, 0x80, 0x80, 1][..], &vec![0; 250_000]].concat();
         while stream.write_all(&piece).await.is_ok() && stream.flush().await.is_ok() {
@@ -139,7 +139,7 @@ fn a_stranger_who_trickles_and_hoards_is_dropped() {
         if !hoarder.host.is_connected(&board) {
             return Ok(());
         }
-        // If a busy board resets some streams, the others alone may stay below its limit.
+        // Replace streams that a busy board has reset, or the rest may stay below its limit.
         hoarding.retain(|task| !task.is_finished());
         let open = |_| block_on(hoarder.host.open(board, PROTOCOL, PATIENCE)).ok();
         let streams: Vec<_> = (hoarding.len()..250).filter_map(open).collect();

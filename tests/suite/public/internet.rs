@@ -1,4 +1,4 @@
-//! Boards at home, behind real routers, among real Kubos.
+//! Boards in home networks, behind real routers and among real Kubo nodes.
 
 use crate::support;
 
@@ -23,7 +23,7 @@ fn content_and_names_travel_between_a_home_and_kubos() {
     let site = net.kubo(3, &format!("add -Qr {}", net.path("site")));
     let key = net.kubo(3, "key gen --type rsa old");
     net.kubo(3, &format!("name publish --key old --ttl 30m {site}"));
-    // Too long for a datagram.
+    // Makes the DNS response too long for UDP.
     let padding = format!("_dnslink.site.test,{0},{0},{0}", "x".repeat(250));
     let records = [
         format!("_dnslink.site.test,dnslink=/ipns/{key}"),
@@ -62,7 +62,7 @@ fn content_and_names_travel_between_a_home_and_kubos() {
     let name = ipfs(&format!("name publish -Q {poster}"));
     assert_eq!(net.kubo(5, &format!("cat /ipns/{name}")), "a poster");
     assert!(net.ipfs("p5", 5001, &format!("--timeout 2s cat {photo}")).is_err());
-    // Kubo stores a key as it exports it, under its name in base32.
+    // Kubo's keystore uses the export format, with the key's name in base32 as the file name.
     assert_eq!(ipfs(&format!("key import old {}", net.path("kubo3/keystore/key_n5wgi"))), key);
     ipfs(&format!("name publish --key old {poster}"));
     becomes(format!("/ipfs/{poster}"), || net.kubo(2, &format!("name resolve --nocache {key}")));
@@ -89,7 +89,7 @@ fn a_board_gets_through_its_router_or_says_why_not() {
         board
     });
     board.says(&["doctor"], "forward port 4002 to 192.168.1.2");
-    // Kubo tests IPv6 addresses only after a hundred such dials of its own, so the pinhole is tried directly.
+    // Kubo tests IPv6 addresses only after a hundred IPv6 dials of its own, so probe the pinhole directly.
     let is_open = || net.run("p1", "bash -c :>/dev/tcp/2a33:2:1::2/4002").status.success();
     assert!(!is_open());
     let router = net.service(&["router", "2", "natpmp"]);
@@ -147,7 +147,7 @@ fn a_thousand_pins_move_in_from_a_busy_service_although_the_import_is_killed() {
     let mut import = under_test(net.path("home.sh").as_ref());
     import.args(["-c", board.path(), "pin", "import", "--public", "--from", "http://26.3.0.1"]);
     import.args(["--wait-timeout", "300s"]).env("PINFOLD_SERVICE_TOKEN", "any");
-    // Uses up the allowance.
+    // Use up the service's rate limit.
     assert!(curl("http://26.3.0.1/pins?limit=1"));
     let mut first = import.spawn().expect("started");
     becomes(false, || board.does(&["pin", "ls"]).is_empty());

@@ -1,4 +1,4 @@
-//! `pin import --from`, and taking a name's key elsewhere.
+//! `pin import --from`, and moving an IPNS key to another node.
 
 use crate::support;
 
@@ -24,7 +24,8 @@ fn refusal(output: Output) -> String {
     String::from_utf8(output.stderr).expect("text")
 }
 
-/// A service with these pins, newest first, two on a page, that answers every other request with 429.
+/// A pinning service that lists these pins newest first, two per page, and answers every other request with
+/// 429.
 fn service(cids: &[String], delegate: &str) -> WebServer {
     let request = |(n, cid): (usize, &String)| {
         json!({

@@ -58,7 +58,7 @@ fn a_name_survives_its_board_and_a_pin_follows_it() {
     );
 }
 
-/// Content that is in its own CID.
+/// An identity CID that contains `text`.
 fn inline(text: &str) -> String {
     let hash = multihash::Multihash::wrap(0x00, text.as_bytes()).expect("a short text");
     cid::Cid::new_v1(0x55, hash).to_string()
@@ -104,7 +104,7 @@ fn an_old_record_does_not_turn_a_followed_pin_back_after_a_restart() {
     let third = replay(board, 3);
     assert_eq!(board.pinned_cids(), [fourth.as_str()]);
 
-    // The way out when a publisher has started over.
+    // If a publisher has restarted its sequence, the remedy is to unpin and follow the name again.
     board.does(&["pin", "rm", "--no-status", &fourth]);
     board.does(&follow);
     assert_eq!(board.pinned_cids(), [third]);

@@ -1,4 +1,4 @@
-//! A pinning node that is run from the page alone.
+//! Running a pinning node entirely from the web page.
 //!
 //! With `$PINFOLD_PICTURES` and `$PINFOLD_TEST_AXE`, this also makes the pictures in docs/pictures.
 
@@ -96,7 +96,7 @@ fn move_in(browser: &Browser, net: &Internet) {
     browser.shows("#pin-filters", "Pinned 2");
 }
 
-/// Gives a real Kubo the command that the page shows.
+/// Runs the command that the page shows on a real Kubo.
 fn connect_kubo(browser: &Browser, net: &Internet) {
     ["Public", "Connect a program"].iter().for_each(|label| browser.click(label));
     browser.fill(&[("system", "kubo"), ("name", "laptop")]);

@@ -1,4 +1,4 @@
-//! What a stranger can learn from a board, and the switch.
+//! What a stranger can learn from a board, and switching between private and public.
 
 use crate::support;
 

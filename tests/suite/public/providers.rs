@@ -1,4 +1,4 @@
-//! Entering the network without anybody's help, and reaching providers and routers as they really are.
+//! Joining the network without help, and reaching providers and routers as they are really deployed.
 
 use crate::support;
 
@@ -21,7 +21,7 @@ use support::files::becomes;
 use support::kubo::KuboDaemon;
 use support::public::{boards, reply, set, WebServer};
 
-/// A board that knows no node asks its routers who has this.
+/// A board that knows no other node asks its routers for providers of this CID.
 const EMPTY_FOLDER: &str = "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354";
 
 fn record(address: &str) -> Value {
@@ -33,7 +33,7 @@ fn nobody(at: &str) -> Value {
     record(&format!("{at}/p2p/{}", PeerId::random()))
 }
 
-/// A router that has these providers for all content, and these answers about peers.
+/// A router that returns `providers` for any content, and `peers` for any peer lookup.
 fn router(providers: &[Value], peers: &[Value]) -> WebServer {
     let [providers, peers] =
         [providers, peers].map(|all| String::from_iter(all.iter().map(|one| format!("{one}\n"))));
@@ -47,7 +47,7 @@ fn router(providers: &[Value], peers: &[Value]) -> WebServer {
     })
 }
 
-/// A public board with a file: the cluster, its address and the CID.
+/// Starts a public board with a file. Returns the cluster, its address and the CID.
 fn provider() -> (Cluster, String, String) {
     let source = boards(1, &json!({}));
     let (address, film) = (source.peers[0].go_public("--all"), source.peers[0].put("film", "a film"));
@@ -195,7 +195,7 @@ fn a_router_that_asks_for_a_pause_gets_it_and_not_found_is_no_record() {
     assert_eq!(busy.times_asked_for("/"), 1);
 }
 
-/// Ends TLS in front of a port, as a provider's load balancer does. Returns its own port.
+/// Terminates TLS in front of a port, as a provider's load balancer does. Returns its own port.
 fn behind_tls(pair: &Pair, port: u16) -> (u16, smol::Task<()>) {
     let (certificate, key) =
         (CertificateDer::from_pem_file(&pair.certificate), PrivateKeyDer::from_pem_file(&pair.key));
