@@ -1,5 +1,5 @@
-//! What strangers, scripts and typing mistakes send: bytes at the two ports of a running peer, words on the
-//! command line. Whatever comes, the answer is a 4xx or a closed connection or exit 2, and the peer goes on.
+//! Malformed input: raw bytes at the REST and cluster ports of a running peer, and typos on the command line.
+//! The result must be a 4xx, a closed connection or a usage error, and the peer must keep running.
 
 use crate::support;
 
@@ -12,9 +12,9 @@ use support::wait_for;
 /// What came back on a raw connection.
 #[derive(Debug, PartialEq)]
 enum Reply {
-    /// A status line with this code, and the text behind it.
+    /// The status code and the text of the response.
     Status(u16, String),
-    /// The connection was closed without a word.
+    /// The connection was closed without a response.
     Closed,
 }
 
@@ -28,13 +28,13 @@ fn cluster_port(peer: &Peer) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// Sends bytes as they are and reads until the other side closes. A peer that neither answers nor closes is an
-/// error: it would hold its place for ever.
+/// Sends raw bytes and reads until the peer closes the connection. Panics if the peer neither answers nor
+/// closes, because that would tie up a connection forever.
 fn ask(to: SocketAddr, bytes: &[u8]) -> Reply {
     exchange(to, bytes, false)
 }
 
-/// The same, saying that no more will come: what is incomplete stays so.
+/// Like `ask`, but shuts down the write side, so that the peer does not wait for the rest of a request.
 fn throw(to: SocketAddr, bytes: &[u8]) -> Reply {
     exchange(to, bytes, true)
 }
@@ -43,7 +43,7 @@ fn exchange(to: SocketAddr, bytes: &[u8], close: bool) -> Reply {
     let mut stream = TcpStream::connect(to).expect("the port is open");
     stream.set_read_timeout(Some(PATIENCE)).expect("timeout");
     stream.set_write_timeout(Some(PATIENCE)).expect("timeout");
-    // A refusal may come before the last byte is taken: then writing fails, and reading tells why.
+    // The peer may refuse before it has read everything. The write then fails, and the response says why.
     let _ = stream.write_all(bytes);
     if close {
         let _ = stream.shutdown(Shutdown::Write);
@@ -84,7 +84,7 @@ fn upload(body: &[u8]) -> Vec<u8> {
     request("POST", "/add", "Content-Type: multipart/form-data; boundary=B\r\n", body)
 }
 
-/// Noise that is the same in every run.
+/// Pseudo-random bytes that are the same in every run.
 struct Noise(u64);
 
 impl Noise {
@@ -108,14 +108,14 @@ fn open_files(peer: &Peer) -> usize {
     std::fs::read_dir(format!("/proc/{}/fd", peer.pid())).expect("/proc").count()
 }
 
-/// The peer lives, answers, takes a pin, holds no more files than before, and met no defect.
+/// Asserts that the peer still answers and accepts a pin, has leaked no file descriptors, and logged no bug.
 fn assert_unharmed(peer: &mut Peer, files_before: usize, salt: u64) {
     assert!(peer.is_running(), "the peer is gone:\n{}", peer.log());
     peer.json("GET", "/id");
     peer.json("POST", &format!("/pins/{}", cid_of(salt)));
     wait_for("every connection given back", PATIENCE, || {
         let now = open_files(peer);
-        // The few that come and go by themselves: the request just made, a timer, the storage.
+        // Allow for a few short-lived descriptors: the last request, a timer, the storage.
         if now <= files_before + 4 {
             Ok(())
         } else {
@@ -177,11 +177,11 @@ fn broken_http_is_refused_or_hung_up_on() {
             Reply::Closed => {}
         }
     }
-    // A good request, then noise on the same connection: the good one was answered.
+    // A valid request is answered even if garbage follows it on the same connection.
     let mut bytes = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n".to_vec();
     bytes.extend(Noise(2).bytes(512));
     assert!(matches!(throw(to, &bytes), Reply::Status(200, _)));
-    // A head that never ends is cut by the deadline of the configuration.
+    // An unfinished request header runs into the configured timeout.
     let mut slow = TcpStream::connect(to).expect("open");
     slow.set_read_timeout(Some(PATIENCE)).expect("timeout");
     slow.write_all(b"GET /id HTTP/1.1\r\nX: ").expect("written");
@@ -272,7 +272,7 @@ fn broken_uploads_are_refused_and_leave_nothing() {
     ];
     for (what, bytes) in cases {
         match ask(to, &bytes) {
-            // An upload is answered while it arrives: what is found later is told in the trailer.
+            // The response starts while the upload is still arriving, so later errors are in the trailer.
             Reply::Status(200, text) => {
                 let error = text.split("X-Stream-Error:").nth(1).unwrap_or_default().trim();
                 assert!(!error.is_empty(), "{what} was taken: {text}");
@@ -282,7 +282,7 @@ fn broken_uploads_are_refused_and_leave_nothing() {
         }
     }
     assert_eq!(cluster.peers[0].pinned_cids(), [""; 0], "a broken upload is not pinned");
-    // A name that leads up stays within the upload.
+    // A name with `..` cannot escape from the upload.
     for (name, inside) in [("..%2F..%2Fetc%2Fpasswd", "etc/passwd"), ("a%2F%2Fb", "a/b"), ("a%zz", "a%zz")] {
         match ask(to, &named(name)) {
             Reply::Status(200, text) => assert!(text.contains(&format!("\"name\":\"{inside}\"")), "{text}"),
@@ -368,7 +368,7 @@ fn nonsense_in_paths_and_options_is_a_client_error_with_a_reason() {
     ] {
         match ask(to, &request("POST", "/peers", "Content-Type: application/json\r\n", body)) {
             Reply::Status(status, text) => assert!((400..500).contains(&status), "{text}"),
-            // More than may be sent: the refusal can be lost with the connection.
+            // For an oversized body, the connection may be closed before the refusal arrives.
             Reply::Closed => assert!(body.len() > 1 << 20),
         }
     }
@@ -442,7 +442,7 @@ fn noise_on_the_cluster_port_harms_nobody() {
         let _ = stream.write_all(&bytes);
         let _ = stream.shutdown(Shutdown::Write);
         let mut answer = Vec::new();
-        // The answer, if any, is encrypted with a secret that we do not have; what counts is that it ends.
+        // Any response is encrypted with a secret we lack. Only check that the connection closes.
         if let Err(e) = stream.read_to_end(&mut answer) {
             assert!(
                 !matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
@@ -451,7 +451,7 @@ fn noise_on_the_cluster_port_harms_nobody() {
         }
     }
     assert_unharmed(&mut cluster.peers[0], files, 5);
-    // The port still lets in whom it should.
+    // A legitimate peer can still join through the port.
     let bootstrap = cluster.peers[0].address();
     let mut second = Peer::init(cluster.path("second"), "second", support::cluster::SECRET);
     second.start(&["daemon", "--bootstrap", &bootstrap]);
@@ -468,7 +468,7 @@ fn a_mistyped_word_or_flag_names_the_nearest() {
         assert!(!words.contains("panic"), "{args:?}: {words}");
         (output.status.code(), words)
     };
-    // As ipfs-cluster's programs: a command that does not exist is 3, a flag that does not is 2.
+    // The exit codes match ipfs-cluster's: 3 for an unknown command, 2 for an unknown flag.
     for (typed, meant) in [("deamon", "daemon"), ("jion", "join"), ("invit", "invite"), ("stauts", "status")]
     {
         let (code, words) = say(&[typed]);

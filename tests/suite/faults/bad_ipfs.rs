@@ -1,5 +1,5 @@
-//! The IPFS daemon beside a peer is down, dies, hangs, comes late, or is something else altogether: the peer gets ready,
-//! says what is wrong, and makes up for everything when the daemon is good again.
+//! A peer whose IPFS daemon is down, dies, hangs, starts late, or is not IPFS at all. The peer becomes ready,
+//! reports the problem, and catches up once the daemon works again.
 
 use crate::support::{self, http};
 
@@ -27,13 +27,13 @@ fn peer_of(tmp: &tempfile::TempDir, daemon: SocketAddr) -> Peer {
     peer
 }
 
-/// What the peer says about its daemon.
+/// The IPFS error that the peer reports in `/id`.
 fn ipfs_error(peer: &Peer) -> String {
     let id = peer.json("GET", "/id");
     id["ipfs"]["error"].as_str().unwrap_or_else(|| panic!("no ipfs.error: {id}")).to_owned()
 }
 
-/// The error that a pin ended in.
+/// Waits for a pin to fail, and returns its error.
 fn pin_error(peer: &Peer, cid: &str) -> String {
     let info = peer.wait_status(cid, "pin_error", 1);
     let map = info["peer_map"].as_object().expect("peer_map");
@@ -54,19 +54,19 @@ fn a_daemon_that_is_down_at_the_start_is_waited_for() {
     peer.start(&["daemon"]);
     let error = ipfs_error(&peer);
     assert!(error.contains("refused") && error.contains(&at.port().to_string()), "{error}");
-    // `id` works, with the error in it and a good exit code.
+    // `id` still succeeds, and shows the error.
     let words = ok(peer.ctl(&["id"]));
     assert!(words.contains("refused"), "{words}");
     let cid = cid_of(1);
     peer.json("POST", &format!("/pins/{cid}"));
     let error = pin_error(&peer, &cid);
     assert!(error.contains("refused") && error.contains(&at.port().to_string()), "{error}");
-    // An unpin of what never came needs no daemon to be believed.
+    // Removing a pin that never reached the daemon succeeds without the daemon.
     let gone = cid_of(2);
     peer.json("POST", &format!("/pins/{gone}"));
     peer.json("DELETE", &format!("/pins/{gone}"));
     assert_eq!(peer.pinned_cids(), std::slice::from_ref(&cid));
-    // It comes up: everything is made up for, without anybody's help.
+    // Once the daemon is up, the peer catches up by itself.
     let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     peer.wait_status(&cid, "pinned", 1);
     wait_for("exactly the pin list at the daemon", PATIENCE, || {
@@ -102,7 +102,7 @@ fn a_daemon_that_dies_and_returns_empty_gets_its_pins_again() {
     });
     peer.json("POST", &format!("/pins/{during}"));
     pin_error(&peer, &during);
-    // Its repository was lost, too.
+    // The daemon returns with an empty repository.
     let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
     for cid in [&before, &during] {
         wait_for("both pins at the new daemon", PATIENCE, || {
@@ -146,9 +146,9 @@ fn whatever_a_daemon_answers_the_pins_end_in_errors_and_recover() {
             _ => "IPFS daemon",
         };
         assert!(error.contains(word), "{mood:?}: {error}");
-        // Nothing is pinned by a daemon that only says so in the wrong words.
+        // The faulty daemon has pinned nothing.
         assert!(daemon.pins().is_empty());
-        // What does not need the daemon is answered meanwhile: lists, status, a stop.
+        // Listing, status and shutdown do not depend on the daemon.
         assert_eq!(peer.pinned_cids(), std::slice::from_ref(&cid));
         let status: Vec<Value> = peer.lines("/pins?local=true");
         assert_eq!(status.len(), 1, "{mood:?}: {status:?}");
@@ -174,20 +174,20 @@ fn ipfs_ends_where_the_list_ends_though_the_daemon_does_what_was_cancelled() {
     let daemon = FakeKubo::start(at, DaemonBehaviour::Late);
     let mut peer = peer_of(&tmp, at);
     peer.edit(|config| {
-        // No comparison helps.
+        // Keep the periodic reconciliation from hiding a mismatch.
         config["cluster"]["pin_recover_interval"] = "24h".into();
         config["cluster"]["state_sync_interval"] = "24h".into();
     });
     peer.start(&["daemon"]);
     peer.wait_candidates(1);
-    // Past the comparison that follows the start.
+    // Let the reconciliation at startup finish.
     std::thread::sleep(Duration::from_secs(3));
     let client = |first: u64| {
         let mut dice = Dice::of(first);
         for _ in 0..40 {
             let cid = cid_of(first + 4 * dice.below(PINS / 4) as u64);
             let method = if dice.one_in(2) { "POST" } else { "DELETE" };
-            // To remove what is not there is refused, and that is right.
+            // A 404 is correct if the CID is not pinned at the moment.
             let (status, body) = peer.request(method, &format!("/pins/{cid}")).expect("an answer");
             assert!(status == 200 || method == "DELETE" && status == 404, "{status} {body}");
             std::thread::sleep(dice.millis(0, 30));
@@ -241,7 +241,7 @@ fn garbage_that_was_collected_is_told_with_what_went_wrong() {
         .expect("it starts"));
     assert_eq!(words.as_bytes(), failed.stdout);
     assert!(words.contains("ERROR") && GARBAGE.iter().all(|cid| words.contains(cid)), "{words}");
-    // The same as Kubo tells it.
+    // The proxy reports the same in Kubo's format.
     let path = "/api/v0/repo/gc?stream-errors=true";
     let answer = http::send(peer.proxy(), "POST", path, &[], Some(b"")).expect("an answer").text();
     assert!(

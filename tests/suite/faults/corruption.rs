@@ -1,14 +1,14 @@
-//! A flipped byte anywhere on disk is noticed or harmless, never a wrong answer.
+//! A flipped byte anywhere on disk is either detected or harmless. It never causes a wrong answer.
 //!
-//! Bytes are changed, one at a time, in the files of a real peer's data: heads of pages more often than the
-//! rest, because there a byte does the most. After each, `state check`'s code looks at it, and the daemon's own code opens
-//! it and reads everything back, in a child process, because LMDB may die of what it maps. Then one of these must hold:
-//! everything reads the same (free room was hit), or reading ends with an error or a dead process. And what the check
-//! calls whole must read the same.
+//! The tests flip one byte at a time in a peer's data files, favouring page headers, where a byte does the
+//! most damage. After each flip, the code of `state check` inspects the data, and the daemon's code opens it
+//! and reads everything back. This runs in a child process, because LMDB can crash on a corrupt map. Either
+//! everything reads the same (the flip hit unused space), or reading ends in an error or a crash. Data that
+//! passes the check must read the same.
 //!
-//! The block store has to do better. It must open, and give back every block but the one whose data was hit.
+//! The block store must do better: it must open, and return every block except the one whose data was hit.
 //!
-//! `PINFOLD_FLIPS=N` changes how many; the seed is printed and `PINFOLD_SEED` repeats it.
+//! `PINFOLD_FLIPS=N` sets the number of flips. The seed is printed, and `PINFOLD_SEED` replays it.
 
 use crate::support;
 
@@ -27,9 +27,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, LazyLock};
 
-/// Flips per kind of file, unless told otherwise: log and state, and the block store.
+/// The default number of flips in the log and state.
 const FLIPS: u64 = 240;
-/// A third of that for the blocks: most bytes there are content, of which each is covered by a hash alike.
+/// The block store gets a third as many: most of its bytes are content, all equally protected by a hash.
 const BLOCK_SHARE: u64 = 3;
 const SEED: u64 = 20_261_121;
 const PINS: u64 = 200;
@@ -38,7 +38,7 @@ fn number(name: &str, otherwise: u64) -> u64 {
     std::env::var(name).ok().and_then(|v| v.parse().ok()).unwrap_or(otherwise)
 }
 
-/// The n-th random number of a seed.
+/// The `n`-th random number for a seed.
 fn random(seed: u64, n: u64) -> u64 {
     let mut z = seed.wrapping_add(n.wrapping_mul(0x9E37_79B9_7F4A_7C15));
     z = (z ^ z >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -50,14 +50,15 @@ fn cid(n: u64) -> cid::Cid {
     cid_of(1, RAW, &n.to_be_bytes())
 }
 
-/// A folder on the fastest disk there is: this writes the same few megabytes ten thousand times.
+/// A temporary folder, in memory if possible, because the same few megabytes are rewritten for every flip.
 fn scratch() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     dir.expect("a folder")
 }
 
-/// Data of a peer: a cluster of one with pins of all sizes, a log behind and beyond its state, local records.
+/// Creates the data of a one-peer cluster: pins of various sizes, applied and unapplied log entries, and
+/// local records.
 fn make_data(data: &Path) {
     let (mut log, state) = store::open(data).expect("stores");
     let state: Arc<dyn StateStore> = Arc::new(state);
@@ -83,7 +84,7 @@ fn make_data(data: &Path) {
             HardState { term: 1, vote: log.incarnation().raft_id, commit: n + 1, ..HardState::default() };
         let batch = LogBatch { entries: vec![entry], hard_state: Some(hard_state), reset_to: None };
         log.append(batch).expect("appended");
-        // The last ones are in the log alone.
+        // The last 30 entries stay unapplied, so they are only in the log.
         if n < PINS - 30 {
             let _ = machine.apply(at, Some(command)).expect("applied");
             let record = TrackerRecord::pinned(PinMode::Recursive, Timestamp::from_secs(n as i64))
@@ -102,12 +103,12 @@ fn make_data(data: &Path) {
 /// Everything that a daemon can read from its data, as text.
 fn read_data(data: &Path) -> Result<Vec<String>, String> {
     let message = |e: pinfold_base::Error| e.to_string();
-    // Setting room aside takes longer than everything else that a flip does.
+    // Reserving disk space would take longer than all the other work for a flip.
     let options = store::StoreOptions { reserve: 0, ..store::StoreOptions::default() };
     let log = store::open_log(&data.join("log"), &options).map_err(message)?;
     let state = store::open_state(&data.join("state"), &options).map_err(message)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    // As the daemon does before it answers (`daemon::scrub`).
+    // The daemon runs the same verification before it serves requests (`daemon::scrub`).
     let machine = StateMachine::open(state.clone()).map_err(message)?;
     machine.verify().map_err(message)?;
     let mut all = vec![
@@ -140,7 +141,7 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
         }
         all.push(format!("{table:?} {} {:x}", state.count(table), rows.finish()));
     }
-    // Every pin that was ever asked for is found or not, as before.
+    // Point lookups must give the same results too, including those of removed pins.
     let pins = pinfold_state::PinReader::new(state);
     for n in 0..PINS {
         all.push(format!("{n} {}", pins.get(&cid(n)).map_err(message)?.is_some()));
@@ -148,7 +149,7 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
     Ok(all)
 }
 
-/// Made once: every flip is compared with all of them.
+/// Computed once, because all blocks are compared after every flip.
 static BLOCKS: LazyLock<Vec<(cid::Cid, bytes::Bytes)>> = LazyLock::new(|| (0..100).map(block).collect());
 
 fn block(n: u64) -> (cid::Cid, bytes::Bytes) {
@@ -157,7 +158,7 @@ fn block(n: u64) -> (cid::Cid, bytes::Bytes) {
 }
 
 fn make_blocks(folder: &Path) {
-    // With this size of block files, the first part gets a table and a map, and the second stays in `data.mdb`.
+    // With this segment size, the first batch gets a table and a map, and the second stays in `data.mdb`.
     let config = StoreConfig { reserve: 0, segment_size: 1 << 20, ..StoreConfig::new(folder, 1 << 30) };
     for blocks in BLOCKS.chunks(BLOCKS.len() - 10) {
         let store = BlockStore::open(config.clone()).expect("store");
@@ -172,13 +173,14 @@ fn is_on_disk(files: &[(PathBuf, Vec<u8>)], data: &[u8]) -> bool {
     files.iter().any(|(_, bytes)| memchr::memmem::find(bytes, data).is_some())
 }
 
-/// Every block that the store gives back, and every one that it should have. An error says that a block is gone from the disk.
+/// Reads all blocks back, and lists those that are wrong, or unreadable although their data is on disk. Fails
+/// if the only problem is that the data of some blocks is gone.
 fn read_blocks(folder: &Path) -> Result<Vec<String>, String> {
     let before = files(folder);
     let config = StoreConfig { reserve: 0, ..StoreConfig::new(folder, 1 << 30) };
     let store = match BlockStore::open(config) {
         Ok(store) => store,
-        // A format's number that has changed cannot be told from a newer format.
+        // A corrupt format version is indistinguishable from a newer format.
         Err(error) if error.kind() == pinfold_base::Kind::Version => return Err(error.to_string()),
         Err(error) => return Ok(vec![format!("it does not open: {error}")]),
     };
@@ -234,7 +236,7 @@ impl FlipTarget {
     }
 }
 
-/// All files with content, by their path below the folder.
+/// The files under `folder`, except logs and lock files, as relative paths and contents.
 fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     let mut waiting = vec![folder.to_path_buf()];
@@ -253,18 +255,18 @@ fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
-/// Which byte the n-th flip changes, and by what.
+/// The file index, offset and XOR mask of the `n`-th flip.
 fn flip(files: &[(PathBuf, Vec<u8>)], seed: u64, n: u64) -> (usize, usize, u8) {
     let draw = |k: u64| random(seed, n * 8 + k);
     let xor = 1 + (draw(0) % 255) as u8;
-    // Files that are pages count alike, however large; the rest (CURRENT) now and then.
+    // Every file is equally likely, whatever its size.
     let file = (draw(1) % files.len() as u64) as usize;
     let len = files[file].1.len();
     let pages = len / 4_096;
     let at = match draw(2) % 3 {
         // The meta pages.
         0 if pages > 1 && draw(3) % 8 == 0 => (draw(4) % 2) as usize * 4_096 + (draw(5) % 152) as usize,
-        // Heads of pages and the first pointers.
+        // Page headers and the first pointers after them.
         0 | 1 if pages > 0 => (draw(4) % pages as u64) as usize * 4_096 + (draw(5) % 48) as usize,
         _ => (draw(4) % len as u64) as usize,
     };
@@ -287,7 +289,8 @@ fn lay_out(at: &Path, files: &[(PathBuf, Vec<u8>)], flipped: Option<(usize, usiz
     }
 }
 
-/// In a child: flips from the given one on, a line for each before it (so that a death is known) and after it.
+/// The child process, which runs a range of flips. It prints a line before and after each, so that the parent
+/// can tell which flip caused a crash.
 #[test]
 fn child() {
     let Ok(job) = std::env::var("PINFOLD_SWEEP") else { return };
@@ -305,7 +308,7 @@ fn child() {
     let mut out = std::io::stdout();
     for n in from..to {
         lay_out(&at, &files, Some(flip(&files, seed, n)));
-        // `state check` first: opening may write.
+        // Run `state check` first, because opening the stores may write to them.
         let damaged = what.is_damaged(&at);
         writeln!(out, "\nSWEEP {n} begins {damaged}").expect("told");
         out.flush().expect("told");
@@ -377,7 +380,7 @@ fn sweep(what: FlipTarget, flips: u64) {
     );
 }
 
-/// Children one after the other, until all flips of this part are judged.
+/// Runs the flips `from..to` in a child process, and starts a new child after each crash.
 fn run(
     what: FlipTarget,
     files: &[(PathBuf, Vec<u8>)],
@@ -414,7 +417,8 @@ fn run(
                 "noticed" => {
                     tally.noticed += 1;
                     if !damaged {
-                        // Noticed by the program and not by the check: only what is no data of LMDB's or a block's.
+                        // Reading failed although the check passed. That is acceptable only outside LMDB's
+                        // data files.
                         let name = files[file].0.to_string_lossy().into_owned();
                         if name.ends_with("data.mdb") {
                             tally.wrong.push(format!("{place}: state check calls whole what does not read"));

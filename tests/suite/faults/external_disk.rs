@@ -1,6 +1,7 @@
-//! The blocks on a disk of their own that is not there at the start, is unplugged, fails, is read-only or full: the peer
-//! goes on voting, says what is wrong, takes nothing for empty, acknowledges nothing into the place of the mount, and
-//! goes on by itself when the disk is back. For root only: it mounts.
+//! A separate disk for the blocks that is missing at startup, unplugged, failing, read-only or full. The peer
+//! keeps voting and reports the problem. It never mistakes the bare mount point for an empty store or writes
+//! into it, and it resumes by itself when the disk is back. These tests mount file systems, so they need
+//! root.
 
 use crate::support;
 
@@ -12,10 +13,10 @@ use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::loop_disk::LoopDisk;
 use support::wait_for;
 
-/// How soon it must be noticed that a disk is gone, on a machine that compiles beside it.
+/// The time allowed for noticing a missing disk, generous enough for a busy machine.
 const SECONDS: Duration = Duration::from_secs(15);
 
-/// A peer with its blocks on a disk of their own. The values drop in this order: process, disk, folder.
+/// A peer with its blocks on a separate disk. The fields must drop in this order: process, disk, folder.
 struct OnDisk {
     peer: Peer,
     disk: LoopDisk,
@@ -56,12 +57,12 @@ impl OnDisk {
     }
 }
 
-/// What the peer says about its node.
+/// The IPFS error that the peer reports in `/id`.
 fn ipfs_error(peer: &Peer) -> String {
     peer.json("GET", "/id")["ipfs"]["error"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Waits until the node is unavailable for a reason with this word in it.
+/// Waits until the node is unavailable with an error that contains `word`.
 fn wait_away(peer: &Peer, word: &str) {
     wait_for(&format!("a node without its disk: {word}"), SECONDS, || {
         let error = ipfs_error(peer);
@@ -79,7 +80,7 @@ fn wait_back(peer: &Peer) {
     });
 }
 
-/// Status and error of a CID at the peer of this name, as `asked` tells them.
+/// The status and error of a CID on the peer called `name`, as reported by `asked`.
 fn told(asked: &Peer, cid: &str, name: &str) -> (String, String) {
     let info = asked.json("GET", &format!("/pins/{cid}"));
     let map = info["peer_map"].as_object().expect("peer_map").clone();
@@ -115,7 +116,7 @@ fn a_disk_that_is_not_mounted_at_the_start_is_no_empty_store() {
     assert!(why.contains("the disk with the blocks is missing"), "{why}");
     let listed = on.peer.lines("/pins?filter=pin_error");
     assert_eq!(listed.len(), 1, "{listed:?}");
-    // The pin list is whole and takes more; what needs the disk is refused with the reason.
+    // The pin list is intact and writable. Requests that need the disk fail with the reason.
     let more = cid_of(7);
     on.peer.json("POST", &format!("/pins/{more}?replication-min=-1&replication-max=-1"));
     let mut both = vec![cid.clone(), more.clone()];
@@ -134,7 +135,7 @@ fn a_disk_that_is_not_mounted_at_the_start_is_no_empty_store() {
     assert_eq!(complaints.count(), 1, "told once: {log}");
     assert_eq!(on.disk.names(), [""; 0], "nothing was created below the mount");
 
-    // Another disk is not this one, empty or not.
+    // A different disk at the same mount point is not accepted, even with an empty `ipfs` folder.
     let other = LoopDisk::new(&on.tmp.path().join("other.img"), on.disk.at(), 32).expect("another disk");
     std::fs::create_dir(other.at().join("ipfs")).expect("a folder");
     std::thread::sleep(Duration::from_secs(3));
@@ -142,7 +143,7 @@ fn a_disk_that_is_not_mounted_at_the_start_is_no_empty_store() {
     assert_eq!(std::fs::read_dir(other.at().join("ipfs")).expect("list").count(), 0);
     drop(other);
 
-    // It is back: without a restart, without fetching anything.
+    // When the disk returns, the peer resumes without restarting or fetching anything.
     on.disk.plug_in();
     wait_back(&on.peer);
     on.peer.wait_status(&cid, "pinned", 1);
@@ -169,7 +170,7 @@ fn what_is_acknowledged_while_a_disk_is_unmounted_is_on_the_disk() {
         ok(add());
     }
     on.disk.unplug();
-    // What is open on an unmounted disk can still be written, until the peer notices.
+    // Open files on the unmounted disk stay writable until the peer notices.
     let mut refused = 0;
     wait_for("adds that are refused without a disk", SECONDS, || {
         refused += usize::from(!add().status.success());
@@ -276,19 +277,19 @@ fn a_peer_without_its_disk_votes_and_others_take_its_copies() {
 
     disk.unplug();
     wait_away(&cluster.peers[2], "the disk with the blocks is missing");
-    // After the grace there are two copies again, without the peer that has no disk.
+    // After the grace period, another peer replaces the copy on the missing disk.
     wait_for("a copy at the third peer", PATIENCE, || match told(&cluster.peers[1], &cid, &names[0]) {
         (status, _) if status == "pinned" => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    // It is no holder of anything new.
+    // The peer without its disk gets no new allocations.
     let new = cid_of(5);
     cluster.peers[0].json("POST", &format!("/pins/{new}?replication-min=1&replication-max=3"));
     let pin = cluster.peers[0].json("GET", &format!("/allocations/{new}"));
     let given: Vec<&str> =
         pin["allocations"].as_array().expect("list").iter().filter_map(Value::as_str).collect();
     assert!(given.len() == 2 && !given.contains(&cluster.peers[2].id().as_str()), "{given:?}");
-    // It votes: with it alone at its side the first peer goes on.
+    // It still votes, so the first peer keeps its majority when the second dies.
     cluster.peers[1].kill();
     let written = cid_of(6);
     wait_for("a write with the votes of two, one of them without its disk", PATIENCE, || {
@@ -352,7 +353,7 @@ fn a_whole_folder_on_a_disk_that_is_not_mounted_is_not_begun_anew() {
     std::fs::write(&fstab, format!("{} {} ext4 loop,nofail 0 0\n", image.display(), at.display()))
         .expect("fstab");
     let folder = at.join("p");
-    // With an fstab of its own; /etc/fstab need not exist.
+    // Run with a private fstab. /etc/fstab need not exist.
     let up = |what: &str| {
         let script = "if [ -e /etc/fstab ]; then mount --bind \"$1\" /etc/fstab; else \
                       mount -t overlay -o lowerdir=\"$(dirname \"$1\")\":/etc overlay /etc; fi; \
@@ -392,7 +393,7 @@ fn a_peer_whose_whole_folder_is_unmounted_ends_and_begins_nothing_in_its_place()
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     disk.unplug();
     let (status, _) = peer.wait_end();
-    // After this one systemd starts it again.
+    // systemd restarts the service after this exit code.
     assert_eq!(status.code(), Some(6), "{}", peer.log());
     assert!(peer.log().contains("is no longer mounted"), "{}", peer.log());
     assert_eq!(disk.names(), [""; 0], "something was written below the mount");

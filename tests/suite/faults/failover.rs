@@ -1,5 +1,5 @@
-//! What moves copies by itself or on request: failover, trimming, drain, rebalance; and the metrics that allocation
-//! and all of it go by. Real processes with embedded nodes, and once with real Kubo.
+//! Moving copies automatically or on request: failover, trimming, drain and rebalance, and the metrics they
+//! rely on. The tests use real processes with embedded nodes, and one uses Kubo.
 
 use crate::support::steady::quick_pings;
 use crate::support::{self, kubo};
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant, SystemTime};
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// Quick timers: a peer that is killed is gone two to four seconds later.
+/// Short timers: a killed peer counts as gone after two to four seconds.
 fn quick(config: &mut Value) {
     quick_pings(config);
     eager(config);
 }
 
-/// Copies are moved soon, but a peer that stalls is not gone.
+/// Moves copies promptly, but keeps the ping interval, so that a stalled peer does not count as gone.
 fn eager(config: &mut Value) {
     config["cluster"]["disable_repinning"] = false.into();
     config["cluster"]["repin_grace"] = "1s".into();
@@ -29,7 +29,7 @@ fn copies(config: &mut Value, min: i32, max: i32) {
     config["cluster"]["replication_factor_max"] = max.into();
 }
 
-/// Adds content of its own, held by exactly these peers; its CID.
+/// Adds unique content that is allocated to exactly `holders`, and returns its CID.
 fn add(cluster: &Cluster, at: usize, text: &str, holders: &[usize], min: usize, max: usize) -> String {
     let file = cluster.path(&format!("{}.txt", text.replace(' ', "-")));
     std::fs::write(&file, text.repeat(100)).expect("file");
@@ -52,7 +52,7 @@ fn holders(cluster: &Cluster, at: usize, cid: &str) -> BTreeSet<usize> {
     ids.iter().map(index).collect()
 }
 
-/// Waits until exactly these hold it.
+/// Waits until the holders of `cid` are exactly `wanted`.
 fn wait_holders(cluster: &Cluster, at: usize, cid: &str, wanted: &[usize]) {
     let wanted: BTreeSet<usize> = wanted.iter().copied().collect();
     wait_for(&format!("{cid} on {wanted:?}"), PATIENCE, || {
@@ -65,7 +65,7 @@ fn wait_holders(cluster: &Cluster, at: usize, cid: &str, wanted: &[usize]) {
     });
 }
 
-/// Waits until some other set of peers holds it than now, without the listed, and all of them have it.
+/// Waits until `cid` has `count` holders, none of them in `without`, and all have pinned it.
 fn wait_moved(cluster: &Cluster, at: usize, cid: &str, without: &[usize], count: usize) -> BTreeSet<usize> {
     wait_for(&format!("{cid} moved off {without:?}"), PATIENCE, || {
         let now = holders(cluster, at, cid);
@@ -83,7 +83,7 @@ fn wait_moved(cluster: &Cluster, at: usize, cid: &str, without: &[usize], count:
     })
 }
 
-/// The status of a CID at one peer, as that peer says.
+/// The status of a CID as the peer itself reports it.
 fn status_at(peer: &Peer, cid: &str) -> String {
     let info = peer.json("GET", &format!("/pins/{cid}?local=true"));
     info["peer_map"][&peer.id()]["status"].as_str().unwrap_or_default().to_string()
@@ -112,7 +112,7 @@ fn wait_alert(peer: &Peer, metric: &str, of: &str) {
     });
 }
 
-/// Waits until a peer has a valid ping of another; when that expires.
+/// Waits until `peer` has a valid ping from `of`, and returns its expiry time.
 fn wait_ping(peer: &Peer, of: &str) -> SystemTime {
     wait_for(&format!("a ping of {of}"), PATIENCE, || {
         let pings = peer.json("GET", "/monitor/metrics/ping");
@@ -122,7 +122,7 @@ fn wait_ping(peer: &Peer, of: &str) -> SystemTime {
     })
 }
 
-/// Two peers that are neither of these.
+/// The indexes of all peers except those in `not`.
 fn others(cluster: &Cluster, not: &[usize]) -> Vec<usize> {
     (0..cluster.peers.len()).filter(|i| !not.contains(i)).collect()
 }
@@ -131,13 +131,12 @@ fn others(cluster: &Cluster, not: &[usize]) -> Vec<usize> {
 fn the_copy_of_a_dead_peer_is_made_elsewhere_and_its_return_changes_nothing() {
     let mut cluster = Cluster::with(4, |_, c| {
         quick(c);
-        // An election would write an entry.
     });
     let leader = cluster.leader();
     let rest = others(&cluster, &[leader]);
     let (alive, dead) = (rest[0], rest[1]);
     let cid = add(&cluster, leader, "one dead", &[alive, dead], 2, 2);
-    // Enough copies are left of this one, and everywhere is everywhere: neither moves.
+    // Neither of these moves: one still has enough copies, and the other is pinned everywhere.
     let enough = add(&cluster, leader, "enough", &[alive, dead], 1, 2);
     let everywhere = cid_of(7);
     cluster.peers[leader].json("POST", &format!("/pins/{everywhere}?replication-min=-1&replication-max=-1"));
@@ -153,7 +152,7 @@ fn the_copy_of_a_dead_peer_is_made_elsewhere_and_its_return_changes_nothing() {
         assert_eq!(before[field], after[field], "{field}");
     }
 
-    // It comes back, with content that is not its own any more.
+    // The dead peer returns with content that is no longer allocated to it.
     cluster.peers[dead].start(&["daemon"]);
     wait_status_at(&cluster.peers[dead], &cid, "remote");
     wait_status_at(&cluster.peers[dead], &enough, "pinned");
@@ -186,7 +185,7 @@ fn content_that_only_the_dead_peer_had_goes_on_when_it_returns() {
     let dead = rest[0];
     let cid = add(&cluster, leader, "only one", &[dead], 1, 1);
     cluster.peers[dead].kill();
-    // Somebody else is to get it, but nobody can: the dead one stays listed.
+    // A new holder is chosen but cannot fetch the content, so the dead peer stays listed.
     wait_for("a second holder", PATIENCE, || {
         let now = holders(&cluster, leader, &cid);
         if now.len() == 2 && now.contains(&dead) {
@@ -196,7 +195,7 @@ fn content_that_only_the_dead_peer_had_goes_on_when_it_returns() {
         }
     });
     cluster.peers[dead].start(&["daemon"]);
-    // One of them is enough; whoever it is, the content is there.
+    // The pin is trimmed back to one holder. Whichever peer that is must have the content.
     wait_for("one holder", PATIENCE, || {
         let now = holders(&cluster, leader, &cid);
         if now.len() == 1 {
@@ -220,7 +219,7 @@ fn a_silence_within_the_grace_moves_nothing() {
     let (alive, dead) = (rest[0], rest[1]);
     let cid = add(&cluster, leader, "grace", &[alive, dead], 2, 2);
 
-    // A reboot.
+    // A reboot within the grace period moves nothing.
     let id = cluster.peers[dead].id();
     let rebooted = Instant::now();
     cluster.peers[dead].kill();
@@ -231,7 +230,8 @@ fn a_silence_within_the_grace_moves_nothing() {
     testkit::assert_in_time!(now == before || rebooted.elapsed() < GRACE, "the reboot outlasted the grace");
     assert_eq!(now, before);
 
-    // A death. The grace begins when its last ping expires, which is no earlier than this one.
+    // Now the peer stays down. The grace period begins when its last ping expires, which is no earlier than
+    // `expires`.
     let expires = wait_ping(&cluster.peers[leader], &id);
     cluster.peers[dead].kill();
     wait_moved(&cluster, leader, &cid, &[dead], 2);
@@ -266,11 +266,11 @@ fn without_a_peer_for_the_copy_it_is_said_once_and_done_when_there_is_one() {
         }
     });
     let cid = add(&cluster, 0, "short", &[0, 1], 2, 2);
-    // p1 has the only metric that counts, once p0 has lost its own.
+    // Remove p0's disk metric too, so that p1 is the only candidate.
     cluster.peers[0].edit(|c| drop(c["informer"].as_object_mut().expect("informer").remove("disk")));
     cluster.peers[0].stop();
     cluster.peers[0].start(&["daemon"]);
-    // A restart that outlasts the grace causes a complaint of its own.
+    // A restart that outlasts the grace period logs a warning of its own.
     for peer in &cluster.peers[1..] {
         wait_ping(peer, &cluster.peers[0].id());
     }
@@ -305,8 +305,7 @@ fn without_a_peer_for_the_copy_it_is_said_once_and_done_when_there_is_one() {
 fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
     let mut cluster = Cluster::with(3, |_, c| {
         quick(c);
-        // A new leader would count the moved pins from zero.
-        // A person's wish, not a death.
+        // A drain is an explicit request, so it works even with repinning disabled.
         c["cluster"]["disable_repinning"] = true.into();
         copies(c, 1, 1);
     });
@@ -314,7 +313,7 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
     let drained = others(&cluster, &[leader])[0];
     let cids: Vec<String> =
         (0..5).map(|n| add(&cluster, leader, &format!("drain {n}"), &[drained], 1, 1)).collect();
-    // Content that nobody has is no reason to stay.
+    // A pin whose content no peer has does not hold up the drain.
     let nowhere = cid_of(77);
     let id = cluster.peers[drained].id();
     cluster.peers[leader].json("POST", &format!("/pins/{nowhere}?user-allocations={id}"));
@@ -328,7 +327,7 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
         wait_status_at(&cluster.peers[drained], cid, "remote");
     }
 
-    // Not even when it is asked for by name, and not after a restart either.
+    // The drained peer gets no new pins, even if the user names it, and even after a restart.
     let refuses = |cluster: &Cluster, n: u64| {
         let cid = cid_of(n);
         cluster.peers[leader].json("POST", &format!("/pins/{cid}?user-allocations={id}"));
@@ -342,7 +341,7 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
     cluster.peers[leader].wait_candidates(3);
     assert!(refuses(&cluster, 2));
 
-    // What is everywhere is there, too, and whoever wants the board empty hears why.
+    // Pins that are kept everywhere stay on the board, and `drain` says why.
     let everywhere = cid_of(4);
     cluster.peers[leader].json("POST", &format!("/pins/{everywhere}?replication=-1"));
     let words = ok(cluster.peers[leader].ctl(&["drain", &id]));
@@ -352,7 +351,7 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
 
     let words = ok(cluster.peers[leader].ctl(&["drain", "--undo", &id]));
     assert!(words.contains("accepts pins again"), "{words}");
-    // A new CID each time: one that went elsewhere stays there.
+    // Use a new CID for each attempt, because a pin that was allocated elsewhere stays there.
     let mut n = 100;
     wait_for("an allocation", PATIENCE, || {
         n += 1;
@@ -372,7 +371,7 @@ fn draining_goes_on_under_another_leader() {
     let cids: Vec<String> =
         (0..4).map(|n| add(&cluster, asked, &format!("handed over {n}"), &[drained], 1, 1)).collect();
     let id = cluster.peers[drained].id();
-    // The leader dies at the very moment.
+    // Kill the leader just as the drain starts.
     let url = cluster.peers[asked].path().to_string();
     let follower = std::thread::spawn({
         let id = id.clone();
@@ -411,7 +410,8 @@ fn a_dead_peer_is_emptied_by_drain_too() {
 
 #[test]
 fn a_new_peer_gets_its_share_by_rebalance() {
-    // Shares go by capacity, which otherwise follows the free space of a disk that other tests write to.
+    // Fix the capacity, which determines the shares. By default it follows the free space of a disk that
+    // other tests write to.
     let alike = |c: &mut Value| {
         eager(c);
         c["ipfs_connector"]["embedded"]["storage_max"] = "1GB".into();
@@ -436,7 +436,7 @@ fn a_new_peer_gets_its_share_by_rebalance() {
     }
     let count =
         |i: usize| cids.iter().chain([&both]).filter(|c| holders(&cluster, 0, c).contains(&i)).count();
-    // 14 copies; nothing has moved by itself, nor does a dry run.
+    // None of the 14 copies has moved by itself, and a dry run moves none either.
     let words = ok(cluster.peers[1].ctl(&["rebalance", "--dry-run"]));
     assert!(words.contains("4 pins would move"), "{words}");
     assert!(words.contains("p2: 0 copies -> 4"), "{words}");
@@ -453,7 +453,7 @@ fn a_new_peer_gets_its_share_by_rebalance() {
     assert!(words.contains("already balanced"), "{words}");
 }
 
-/// A swarm key that only this peer has: its node finds nobody.
+/// Gives the peer a swarm key of its own, so that its node can reach no other.
 fn isolate(peer: &Peer) {
     let key = format!("/key/swarm/psk/1.0.0/\n/base16/\n{}\n", "5a".repeat(32));
     std::fs::write(peer.folder.join("other.key"), key).expect("key");
@@ -488,7 +488,7 @@ fn a_rebalance_that_is_interrupted_leaves_every_pin_with_its_copy() {
         2 => Ok(()),
         n => Err(n.to_string()),
     });
-    // While it runs, nobody trims what it adds.
+    // The copies that a running rebalance adds are not trimmed as surplus.
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(added(&cluster), 2);
     let (status, body) = cluster.peers[1].request("POST", "/rebalance").expect("answer");
@@ -515,7 +515,7 @@ fn a_drain_says_what_cannot_be_moved_and_why() {
     assert!(words.contains("1 pins moved; 1 stay, because no other peer can hold them"), "{words}");
     assert_eq!(holders(&cluster, 0, &both), BTreeSet::from([0, 1]));
     assert_eq!(holders(&cluster, 0, &one), BTreeSet::from([0]));
-    // The same over REST: lines, the last one done.
+    // The REST API streams the same as JSON lines, with `done` set in the last.
     let (status, body) = cluster.peers[0].request("POST", &format!("/peers/{id}/drain")).expect("answer");
     assert_eq!(status, 200, "{body}");
     let last: Value = serde_json::from_str(body.lines().last().expect("lines")).expect("JSON");
@@ -551,7 +551,7 @@ fn kubo_gets_the_copy_of_a_dead_kubo() {
     wait_moved(&cluster, leader, &cid, &rest[..1], 2);
     assert!(kubos[leader].has_pinned(&cid, "recursive"));
 
-    // Both come back; Kubo still has it pinned, and it is not this peer's any more.
+    // The peer and its Kubo return. Kubo still has the pin, which is now allocated elsewhere.
     kubos[rest[0]].run();
     cluster.peers[rest[0]].start(&["daemon"]);
     wait_for("an unpin in Kubo", PATIENCE, || match kubos[rest[0]].has_pinned(&cid, "recursive") {

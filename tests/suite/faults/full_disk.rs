@@ -1,5 +1,6 @@
-//! A disk that fills up, on a small file system of its own: refusals with the reason, no acknowledged pin lost, no
-//! half upload pinned, and work that goes on by itself when there is room again. For root only: it mounts.
+//! A peer on a small file system that fills up. Writes are refused with the reason, no acknowledged pin is
+//! lost, no partial upload is pinned, and work resumes once there is space. These tests mount file systems,
+//! so they need root.
 
 use crate::support;
 
@@ -16,10 +17,10 @@ use support::disk::SmallDisk;
 use support::loop_disk::LoopDisk;
 use support::wait_for;
 
-/// How long a stop or a start with a full disk may take, on a machine that compiles beside it.
+/// The time allowed for a stop or start on a full disk, generous enough for a busy machine.
 const SECONDS: Duration = Duration::from_secs(20);
 
-/// A peer on a disk of its own. The values drop in this order: process, disk, folder.
+/// A peer on its own disk. The fields must drop in this order: process, disk, folder.
 struct OnSmallDisk {
     peer: Peer,
     disk: SmallDisk,
@@ -36,7 +37,7 @@ fn on_small_disk(mebibytes: u32) -> Option<OnSmallDisk> {
     Some(OnSmallDisk { peer, disk, _tmp: tmp })
 }
 
-/// Pins until it is refused; what was acknowledged, and the refusal.
+/// Adds pins until one is refused. Returns the acknowledged CIDs and the refusal.
 fn pin_until_refused(peer: &Peer, first: u64) -> (Vec<String>, String) {
     let mut acknowledged = Vec::new();
     let deadline = Instant::now() + PATIENCE;
@@ -55,7 +56,7 @@ fn pin_until_refused(peer: &Peer, first: u64) -> (Vec<String>, String) {
     unreachable!("numbers do not end")
 }
 
-/// The `n`-th content of this size. No block occurs twice, in it or in another one.
+/// The `n`-th test content of this size. No block repeats, within it or across values of `n`.
 fn content(size: usize, n: u32) -> Vec<u8> {
     let mut bytes = vec![0xa5; size];
     for (at, page) in (0_u32..).zip(bytes.chunks_exact_mut(4_096)) {
@@ -64,7 +65,7 @@ fn content(size: usize, n: u32) -> Vec<u8> {
     bytes
 }
 
-/// Whether a message says that the disk is the trouble.
+/// Whether a message blames the disk.
 fn names_the_disk(message: &str) -> bool {
     ["disk", "No space left"].iter().any(|words| message.contains(words))
 }
@@ -80,7 +81,7 @@ fn a_nearly_full_disk_refuses_pins_and_keeps_serving() {
     let Some(mut on) = on_small_disk(128) else { return };
     let first = cid_of(0);
     on.peer.json("POST", &format!("/pins/{first}"));
-    // Under the reserve, but with room for what is under way.
+    // Go below the reserve, but leave space for writes in progress.
     on.disk.fill_to(4 << 20);
     let (mut acknowledged, refusal) = pin_until_refused(&on.peer, 1);
     assert!(
@@ -88,7 +89,7 @@ fn a_nearly_full_disk_refuses_pins_and_keeps_serving() {
         "{refusal}"
     );
     acknowledged.push(first.clone());
-    // Reading, removing and stopping need no new room.
+    // Reading, unpinning and stopping need no additional space.
     assert_kept(&on.peer, &acknowledged);
     on.peer.json("DELETE", &format!("/pins/{first}"));
     acknowledged.retain(|c| *c != first);
@@ -97,7 +98,7 @@ fn a_nearly_full_disk_refuses_pins_and_keeps_serving() {
     on.peer.start(&["daemon"]);
     assert_kept(&on.peer, &acknowledged);
     assert!(!on.peer.pinned_cids().contains(&first));
-    // Room again: writes again, by themselves.
+    // Writes resume by themselves once there is space.
     on.disk.make_room();
     wait_for("pins to be taken again", PATIENCE, || {
         match on.peer.request("POST", &format!("/pins/{first}")) {
@@ -107,7 +108,7 @@ fn a_nearly_full_disk_refuses_pins_and_keeps_serving() {
     });
 }
 
-/// Ends the writers whatever happens, or their scope would wait for them for ever.
+/// Stops the writers even on a panic. Otherwise their thread scope would never end.
 struct StopAtEnd<'a>(&'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
@@ -146,7 +147,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
             n if n > 100 => Ok(()),
             n => Err(n.to_string()),
         });
-        // Quicker than free space is looked at: the log itself runs into the end of the disk.
+        // Fill the disk between two checks of the free space, so that a write to the log fails.
         on.disk.fill_to(0);
         let refusal = wait_for("the refusal of pins", PATIENCE, || {
             match on.peer.request("POST", &format!("/pins/{}", cid_of(1))) {
@@ -160,7 +161,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
         eprintln!("refused: {refusal:?}");
     });
     let acknowledged = acknowledged.into_inner().expect("lock");
-    // Alive, refusing with the reason and reading; or ended, with the reason.
+    // The peer may keep serving reads and refuse writes, or it may exit. Either way it gives the reason.
     if on.peer.is_running() {
         let answer = on.peer.request("POST", &format!("/pins/{}", cid_of(2)));
         match answer {
@@ -168,7 +169,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
             Err(error) => eprintln!("no answer: {error}"),
         }
     }
-    // It may end between two questions: one answer tells.
+    // The peer may exit between two requests, so check everything with a single one.
     match on.peer.request("GET", "/allocations") {
         Ok((200, body)) => {
             let cid = |line: &str| {
@@ -177,7 +178,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
             let have: HashSet<String> = body.lines().map(cid).collect();
             let missing = acknowledged.iter().filter(|c| !have.contains(&format!("\"{c}\""))).count();
             assert_eq!(missing, 0, "{missing} of {} acknowledged pins are missing", acknowledged.len());
-            // The state cannot be committed nor the export be written: the stop says so, and ends all the same.
+            // The peer can neither commit the state nor write the export, but must still stop in time.
             let (_, took) = on.peer.stop();
             testkit::assert_in_time!(took < SECONDS, "{took:?}");
         }
@@ -186,7 +187,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
     let message = on.peer.log();
     assert!(!message.contains("panic"), "{message}");
     assert!(names_the_disk(&message), "{message}");
-    // On the full disk it either starts and has everything, or says why not.
+    // On the full disk, the peer either starts with all its pins or says why it cannot.
     on.peer.spawn(&["daemon"]);
     wait_for("a start or its end", PATIENCE, || {
         let ready = on.peer.log().contains(" is ready: ");
@@ -219,7 +220,7 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
     std::fs::write(&big, content(40_000_000, 0)).expect("file");
     let (file, big) = (file.to_str().expect("UTF-8"), big.to_str().expect("UTF-8"));
     let root = ok(on.peer.ctl(&["add", "-Q", file])).trim().to_string();
-    // Room for the beginning of the big one only.
+    // Leave space for only the start of the big file.
     on.disk.fill_to(80 << 20);
     let output = on.peer.ctl(&["add", "-Q", big]);
     let message =
@@ -229,7 +230,7 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
     assert_eq!(on.peer.pinned_cids(), std::slice::from_ref(&root), "half an upload is not pinned");
     on.disk.fill_to(0);
     let output = on.peer.ctl(&["add", "-Q", file]);
-    // The same file needs no room; if it is refused, then with the reason.
+    // Adding the same file again needs no space. If it is refused anyway, the error must give the reason.
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success() || message.contains("full") || message.contains("free"), "{message}");
     assert_eq!(ok(on.peer.ctl(&["cat", &root])), "hello world\n");
@@ -247,7 +248,7 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
     assert!(!on.peer.log().contains("panic"));
 }
 
-/// Adds the `n`-th of many files, of 8 MiB, written to this path first.
+/// Writes the `n`-th 8 MiB test file to `at`, and adds it.
 fn add_file(peer: &Peer, at: &Path, n: u32) -> Output {
     std::fs::write(at, content(8 << 20, n)).expect("file");
     peer.ctl(&["add", "-Q", at.to_str().expect("UTF-8")])
@@ -268,7 +269,7 @@ fn a_card_that_blocks_and_others_have_filled_is_emptied_by_removing_pins() {
     assert!(on.disk.free() > 60 << 20, "{} bytes are free", on.disk.free());
     let held = on.peer.pinned_cids();
     assert!(held.len() > 10, "{held:?}");
-    // A system upgrade looks at nobody's marks.
+    // Other programs, such as a system upgrade, ignore pinfold's free-space thresholds.
     on.disk.fill_to(0);
     for cid in &held[1..] {
         let (status, body) = on.peer.request("DELETE", &format!("/pins/{cid}")).expect("an answer");
@@ -294,7 +295,7 @@ fn a_card_that_blocks_and_others_have_filled_is_emptied_by_removing_pins() {
     assert_eq!(on.peer.ctl(&["cat", &held[0]]).stdout.len(), 8 << 20);
 }
 
-/// A user that is not root; he needs no name.
+/// An arbitrary user ID other than root. It needs no account.
 const SOMEBODY: u32 = 54_321;
 
 fn give(to: u32, path: &Path) {
@@ -304,8 +305,8 @@ fn give(to: u32, path: &Path) {
     }
 }
 
-/// Root's programs have taken the last byte of a disk with ext4, which keeps a part of it for root alone: pins are removed
-/// and space is freed all the same, by a peer that was running and by one that is started then.
+/// Root has used up an ext4 disk, including the blocks reserved for root. A peer running as `user` must still
+/// remove pins and free space, whether it was already running or starts on the full disk.
 fn a_disk_filled_by_root_is_emptied_by(user: u32) {
     let tmp = tempfile::tempdir().expect("folder");
     std::fs::set_permissions(tmp.path(), std::fs::Permissions::from_mode(0o755)).expect("open to all");
@@ -373,7 +374,8 @@ fn a_collection_on_a_disk_short_of_room_frees_some_and_takes_none() {
     let Some(on) = on_small_disk(400) else { return };
     let at = on._tmp.path().join("file");
     let held: Vec<String> = (0..24).map(|n| ok(add_file(&on.peer, &at, n)).trim().to_owned()).collect();
-    // Half of it goes, and what stays lies in between. Its copies would fit only below the mark for new pins.
+    // Unpin every other file, so that live and dead blocks alternate. Copying the live ones would push the
+    // free space below the threshold for new pins.
     for cid in held.iter().step_by(2) {
         on.peer.json("DELETE", &format!("/pins/{cid}"));
     }

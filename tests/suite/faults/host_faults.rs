@@ -1,5 +1,6 @@
-//! Faults of one machine: files that are damaged, ports that are taken, a folder that
-//! cannot be written, a clock in 1970, a cluster that does not let one in. What cannot run ends within seconds with a sentence and an exit code; what runs keeps its word.
+//! Faults of a single machine: damaged files, ports in use, a read-only folder, a clock set to 1970, and a
+//! cluster that refuses the join. A peer that cannot run exits within seconds with a message and an exit
+//! code. One that can run loses nothing it has acknowledged.
 
 use crate::support;
 
@@ -13,10 +14,10 @@ use support::cluster::{cid_of, free_port, pinfold, Cluster, Peer, PATIENCE, SECR
 use support::disk::SmallDisk;
 use support::wait_for;
 
-/// How long something that cannot start may take to say so, on a machine that compiles beside it.
+/// The time allowed for a failing start to exit, generous enough for a busy machine.
 const SECONDS: Duration = Duration::from_secs(20);
 
-/// Starts what must not get ready; its words.
+/// Starts a peer that must fail with all of `words` in its log, and returns the log.
 fn assert_fails(peer: &mut Peer, args: &[&str], words: &[&str]) -> String {
     let started = Instant::now();
     peer.spawn(args);
@@ -42,7 +43,7 @@ fn assert_fails(peer: &mut Peer, args: &[&str], words: &[&str]) -> String {
     message
 }
 
-/// Every file of a folder with its bytes, but the lock's.
+/// The path and contents of every file in a folder, except the lock file.
 fn contents(of: &std::path::Path) -> Vec<(std::path::PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(of).expect("folder") {
@@ -109,16 +110,16 @@ fn a_damaged_configuration_is_refused_and_left_alone() {
         let before = contents(&peer.folder);
         let key = pointer[1..].replace('/', ".");
         let message = assert_fails(&mut peer, &["daemon"], &["service.json", &key]);
-        // A secret is in no message, not even a wrong one.
+        // Messages never quote the secret, even an invalid one.
         assert!(key != "cluster.secret" || !message.contains("not hex"), "{message}");
         assert!(contents(&peer.folder) == before, "something was changed ({key})");
     }
-    // Something that is no file at all.
+    // A directory in place of the file.
     std::fs::remove_file(&file).expect("removed");
     std::fs::create_dir(&file).expect("made");
     assert_fails(&mut peer, &["daemon"], &["service.json", "not a file"]);
     std::fs::remove_dir(&file).expect("removed");
-    // And the good one still works.
+    // The original configuration still works.
     std::fs::write(&file, &good).expect("written");
     peer.start(&["daemon"]);
 }
@@ -180,7 +181,7 @@ fn a_taken_port_ends_the_start_and_a_free_one_lets_it_go_on() {
         peer.edit(|config| *config.pointer_mut(pointer).expect(pointer) = address.clone().into());
         assert_fails(&mut peer, &["daemon"], &["in use", &port, key]);
         drop(holder);
-        // Nothing was left half-done: as soon as the port is free it starts, as the same peer.
+        // The failed start left nothing behind: the peer starts as soon as the port is free.
         peer.start(&["daemon"]);
         peer.stop();
     }
@@ -199,7 +200,7 @@ fn a_folder_that_cannot_be_written_is_named() {
         assert_fails(&mut peer, command, &["Read-only file system", &folder]);
     }
     let mut inside = Peer::fresh(peer.folder.join("new"));
-    // Its log lies beside it, where nothing can be written.
+    // Run the command directly: `spawn` would put its log on the read-only file system.
     let output = pinfold().args(["-c", inside.path(), "up"]).output().expect("starts");
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && message.contains("Read-only file system"), "{message}");
@@ -222,7 +223,7 @@ fn two_daemons_never_share_a_folder() {
         assert!(message.contains("in use") && message.contains(&holder), "{command:?}: {message}");
     }
     cluster.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
-    // The lock dies with its holder, however it dies.
+    // The lock is released even if its holder is killed.
     cluster.peers[0].kill();
     cluster.peers[0].start(&["daemon"]);
     assert_eq!(cluster.peers[0].pinned_cids(), [cid_of(1)]);
@@ -239,19 +240,19 @@ fn a_clock_in_1970_and_its_correction_change_no_pin() {
     clock.set(in_1970);
     clock.start(&mut peer);
     peer.wait_candidates(1);
-    // The clock really is there, and the log says so by its times.
+    // The log's timestamps confirm that the fake clock is in effect.
     assert!(peer.log().contains("1970-01-01T"), "{}", peer.log());
     let plain = cid_of(1);
     peer.json("POST", &format!("/pins/{plain}?name=made-in-1970"));
     let made = peer.json("GET", &format!("/allocations/{plain}"));
     assert!(made["timestamp"].as_str().expect("time").starts_with("1970-01-01T"), "{made}");
-    // A pin that ends in 2100 is in the future on every clock.
+    // An expiry in 2100 is in the future under both clock settings.
     let late = cid_of(2);
     peer.json("POST", &format!("/pins/{late}?expire-at=2100-01-01T00:00:00Z"));
     peer.kill();
     clock.start(&mut peer);
     assert_eq!(peer.pinned_cids().len(), 2, "a restart in 1970");
-    // The time comes over the network: 56 years pass at once.
+    // The clock jumps forward by decades, as it does when NTP sets it.
     clock.set(0);
     peer.wait_candidates(1);
     let kept = |peer: &Peer| {
@@ -266,7 +267,7 @@ fn a_clock_in_1970_and_its_correction_change_no_pin() {
     let made = peer.json("GET", &format!("/allocations/{}", cid_of(3)));
     assert!(!made["timestamp"].as_str().expect("time").starts_with("1970"), "{made}");
     peer.json("DELETE", &format!("/pins/{}", cid_of(3)));
-    // And back: the peer still leads, writes and measures, because nothing of that asks the wall clock.
+    // After a jump back, the peer still leads, writes and reports metrics: none of that uses the wall clock.
     clock.set(in_1970);
     peer.json("POST", &format!("/pins/{}", cid_of(4)));
     peer.json("DELETE", &format!("/pins/{}", cid_of(4)));
@@ -289,7 +290,7 @@ fn another_secret_another_peer_and_none_at_all_end_the_joining_with_the_reason()
         &["daemon", "--bootstrap", &address],
         &["could not join", "secret", "same cluster.secret"],
     );
-    // The right place, the wrong peer.
+    // The right address with the wrong peer ID.
     let mut lost = Peer::init(cluster.path("lost"), "lost", SECRET);
     let place = address.rsplit_once("/p2p/").expect("a peer id").0;
     let nobody = PeerId::random();
@@ -300,7 +301,7 @@ fn another_secret_another_peer_and_none_at_all_end_the_joining_with_the_reason()
     );
     assert!(message.contains(&nobody.to_string()) && message.contains(&cluster.peers[0].id()), "{message}");
     assert_fails(&mut lost, &["daemon", "--bootstrap", place], &["/p2p/"]);
-    // Nothing half-done: both can still join, or found.
+    // The failed joins left nothing behind: one peer can still join, and the other can found a cluster.
     lost.start(&["daemon", "--bootstrap", &address]);
     lost.wait_members(2);
     stranger.start(&["daemon"]);
@@ -308,7 +309,7 @@ fn another_secret_another_peer_and_none_at_all_end_the_joining_with_the_reason()
     assert!(cluster.peers[0].is_running());
 }
 
-/// Membership for a host that has no calls to give.
+/// A membership stub for a host that serves no RPCs.
 struct Nobody;
 
 impl pinfold_net::rpc::Membership for Nobody {
@@ -321,7 +322,7 @@ impl pinfold_net::rpc::Membership for Nobody {
 fn a_peer_of_another_version_is_told_apart() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);
-    // It has the secret and speaks libp2p, but knows none of our calls.
+    // This host has the secret and speaks libp2p, but supports none of pinfold's RPCs.
     let (host, _rpc) = pinfold_base::runtime::block_on(async {
         let mut psk = [0; 32];
         for (byte, pair) in psk.iter_mut().zip(SECRET.as_bytes().chunks(2)) {

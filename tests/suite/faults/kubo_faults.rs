@@ -1,6 +1,6 @@
-//! Faults of an IPFS daemon: it dies in every phase of a pin and returns, it answers everything but what it
-//! should, and two of them have one identity. Nothing is believed that was not said, nothing grows without limit, and
-//! everything ends pinned without anybody's help.
+//! Faults of an IPFS daemon: it dies in each phase of a pin and returns, gives invalid responses, or shares
+//! its identity with another. The peer assumes nothing that the daemon has not confirmed, its memory stays
+//! bounded, and everything ends up pinned without intervention.
 
 use crate::support;
 
@@ -12,7 +12,7 @@ use support::kubo::KuboDaemon;
 use support::node_cluster::{error_of, listed, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
 
-/// Memory that a daemon's nonsense may cost, at most.
+/// How much a daemon's invalid responses may add to the peer's memory.
 const MOST_MEMORY: u64 = 32 << 20;
 
 fn until(what: &str, mut done: impl FnMut() -> Result<(), String>) {
@@ -26,7 +26,7 @@ fn yes(condition: bool, or: impl Into<String>) -> Result<(), String> {
     }
 }
 
-/// A peer over a scripted daemon that never compares unless it has a reason to.
+/// A peer that uses a fake daemon, with periodic reconciliation turned off.
 fn over_fake(at: std::net::SocketAddr) -> Cluster {
     Cluster::with(1, |_, config| {
         config["cluster"]["pin_recover_interval"] = NEVER.into();
@@ -40,7 +40,7 @@ fn over_fake(at: std::net::SocketAddr) -> Cluster {
     })
 }
 
-/// Anonymous memory of a peer, bytes.
+/// The peer's anonymous resident memory, in bytes.
 fn memory(peer: &Peer) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid())).expect("status");
     let line = status.lines().find_map(|l| l.strip_prefix("RssAnon:")).expect("RssAnon");
@@ -53,8 +53,8 @@ fn assert_calm(peer: &Peer, mood: DaemonBehaviour) {
     assert!(log.len() < 1 << 20, "{mood:?}: the log has {} bytes", log.len());
 }
 
-/// What is pinned, what is to be pinned and what is to be unpinned while a daemon answers like this; and then it is good
-/// again.
+/// Checks an existing pin, a new pin and an unpin while the daemon behaves as `mood`, and after it recovers.
+/// The new pin's error must contain `words`.
 fn a_mood_passes(mood: DaemonBehaviour, words: &str) {
     let at = free_port();
     let daemon = FakeKubo::start(at, DaemonBehaviour::Good);
@@ -77,7 +77,7 @@ fn a_mood_passes(mood: DaemonBehaviour, words: &str) {
         DaemonBehaviour::TrailerError | DaemonBehaviour::EndlessProgress | DaemonBehaviour::DiskFull
     );
     if whole {
-        // What it did not confirm was not done; what cannot be compared is not changed.
+        // An unconfirmed unpin does not count as done, and a failed reconciliation changes nothing.
         until("an unpin that is not believed", || {
             let status = listed(peer, &gone);
             yes(status == "unpin_error", status)
@@ -159,9 +159,9 @@ fn a_list_that_is_cut_makes_nothing_missing() {
     for cid in &cids {
         peer.wait_status(cid, "pinned", 1);
     }
-    // Also when the end of what is there looks like the end of the list: each is asked about before it is believed.
+    // A truncated list can look complete, so the peer asks about each absent pin before it calls it missing.
     daemon.turn(DaemonBehaviour::ShortList);
-    // A daemon that is late on a busy machine is an error of its own; what counts is the answer when there is one.
+    // Retry, because on a busy machine the request to the daemon can time out.
     let answer = wait_for("a comparison", PATIENCE, || match peer.request("POST", "/pins/sync") {
         Ok((200 | 204, body)) => Ok(body),
         other => Err(format!("{other:?}")),
@@ -178,7 +178,7 @@ fn a_list_that_is_cut_makes_nothing_missing() {
     assert_eq!(daemon.asked("pin/add").len(), cids.len());
 }
 
-/// Waits until the peer has noticed that its daemon is away.
+/// Waits until the peer has noticed that its daemon is down.
 fn wait_away(fold: &NodeCluster, n: usize) {
     until("the end of the daemon is noticed", || {
         let id = fold.peer(n).json("GET", "/id");
@@ -203,7 +203,7 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
         fold.peer(0).json("POST", &format!("/pins/{cid}"));
         fold.peer(0).wait_status(cid, "pinned", 2);
     }
-    // At work on one that nobody has, others in line behind it; and it dies.
+    // Kill Kubo while it is fetching unavailable content, with more pins queued.
     for cid in &cids {
         fold.peer(1).json("POST", &format!("/pins/{cid}"));
     }
@@ -220,7 +220,8 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
         let named = all.iter().filter(|i| error_of(i, fold.peer(1)).contains(&port)).count();
         yes(named == cids.len() + 1, format!("{all:?}"))
     });
-    // What is not known to be lost is not called lost, nor pinned; every peer says the same, and since when.
+    // A pin whose state is unknown is reported as neither lost nor pinned. Both peers give the same error,
+    // with the time it began.
     for asked in [0, 1] {
         let all = fold.peer(asked).lines("/pins");
         let item = all.iter().find(|item| item["cid"] == there.as_str()).expect("in the list");
@@ -247,7 +248,7 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
     }
     fold.peer(0).wait_status(&gone, "unpinned", 2);
 
-    // Again and again, with pins coming in meanwhile.
+    // Repeated crashes while new pins arrive.
     let mut more = Vec::new();
     for round in 10..13u8 {
         fold.kubos[1].kill();
@@ -261,7 +262,7 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
         fold.wait_held(cid, &[0, 1]);
         fold.peer(0).wait_status(cid, "pinned", 2);
     }
-    // It dies while it lists.
+    // Kill Kubo while it is listing its pins.
     let peer = fold.peer(1).url();
     let asking = std::thread::spawn(move || {
         let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
@@ -288,7 +289,7 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
     assert_eq!(listed(fold.peer(1), &there), "cluster_error");
     fold.kubos[1].run();
     fold.wait_held(&there, &[0, 1]);
-    // Kubo answers before its peer has found it again.
+    // Kubo responds before its peer has reconnected to it.
     fold.peer(1).wait_status(&there, "pinned", 2);
     assert_eq!(fold.peer(1).lines("/pins?local=true&filter=error").len(), 0);
 }
@@ -308,7 +309,7 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
     let full = fold.peer(0).id();
     let content = |n: u32| -> Vec<u8> { (0..250_000u32).flat_map(|i| (i * 7 + n).to_le_bytes()).collect() };
     let pins: Vec<String> = (0..5).map(|n| fold.put(1, &content(n))).collect();
-    // Its offer may have lapsed during the restart, and then the pins would go to the other one.
+    // Its free-space metric may have expired during the restart, which would send the pins to the other peer.
     let offers = || fold.peer(1).json("GET", "/monitor/metrics/freespace");
     until("its offer under the new limit", || {
         let space = offers();
@@ -317,7 +318,7 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
     });
     let mut refused = Vec::new();
     for cid in &pins {
-        // Whoever wants it there, and knows no better than the metrics of a moment ago.
+        // Ask for the small peer by name. Allocation relies on metrics that may be slightly stale.
         fold.peer(1).json("POST", &format!("/pins/{cid}?user-allocations={full}"));
         until("an end of the pin", || {
             let item = fold.peer(1).json("GET", &format!("/pins/{cid}"));
@@ -337,7 +338,7 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
         serde_json::from_str(&fold.kubos[0].ok(&["repo", "stat", "--enc", "json"])).expect("JSON");
     let size = stat["RepoSize"].as_u64().expect("a size");
     assert!((3_000_000..4_200_000).contains(&size), "{size} bytes with a limit of 3 MB");
-    // It no longer offers itself, and the other one takes what comes.
+    // The full peer stops advertising free space, so new pins go to the other one.
     until("the end of its offer", || {
         let space = offers();
         let is_over = |all: &Vec<Value>| all.len() == 1 && all[0]["peer"] != full.as_str();
@@ -358,7 +359,7 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     let cid = fold.put(0, b"on three of them");
     fold.peer(0).json("POST", &format!("/pins/{cid}"));
     fold.peer(0).wait_status(&cid, "pinned", 3);
-    // The repository of one was copied to another.
+    // Simulate a repository that was copied from one Kubo to another.
     let identity = fold.kubos[1].config()["Identity"].clone();
     let own = fold.kubos[2].config()["Identity"].clone();
     let set = |kubo: &mut KuboDaemon, identity: &Value| {
@@ -385,9 +386,9 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     let message = ok(fold.peer(0).ctl(&["peers", "ls"]));
     assert!(message.contains("same identity"), "{message}");
     assert_eq!(fold.peer(0).json("GET", "/id")["ipfs"]["error"], "", "the third is not concerned");
-    // The peer whose Kubo was restarted may not have looked for it again yet.
+    // The peer whose Kubo was restarted may not have reconnected yet.
     fold.peer(0).wait_status(&cid, "pinned", 3);
-    // What is there stays, and nothing comes and goes. (What is new may reach this one or that one.)
+    // Existing pins stay pinned without flapping. New content may reach either of the two Kubos.
     let new = fold.put(0, b"with twins around");
     fold.peer(0).json("POST", &format!("/pins/{new}"));
     let calm = Instant::now();
@@ -399,7 +400,7 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     }
     for n in [1, 2] {
         let log = fold.peer(n).log();
-        // A twin whose ping lapses is rightly reported again when it is back.
+        // If a twin's ping expires, the peer rightly reports it again when it returns.
         testkit::assert_in_time!(!log.contains("no longer shares its identity"), "a ping came late: {log}");
         assert_eq!(log.matches("has the same identity").count(), 1, "said once: {log}");
     }

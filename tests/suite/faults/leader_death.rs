@@ -1,5 +1,5 @@
-//! A leader whose process dies: its connections break, and nobody waits for a timeout. And one whose disk merely takes its
-//! time: it stays.
+//! When the leader's process dies, its connections break, so the followers need not wait for a timeout. A
+//! leader that merely has a slow disk stays in office.
 
 use crate::support;
 
@@ -29,7 +29,7 @@ fn a_leader_that_is_killed_is_replaced_long_before_the_timeout() {
     }
 }
 
-/// Flushes of a worn card, and one of its pauses: an append waits for two of them.
+/// The flush times of a worn SD card, normally and during a stall. An append waits for two flushes.
 const WORN: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(900);
 
@@ -42,7 +42,7 @@ fn a_slow_disk_costs_no_election() {
     for n in 0..3 {
         let Some(disk) = SlowDisk::new(folder.path(), &n.to_string()) else { return };
         let mut peer = Peer::init(folder.path().join(format!("p{n}")), &format!("p{n}"), SECRET);
-        // As short as earlier releases wrote it.
+        // The short timeout that configurations from earlier releases contain.
         peer.edit(|config| config["consensus"]["raft"]["election_timeout"] = "400ms".into());
         let first = peers.first().map(Peer::address);
         let args = first.as_ref().map_or(vec!["daemon"], |first| vec!["daemon", "--bootstrap", first]);
@@ -59,7 +59,7 @@ fn a_slow_disk_costs_no_election() {
     let pin = |n| cluster.peers[leader].json("POST", &format!("/pins/{}", cid_of(n)));
     disks.iter().for_each(|disk| disk.takes(WORN));
     pin(1);
-    // The leader's alone, and those of all who follow it.
+    // Stall only the leader's disk, and then only the followers' disks.
     disks[leader].takes(PAUSE);
     pin(2);
     disks.iter().for_each(|disk| disk.takes(PAUSE));

@@ -1,12 +1,12 @@
-//! The checker of histories, checked: histories whose verdict is known, histories of a correct register, the same with
-//! one answer spoilt, and thousands of small ones against a checker that simply tries every order.
+//! Tests of the linearizability checker: histories with a known verdict, histories of a correct register, the
+//! same with one response corrupted, and thousands of small histories compared with a brute-force checker.
 
 use crate::support;
 
 use support::dice::Dice;
 use support::linear::{check, explain, Name, Operation, OperationKind, Verdict};
 
-/// More than any history here needs.
+/// A search budget larger than any history here needs.
 const EFFORT: usize = 1_000_000;
 
 fn at(call: u64, end: u64, what: OperationKind) -> Operation {
@@ -123,7 +123,7 @@ fn histories_that_do_not_hold() {
 
 #[test]
 fn what_costs_too_much_is_not_called_good() {
-    // Writes side by side that nobody reads until the end: every order must be tried.
+    // Concurrent writes with a single read at the end force the checker to try every order.
     let mut history: Vec<Operation> = (0..12).map(|n| at(1, 100, Pin(n))).collect();
     history.push(at(200, 201, Read(Some(99))));
     assert_eq!(check(&history, 1_000), Verdict::Unknown);
@@ -133,16 +133,16 @@ fn what_costs_too_much_is_not_called_good() {
 /// What a client is doing.
 enum Doing {
     Nothing,
-    /// Asked and not done yet.
+    /// The call has been made but has not taken effect.
     Asked(u64, OperationKind),
-    /// Done, not answered yet.
+    /// The call has taken effect but has not returned.
     Done(u64, OperationKind),
 }
 
-/// A history of a register that works, with clients side by side, some of which die.
+/// Generates a history of a correct register with concurrent clients, some of which die.
 fn true_history(dice: &mut Dice, clients: usize, operations: usize) -> Vec<Operation> {
     let mut doing: Vec<Doing> = (0..clients).map(|_| Doing::Nothing).collect();
-    // Writes whose client died: they may be done at any time later, or never.
+    // Writes whose client died. They may take effect at any later time, or never.
     let mut orphans: Vec<OperationKind> = Vec::new();
     let (mut history, mut state, mut names, mut now) = (Vec::new(), None, 0, 0);
     while history.len() < operations {
@@ -182,7 +182,7 @@ fn true_history(dice: &mut Dice, clients: usize, operations: usize) -> Vec<Opera
                 Doing::Done(call, what)
             }
             Doing::Done(call, what) => {
-                // Done, and the answer is lost.
+                // The response may be lost after the call has taken effect.
                 let lost = dice.one_in(15);
                 match what {
                     Pin(name) if lost => history.push(op(call, MaybePin(name))),
@@ -194,7 +194,7 @@ fn true_history(dice: &mut Dice, clients: usize, operations: usize) -> Vec<Opera
             }
         };
     }
-    // Those that were done and not answered when the recording ends.
+    // Writes that are still in flight when the history ends have an unknown outcome.
     for (client, left) in doing.into_iter().enumerate() {
         let (call, what) = match left {
             Doing::Asked(call, what) | Doing::Done(call, what) => (call, what),
@@ -220,8 +220,8 @@ fn every_history_of_a_correct_register_holds() {
     }
 }
 
-/// An answer that no register can have given: a read of something that was overwritten, for certain, before the read
-/// began, or of nothing when something was pinned for certain. `None` where the history has no place for it.
+/// Changes one read to a result that no correct register could give: a value that was certainly overwritten
+/// before the read began, or no value when one was certainly pinned. Returns `None` if no read qualifies.
 fn spoil(dice: &mut Dice, history: &[Operation]) -> Option<Vec<Operation>> {
     let mut ways = Vec::new();
     for (r, read) in history.iter().enumerate().filter(|(_, o)| matches!(o.what, Read(_))) {
@@ -231,7 +231,7 @@ fn spoil(dice: &mut Dice, history: &[Operation]) -> Option<Vec<Operation>> {
                     ways.push((r, Read(Some(name))));
                 }
             }
-            // Pinned, and nobody may have unpinned since.
+            // An empty read is impossible after a pin, unless an unpin could have followed it.
             let unpinned = |o: &&Operation| {
                 let sure_before = o.what.is_sure() && o.end < later.call;
                 matches!(o.what, Unpin(_) | MaybeUnpin) && o.call < read.end && !sure_before
@@ -262,7 +262,7 @@ fn one_spoilt_answer_is_found() {
     assert!(spoilt > 1_000, "only {spoilt} histories could be spoilt");
 }
 
-/// Every order of every choice of the operations without an answer, one by one.
+/// Brute force: tries every order, with every subset of the unanswered operations.
 fn by_force(history: &[Operation]) -> bool {
     fn orders(history: &[Operation], order: &mut Vec<usize>) -> bool {
         let sure = (0..history.len()).filter(|i| history[*i].what.is_sure());
@@ -280,7 +280,7 @@ fn by_force(history: &[Operation]) -> bool {
         false
     }
     fn replays(history: &[Operation], order: &[usize]) -> bool {
-        // Nobody before somebody who had ended when he began.
+        // No operation may precede one that had ended before it began.
         for (place, i) in order.iter().enumerate() {
             let late = |j: &usize| history[*j].what.is_sure() && history[*j].end < history[*i].call;
             if order[place..].iter().any(late) {
@@ -310,7 +310,7 @@ fn small_histories_are_judged_as_by_trying_every_order() {
     let mut dice = Dice::new("small_histories_are_judged_as_by_trying_every_order");
     let (mut good, mut bad) = (0, 0);
     for _ in 0..6_000 {
-        // Any answers at any times: most do not hold, many nearly do.
+        // Random results at random times. Most such histories are not linearizable, but many nearly are.
         let count = 1 + dice.below(6);
         let mut names = 0;
         let history: Vec<Operation> = (0..count)

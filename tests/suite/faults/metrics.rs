@@ -1,5 +1,6 @@
-//! What peers tell about themselves, how allocation goes by it, who is missed, and the picture of it all. Real
-//! processes; the metrics of the disk come from embedded nodes, once from a scripted Kubo.
+//! The metrics that peers publish, their effect on allocation, alerts about missing peers, and the health
+//! graph. The tests use real processes. Disk metrics come from embedded nodes, and in one test from a fake
+//! Kubo.
 
 use crate::support;
 
@@ -20,7 +21,7 @@ use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::wait_for;
 
-/// Long enough that what a slow machine tells late still counts; told again after half of it.
+/// Long enough that a metric stays valid on a slow machine. Metrics are renewed after half their TTL.
 const TTL: &str = "4s";
 
 fn one_copy_and_quick_checks(config: &mut Value) {
@@ -29,7 +30,7 @@ fn one_copy_and_quick_checks(config: &mut Value) {
     config["monitor"]["pubsubmon"]["check_interval"] = "500ms".into();
 }
 
-/// A cluster whose peers tell just what the test says.
+/// A cluster whose peers publish only the metrics that the test configures.
 fn cluster(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
     let cluster = Cluster::members(n, |i, config| {
         one_copy_and_quick_checks(config);
@@ -39,7 +40,7 @@ fn cluster(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
     cluster
 }
 
-/// The values of a metric by index of the peer, once `enough` says so.
+/// Waits until a metric's values satisfy `enough`, and returns them by peer index.
 fn wait_metric(
     cluster: &Cluster,
     name: &str,
@@ -60,7 +61,7 @@ fn wait_metric(
     })
 }
 
-/// Pins something that nobody has; who was chosen.
+/// Pins a CID that no peer has, and returns the peers it was allocated to.
 fn chosen(cluster: &Cluster, n: u64, query: &str) -> BTreeSet<usize> {
     let pin = cluster.peers[0].json("POST", &format!("/pins/{}?{query}", cid_of(n)));
     let ids = pin["allocations"].as_array().expect("allocations").clone();
@@ -68,7 +69,7 @@ fn chosen(cluster: &Cluster, n: u64, query: &str) -> BTreeSet<usize> {
     ids.iter().map(index).collect()
 }
 
-/// Adds content of its own that only this peer holds.
+/// Adds unique content that only `holder` holds.
 fn add(cluster: &Cluster, holder: usize, text: &str) {
     let file = cluster.path(&format!("{text}.txt"));
     std::fs::write(&file, text.repeat(1_000)).expect("file");
@@ -89,15 +90,15 @@ fn a_peer_tells_what_is_configured_and_for_how_long() {
             "numpin": {"metric_ttl": "3s"},
         });
     });
-    // On a busy machine a metric may lapse at any moment, so nothing is concluded from a single look.
+    // On a busy machine a metric may expire at any moment, so poll instead of checking once.
     for name in ["ping", "reposize", "numpin"] {
         wait_metric(&cluster, name, |v| v.len() == 2);
     }
     let names = cluster.peers[0].json("GET", "/monitor/metrics");
     assert_eq!(names, json!(["numpin", "ping", "reposize"]));
 
-    // Each lives as long as it says: the ping two of its intervals, the others their own TTL. And it is renewed at half of
-    // that, so that it never lapses.
+    // A ping is valid for two ping intervals, and other metrics for their own TTL. Each is renewed halfway,
+    // so that it never expires.
     for (name, seconds) in [("ping", 2.0), ("reposize", 4.0), ("numpin", 3.0)] {
         let mut previous = None;
         wait_for(&format!("{name} that lives {seconds} s and is renewed in time"), PATIENCE, || {
@@ -144,7 +145,8 @@ fn fewer_pins_are_better_and_so_is_a_smaller_repository_and_a_shorter_queue() {
     let sizes = wait_metric(&cluster, "reposize", |v| v.len() == 3 && v[&0] != before[&0]);
     assert!(sizes[&0].parse::<u64>().expect("bytes") > before[&0].parse().expect("bytes"));
 
-    // One works on what nobody has, the others wait: the queue is told in steps of two.
+    // One pin of unavailable content blocks the others in the queue. The weight changes once per two queued
+    // pins.
     let id = cluster.peers[2].id();
     for n in 100..106 {
         cluster.peers[0].json("POST", &format!("/pins/{}?replication=1&user-allocations={id}", cid_of(n)));
@@ -171,7 +173,7 @@ fn more_free_space_is_better() {
     wait_metric(&cluster, "freespace", |v| v.len() == 3);
     assert_eq!(chosen(&cluster, 1, "replication=1"), BTreeSet::from([1]));
     assert_eq!(chosen(&cluster, 2, "replication=2"), BTreeSet::from([1, 2]));
-    // What the user says comes first.
+    // The user's allocations take precedence.
     let id = cluster.peers[0].id();
     assert_eq!(chosen(&cluster, 3, &format!("replication=1&user-allocations={id}")), BTreeSet::from([0]));
 }
@@ -193,7 +195,7 @@ fn copies_are_spread_over_tags_of_two_levels() {
     assert_eq!(chosen(&cluster, 1, "replication=1"), BTreeSet::from([0]));
     assert_eq!(chosen(&cluster, 2, "replication=2"), BTreeSet::from([0, 3]), "another region first");
     assert_eq!(chosen(&cluster, 3, "replication=3"), BTreeSet::from([0, 2, 3]), "then another zone");
-    // A pin that grows goes where it has no copy yet.
+    // An additional copy goes to a region that has none yet.
     assert_eq!(chosen(&cluster, 1, "replication=2"), BTreeSet::from([0, 3]));
 }
 
@@ -267,7 +269,7 @@ fn graphviz_draws_the_graph() {
     wait_metric(&cluster, "ping", |v| v.len() == 3);
     let dot = wait_for("all links", PATIENCE, || {
         let text = ok(cluster.peers[0].ctl(&["health", "graph"]));
-        // Six between the peers, three to their nodes, six between those.
+        // Six edges between the peers, three from peers to their nodes, and six between the nodes.
         if text.matches(" -> ").count() == 15 {
             Ok(text)
         } else {
@@ -286,7 +288,7 @@ fn graphviz_draws_the_graph() {
     check_grammar(&dot);
 }
 
-/// Renders it, without a complaint.
+/// Asserts that Graphviz renders the graph without complaint.
 fn draw(text: &str) {
     let mut dot = Command::new("dot")
         .arg("-Tsvg")
@@ -303,7 +305,7 @@ fn draw(text: &str) {
     assert!(svg.contains("attic") && svg.contains("IPFS"), "{svg}");
 }
 
-/// The part of the DOT language that the graph uses, line by line.
+/// Checks each line against the subset of the DOT language that the graph uses.
 fn check_grammar(text: &str) {
     let mut depth = 0;
     let name = |word: &str| {
@@ -334,7 +336,7 @@ fn check_grammar(text: &str) {
     assert_eq!(depth, 0);
 }
 
-/// A member that takes metrics, but not when it is told to refuse.
+/// A member that accepts metrics, except for one refusal each time `refuse` is set.
 struct MetricListener {
     refuse: AtomicBool,
     heard: Mutex<Vec<(Instant, bool)>>,

@@ -1,9 +1,10 @@
-//! Real peers under load while they are killed, put to sleep, cut off, filled up and restarted: nothing acknowledged is
-//! lost, nothing removed comes back, strong reads are linearizable, and everything ends up the same everywhere.
+//! Real peers under load while they are killed, suspended, partitioned, run out of disk space and restarted.
+//! No acknowledged write is lost, nothing removed comes back, strong reads are linearizable, and all peers
+//! converge.
 //!
-//! The faults and the clients' calls follow from a printed seed; what the machine makes of them does not, so a seed
-//! repeats the plan and not the run. `PINFOLD_KILLS=300` asks for that many kills in all instead of the usual number.
-//! A run in which too little happened has shown nothing and fails.
+//! A printed seed determines the faults and the clients' calls, but not their timing, so it reproduces the
+//! plan rather than the run. `PINFOLD_KILLS=300` sets the total number of kills. A run with too little
+//! activity proves nothing, and fails.
 
 use crate::support;
 
@@ -20,27 +21,26 @@ use support::wait_for;
 
 /// Kills in all runs together, unless `$PINFOLD_KILLS` says otherwise.
 const KILLS: usize = 8;
-/// Operations for each fault, over the whole run, below which it was too quiet to show anything. How long they take is
-/// the machine's business.
+/// The minimum number of operations per fault, averaged over the run, for the run to be meaningful.
 const LEAST_OPERATIONS: usize = 50;
-/// The same for CIDs whose final state is certain.
+/// The same minimum for CIDs whose final state is certain.
 const LEAST_CLEAR: usize = 5;
 /// States that the checker may try for one CID.
 const EFFORT: usize = 2_000_000;
 /// How long the IPFS side may take to agree with the pins.
 const CONVERGENCE: Duration = Duration::from_secs(120);
-/// The first number of clients with CIDs of their own.
+/// The first client ID of the clients that have CIDs of their own.
 const KEEPERS: u32 = 800;
-/// The first number of clients that read at the end.
+/// The first client ID of the clients that make the final reads.
 const LAST: u32 = 1_000;
 
-/// Kills of a run that does a part of them.
+/// The number of kills for a run that performs `1 / part` of the total.
 fn kills(part: usize) -> usize {
     let all = std::env::var("PINFOLD_KILLS").ok().map(|n| n.parse().expect("PINFOLD_KILLS is a number"));
     all.unwrap_or(KILLS).div_ceil(part)
 }
 
-/// Every CID at every peer: read strongly, so that the last reads are part of its history.
+/// Makes a strong read of every CID on every peer, so that each history ends with these reads.
 fn read_everything(load: &Load, registers: &[Arc<Register>], peers: usize) {
     std::thread::scope(|scope| {
         for peer in 0..peers {
@@ -62,14 +62,15 @@ fn pins(arena: &NemesisCluster, peer: usize) -> BTreeMap<String, String> {
     arena.lines(peer, "/allocations").iter().map(|p| (text(&p["cid"]), text(&p["name"]))).collect()
 }
 
-/// The same with its files: content by name.
+/// Like `pins`, plus the content of each file by name.
 fn values(arena: &NemesisCluster, peer: usize) -> BTreeMap<String, String> {
     let files = arena.lines(peer, "/files")[0]["entries"].take();
     let file = |file: &serde_json::Value| Some((file["name"].as_str()?.to_owned(), content_of(file)?));
     files.as_array().expect("entries").iter().filter_map(file).chain(pins(arena, peer)).collect()
 }
 
-/// The same pins and files at every peer, and what no doubt can be had about is as it was acknowledged.
+/// Asserts that all peers have the same pins and files, and that every value with a certain outcome is the
+/// acknowledged one.
 fn compare(arena: &NemesisCluster, registers: &[Arc<Register>]) -> usize {
     let first = wait_for("the same applied entry everywhere", RECOVERY, || {
         let applied = |p| arena.health(p).and_then(|h| h["applied"].as_u64());
@@ -98,7 +99,7 @@ fn compare(arena: &NemesisCluster, registers: &[Arc<Register>]) -> usize {
     clear
 }
 
-/// Every peer's IPFS side has what is pinned, and says nothing else of anything.
+/// Waits until every peer reports all pins as pinned in IPFS, and no other status.
 fn converge(arena: &NemesisCluster) {
     let wanted = pins(arena, 0).len();
     for peer in 0..arena.peers.len() {
@@ -132,7 +133,7 @@ fn digests(arena: &mut NemesisCluster) -> Vec<(u64, u128)> {
     arena.peers.iter().map(|p| digest(&p.folder)).collect()
 }
 
-/// Checks every CID's history; the operations in them, and the most states that one of them took.
+/// Checks that every CID's history is linearizable, and returns the total number of operations.
 fn linearizable(registers: &[Arc<Register>]) -> usize {
     let mut operations = 0;
     for register in registers {
@@ -163,7 +164,7 @@ fn milliseconds(times: &[(Duration, Fault)]) -> String {
     format!("median {} ms, worst {} ms ({:?})", middle.0.as_millis(), worst.0.as_millis(), worst.1)
 }
 
-/// One cluster, so many kills and everything else.
+/// Runs one cluster through `kills` kills and all the other faults.
 fn run(name: &str, peers: usize, clients: usize, kills: usize) {
     let mut dice = Dice::new(name);
     let mut arena = NemesisCluster::new(peers);
@@ -181,7 +182,7 @@ fn run(name: &str, peers: usize, clients: usize, kills: usize) {
                 let load = &load;
                 scope.spawn(move || load.keeper(KEEPERS + peer as u32, peer));
             }
-            // Clients end whatever happens here, or the scope would wait for them for ever.
+            // Stop the clients even on a panic. Otherwise the thread scope would never end.
             let stop = StopAtEnd(&load);
             for (n, fault) in faults.iter().enumerate() {
                 eprintln!("{name}: {} of {}: {fault:?}", n + 1, faults.len());
@@ -241,11 +242,11 @@ fn run(name: &str, peers: usize, clients: usize, kills: usize) {
         for (other_index, other) in &digests {
             assert!(index != other_index || digest == other, "p{} at {index}: {digests:?}", p + 1);
         }
-        // Nothing but elections follows the last write.
+        // Only elections follow the last write, so all digests must match.
         assert_eq!(*digest, digests[0].1, "p{} of {newest:?}: {digests:?}", p + 1);
     }
     converged.unwrap_or_else(|failure| resume_unwind(failure));
-    // Too quiet to have shown anything?
+    // Fail if too little happened for the run to be meaningful.
     assert!(done.kills >= kills, "{} of {kills} kills", done.kills);
     assert!(
         done.leaders.len() > faults.len() / 5,
@@ -260,7 +261,8 @@ fn run(name: &str, peers: usize, clients: usize, kills: usize) {
         faults.len()
     );
     testkit::assert_in_time!(done.hits * 3 >= done.kills, "{} of {} kills hit", done.hits, done.kills);
-    // Not a share of all CIDs: requests to a dead peer fail at once, so a slow restart makes many doubtful ones.
+    // This is not a fraction of all CIDs: requests to a dead peer fail at once, so a slow restart produces
+    // many uncertain ones.
     testkit::assert_in_time!(
         clear >= LEAST_CLEAR * faults.len(),
         "{clear} clear outcomes of {}",

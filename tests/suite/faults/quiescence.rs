@@ -1,4 +1,4 @@
-//! A cluster that has been idle for a while: how rarely its peers wake, and that it still reacts.
+//! The peers of an idle cluster rarely wake up, but still react to the loss of their leader.
 
 use crate::support;
 
@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use support::cluster::{cid_of, Cluster, Peer};
 use support::wait_for;
 
-/// Wake-ups a second of a peer that rests, all threads together. It has about twelve, and ten heartbeats a second
-/// would add twenty.
+/// The limit on wake-ups per second for an idle peer, across all threads. About twelve are normal, and ten
+/// heartbeats a second would add twenty.
 const WAKE_UPS: f64 = 22.0;
 const WINDOW: Duration = Duration::from_secs(4);
 
@@ -49,7 +49,7 @@ fn idle_peers_hardly_wake_and_replace_a_leader_that_stops_or_dies() {
     let mut cluster = Cluster::with(3, |_, config| support::steady::quick_elections(config));
     for peer in &mut cluster.peers {
         peer.stop();
-        // Other tests have their peers ping each other far more often than boards do.
+        // Use a realistic ping interval instead of the much shorter one of the other tests.
         peer.edit(|config| config["cluster"]["monitor_ping_interval"] = "15s".into());
         peer.spawn_with(&["daemon"], |command| _ = command.env_remove("CLUSTER_MONITORPINGINTERVAL"));
         peer.wait_ready();

@@ -1,10 +1,10 @@
-//! Three peers restarted one after the other with SIGTERM while clients of all three write and read.
+//! Three peers are restarted in turn with SIGTERM while clients of all three write and read.
 //!
-//! What is promised, and measured here:
-//! - a request at a peer that stays up does not fail, whoever is being restarted and whoever leads;
-//! - a request that the stopping peer had taken is answered, on new connections and on kept ones;
-//! - after that the stopping peer refuses connections, and its clients go to the next address: that is their part of it;
-//! - a kept connection on which nothing was asked for a tenth of a second is closed without a word, as HTTP allows.
+//! The guarantees under test:
+//! - A request to a peer that stays up never fails, whichever peer restarts and whichever leads.
+//! - The stopping peer answers every request it has accepted, on new and on keep-alive connections.
+//! - After that it refuses connections, and its clients must try the next address.
+//! - It silently closes a keep-alive connection that has been idle for 100 ms, as HTTP allows.
 
 use crate::support;
 
@@ -20,7 +20,7 @@ use support::wait_for;
 const CLIENTS: usize = 2;
 /// Rounds over all peers.
 const ROUNDS: usize = 2;
-/// Writes in all between two restarts, so that each happens under load.
+/// The total number of writes between two restarts, so that each restart happens under load.
 const BETWEEN: usize = 60;
 /// A stopping peer waits this long for the next request on a connection.
 const LINGER: Duration = Duration::from_millis(100);
@@ -32,13 +32,13 @@ fn inline(n: usize) -> String {
     cid::Cid::new_v1(0x55, hash).to_string()
 }
 
-/// What the clients have done together.
+/// The combined results of all clients.
 #[derive(Default)]
 struct Book {
     stop: AtomicBool,
     acknowledged: Mutex<Vec<String>>,
     failures: Mutex<Vec<String>>,
-    /// Requests that were lost, but that a busy machine may have let the client send too late.
+    /// Lost requests that the client may have sent too late because the machine was busy.
     late: Mutex<Vec<String>>,
     /// The longest that one client waited between two acknowledged writes.
     longest: Mutex<Duration>,
@@ -61,23 +61,23 @@ impl Book {
     }
 }
 
-/// A client with a home, and the other addresses.
+/// A client with a preferred peer, `home`, that falls back to the other addresses.
 struct Client<'a> {
     addresses: &'a [SocketAddr],
     home: usize,
-    /// Keeps its connection from request to request.
+    /// Whether the client reuses its connection.
     keeps: bool,
     kept: Option<(usize, BufReader<TcpStream>)>,
-    /// The peer cannot have been waiting for a request on the present connection for longer than since then.
+    /// The earliest time at which the peer can have begun to wait for a request on this connection.
     used: Instant,
     book: &'a Book,
 }
 
 impl Client<'_> {
-    /// A connection: the kept one, else to the first address from home on that takes the call.
+    /// Returns the kept connection, or else connects to the first address that accepts, starting at `home`.
     fn connect(&mut self) -> (usize, BufReader<TcpStream>) {
         if let Some((at, kept)) = self.kept.take() {
-            // Closed by the peer after the last answer, or a moment ago: then nothing is sent on it.
+            // Do not reuse a connection that the peer has closed since its last response.
             let socket = kept.get_ref();
             socket.set_nonblocking(true).expect("a socket");
             let closed =
@@ -104,7 +104,7 @@ impl Client<'_> {
         unreachable!("numbers do not end")
     }
 
-    /// One request, asked once; what went wrong after the connection was there.
+    /// Sends one request, without retrying. Only failures after connecting count as errors.
     fn ask(&mut self, method: &str, path: &str) -> Result<(), Failure> {
         let (at, mut stream) = self.connect();
         let connection = if self.keeps { "keep-alive" } else { "close" };
@@ -176,7 +176,7 @@ impl Client<'_> {
     }
 }
 
-/// Ends the clients whatever happens.
+/// Stops the clients even on a panic.
 struct StopAtEnd<'a>(&'a Book);
 
 impl Drop for StopAtEnd<'_> {
@@ -216,7 +216,7 @@ fn three_peers_restart_one_by_one_without_a_failed_request() {
                 stops.push(took);
                 more("writes while a peer is down");
                 handed_over += usize::from(led);
-                // As a person does it: the next one only when this one is ready.
+                // Like an operator, wait until this peer is ready before restarting the next.
                 cluster.peers[peer].start(&["daemon"]);
             }
         }

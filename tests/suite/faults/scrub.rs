@@ -13,7 +13,7 @@ use support::files::becomes;
 use support::logins::open_to_users;
 use support::node_cluster::{error_of, listed, Node, NodeCluster};
 
-/// A text of one block that no other name shares a line with.
+/// A one-block text that shares no line with the text for any other name.
 fn text(name: &str) -> String {
     format!("<{name}>\n").repeat(200)
 }
@@ -116,7 +116,7 @@ fn a_block_that_no_board_has_is_reported_by_path_until_it_is_uploaded_again() {
     becomes(["lost"], || concerns(peer));
     peer.refuses(&["doctor"], "ls --lost");
 
-    // The lost block is a leaf, so a collection can still tell what is garbage.
+    // The lost block is a leaf, so garbage collection can still tell which blocks are unreferenced.
     peer.does(&["add", "--no-pin", &cluster.local("litter", &[("litter", "litter")])]);
     becomes(true, || peer.does(&["ipfs", "gc"]).contains("baf"));
 
@@ -184,7 +184,7 @@ fn the_background_pass_resumes_and_recurring_damage_raises_an_alert() {
     damage(peer, "third");
     let file = Path::new(peer.path()).join("scrub.json");
     let mut ledger: Value = serde_json::from_slice(&std::fs::read(&file).expect("a ledger")).expect("JSON");
-    // Two seconds of running time before its last slice.
+    // Move the pass to two seconds of running time before its last slice.
     ledger["pass"]["seconds"] = json!(28 * 24 * 3_600 - 2);
     std::fs::write(&file, ledger.to_string()).expect("written");
     peer.start(&["daemon"]);
@@ -243,7 +243,7 @@ fn a_board_with_a_damaged_block_file_or_index_starts_repairs_and_raises_an_alert
     ];
     for (n, (kind, damage)) in kinds.into_iter().enumerate() {
         let peer = &mut cluster.peers[1];
-        // So that the newest file has blocks.
+        // Make sure that the newest block file is not empty.
         peer.wait_status(&peer.put(&n.to_string(), text(kind)), "pinned", 2);
         let blocks = scrub_of(peer)["total"].take();
         peer.stop();

@@ -27,7 +27,7 @@ fn state_file(peer: &Peer) -> PathBuf {
     state.join(current.trim()).join("data.mdb")
 }
 
-/// Changes one byte of a text wherever it stands in a file; how often that was.
+/// Changes the first byte of every occurrence of `text` in a file, and returns the number of occurrences.
 fn change(file: &Path, text: &str) -> usize {
     let mut bytes = std::fs::read(file).expect("file");
     let places: Vec<usize> = (0..bytes.len().saturating_sub(text.len()))
@@ -40,7 +40,7 @@ fn change(file: &Path, text: &str) -> usize {
     places.len()
 }
 
-/// Ends the writers whatever happens, or their scope would wait for them for ever.
+/// Stops the writers even on a panic. Otherwise their thread scope would never end.
 struct StopAtEnd<'a>(&'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
@@ -53,7 +53,8 @@ impl Drop for StopAtEnd<'_> {
 fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
-    // The log is cut all the time, so that the two environments of a look are easily of two moments.
+    // Compact the log constantly, so that a check could easily see the log and the state at different
+    // moments.
     peer.edit(|config| {
         let raft = &mut config["consensus"]["raft"];
         raft["trailing_logs"] = 2.into();
@@ -101,7 +102,7 @@ fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
             looks += 1;
         }
     });
-    // The daemon has not noticed, and its own writing goes on.
+    // The checks have not disturbed the daemon, which still accepts writes.
     peer.json("POST", &format!("/pins/{}", cid_of(5)));
     let (status, _) = peer.stop();
     assert!(status.success(), "{}", peer.log());
@@ -131,7 +132,7 @@ fn a_changed_name_is_found_and_never_served_and_the_others_give_everything_back(
     cluster.peers[1].spawn(&["daemon"]);
     let (status, _) = cluster.peers[1].wait_end();
     assert_eq!(status.code(), Some(10), "{}", cluster.peers[1].log());
-    // What it says helps.
+    // The remedy that the message suggests works.
     ok(cluster.peers[1].ctl(&["state", "cleanup", "-f"]));
     cluster.peers[1].start(&["daemon"]);
     let pin = cluster.peers[1].json("GET", &format!("/allocations/{}", cid_of(1)));
@@ -156,7 +157,7 @@ fn a_changed_log_entry_is_found_and_not_sent_on() {
     let (status, _) = peer.wait_end();
     assert_eq!(status.code(), Some(10), "{}", peer.log());
     assert!(peer.log().contains("its checksum is wrong"), "{}", peer.log());
-    // Nothing is made of it either.
+    // `state recover` refuses the damaged log too.
     let recovered = peer.ctl(&["state", "recover", "--yes"]);
     assert_eq!(recovered.status.code(), Some(10), "{}", output_text(&recovered));
 }

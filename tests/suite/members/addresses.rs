@@ -1,5 +1,5 @@
-//! The addresses of a board that change while its peer runs (a cable is put in, a lease ends, a tunnel opens, the router is
-//! another one), and boards that not all others reach.
+//! Boards whose addresses change while the peer runs (a cable is plugged in, a lease ends, a tunnel opens,
+//! the router is replaced), and boards that only some of the others can reach.
 
 use crate::support;
 
@@ -7,7 +7,7 @@ use support::boards::{Boards, Running};
 use support::cluster::PATIENCE;
 use support::wait_for;
 
-/// Waits until the peer on board 1 tells of an address, or does not.
+/// Waits until the peer on board 1 advertises `address`, or no longer does if `told` is false.
 fn wait_told(boards: &Boards, address: &str, told: bool) {
     wait_for(&format!("{address} told: {told}"), PATIENCE, || {
         let id = boards.ok(1, "pinfold id");
@@ -26,10 +26,10 @@ fn addresses_are_told_of_as_they_come_and_go() {
     boards.ok(1, "ip addr del 10.78.0.1/24 dev eth0");
     wait_told(&boards, "/ip4/10.78.0.1/tcp/9096", false);
     wait_told(&boards, "/ip4/10.77.0.1/tcp/9096", true);
-    // An interface that appears with its address, and goes with it.
+    // The address of a new interface appears and disappears with that interface.
     boards.ok(1, "ip link add tunnel type veth peer name far; ip addr add 10.79.0.1/24 dev tunnel; ip link set tunnel up");
     wait_told(&boards, "/ip4/10.79.0.1/tcp/9096", true);
-    // More words than are taken in one go.
+    // More address notifications than the peer reads in one batch.
     boards.ok(1, "for n in $(seq 2 200); do ip addr add 10.80.0.$n/32 dev tunnel; done");
     wait_told(&boards, "/ip4/10.80.0.200/tcp/9096", true);
     boards.ok(1, "ip link del tunnel");
@@ -38,7 +38,7 @@ fn addresses_are_told_of_as_they_come_and_go() {
     peer.interrupt();
 }
 
-/// Three boards with all votes that find each other by what they are told, not by multicast. The first one leads.
+/// Three voting boards that find each other by known addresses, without multicast. The first one leads.
 fn three(boards: &Boards) -> Vec<Running> {
     const QUIET: &str = "export CLUSTER_MDNSINTERVAL=0s;";
     let mut first = boards.start(1, "peer", &format!("{QUIET} pinfold up"));
@@ -86,7 +86,7 @@ fn a_board_that_has_not_heard_of_a_pin_is_no_copy() {
             (told.contains(&copies) && told.contains(message)).then_some(()).ok_or(told)
         });
     };
-    // The third board reaches both, the leader does not reach the second.
+    // Cut the link between the leader and the second board. The third still reaches both.
     boards.silence(1, 2);
     boards.silence(2, 1);
     boards.ok(3, "pinfold pin add --name empty bafkqaaa");

@@ -1,4 +1,5 @@
-//! Who belongs to a cluster: invitations and their ends, another secret while everything runs, a board in wrong hands.
+//! Who may join a cluster: invitations and how they end, changing the secret while running, and stolen
+//! boards.
 
 use crate::support;
 
@@ -22,7 +23,7 @@ fn secret(peer: &Peer) -> String {
     peer.config()["cluster"]["secret"].as_str().expect("a secret").to_owned()
 }
 
-/// Joins for a moment, with the token on standard input.
+/// Runs `join --once` with the token on standard input.
 fn join(peer: &Peer, token: &str, flags: &[&str]) -> Output {
     let mut join = pinfold();
     join.args(["-c", peer.path(), "join", "--once"]).args(flags);
@@ -57,7 +58,7 @@ fn an_invitation_is_good_for_those_who_were_meant_and_says_who_came() {
     attic.take_free_ports();
     assert_eq!(secret(&attic), secret(host));
     assert!(!attic.folder.join("joining.json").exists());
-    // A service may be started with the token that it once came with.
+    // A service may be restarted with the token that it originally joined with.
     attic.start(&["join", &token]);
     attic.wait_members(2);
     let cellar = Peer::fresh(cluster.path("cellar"));
@@ -71,7 +72,7 @@ fn an_invitation_is_good_for_those_who_were_meant_and_says_who_came() {
     let id = list.lines().find(|line| line.contains("open for 1 witness")).expect("open").split(' ').next();
     ok(host.ctl(&["invite", "rm", id.expect("an id")]));
     refused(&join(&cellar, &witness, &["--witness"]), "does not accept this invitation");
-    // Whatever has become of that token.
+    // That works even after the cluster secret has changed.
     let old = secret(host);
     ok(host.ctl(&["change-secret"]));
     wait_for("the new secret", PATIENCE, || {
@@ -128,7 +129,7 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
         });
     }
 
-    // What the thief has opens nothing any more.
+    // The stolen board's secret and the leaked invitation no longer grant access.
     cluster.peers[3].spawn(&["daemon"]);
     wait_for("the stolen board at the door", PATIENCE, || {
         let log = cluster.peers[0].log() + &cluster.peers[1].log() + &cluster.peers[2].log();
@@ -137,7 +138,7 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
     let eve = Peer::fresh(cluster.path("eve"));
     refused(&join(&eve, &leaked, &[]), "does not accept this invitation");
 
-    // Once more, while a board is off: it comes back with a secret of the day before yesterday.
+    // Change the secret twice while a board is off, so that it returns two secrets behind.
     assert!(cluster.peers[2].stop().0.success());
     ok(cluster.peers[0].ctl(&["change-secret"]));
     ok(cluster.peers[1].ctl(&["change-secret"]));
@@ -148,7 +149,7 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
         let same = all.iter().all(|one| *one == all[0] && *one != new);
         same.then_some(()).ok_or_else(|| all.join(" "))
     });
-    // The IPFS nodes have gone along: content is fetched by who has none of it.
+    // The IPFS nodes are still connected: peers can fetch content that they do not hold.
     let file = cluster.path("letter");
     std::fs::write(&file, "keep me").expect("written");
     let add = ["add", "-Q", file.to_str().expect("UTF-8"), "--local", "--rmin", "1", "--rmax", "1", "--wait"];
@@ -283,14 +284,14 @@ fn a_witness_has_no_key_to_the_content() {
         let has = |words: &[u8]| content.windows(words.len()).any(|part| part == words);
         assert!(!has(&bytes) && !has(text), "{} has the key in it", file.display());
     }
-    // It stays what it was invited as.
+    // A peer that was invited as a witness cannot give up that role through its configuration.
     witness.edit(|config| config["consensus"]["raft"]["witness"] = false.into());
     witness.spawn(&["daemon"]);
     let (ended, _) = witness.wait_end();
     let log = witness.log();
     assert!(ended.code() == Some(5) && log.contains("was invited as a witness"), "{ended} {log}");
 
-    // Who was invited to hold content gets the key, and reads.
+    // A board that was invited to hold content gets the key and can read.
     let mut attic = Peer::fresh(cluster.path("attic"));
     ok(join(&attic, &invite(host, &[]), &[]));
     attic.take_free_ports();

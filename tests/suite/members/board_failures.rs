@@ -1,6 +1,6 @@
-//! The days that end other clusters, with real processes: a re-flashed card under load (a follower's, the leader's, one
-//! whose identity is lost too), more peers than votes, a peer that returns after its removal, and founding sets of which
-//! not everybody is fresh.
+//! Board failures with real processes: a card that is reflashed under load (a follower's, the leader's, and
+//! one that loses its identity too), more peers than votes, a peer that returns after its removal, and
+//! founding sets in which some peers already have data.
 
 use crate::support;
 
@@ -15,9 +15,9 @@ use std::time::Duration;
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// Acknowledged writes without which a run under load was too quiet to show anything.
+/// The minimum number of acknowledged writes for a run under load to be meaningful.
 const FEWEST_WRITES: usize = 20;
-/// Between two writes of one writer: the processes of a debug build share this machine with their writers.
+/// The pause between a writer's requests, which leaves CPU time for the peers' debug builds.
 const PACE: Duration = Duration::from_millis(10);
 
 /// The members of a role, as this peer knows them.
@@ -27,7 +27,7 @@ fn members_of(peer: &Peer, role: &str) -> BTreeSet<String> {
     members.filter(|m| m["role"] == role).map(|m| m["peer"].as_str().expect("id").to_string()).collect()
 }
 
-/// Raft ids by peer.
+/// The Raft ID of the peer `of`, as `at` knows it.
 fn raft_id(at: &Peer, of: &str) -> Option<String> {
     let health = at.consensus();
     let members = health["members"].as_array().expect("members").iter();
@@ -48,14 +48,14 @@ fn refused(peer: &mut Peer, code: i32) -> String {
     log
 }
 
-/// Content that is in its own CID, so that every peer has it: what is written under load keeps nobody waiting.
+/// A CID with its content inline, so that pins written under load never wait for a fetch.
 fn inline(n: u64) -> String {
     let text = format!("written under load: {n}");
     let hash = multihash::Multihash::wrap(0, text.as_bytes()).expect("a short text");
     cid::Cid::new_v1(0x55, hash).to_string()
 }
 
-/// Writers that never stop, each at one peer; what was acknowledged must be there at the end.
+/// One continuous writer per peer. Every acknowledged write must still be there at the end.
 struct Load {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<Vec<String>>>,
@@ -88,14 +88,14 @@ impl Load {
         Load { stop, acknowledged, threads }
     }
 
-    /// So many writes more than now go through.
+    /// Waits for five more acknowledged writes.
     fn goes_on(&self, what: &str) {
         let count = || self.acknowledged.lock().expect("a list").len();
         let before = count();
         wait_for(what, PATIENCE, || (count() >= before + 5).then_some(()).ok_or_else(|| count().to_string()));
     }
 
-    /// Ends it; every acknowledged pin must be on each of these.
+    /// Stops the writers, and checks that each of `peers` has every acknowledged pin.
     fn end(self, peers: &[&Peer]) {
         wait_for("enough writes", PATIENCE, || {
             let count = self.acknowledged.lock().expect("a list").len();
@@ -123,9 +123,9 @@ fn three() -> Cluster {
         config["cluster"]["replication_factor_min"] = 1.into();
         config["cluster"]["replication_factor_max"] = 2.into();
         config["cluster"]["disable_repinning"] = false.into();
-        // Longer than the test: what the returning card holds again is what it held before.
+        // Longer than the test, so that the reflashed board keeps its allocations.
         config["cluster"]["repin_grace"] = "10m".into();
-        // Pins of what nobody has must not keep waiting what somebody has.
+        // Pins of unavailable content must not hold up the others.
         config["ipfs_connector"]["embedded"]["pin_timeout"] = "5s".into();
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 500.into();
         config["consensus"]["raft"]["heartbeat_timeout"] = "200ms".into();
@@ -133,7 +133,7 @@ fn three() -> Cluster {
     })
 }
 
-/// Adds content that `holders` are to hold; its CID.
+/// Adds content that is allocated to `holders`, and returns its CID.
 fn add_at(cluster: &Cluster, at: usize, holders: &[usize], text: &str) -> String {
     let file = cluster.path(&format!("{}.txt", text.replace(' ', "-")));
     std::fs::write(&file, text.repeat(1_000)).expect("file");
@@ -147,7 +147,7 @@ fn add_at(cluster: &Cluster, at: usize, holders: &[usize], text: &str) -> String
     cid
 }
 
-/// The card dies; on a new one there is nothing but the identity, which was kept elsewhere. Gives the new folder.
+/// Replaces a peer's card with one that holds only a backup of its identity. Returns the new folder.
 fn reflash(cluster: &mut Cluster, victim: usize, name: &str) -> PathBuf {
     let kept =
         std::fs::read(cluster.peers[victim].folder.join("identity.json")).expect("a copy of identity.json");
@@ -168,7 +168,8 @@ fn a_reflashed_card_comes_back_under_its_old_identity_while_others_write() {
         let leader = cluster.leader();
         let victim = if round == 0 { (leader + 1) % 3 } else { leader };
         let others: Vec<usize> = (0..3).filter(|i| *i != victim).collect();
-        // It was started a moment ago in the round before, and allocates to whom it has heard of.
+        // This peer may have just restarted in the previous round, and allocates only to peers it has heard
+        // from.
         cluster.peers[others[0]].wait_candidates(3);
         let cid = add_at(&cluster, others[0], &[victim, others[0]], &format!("round {round}"));
         let id = cluster.peers[victim].id();
@@ -191,7 +192,7 @@ fn a_reflashed_card_comes_back_under_its_old_identity_while_others_write() {
             let now = raft_id(peer, &id).expect("a member");
             assert_ne!(now, before, "a new data folder has a new Raft id, and the old one is gone");
         }
-        // What is allocated to it is fetched again, and served from there.
+        // The reflashed board fetches its allocated content again, and serves it.
         cluster.peers[others[1]].wait_status(&cid, "pinned", 2);
         let pin = cluster.peers[victim].json("GET", &format!("/allocations/{cid}"));
         assert!(pin["allocations"].to_string().contains(&id), "{pin}");
@@ -218,7 +219,7 @@ fn a_reflashed_card_without_its_identity_is_a_new_peer_and_the_old_one_is_remove
     cluster.peers[2] = new;
     cluster.peers.iter().for_each(|p| p.wait_members(4));
     cluster.peers[0].wait_candidates(3);
-    // Until then it counts as a voter that is dead.
+    // The old identity counts as a dead voter until it is removed.
     ok(cluster.peers[0].ctl(&["peers", "rm", &lost]));
     cluster.peers.iter().for_each(|p| p.wait_members(3));
     cluster.peers[0].wait_voters(3);
@@ -233,7 +234,7 @@ fn a_reflashed_card_without_its_identity_is_a_new_peer_and_the_old_one_is_remove
 #[test]
 fn of_nine_peers_seven_vote_and_a_learner_takes_the_place_of_one_that_is_removed() {
     let mut cluster = Cluster::with(9, |_, config| {
-        // Nine processes of a debug build share this machine: a hasty election would only disturb.
+        // Nine debug builds share this machine, so use long timeouts to avoid spurious elections.
         config["consensus"]["raft"]["heartbeat_timeout"] = "400ms".into();
         config["consensus"]["raft"]["election_timeout"] = "2s".into();
         config["cluster"]["disable_repinning"] = false.into();
@@ -256,7 +257,7 @@ fn of_nine_peers_seven_vote_and_a_learner_takes_the_place_of_one_that_is_removed
         .expect("an answer");
     assert_eq!(code, 200, "{body}");
 
-    // A follower that votes dies and is removed, then the leader: each time a learner takes the place.
+    // Kill and remove a voting follower, then the leader. Each time a learner is promoted.
     for (round, left) in [(0, 1), (1, 0)] {
         let leader = cluster.leader();
         let voters = members_of(&cluster.peers[learner], "voter");
@@ -297,14 +298,14 @@ fn a_peer_returns_after_its_removal_when_somebody_wants_it() {
     let note = std::fs::read_to_string(cluster.peers[2].folder.join("removed")).expect("a note");
     assert!(note.contains("removed from the cluster "), "{note}");
     assert!(cluster.peers[2].folder.join("raft.old.0").exists(), "its data was put aside, not deleted");
-    // As systemd would have it, and as its file would: it stays away.
+    // The removed peer stays out, however often systemd restarts it.
     for _ in 0..2 {
         cluster.peers[2].spawn(&["daemon"]);
         let log = refused(&mut cluster.peers[2], 5);
         assert!(log.contains("does not rejoin by itself: run `pinfold -c "), "{log}");
     }
     assert_eq!(cluster.peers[0].consensus()["members"].as_array().expect("members").len(), 2);
-    // Somebody wants it.
+    // An explicit invitation lets it back in.
     let token = ok(cluster.peers[0].ctl(&["invite"]));
     cluster.peers[2].start(&["join", token.trim()]);
     cluster.peers.iter().for_each(|p| p.wait_members(3));
@@ -317,7 +318,7 @@ fn a_peer_returns_after_its_removal_when_somebody_wants_it() {
     cluster.peers[2].wait_members(3);
 }
 
-/// Peers that are not started, and what a list of all of them looks like.
+/// Initialises `n` peers without starting them. Also returns the list of their addresses.
 fn set(folder: &std::path::Path, n: usize) -> (Vec<Peer>, Value) {
     let peers: Vec<Peer> =
         (0..n).map(|i| Peer::init(folder.join(format!("s{i}")), &format!("s{i}"), SECRET)).collect();
@@ -345,7 +346,7 @@ fn a_founding_set_joins_the_one_of_it_that_has_a_cluster_already() {
         let place = folder.path().join(format!("{}{}{}", order[0], order[1], order[2]));
         std::fs::create_dir(&place).expect("a folder");
         let (mut peers, list) = set(&place, 3);
-        // The first ran alone, with a pin.
+        // The first peer has already run alone, and has a pin.
         peers[0].start(&["daemon"]);
         peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
         let cluster = cluster_id(&peers[0]);
@@ -383,7 +384,7 @@ fn a_founding_set_of_five_joins_the_two_of_it_that_are_a_cluster() {
             config["consensus"]["raft"]["wait_for_leader_timeout"] = "60s".into();
         });
     }
-    // Two that are fresh are too few to found anything; with the third come those that have data.
+    // Two fresh peers are too few to found a cluster. The peers that have data start along with the third.
     peers[0].spawn(&["daemon"]);
     peers[1].spawn(&["daemon"]);
     wait_for("a wait for the others", PATIENCE, || {
@@ -405,7 +406,7 @@ fn a_founding_set_of_five_joins_the_two_of_it_that_are_a_cluster() {
 fn a_founding_set_with_one_of_another_cluster_is_refused_with_both_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut peers, list) = set(folder.path(), 3);
-    // Two of the set found while the third is away; it has a cluster of its own, with a pin.
+    // Two peers found a cluster while the third, which has its own cluster with a pin, is off.
     peers[2].start(&["daemon"]);
     peers[2].json("POST", &format!("/pins/{}", cid_of(7)));
     let other = cluster_id(&peers[2]);
@@ -422,12 +423,12 @@ fn a_founding_set_with_one_of_another_cluster_is_refused_with_both_named() {
         assert!(log.contains(id.as_str().expect("text")), "{id} in {log}");
     }
     assert!(log.contains("state cleanup"), "{log}");
-    // Neither took anything from the other.
+    // Neither cluster took anything from the other.
     assert!(peers[0].pinned_cids().is_empty());
     assert_eq!(peers[0].consensus()["members"].as_array().expect("members").len(), 2);
     let export = ok(peers[2].ctl(&["state", "export"]));
     assert!(export.contains(&cid_of(7)), "{export}");
-    // A fresh one between two clusters does not choose either.
+    // A fresh peer whose list spans both clusters joins neither.
     peers[2].edit(|config| {
         config["cluster"].as_object_mut().expect("cluster").remove("peers");
     });

@@ -18,7 +18,7 @@ fn holiday(at: &std::path::Path) -> std::path::PathBuf {
     dir
 }
 
-/// `add -Q -r`: the root.
+/// Runs `add -Q -r`, and returns the root CID.
 fn add(peer: &Peer, path: &std::path::Path) -> String {
     ok(peer.ctl(&["add", "-Q", "-r", path.to_str().expect("UTF-8")])).trim().to_string()
 }
@@ -31,7 +31,7 @@ fn three_boards_by_the_words_of_the_readme() {
     let token = ok(a.ctl(&["invite", "--boards", "2"])).trim().to_string();
     let mut b = Peer::fresh(tmp.path().join("b"));
     let mut c = Peer::fresh(tmp.path().join("c"));
-    // At the same moment, as two people would not but scripts do.
+    // Join both at the same moment, as a script would.
     b.spawn(&["join", &token]);
     c.spawn(&["join", &token]);
     b.wait_ready();
@@ -51,7 +51,7 @@ fn three_boards_by_the_words_of_the_readme() {
         assert_eq!(std::fs::read(out.join(file)).expect(file), std::fs::read(dir.join(file)).expect(file));
     }
     assert_eq!(ok(c.ctl(&["cat", &format!("{root}/readme.txt")])), "hello world\n");
-    // The plug of any one of them.
+    // Pull the plug on one board.
     a.kill();
     let more = cid_of(1);
     wait_for("a pin with one peer dead", PATIENCE, || {
@@ -133,7 +133,7 @@ fn a_minority_refuses_writes_and_still_reads() {
     let map = info["peer_map"].as_object().expect("map");
     assert_eq!(map.values().filter(|p| p["status"] == "cluster_error").count(), 2, "{info}");
     assert_eq!(cluster.peers[2].lines("/peers").len(), 3);
-    // The others return: writes go on.
+    // Writes resume once a majority is back.
     cluster.peers[0].start(&["daemon"]);
     wait_for("writes again", PATIENCE, || {
         match cluster.peers[2].request("POST", &format!("/pins/{}", cid_of(9))) {
@@ -156,7 +156,7 @@ fn a_strong_read_sees_what_was_just_written_elsewhere() {
     }
     let odd = cluster.peers[0].request("GET", "/allocations?consistency=maybe").expect("answer");
     assert_eq!(odd.0, 400, "{}", odd.1);
-    // Without a majority nobody can promise that.
+    // A strong read is refused without a majority.
     cluster.peers[0].kill();
     cluster.peers[1].kill();
     let path = format!("/allocations/{}?consistency=strong", cid_of(1));
@@ -172,10 +172,10 @@ fn a_strong_read_sees_what_was_just_written_elsewhere() {
 #[test]
 fn peers_are_removed_dead_running_themselves_and_leading() {
     let mut cluster = Cluster::of(4);
-    // A stranger is not removed.
+    // Removing a peer that is not a member fails.
     let stranger = "12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct";
     assert_eq!(cluster.peers[0].request("DELETE", &format!("/peers/{stranger}")).expect("answer").0, 404);
-    // Dead.
+    // Remove a dead peer.
     let dead = (cluster.leader() + 1) % 4;
     cluster.peers[dead].kill();
     let witness = (dead + 1) % 4;
@@ -183,7 +183,7 @@ fn peers_are_removed_dead_running_themselves_and_leading() {
     ok(cluster.peers[witness].ctl(&["peers", "rm", &id]));
     cluster.peers[witness].wait_members(3);
     let mut rest: Vec<usize> = (0..4).filter(|i| *i != dead).collect();
-    // Running: it notices, puts its data aside and ends.
+    // Remove a running peer. It notices, sets its data aside and exits.
     let leader = cluster.leader();
     let victim = *rest.iter().find(|i| **i != leader).expect("a follower");
     let id = cluster.peers[victim].id();
@@ -192,7 +192,7 @@ fn peers_are_removed_dead_running_themselves_and_leading() {
     assert!(!status.success(), "a removed peer says so by its exit code");
     assert!(cluster.peers[victim].folder.join("raft.old.0").is_dir());
     rest.retain(|i| *i != victim);
-    // The leader, by itself.
+    // The leader removes itself.
     let leader = cluster.leader();
     let id = cluster.peers[leader].id();
     ok(cluster.peers[leader].ctl(&["peers", "rm", &id]));
@@ -205,7 +205,7 @@ fn peers_are_removed_dead_running_themselves_and_leading() {
     let output = cluster.peers[last].ctl(&["peers", "rm", &id]);
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     cluster.peers[last].json("POST", &format!("/pins/{}", cid_of(1)));
-    // The one with its data put aside comes back as a new member.
+    // The peer that set its data aside rejoins as a new member.
     let bootstrap = cluster.peers[last].address();
     cluster.peers[victim].start(&["daemon", "--bootstrap", &bootstrap]);
     cluster.peers[victim].wait_members(2);
@@ -232,7 +232,7 @@ fn a_reflashed_card_comes_back_under_its_old_name() {
             Err(format!("{cids:?}"))
         }
     });
-    // It votes again: with another one dead the two that are left have a majority.
+    // The reflashed peer votes again: with another peer dead, the remaining two have a majority.
     cluster.peers[0].wait_voters(3);
     cluster.peers[1].kill();
     wait_for("a write with the new card's vote", PATIENCE, || {
@@ -263,7 +263,7 @@ fn pinning_what_nobody_has_ends_in_an_error_and_blocks_nothing() {
     cluster.peers[0].start(&["daemon"]);
     let error = cluster.peers[0].lines("/pins?local=true&filter=error,pinning,queued");
     assert_eq!(error.len(), 1, "{error:?}");
-    // An unpin ends it.
+    // Unpinning clears the error.
     cluster.peers[1].json("DELETE", &format!("/pins/{nobody}"));
     cluster.peers[0].wait_status(&nobody, "unpinned", 2);
 }
@@ -276,11 +276,11 @@ fn two_copies_are_two_copies_and_unpinned_content_is_collected() {
     let root = ok(cluster.peers[0].ctl(&flags)).trim().to_string();
     cluster.peers[0].wait_status(&root, "pinned", 2);
     cluster.peers[0].wait_status(&root, "remote", 1);
-    // The third can read it all the same.
+    // The peer without a copy can still read the content.
     for peer in &cluster.peers {
         assert_eq!(ok(peer.ctl(&["cat", &format!("{root}/readme.txt")])), "hello world\n");
     }
-    // GC leaves what is pinned.
+    // Garbage collection keeps pinned content.
     cluster.peers[0].json("POST", "/ipfs/gc");
     assert_eq!(ok(cluster.peers[1].ctl(&["cat", &format!("{root}/readme.txt")])), "hello world\n");
     cluster.peers[2].json("DELETE", &format!("/pins/{root}"));
@@ -292,7 +292,7 @@ fn two_copies_are_two_copies_and_unpinned_content_is_collected() {
 fn a_clean_stop_takes_at_most_three_seconds_by_any_signal() {
     let mut cluster = Cluster::of(3);
     for (i, signal) in ["TERM", "INT", "HUP"].iter().enumerate() {
-        // The leader each time: the stop with the most to do.
+        // Always stop the leader, whose shutdown has the most to do.
         let leader = cluster.leader();
         cluster.peers[leader].signal(signal);
         let (status, took) = cluster.peers[leader].wait_end();
@@ -325,7 +325,7 @@ fn the_pin_list_goes_out_and_comes_back_in() {
         cluster.peers[0].json("POST", &format!("/pins/{}?name=n{n}", cid_of(n)));
     }
     let all = cluster.peers[0].lines("/allocations");
-    // After a kill the state lags the log: the export must not.
+    // After a kill the state lags behind the log, but the export must be complete.
     cluster.peers[0].kill();
     let export = ok(cluster.peers[0].ctl(&["state", "export"]));
     let exported: Vec<serde_json::Value> =

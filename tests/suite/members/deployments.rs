@@ -1,5 +1,6 @@
-//! Deployments in CRDT mode, as compose files, Ansible roles and Helm charts make them. Each runs on three boards with a Kubo,
-//! once with the real ipfs-cluster and once with pinfold under its name, and must end with the same copies.
+//! Deployments in CRDT mode, as compose files, Ansible roles and Helm charts set them up. Each runs on three
+//! boards with Kubo, once with the real ipfs-cluster and once with pinfold under its name, and both runs must
+//! end with the same copies.
 
 use crate::support;
 
@@ -84,7 +85,7 @@ impl Deployment {
         }
     }
 
-    /// On how many Kubos each pin is, once every peer lists it and its holders have pinned it.
+    /// The number of Kubos that have each pin, once every peer lists it and its holders have pinned it.
     fn copies(&self) -> BTreeMap<String, usize> {
         for n in BOARDS {
             self.wait_lines(n, "peers", 3);

@@ -1,4 +1,5 @@
-//! Peers with a `crdt` section become one cluster by themselves. The simulator covers the orders of events.
+//! Peers with a `crdt` section form one cluster by themselves. The simulator covers the possible event
+//! orders.
 
 use crate::support;
 
@@ -41,7 +42,7 @@ fn wipe(peer: &mut Peer) {
     fs::write(peer.folder.join("peerstore"), "").expect("its peerstore");
 }
 
-/// A peer that is restarting has none.
+/// The peer's consensus health, or `null` while it is restarting.
 fn health(peer: &Peer) -> Value {
     peer.request("GET", "/health/consensus")
         .ok()

@@ -1,5 +1,5 @@
-//! Founding sets with real processes: any order, a minority, other lists, crashes in the middle, and what a list may
-//! say later on.
+//! Founding sets with real processes: any start order, a minority, differing lists, crashes during founding,
+//! and later changes to the list.
 
 use crate::support;
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 use support::cluster::{cid_of, ok, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// Peers that name each other as the founding set, not started; each with its own address in the list too.
+/// Peers, not yet started, that each list all of them, including itself, as the founding set.
 struct Set {
     peers: Vec<Peer>,
     folder: tempfile::TempDir,
@@ -55,7 +55,7 @@ fn wait_log(peer: &Peer, words: &str) {
     });
 }
 
-/// Waits for a process that must end with an error; its log.
+/// Waits for the peer to exit with `code`, and returns its log.
 fn refused(peer: &mut Peer, code: i32) -> String {
     let (status, _) = peer.wait_end();
     let log = peer.log();
@@ -73,7 +73,7 @@ fn started_in_any_order_they_are_one_cluster_and_stay_one() {
     set.peers.iter_mut().for_each(Peer::wait_ready);
     set.same_cluster(3);
     set.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
-    // Everybody votes from the beginning: any two go on without the third.
+    // All founders vote from the start, so any two can continue without the third.
     set.peers[1].kill();
     wait_for("a write by two of three", PATIENCE, || {
         match set.peers[2].request("POST", &format!("/pins/{}", cid_of(2))) {
@@ -81,7 +81,7 @@ fn started_in_any_order_they_are_one_cluster_and_stay_one() {
             other => Err(format!("{other:?}")),
         }
     });
-    // A power cut for all; no flags, the same list.
+    // Cut the power to all peers, and restart them with the same list and no flags.
     set.peers.iter_mut().for_each(Peer::kill);
     set.peers.iter_mut().for_each(|p| p.spawn(&["daemon"]));
     set.peers.iter_mut().for_each(Peer::wait_ready);
@@ -115,7 +115,7 @@ fn a_minority_ends_saying_who_is_missing_and_why() {
     assert!(log.contains("1 of the 3 peers in cluster.peers are present, 2 are needed"), "{log}");
     assert!(log.contains(&set.peers[1].id()) && log.contains("the cluster secret there differs"), "{log}");
     assert!(log.contains(&set.peers[2].id()) && log.contains("connection refused"), "{log}");
-    // Nothing was founded: with the others it works.
+    // The failed attempt founded nothing, so founding still works once the others are present.
     set.peers[1].kill();
     for peer in &set.peers {
         peer.edit(|config| {
@@ -137,7 +137,7 @@ fn who_was_away_joins_what_the_majority_founded_and_so_does_a_reflashed_one() {
     set.same_cluster(2);
     let cid = cid_of(5);
     set.peers[0].json("POST", &format!("/pins/{cid}"));
-    // A founder goes on while the third has never been there: the list is the one it had.
+    // A founder with an unchanged list can restart even though the third peer has never joined.
     set.peers[1].stop();
     set.peers[1].start(&["daemon"]);
     set.peers[2].start(&["daemon"]);
@@ -163,7 +163,7 @@ fn kills_in_the_middle_of_founding_leave_one_cluster() {
     for round in 0..4u64 {
         let mut set = Set::of(3);
         set.peers.iter_mut().for_each(|p| p.spawn(&["daemon"]));
-        // Somewhere between the first question and the first leader, each time somebody else.
+        // Kill the peers in turn, at varying moments between first contact and the first election.
         for kill in 0..6u64 {
             std::thread::sleep(Duration::from_millis(60 + (round * 97 + kill * 131) % 400));
             let victim = ((round + kill) % 3) as usize;
@@ -202,7 +202,7 @@ fn different_lists_never_count_for_each_other() {
     set.peers[1].edit(|config| {
         config["cluster"]["peers"].as_array_mut().expect("list").push(stranger.into());
     });
-    // One at a time: a peer can name the difference only while the other one still answers.
+    // One at a time: a peer can report the difference only while the other one still responds.
     let [a, b] = [(0, 1), (1, 0)].map(|(ends, waits): (usize, usize)| {
         for (n, limit) in [(ends, "4s"), (waits, "60s")] {
             set.peers[n].edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = limit.into());
@@ -224,7 +224,7 @@ fn a_list_that_contradicts_the_members_is_refused_only_when_it_was_changed() {
     set.peers.iter_mut().for_each(|p| p.spawn(&["daemon"]));
     set.peers.iter_mut().for_each(Peer::wait_ready);
     set.same_cluster(3);
-    // One goes, one comes; nobody touches the lists, and everybody is rebooted.
+    // Replace one member without updating the lists, and restart the remaining founders.
     let gone = set.peers[2].id();
     ok(set.peers[0].ctl(&["peers", "rm", &gone]));
     set.peers[2].wait_end();
@@ -236,11 +236,11 @@ fn a_list_that_contradicts_the_members_is_refused_only_when_it_was_changed() {
         peer.start(&["daemon"]);
         assert!(peer.log().contains("cluster.peers no longer matches the list of members"), "{}", peer.log());
     }
-    // The removed one does not come back by itself, as systemd would have it, only by somebody's wish.
+    // A plain restart, such as systemd's, does not bring the removed peer back.
     set.peers[2].spawn(&["daemon"]);
     let log = refused(&mut set.peers[2], 5);
     assert!(log.contains("was removed from its cluster"), "{log}");
-    // A list that somebody changes must be right.
+    // A list that has been edited must match the members.
     let right: Value =
         [&set.peers[0], &set.peers[1], &guest].map(|p| Value::from(p.address())).to_vec().into();
     let wrong: Value = [&set.peers[0], &set.peers[1]].map(|p| Value::from(p.address())).to_vec().into();
@@ -259,7 +259,7 @@ fn a_list_that_contradicts_the_members_is_refused_only_when_it_was_changed() {
     let bootstrap = set.peers[0].address();
     set.peers[2].start(&["daemon", "--bootstrap", &bootstrap]);
     set.peers[2].wait_members(4);
-    // Its own list is older than all that, and no reason to stay down at the next boot.
+    // The rejoined peer's list is outdated but unedited, so it does not prevent the next start.
     set.peers[2].stop();
     set.peers[2].start(&["daemon"]);
     set.peers[2].wait_members(4);
@@ -281,7 +281,7 @@ fn a_fresh_peer_whose_list_lacks_a_member_is_refused_with_the_difference() {
 #[test]
 fn started_in_the_same_second_they_take_pins_for_all_of_them_at_once() {
     let mut set = Set::of(3);
-    // Rounds far apart: what each has to know of the others it knows from their first words.
+    // With pings this far apart, the peers must get each other's metrics on first contact.
     let start = |set: &mut Set| {
         for peer in &mut set.peers {
             peer.spawn_with(&["daemon"], |command| {
@@ -297,7 +297,7 @@ fn started_in_the_same_second_they_take_pins_for_all_of_them_at_once() {
         }
     };
     start(&mut set);
-    // A power cut for all, and a leader that changes: nobody is missed.
+    // After a power cut for all and a new election, no peer is reported as silent.
     set.peers.iter_mut().for_each(Peer::kill);
     start(&mut set);
     set.peers.iter().for_each(|peer| assert!(!peer.log().contains("has been silent"), "{}", peer.log()));
@@ -318,7 +318,7 @@ fn bootstrap_to_an_address_where_nobody_is_ends_as_in_ipfs_cluster_and_is_waited
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("could not join within 1s: ") && log.contains("connection refused"), "{log}");
     testkit::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
-    // Boards that have power again start in any order.
+    // Under its own name pinfold keeps retrying, because boards start in any order after a power cut.
     late.spawn(&bootstrap);
     wait_for("more than that time", PATIENCE, || {
         let log = late.log();

@@ -1,4 +1,5 @@
-//! No copy on a live board is given up until the remaining holders have verified theirs; and where copies are placed.
+//! Where copies are placed, and that a live board keeps its copy until the remaining holders have verified
+//! theirs.
 
 use crate::support::cluster::{ok, Cluster, Peer, PATIENCE, SECRET};
 use crate::support::files::becomes;
@@ -9,7 +10,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Output;
 
-/// Peers on machines of their own, where the first has the most space and so is the one to keep a single copy.
+/// Peers on separate machines. The first has the most space, so it is chosen to keep a single copy.
 fn boards(count: usize) -> Cluster {
     Cluster::with(count, |n, config| {
         config["informer"]["tags"]["tags"]["machine"] = format!("m{n}").into();
@@ -21,7 +22,7 @@ fn content(name: &str) -> String {
     format!("the content of {name}. ").repeat(500)
 }
 
-/// Writes a file, and waits until so many peers have it; its CID.
+/// Writes a file, waits until `copies` peers have it, and returns its CID.
 fn store(peer: &Peer, path: &str, copies: usize) -> String {
     let cid = peer.put(path, content(path));
     peer.wait_status(&cid, "pinned", copies);
@@ -147,7 +148,7 @@ fn a_board_is_not_removed_while_the_other_is_too_full_for_its_files() {
     small.wait_members(2);
     becomes(false, || is_drained(&small, &cluster.peers[0].id()));
 
-    // Nor does it leave as it stops.
+    // `leave_on_shutdown` is refused too.
     let first = &mut cluster.peers[0];
     first.edit(|config| config["cluster"]["leave_on_shutdown"] = true.into());
     first.stop();
@@ -159,7 +160,7 @@ fn a_board_is_not_removed_while_the_other_is_too_full_for_its_files() {
 
 #[test]
 fn a_removal_survives_a_restart_and_can_be_cancelled() {
-    // A holder that is silent, but not given up yet, makes the guard wait.
+    // The guard waits for a holder that is silent but still within its grace period.
     let mut cluster = Cluster::with(4, |_, config| config["cluster"]["repin_grace"] = "1h".into());
     cluster.peers[0].wait_voters(4);
     store(&cluster.peers[0], "a", 4);

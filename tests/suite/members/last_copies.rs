@@ -1,4 +1,4 @@
-//! Collections, full stores and removals spare what only one board has, and the reports say what they know.
+//! Garbage collection, full stores and removals never delete a last copy, and reports say what is unverified.
 
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::damage::overwrite;
@@ -8,7 +8,7 @@ use crate::support::public;
 use crate::support::recovery::{board_config, noise, PHOTO_BYTES};
 use serde_json::json;
 
-/// A far board with room for most of `Photos`, and the CID of that.
+/// A cluster whose remote board has space for most, but not all, of `Photos`. Also returns that folder's CID.
 fn far_board_with_a_part() -> (Cluster, String) {
     let cluster = Cluster::with(2, |n, config| {
         board_config(n, config);

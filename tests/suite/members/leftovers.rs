@@ -43,7 +43,8 @@ fn what_was_deleted_after_a_recovery_is_freed_on_the_board_that_returns() {
     becomes(false, || other.folder.join("leftovers.ndjson").exists());
 }
 
-/// p1 has missed `draft` and `poem`, continued, deleted `old` and invited a board. p0 is back; the CIDs of the three.
+/// A diverged cluster: p1 missed `draft` and `poem`, continued alone, deleted `old` and invited a board, and
+/// then p0 returned. Also returns the CIDs of `old`, `draft` and `poem`.
 fn diverged() -> (Cluster, [String; 3]) {
     let mut cluster = Cluster::with(2, board_config);
     let mut invited = Peer::init(cluster.path("new"), "new", SECRET);

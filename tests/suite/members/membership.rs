@@ -1,4 +1,4 @@
-//! Members that come, go, are removed, lose their disk or were away: with real processes.
+//! Members that join, leave, are removed, lose their disk or return after an absence, with real processes.
 
 use crate::support;
 
@@ -13,9 +13,9 @@ use support::http::send;
 use support::kubo::KuboDaemon;
 use support::wait_for;
 
-/// Peers that join one at the same instant.
+/// The number of peers that join at the same instant.
 const CROWD: usize = 20;
-/// All of them must be in within this.
+/// The time within which all of them must have joined.
 const CROWD_LIMIT: Duration = Duration::from_secs(45);
 
 fn voters(peer: &Peer) -> usize {
@@ -28,7 +28,7 @@ fn cluster_peers(peer: &Peer) -> BTreeSet<String> {
     all.map(|p| p.as_str().expect("id").to_owned()).collect()
 }
 
-/// Waits for a process that must end with an error; its log.
+/// Waits for the peer to exit with `code`, and returns its log.
 fn refused(peer: &mut Peer, code: i32) -> String {
     let (status, _) = peer.wait_end();
     let log = peer.log();
@@ -36,7 +36,7 @@ fn refused(peer: &mut Peer, code: i32) -> String {
     log
 }
 
-/// What a command wrote, to whichever end.
+/// A command's stdout followed by its stderr.
 fn output_text(output: &Output) -> String {
     [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text)).concat()
 }
@@ -62,7 +62,7 @@ fn wait_pins(peer: &Peer, numbers: &[u64]) {
     });
 }
 
-/// The names in a folder that begin so, sorted.
+/// The sorted names in the peer's folder that start with `prefix`.
 fn names(peer: &Peer, prefix: &str) -> Vec<String> {
     let mut names: Vec<String> = std::fs::read_dir(&peer.folder)
         .expect("folder")
@@ -78,7 +78,7 @@ fn names(peer: &Peer, prefix: &str) -> Vec<String> {
 fn twenty_peers_join_one_at_the_same_instant() {
     let _turn = support::turn();
     let quick = |config: &mut Value| {
-        // Twenty processes of a debug build share this machine: a hasty election would only disturb.
+        // Twenty debug builds share this machine, so use long timeouts to avoid spurious elections.
         config["consensus"]["raft"]["heartbeat_timeout"] = "400ms".into();
         config["consensus"]["raft"]["election_timeout"] = "2s".into();
     };
@@ -151,14 +151,15 @@ fn a_peer_with_data_of_another_cluster_is_refused_and_keeps_it() {
         assert!(log.contains("state cleanup") && log.contains("Nothing was changed"), "{log}");
         assert_eq!(ok(own.ctl(&["state", "export"])), before);
     }
-    // The way out.
+    // The remedy that the message suggests works.
     ok(own.ctl(&["state", "cleanup", "-f"]));
     own.start(&["daemon"]);
     own.wait_members(2);
     cluster.peers[0].wait_members(2);
     assert!(own.pinned_cids().is_empty());
     assert_eq!(names(&own, "raft.old."), ["raft.old.0"]);
-    // A member goes on with the address that it once came by, even when that peer has begun anew meanwhile.
+    // A member still starts with its old bootstrap address, even if that peer has since founded another
+    // cluster.
     own.stop();
     own.start(&["daemon"]);
     own.wait_members(2);
@@ -215,21 +216,21 @@ fn a_wiped_peer_finds_home_by_its_peerstore_and_founds_nothing_beside_it() {
             Err(text)
         }
     });
-    // The plug, and a data folder that is gone: written down before, not at the clean stop.
+    // Kill the peer and wipe its data. The peerstore is written while it runs, so it needs no clean stop.
     cluster.peers[wiped].kill();
     std::fs::remove_dir_all(cluster.peers[wiped].folder.join("raft")).expect("wiped");
     cluster.peers[wiped].start(&["daemon"]);
     cluster.peers[wiped].wait_members(3);
     wait_pins(&cluster.peers[wiped], &[1]);
     cluster.peers[0].wait_voters(3);
-    // Nobody is there: no second cluster, but a sentence.
+    // With all its former peers down, it exits with an explanation instead of founding a second cluster.
     cluster.peers.iter_mut().for_each(Peer::kill);
     cluster.peers[wiped].edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = "3s".into());
     std::fs::remove_dir_all(cluster.peers[wiped].folder.join("raft")).expect("wiped");
     cluster.peers[wiped].spawn(&["daemon"]);
     let log = refused(&mut cluster.peers[wiped], 6);
     assert!(log.contains("peerstore lists peers of its former cluster"), "{log}");
-    // The way out that the sentence names.
+    // The remedy that the message suggests works.
     std::fs::remove_file(cluster.peers[wiped].folder.join("peerstore")).expect("removed");
     cluster.peers[wiped].start(&["daemon"]);
     cluster.peers[wiped].wait_members(1);
@@ -252,7 +253,7 @@ fn who_leaves_at_its_stop_comes_back_by_itself_and_the_last_one_stays() {
         cluster.peers[1].wait_members(2);
         wait_pins(&cluster.peers[1], &[1]);
     }
-    // By configuration, and alone.
+    // The same through `leave_on_shutdown`, which the last member ignores.
     cluster.peers[1].edit(|config| {
         config["cluster"]["leave_on_shutdown"] = true.into();
         config["consensus"]["raft"]["backups_rotate"] = 2.into();
@@ -278,7 +279,7 @@ fn a_peer_that_was_away_while_all_whom_it_knew_were_replaced_catches_up() {
     cluster.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
     wait_pins(&cluster.peers[2], &[1]);
     cluster.peers[2].kill();
-    // Two new ones come …
+    // Two new peers join.
     let bootstrap = cluster.peers[0].address();
     for name in ["n0", "n1"] {
         let mut peer = Peer::init(cluster.path(name), name, SECRET);
@@ -287,7 +288,7 @@ fn a_peer_that_was_away_while_all_whom_it_knew_were_replaced_catches_up() {
     }
     cluster.peers[3].wait_voters(5);
     wait_write(&cluster.peers[3], 2);
-    // … and both that the sleeper knew go.
+    // Both members that the absent peer knew are removed.
     for old in [0, 1] {
         let id = cluster.peers[old].id();
         wait_for("the removal", PATIENCE, || {
@@ -358,7 +359,7 @@ fn multicast_discovery_does_not_merge_clusters() {
         });
         peer.wait_ready();
     }
-    // Where the machine has no interface but loopback there is nothing to find, and nothing to merge either.
+    // On a machine with only loopback, discovery finds nothing, so the timeout is not a failure.
     let other = peers[1].id();
     let limit = Instant::now() + Duration::from_secs(10);
     while !peers[0].log().contains(&format!("found {other} nearby")) && Instant::now() < limit {
@@ -375,7 +376,7 @@ fn multicast_discovery_does_not_merge_clusters() {
 #[test]
 fn a_peer_whose_clock_is_a_year_off_does_its_work_and_expires_nothing_wrongly() {
     const YEAR: i64 = 365 * 24 * 3600;
-    // Whoever has the shortest election timeout leads when nothing is heard of the leader.
+    // When the leader goes silent, the peer with the shortest election timeout takes over.
     let election = |config: &mut Value, timeout: &str| {
         config["consensus"]["raft"]["heartbeat_timeout"] = "100ms".into();
         config["consensus"]["raft"]["election_timeout"] = timeout.into();
@@ -394,7 +395,7 @@ fn a_peer_whose_clock_is_a_year_off_does_its_work_and_expires_nothing_wrongly() 
         cluster.peers[odd].edit(|config| election(config, "400ms"));
         clock.start(&mut cluster.peers[odd]);
         cluster.peers[odd].wait_members(3);
-        // It pins and is pinned to …
+        // The peer with the wrong clock can add pins.
         let cid = cid_of(10 + n);
         cluster.peers[odd].json("POST", &format!("/pins/{cid}"));
         wait_for("the pin elsewhere", PATIENCE, || {
@@ -405,13 +406,14 @@ fn a_peer_whose_clock_is_a_year_off_does_its_work_and_expires_nothing_wrongly() 
                 Err(format!("{pins:?}"))
             }
         });
-        // … sets no expiry by its clock …
+        // It refuses to compute an expiry from its clock.
         let (status, body) = cluster.peers[odd]
             .request("POST", &format!("/pins/{}?expire-in=24h", cid_of(20)))
             .expect("answer");
         assert!(status == 500 && body.contains("peers' clocks disagree"), "{status} {body}");
-        // … and as the leader it expires nothing that is not over for the others.
-        // (Frozen, not killed: of a killed leader everybody knows at once, and the first by Raft id stands.)
+        // As leader, it expires nothing that has not expired by the other peers' clocks. Suspend the current
+        // leader instead of killing it: all peers notice a kill at once, and then the first by Raft ID stands
+        // for election.
         wait_for("the odd one leading", PATIENCE, || {
             let leader = cluster.leader();
             if leader == odd {
@@ -437,7 +439,7 @@ fn a_peer_whose_clock_is_a_year_off_does_its_work_and_expires_nothing_wrongly() 
         cluster.peers[odd].edit(|config| election(config, "2s"));
         cluster.peers[odd].start(&["daemon"]);
     }
-    // With the right time an expiry still is one.
+    // With correct clocks, pins still expire.
     let over = cid_of(30);
     cluster.peers[0].json("POST", &format!("/pins/{over}?expire-in=2s"));
     wait_for("the expiry", PATIENCE, || {
@@ -451,7 +453,7 @@ fn a_peer_whose_clock_is_a_year_off_does_its_work_and_expires_nothing_wrongly() 
     assert!(cluster.peers[0].pinned_cids().contains(&soon));
 }
 
-/// Adds content with exactly one copy, at peer `holder`; its CID.
+/// Adds content with exactly one copy, on `holder`, and returns its CID.
 fn add_single(cluster: &Cluster, holder: usize, text: &str) -> String {
     let file = cluster.path(&format!("{}.txt", text.replace(' ', "-")));
     std::fs::write(&file, text.repeat(1_000)).expect("file");
@@ -465,11 +467,11 @@ fn add_single(cluster: &Cluster, holder: usize, text: &str) -> String {
     cid
 }
 
-/// Removes a peer by `peers rm` at `at`, running or not; what it held alone is elsewhere before it is gone.
+/// Runs `peers rm` for `victim` on the peer `at`, and checks that its only copy of `cid` has moved first.
 fn remove_with_content(cluster: &mut Cluster, at: usize, victim: usize, cid: &str) {
     let id = cluster.peers[victim].id();
     ok(cluster.peers[at].ctl(&["peers", "rm", &id]));
-    // Already now: the removal waited for it.
+    // No need to poll: the removal has waited for the move.
     let witness =
         (0..cluster.peers.len()).find(|i| *i != victim && cluster.peers[*i].is_running()).expect("one");
     let pin = cluster.peers[witness].json("GET", &format!("/allocations/{cid}?consistency=strong"));
@@ -489,16 +491,16 @@ fn moving(config: &mut Value) {
 #[test]
 fn content_with_one_copy_is_copied_before_its_holder_is_removed_or_leaves() {
     let mut cluster = Cluster::with(4, |_, config| moving(config));
-    // A follower, by another peer.
+    // Another peer removes a follower.
     let leader = cluster.leader();
     let follower = (leader + 1) % 4;
     let first = add_single(&cluster, follower, "on the follower");
     remove_with_content(&mut cluster, leader, follower, &first);
-    // The leader, by itself.
+    // The leader removes itself.
     let leader = cluster.leader();
     let second = add_single(&cluster, leader, "on the leader");
     remove_with_content(&mut cluster, leader, leader, &second);
-    // One that leaves at its stop.
+    // A peer leaves on shutdown.
     let leaver = (0..4).find(|i| cluster.peers[*i].is_running()).expect("one of two");
     let last = (0..4).rfind(|i| cluster.peers[*i].is_running()).expect("the other");
     let third = add_single(&cluster, leaver, "on the leaver");
@@ -526,7 +528,7 @@ fn the_only_copy_is_not_given_up_unless_its_holder_is_dead() {
         config["informer"]["disk"]["metric_ttl"] = "3s".into();
     });
     let cid = add_single(&cluster, 1, "all there is");
-    // The other one is as full as it can be: it tells no free space, and is given nothing.
+    // Make the other peer look full: it reports no free space, so nothing is allocated to it.
     cluster.peers[0].stop();
     cluster.peers[0].edit(|config| {
         config["informer"]["disk"]["metric_type"] = "reposize".into();
@@ -551,7 +553,7 @@ fn the_only_copy_is_not_given_up_unless_its_holder_is_dead() {
     assert!(words.contains("remains a member") && words.contains(" drain 12D3"), "{words}");
     cluster.peers[0].wait_members(2);
     cluster.peers[1].wait_status(&cid, "pinned", 1);
-    // Nor does it leave with it.
+    // Nor does the holder leave on shutdown while it has the only copy.
     cluster.peers[1].edit(|config| config["cluster"]["leave_on_shutdown"] = true.into());
     cluster.peers[1].stop();
     cluster.peers[1].start(&["daemon"]);
@@ -648,7 +650,7 @@ fn a_follower_lets_no_client_change_pins_and_does_its_part() {
         );
     }
     assert_eq!(writer.pinned_cids(), std::slice::from_ref(&cid), "nothing has changed");
-    // It holds what others pin, and without it nothing could be decided.
+    // The follower holds what others pin, and its vote is needed for a majority.
     follower.wait_status(&cid, "pinned", 2);
 }
 
@@ -665,7 +667,7 @@ fn an_expired_pin_is_told_once_with_its_name_and_time() {
         wait_for("the line", PATIENCE, || peer.log().contains(&line).then_some(()).ok_or_else(|| peer.log()));
     };
     expired(&peer, 1);
-    // What the log replays after a power cut is no news.
+    // An expiry that is replayed from the log after a power cut is not logged again.
     peer.kill();
     peer.start(&["daemon"]);
     expired(&peer, 2);
@@ -679,7 +681,7 @@ fn without_a_majority_a_removal_ends_soon_and_names_who_is_silent_since_when() {
         config["consensus"]["raft"]["wait_for_leader_timeout"] = "2s".into();
     });
     let (left, gone) = (&cluster.peers[0], &cluster.peers[1]);
-    // As with a pulled cable: the connection stays for some time, and nobody answers on it.
+    // Like a pulled cable: the connection stays open for a while, but nothing responds.
     gone.signal("STOP");
     let refused = |words: &[&str]| {
         let began = Instant::now();
@@ -712,7 +714,7 @@ fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
         let node = format!("/ip4/127.0.0.1/tcp/{}", daemons[n].0);
         config["ipfs_connector"] = json!({"ipfshttp": {"node_multiaddress": node, "pin_timeout": "1h"}});
         if n == 0 {
-            // It tells no free space, and is given nothing.
+            // This peer reports no free space, so nothing is allocated to it.
             config["informer"]["disk"]["metric_type"] = "reposize".into();
         }
     });
@@ -726,7 +728,7 @@ fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
     let cid = cid_of(1);
     asked.json("POST", &format!("/pins/{cid}?replication=1&user-allocations={}", victim.id()));
     victim.wait_status(&cid, "pinned", 1);
-    // The one that is to take over never gets it.
+    // The peer that is to take over never finds the content.
     daemons[1].1.turn(DaemonBehaviour::Searching);
     let output = std::thread::scope(|scope| {
         let removal = scope.spawn(|| asked.ctl(&["peers", "rm", &victim.id()]));

@@ -1,5 +1,5 @@
-//! A board that has been running alone and then joins others: what it gives up, what it keeps, what comes back when the
-//! joining fails, and what a power cut in the middle must not lead to. And a peer that listens to its own machine only.
+//! A board that has been running alone and then joins another cluster: what it gives up, what it keeps, what
+//! is restored if the join fails, and a power cut during the join. Also a peer that listens only on loopback.
 
 use crate::support;
 
@@ -9,7 +9,7 @@ use std::process::Stdio;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE};
 use support::wait_for;
 
-/// A peer that has founded a cluster of its own, stopped again.
+/// A stopped peer that has founded a cluster of its own.
 fn alone(cluster: &Cluster, pins: u64) -> Peer {
     let mut peer = Peer::fresh(cluster.path("alone"));
     ok(peer.ctl(&["init", "--loopback", "--randomports"]));
@@ -26,7 +26,7 @@ fn token(cluster: &Cluster) -> String {
     ok(cluster.peers[0].ctl(&["invite"])).trim().to_owned()
 }
 
-/// A token for the same place with a secret that nobody there has.
+/// A token with the right address but the wrong secret.
 fn useless(cluster: &Cluster) -> String {
     let peers = vec![cluster.peers[0].address().parse().expect("address")];
     let credential = JoinCredential::Secret(Secret::random().expect("secret"));
@@ -35,7 +35,7 @@ fn useless(cluster: &Cluster) -> String {
         .expect("token")
 }
 
-/// Runs to the end; whether it ended well, and what was said.
+/// Runs a command to completion. Returns whether it succeeded, and its log.
 fn run(peer: &mut Peer, args: &[&str]) -> (bool, String) {
     peer.spawn(args);
     let (status, _) = peer.wait_end();
@@ -58,14 +58,14 @@ fn an_empty_cluster_of_ones_own_gives_way_by_one_command() {
         after["cluster"].get("bootstrap").is_none_or(|b| b.as_array().is_none_or(Vec::is_empty)),
         "{after}"
     );
-    // The others are on this machine, too: nothing was opened.
+    // The other peers are on this machine too, so the listen address stays on loopback.
     assert_eq!(after["cluster"]["listen_multiaddress"], before["cluster"]["listen_multiaddress"]);
     assert_eq!(peer.id(), id);
     assert!(peer.folder.join("raft.old.0/state").is_dir(), "the old data is kept");
     peer.start(&["up", "--loopback"]);
     peer.wait_members(2);
     cluster.peers[0].wait_members(2);
-    // Again, as a person would who is not sure: nothing happens.
+    // Repeating the command changes nothing.
     assert!(peer.stop().0.success());
     let (well, message) = run(&mut peer, &["join", &invitation, "--once"]);
     assert!(well, "{message}");
@@ -83,7 +83,7 @@ fn a_cluster_with_pins_is_given_up_only_when_told_so_and_one_with_members_never(
     assert_eq!(peer.config(), before);
     let (well, message) = run(&mut peer, &["join", &invitation, "--once", "--force"]);
     assert!(well, "{message}");
-    // Now it has company, and is not to be lured away.
+    // Now that its cluster has another member, the peer refuses to join a different one.
     let mut other = Peer::init(cluster.path("other"), "other", &"f".repeat(64));
     other.start(&["daemon"]);
     let lure = ok(other.ctl(&["invite"]));
@@ -117,7 +117,7 @@ fn a_power_cut_while_joining_never_makes_a_second_cluster() {
         };
         let invitation = token(&cluster);
         cluster.peers[0].kill();
-        // Nobody is there to be joined: it waits, with what it is to do written down, and its plug is pulled.
+        // With the cluster down, the peer records the pending join and waits. Kill it at that point.
         peer.spawn(&["join", &invitation, "--once"]);
         wait_for("whom to join in the folder", PATIENCE, || {
             let file = std::fs::read_to_string(peer.folder.join("joining.json")).unwrap_or_default();
@@ -125,7 +125,7 @@ fn a_power_cut_while_joining_never_makes_a_second_cluster() {
         });
         peer.kill();
         cluster.peers[0].start(&["daemon"]);
-        // What the service does at the next start.
+        // Start it as the service would at the next boot.
         peer.start(&["up", "--loopback"]);
         peer.wait_members(2);
         cluster.peers[0].wait_members(2);

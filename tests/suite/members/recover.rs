@@ -1,4 +1,5 @@
-//! A majority that is lost for good: `pinfold state recover` on real processes, and what becomes of boards that come back.
+//! Permanent loss of the majority: `pinfold state recover` on real processes, and boards that return
+//! afterwards.
 
 use crate::support;
 
@@ -16,14 +17,14 @@ fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// Puts a file into the cluster through this peer, pinned everywhere; its CID.
+/// Adds a file through this peer, pinned everywhere, and returns its CID.
 fn add(peer: &Peer, text: &str) -> String {
     let file = peer.folder.with_extension("upload");
     std::fs::write(&file, text).expect("file");
     ok(peer.ctl(&["add", "-Q", "--wait", file.to_str().expect("UTF-8")])).trim().to_owned()
 }
 
-/// The pins of a peer, once it has them all.
+/// Waits until the peer's pins are exactly `wanted`.
 fn wait_pins(peer: &Peer, wanted: &[String]) {
     let mut wanted = wanted.to_vec();
     wanted.sort();
@@ -37,7 +38,7 @@ fn wait_pins(peer: &Peer, wanted: &[String]) {
     });
 }
 
-/// Names in the peer's folder that have to do with its data.
+/// The sorted names in the peer's folder that start with `raft`.
 fn data_names(peer: &Peer) -> Vec<String> {
     let entries = std::fs::read_dir(&peer.folder).expect("folder");
     let names = entries.map(|e| e.expect("entry").file_name().into_string().expect("text"));
@@ -46,7 +47,7 @@ fn data_names(peer: &Peer) -> Vec<String> {
     names
 }
 
-/// Bytes of block files, and when they were last written: content that is fetched again changes them.
+/// The paths and sizes of the block files, which change if content is fetched again.
 fn blocks(peer: &Peer) -> Vec<(String, u64)> {
     let mut found = Vec::new();
     let mut waiting = vec![peer.folder.join("ipfs")];
@@ -64,8 +65,8 @@ fn blocks(peer: &Peer) -> Vec<(String, u64)> {
     found
 }
 
-/// Ends a peer that was told that its cluster is gone: it must end by itself, with a sentence, and in a way after which
-/// systemd starts it again.
+/// Waits for a peer to learn that its cluster was recovered without it. It must exit with an explanation, and
+/// with a code after which systemd restarts it.
 fn ends_superseded(peer: &mut Peer) {
     let (status, _) = peer.wait_end();
     let unit = include_str!("../../../systemd/pinfold.service");
@@ -81,13 +82,13 @@ fn ends_superseded(peer: &mut Peer) {
 fn two_of_three_are_lost_and_the_third_goes_on_with_everything() {
     let mut cluster = Cluster::of(3);
     let mut pins: Vec<String> = (0..3).map(|n| add(&cluster.peers[n], &format!("file {n}"))).collect();
-    // The last one goes through the survivor: any other may be acknowledged without it.
+    // The last pin goes through the survivor. A write through another peer may be acknowledged without it.
     for n in 0..40 {
         cluster.peers[(n + 2) % 3]
             .json("POST", &format!("/pins/{}?replication-min=1&replication-max=1", cid_of(n as u64)));
         pins.push(cid_of(n as u64));
     }
-    // An acknowledged write of the last moment, when nobody's state has been flushed.
+    // Kill all peers right after an acknowledged write, before any has flushed its state.
     cluster.peers.iter_mut().for_each(Peer::kill);
     for lost in &cluster.peers[..2] {
         std::fs::remove_dir_all(&lost.folder).expect("the board is gone");
@@ -97,7 +98,7 @@ fn two_of_three_are_lost_and_the_third_goes_on_with_everything() {
     let mut left = cluster.peers.pop().expect("the third");
     let before = std::fs::read(left.folder.join("raft/log/data.mdb")).expect("log");
 
-    // Looking and being asked change nothing; without a terminal nobody can be asked.
+    // `--look` changes nothing, and neither does a recovery that has no terminal to ask for confirmation.
     let look = ok(left.ctl(&["state", "recover", "--look", "--json"]));
     let look: Value = serde_json::from_str(&look).expect("JSON");
     assert_eq!(look[0]["members"].as_array().map(Vec::len), Some(3), "{look}");
@@ -119,7 +120,7 @@ fn two_of_three_are_lost_and_the_third_goes_on_with_everything() {
     assert_eq!(ok(left.ctl(&["cat", &pins[0]])), "file 0", "the content is still here");
     pins.push(add(&left, "after the loss"));
 
-    // New boards in the place of the lost ones.
+    // Replace the lost boards with new ones.
     let mut boards: Vec<Peer> =
         (0..2).map(|n| Peer::init(cluster.path(&format!("new{n}")), &format!("new{n}"), SECRET)).collect();
     for board in &mut boards {
@@ -131,7 +132,7 @@ fn two_of_three_are_lost_and_the_third_goes_on_with_everything() {
         wait_pins(peer, &pins);
     }
     boards[0].wait_status(&pins[0], "pinned", 3);
-    // It survives the death of one again, and its own restart.
+    // The cluster again tolerates the loss of one board, and the survivor can restart.
     left.kill();
     wait_for("a write without it", PATIENCE, || {
         match boards[0].request("POST", &format!("/pins/{}", cid_of(900))) {
@@ -153,7 +154,7 @@ fn old_boards_that_come_back_together_join_the_new_cluster_with_what_they_have()
             peer.wait_status(pin, "pinned", 3);
         }
     }
-    // Stopped in any way; the third stays the freshest because nothing is written after it.
+    // Kill the third peer last, so that it has the newest data.
     for n in [0, 1, 2] {
         cluster.peers[n].kill();
     }
@@ -162,7 +163,8 @@ fn old_boards_that_come_back_together_join_the_new_cluster_with_what_they_have()
     let into = cluster.peers[2].consensus()["cluster_id"].clone();
     let kept: Vec<_> = (0..2).map(|n| blocks(&cluster.peers[n])).collect();
 
-    // Together they are a majority of the old cluster. They meet the new one, and end, with their data put aside.
+    // These two are a majority of the old cluster. When they meet the new one, they set their data aside and
+    // exit.
     let (first, rest) = cluster.peers.split_at_mut(1);
     first[0].spawn(&["daemon"]);
     rest[0].spawn(&["daemon"]);
@@ -170,7 +172,7 @@ fn old_boards_that_come_back_together_join_the_new_cluster_with_what_they_have()
     ends_superseded(&mut rest[0]);
     for peer in &mut cluster.peers[..2] {
         assert!(data_names(peer).contains(&"raft.old.0".to_owned()), "{:?}", data_names(peer));
-        // Nobody tells it where: it knows its way.
+        // It needs no bootstrap address to find the new cluster.
         peer.start(&["daemon"]);
     }
     cluster.peers[2].wait_members(3);
@@ -195,9 +197,9 @@ fn old_boards_that_know_more_are_not_told_to_forget_it() {
     let mut cluster = Cluster::of(3);
     cluster.peers[0].json("POST", &format!("/pins/{}?replication-min=1&replication-max=1", cid_of(1)));
     cluster.peers[2].wait_status(&cid_of(1), "pin_queued", 0);
-    // A majority was enough for the answer; the third must have it, too.
+    // The write needed only a majority, so wait until the third peer has it too.
     wait_pins(&cluster.peers[2], &[cid_of(1)]);
-    // The third is cut off and recovered by mistake, while the others went on.
+    // The third peer is cut off and recovered by mistake, while the others continue.
     cluster.peers[2].kill();
     cluster.peers[0].json("POST", &format!("/pins/{}?replication-min=1&replication-max=1", cid_of(2)));
     let refused = cluster.peers[2].ctl(&["state", "recover", "--yes"]);
@@ -214,14 +216,14 @@ fn old_boards_that_know_more_are_not_told_to_forget_it() {
         let told = |n: usize| {
             cluster.peers[n].log().contains("you must decide which of the two clusters to give up")
         };
-        // The leader calls all members; the follower calls nobody.
+        // Only the leader contacts all members, so only one of the two logs this.
         if told(0) || told(1) {
             Ok(())
         } else {
             Err(cluster.peers[0].log())
         }
     });
-    // Both know what was acknowledged to them; nothing was thrown away.
+    // Each cluster still has the writes that it acknowledged.
     assert!(cluster.peers[0].is_running() && cluster.peers[1].is_running());
     wait_pins(&cluster.peers[0], &[cid_of(1), cid_of(2)]);
     wait_pins(&cluster.peers[2], &[cid_of(1)]);
@@ -238,7 +240,7 @@ fn three_of_five_are_lost() {
     for lost in &cluster.peers[..3] {
         std::fs::remove_dir_all(&lost.folder).expect("the board is gone");
     }
-    // Which of the two is the better one?
+    // Find out which survivor has the better data.
     let [one, other] = [3, 4].map(|n: usize| cluster.peers[n].path().to_owned());
     let compared = ok(cluster.peers[3].ctl(&["state", "recover", "--look", &other]));
     let best =
@@ -248,13 +250,13 @@ fn three_of_five_are_lost() {
     ok(cluster.peers[best].ctl(&["state", "recover", "--yes"]));
     cluster.peers[best].start(&["daemon"]);
     wait_pins(&cluster.peers[best], &pins);
-    // The other survivor is told, and joins.
+    // The other survivor learns of the recovery, and joins.
     cluster.peers[second].spawn(&["daemon"]);
     ends_superseded(&mut cluster.peers[second]);
     cluster.peers[second].start(&["daemon"]);
     cluster.peers[best].wait_members(2);
     wait_pins(&cluster.peers[second], &pins);
-    // Holders that are no members any more are replaced when repinning is asked for.
+    // The recovered cluster accepts new pins.
     cluster.peers[best].json("POST", &format!("/pins/{}", cid_of(99)));
 }
 
@@ -278,7 +280,7 @@ fn what_is_no_survivor_is_refused() {
     );
     peer.kill();
 
-    // Data of the release before last.
+    // Data in storage format 1, which must be upgraded first.
     let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/format1");
     std::fs::remove_dir_all(peer.folder.join("raft")).expect("data");
     copy_tree(&old.join("raft"), &peer.folder.join("raft"));
@@ -288,7 +290,7 @@ fn what_is_no_survivor_is_refused() {
     assert!(output_text(&older).contains("state upgrade`"), "{}", output_text(&older));
     ok(peer.ctl(&["state", "upgrade", "--yes"]));
     let told = ok(recover(&peer));
-    // What stood in its log and nowhere else came along.
+    // The entry that was only in the log is recovered too.
     assert!(told.contains("with 10 pins") && told.contains("1 of them not known to be committed"), "{told}");
     peer.start(&["daemon"]);
     assert_eq!(peer.pinned_cids().len(), 10);
@@ -297,7 +299,7 @@ fn what_is_no_survivor_is_refused() {
 #[test]
 fn a_peer_that_was_removed_is_no_survivor() {
     let mut cluster = Cluster::of(3);
-    // Kept as a disk image from before, and put back: the state must know of the removal to be refused.
+    // The peer learns of its removal when it starts, and after that cannot be used for a recovery.
     let gone = cluster.peers[2].id();
     cluster.peers[2].kill();
     ok(cluster.peers[0].ctl(&["peers", "rm", &gone]));
@@ -308,13 +310,13 @@ fn a_peer_that_was_removed_is_no_survivor() {
     assert!(output_text(&refused).contains("nothing to recover"), "{}", output_text(&refused));
 }
 
-/// The plug is pulled at any moment: the data is the old or the new, whole, and the next start says which.
+/// A kill at any moment leaves either the old or the new data intact, and the next start says which.
 #[test]
 #[ignore = "slow: CPU time"]
 fn a_recovery_that_is_killed_leaves_the_old_data_or_the_new() {
     let mut cluster = Cluster::of(3);
     let pins: Vec<String> = (0..30).map(cid_of).collect();
-    // Through the survivor, which then has every one of them.
+    // Write through the survivor, so that it has every pin.
     for pin in &pins {
         cluster.peers[2].json("POST", &format!("/pins/{pin}?replication-min=1&replication-max=1"));
     }
@@ -322,7 +324,7 @@ fn a_recovery_that_is_killed_leaves_the_old_data_or_the_new() {
     let third = cluster.peers.pop().expect("the third");
     let image = third.folder.with_extension("image");
     copy_tree(&third.folder, &image);
-    // How long one takes, to spread the kills over it.
+    // Time one recovery, to spread the kills over that duration.
     let began = Instant::now();
     ok(third.ctl(&["state", "recover", "--yes"]));
     let whole = began.elapsed();
@@ -344,7 +346,7 @@ fn a_recovery_that_is_killed_leaves_the_old_data_or_the_new() {
         child.wait().expect("reaped");
         let was_cut =
             data_names(&third).iter().any(|n| n.ends_with(".recovering") || n.ends_with(".recovered"));
-        // Looking settles, as a start does.
+        // Like a start, `--look` resolves an interrupted recovery.
         let look = third.ctl(&["state", "recover", "--look"]);
         assert!(look.status.success(), "round {round}: {}", output_text(&look));
         if was_cut {
@@ -365,7 +367,7 @@ fn a_recovery_that_is_killed_leaves_the_old_data_or_the_new() {
     eprintln!(
         "killed {ROUNDS} times: {kept} with the old data, {made} with the new, {settled} cut in the middle"
     );
-    // The kills are spread by one measurement, which a busy machine can spoil.
+    // The timing of the kills rests on one measurement, which a busy machine can distort.
     testkit::assert_in_time!(kept > 0 && settled > 0, "the kills hit nothing: {kept} {made} {settled}");
 }
 
@@ -395,7 +397,7 @@ fn a_full_disk_leaves_the_old_data() {
     assert_eq!(ok(peer.ctl(&["state", "export"])).lines().count(), 5);
 }
 
-/// A person at a terminal is asked, and may say no.
+/// On a terminal the command asks for confirmation, and the user can decline.
 #[test]
 fn a_person_is_asked() {
     let tmp = tempfile::tempdir().expect("folder");

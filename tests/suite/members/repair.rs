@@ -1,4 +1,4 @@
-//! Continuing without a lost board, by the calls that the page makes.
+//! Continuing without a lost board, through the API calls that the web page makes.
 
 use crate::support::cluster::{Cluster, Peer};
 use crate::support::files::becomes;
@@ -44,7 +44,7 @@ fn a_board_continues_only_with_the_password_and_the_name_of_a_silent_one() {
     let ann = cellar.add_user("ann", &[]);
     cellar.put("old", "kept");
     assert_eq!(order(&ann, cellar, "continue", "attic", PASSWORD), 409);
-    // It hangs, but its machine is there.
+    // The peer hangs, but its machine is still reachable.
     attic.signal("STOP");
     becomes(json!(["attic"]), || status(cellar)["missing"].clone());
     assert_eq!(order(&ann, cellar, "continue", "attic", PASSWORD), 409);

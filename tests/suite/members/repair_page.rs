@@ -8,7 +8,7 @@ use serde_json::json;
 
 const FILES: [&str; 3] = ["everywhere", "two/a", "two/b"];
 
-/// So many boards with [`FILES`], and one that is not set up.
+/// A cluster of `boards` boards that holds [`FILES`], plus a spare board that is not set up.
 fn household(boards: usize) -> Option<Household> {
     let mut home = Household::new(boards + 1).filter(|_| has("chromedriver"))?;
     home.start(1, "up");

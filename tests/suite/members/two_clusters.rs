@@ -1,5 +1,5 @@
-//! Two clusters with one secret in one house, and a fresh peer between them: real multicast discovery, on boards of
-//! their own network. Nothing merges, and everybody says what it sees.
+//! Two clusters with the same secret on one network, plus a fresh peer, using real multicast discovery. The
+//! clusters do not merge, and every peer reports what it finds.
 
 use crate::support;
 
@@ -8,7 +8,7 @@ use support::boards::{Boards, Running};
 use support::cluster::{PATIENCE, SECRET};
 use support::wait_for;
 
-/// Starts a peer with the common secret, whose discovery asks every second.
+/// Starts a peer with the shared secret that sends a discovery query every second.
 fn start(boards: &Boards, n: usize) -> Running {
     boards.start(n, "peer", "CLUSTER_MDNSINTERVAL=1s pinfold daemon")
 }
@@ -18,7 +18,7 @@ fn health(boards: &Boards, n: usize) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"))
 }
 
-/// Names peers by id alone, as those of which a fresh peer is to be one.
+/// Sets `init_peerset`, which lists a fresh peer's intended cluster by peer ID alone.
 fn init_peerset(boards: &Boards, n: usize, ids: Value) {
     let file = boards.home(n).join(".pinfold/service.json");
     let mut config: Value =
@@ -37,7 +37,7 @@ fn two_clusters_with_one_secret_stay_two_and_a_fresh_peer_does_not_choose() {
     for n in 1..=3 {
         boards.ok(n, &format!("CLUSTER_SECRET={SECRET} pinfold init"));
     }
-    // Each is alone on the network when it is first started: two clusters. Then both are on.
+    // Each peer founds a cluster of its own. Then they discover each other.
     let mut first = start(&boards, 1);
     first.wait_for(" is ready: ");
     let mut second = start(&boards, 2);
@@ -51,7 +51,7 @@ fn two_clusters_with_one_secret_stay_two_and_a_fresh_peer_does_not_choose() {
         });
     }
 
-    // A fresh peer hears of both, and of itself founds no third.
+    // A fresh peer discovers both clusters, and neither picks one nor founds a third.
     let mut third = start(&boards, 3);
     let message = third.wait_until("a refusal that names both", |log| {
         let line = log.lines().find(|l| l.contains("it does not guess which one to join"))?;
@@ -59,7 +59,7 @@ fn two_clusters_with_one_secret_stay_two_and_a_fresh_peer_does_not_choose() {
     });
     assert!(ids.iter().all(|id| message.contains(id)), "{message}");
     wait_for("its end", PATIENCE, || (!third.is_running()).then_some(()).ok_or_else(String::new));
-    // Nor when it is told of a peer of each, by id alone: where they are it hears by multicast.
+    // It also refuses if it is given a peer ID from each cluster, and finds their addresses by multicast.
     let peers = [1, 2].map(|n| health(&boards, n)["members"][0]["peer"].clone());
     init_peerset(&boards, 3, peers.to_vec().into());
     let mut third = start(&boards, 3);
@@ -70,7 +70,7 @@ fn two_clusters_with_one_secret_stay_two_and_a_fresh_peer_does_not_choose() {
     assert!(ids.iter().all(|id| message.contains(id)), "{message}");
     init_peerset(&boards, 3, Value::Array(Vec::new()));
 
-    // Nothing has merged, and what the sentences say is the way out.
+    // Nothing has merged, and the remedy that the messages suggest works.
     for n in [1, 2] {
         let health = health(&boards, n);
         assert_eq!(health["members"].as_array().map(Vec::len), Some(1), "{health}");

@@ -1,5 +1,5 @@
-//! Witnesses with real processes: the third vote of a home with two boards, what a witness must never be asked for, the
-//! ways into the role and out of it, and clusters that are too old for it.
+//! Witnesses with real processes: the third vote for two boards, the requests that a witness must refuse,
+//! changing into and out of the role, and clusters that are too old to support it.
 
 use crate::support;
 
@@ -9,10 +9,10 @@ use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, under_test, Cluster, Peer, PATIENCE, SECRET};
 use support::{older_build, wait_for};
 
-/// Where the witness is among the peers.
+/// The index of the witness among the peers.
 const WITNESS: usize = 2;
 
-/// Two copies by default, one while a board is away: what a home of two boards wants. Failover on, quick rounds.
+/// The settings for a two-board home: two copies, or one while a board is down, with quick failover.
 fn two_copies(config: &mut Value) {
     config["cluster"]["replication_factor_min"] = 1.into();
     config["cluster"]["replication_factor_max"] = 2.into();
@@ -24,7 +24,7 @@ fn two_copies(config: &mut Value) {
     config["consensus"]["raft"]["network_timeout"] = "3s".into();
 }
 
-/// Two boards that hold content, and a witness that came by its token.
+/// Two boards that hold content, and a witness that joined with a token.
 fn home() -> Cluster {
     let mut cluster = Cluster::with(2, |_, config| two_copies(config));
     let token = ok(cluster.peers[0].ctl(&["invite"]));
@@ -32,7 +32,7 @@ fn home() -> Cluster {
     witness.edit(|config| {
         two_copies(config);
         config["consensus"]["raft"]["witness"] = true.into();
-        // The first to notice that nobody leads: so it is elected, and must hand over.
+        // The witness times out first, so it wins elections and must hand over the leadership.
         config["consensus"]["raft"]["heartbeat_timeout"] = "100ms".into();
         config["consensus"]["raft"]["election_timeout"] = "1s".into();
     });
@@ -49,7 +49,7 @@ fn words(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// Adds a file at a peer; its CID.
+/// Adds a file through the peer `at`, and returns its CID.
 fn add(cluster: &Cluster, at: usize, text: &str, more: &[&str]) -> String {
     let file = cluster.path(&format!("{}.txt", text.replace(' ', "-")));
     std::fs::write(&file, text.repeat(500)).expect("file");
@@ -67,7 +67,7 @@ fn wait_write(peer: &Peer, n: u64) {
     });
 }
 
-/// Waits until a read goes through that needs a majority.
+/// Waits until a strong read, which needs a majority, succeeds.
 fn wait_strong_read(peer: &Peer, cid: &str) {
     wait_for("a strong read", PATIENCE, || {
         match peer.request("GET", &format!("/allocations/{cid}?consistency=strong")) {
@@ -107,9 +107,9 @@ fn wait_leading_board(home: &Cluster) -> usize {
 fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
     let mut home = home();
     let cid = add(&home, 0, "keep me", &["--wait"]);
-    // `--wait` is content with one copy.
+    // `--wait` returns after the first copy.
     home.peers[0].wait_status(&cid, "pinned", 2);
-    // A board leads when it begins: whoever dies first takes the leader with it.
+    // Kill the leading board first, to force an election.
     let first = wait_leading_board(&home);
     let mut handed = 0;
     let mut n = 0;
@@ -129,7 +129,7 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
             handed +=
                 home.peers[WITNESS].log().matches("handing leadership to a peer that holds content").count();
         }
-        // The content is served by whoever of the two has it.
+        // A surviving board serves the content.
         let holder = alive.iter().copied().find(|i| *i != WITNESS).expect("one of two boards");
         assert!(ok(home.peers[holder].ctl(&["cat", &cid])).starts_with("keep me"));
         home.peers[dead].start(&["daemon"]);
@@ -141,9 +141,10 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
         });
         assert_eq!(home.peers[0].pinned_cids(), home.peers[1].pinned_cids());
     }
-    // It wins only by standing a fraction of a second before the board.
+    // The witness wins only by standing for election a fraction of a second before the board.
     testkit::assert_in_time!(handed > 0, "too quiet: the witness never led");
-    // A board and the witness: no majority is left. Nothing is acknowledged, and it is said who is missing.
+    // Losing a board and the witness leaves no majority. Writes fail with an error that names the missing
+    // peers.
     home.peers[0].kill();
     home.peers[WITNESS].kill();
     let (code, body) = home.peers[1].request("POST", &format!("/pins/{}", cid_of(900))).expect("an answer");
@@ -153,7 +154,7 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
         let told = body.contains("1 of 3 voters are connected, 2 are needed; missing: ");
         (told && body.contains("p0") && body.contains("witness")).then_some(()).ok_or(body)
     });
-    // Reads of what it has go on, and with the witness alone back everything does.
+    // Local reads still work, and the return of the witness is enough for writes to resume.
     assert!(ok(home.peers[1].ctl(&["cat", &cid])).starts_with("keep me"));
     home.peers[WITNESS].start(&["daemon"]);
     wait_write(&home.peers[1], 902);
@@ -163,7 +164,7 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
 fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     let home = home();
     let witness = &home.peers[WITNESS];
-    // It is one for everybody, by every way of asking.
+    // Every peer and every interface reports it as a witness.
     for peer in &home.peers {
         wait_for("the role", PATIENCE, || {
             let health = peer.consensus();
@@ -187,7 +188,7 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     assert_eq!(graph["witnesses"], Value::from(vec![Value::from(witness.id())]), "{graph}");
     assert!(ok(home.peers[1].ctl(&["health", "graph"])).contains("witness (witness)"));
 
-    // Everywhere is everywhere but there, even for who asks for it by name.
+    // The witness holds nothing, even if a pin is kept everywhere or names it explicitly.
     let everywhere = add(&home, 0, "everywhere", &["--rmin", "-1", "--rmax", "-1", "--wait"]);
     let named = add(&home, 1, "named", &["--allocations", &witness.id(), "--wait"]);
     for cid in [&everywhere, &named] {
@@ -206,7 +207,7 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     let unknown = status(&home.peers[0], &cid_of(77));
     assert!(unknown.values().all(|s| s == "unpinned"), "{unknown:?}");
 
-    // It changes nothing and lists nothing; what asks everybody leaves it out.
+    // The witness refuses changes and listings, and cluster-wide commands skip it.
     for args in [
         vec!["cat", everywhere.as_str()],
         vec!["add", "-Q", home.folder.path().join("named.txt").to_str().expect("UTF-8")],
@@ -247,13 +248,13 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
         }
     }
     assert!(ok(witness.ctl(&["overview"])).contains("p1"));
-    // The daily backup of the packages does not fail there.
+    // The daily backup that the packages schedule does not fail on a witness.
     ok(witness.ctl(&["backup"]));
     assert!(!witness.folder.join("ipfs").exists(), "no block store was opened");
     let report = words(&witness.ctl(&["doctor"]));
     assert!(report.contains("this peer is a witness") && !report.contains("FAIL  ipfs"), "{report}");
 
-    // It is removed like anybody, without a wait for content that it does not have.
+    // A witness is removed like any other peer, with no content to wait for.
     let id = witness.id();
     let started = std::time::Instant::now();
     ok(home.peers[0].ctl(&["peers", "rm", &id]));
@@ -321,7 +322,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     let everywhere = add(&cluster, 0, "for all", &["--rmin", "-1", "--rmax", "-1", "--wait"]);
     let cid = add(&cluster, 3, "here", &["--rmin", "1", "--rmax", "1", "--allocations", &id, "--wait"]);
     let witness = |peer: &Peer, yes: bool| peer.edit(|c| c["consensus"]["raft"]["witness"] = yes.into());
-    // With a copy here it does not start as one: nothing is lost by a key.
+    // A peer that holds a copy refuses to start as a witness, so a configuration change cannot lose content.
     cluster.peers[3].stop();
     witness(&cluster.peers[3], true);
     cluster.peers[3].spawn(&["daemon"]);
@@ -329,7 +330,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     let log = cluster.peers[3].log();
     assert!(ended.code() == Some(5) && log.contains("this peer holds 1 pin:"), "{ended} {log}");
     assert!(log.contains(&format!(" drain {id}`")), "{log}");
-    // As the sentence says.
+    // Drain it, as the message suggests.
     witness(&cluster.peers[3], false);
     cluster.peers[3].start(&["daemon"]);
     cluster.peers[0].wait_candidates(4);
@@ -340,21 +341,22 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
         .then_some(())
         .ok_or_else(|| words(&output))
     });
-    // At its start it goes by its own state, which must have the move.
+    // At startup the peer checks its own state, which must already include the move.
     wait_strong_read(&cluster.peers[3], &cid);
     cluster.peers[3].stop();
     witness(&cluster.peers[3], true);
     cluster.peers[3].start(&["daemon"]);
     wait_role(&cluster.peers[0], &id, "witness");
     for c in [&cid, &everywhere] {
-        // It may not have found the one that came back just now.
+        // The queried peer may not have reconnected to the restarted one yet.
         wait_for("the word of the witness", PATIENCE, || {
             let message = status(&cluster.peers[1], c)["p3"].clone();
             (message == "remote").then_some(()).ok_or_else(|| format!("{message:?}"))
         });
         assert!(!ok(cluster.peers[0].ctl(&["cat", c])).is_empty());
     }
-    // `--witness` on a folder that says otherwise is a contradiction, and back again is the same key.
+    // `--witness` is refused if the configuration disagrees. Clearing the setting makes the peer a voter
+    // again.
     cluster.peers[3].stop();
     witness(&cluster.peers[3], false);
     cluster.peers[3].spawn(&["up", "--witness"]);
@@ -435,7 +437,7 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
     let mut new = Peer::init(b, "new", SECRET);
     new.start(&["daemon", "--bootstrap", &elder.address()]);
     new.wait_members(2);
-    // The first release does not tell its version: major and minor are what is known of it.
+    // The first release does not report its version, so only its major and minor numbers are known.
     let runs = ok(under_test(&old).arg("--version").output().expect("starts"));
     let runs =
         runs.trim().rsplit_once('.').expect("a version").0.rsplit(' ').next().expect("a number").to_string();
@@ -445,14 +447,14 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
     ] {
         let mut witness = Peer::init(folder.path().join(format!("w{}", message.len())), "w", SECRET);
         witness.edit(|config| config["consensus"]["raft"]["witness"] = true.into());
-        // Metrics tell the release; until the first has come, the record of the membership does.
+        // The version comes from the metrics, or from the membership record until the first metric arrives.
         witness.spawn(&["daemon", "--bootstrap", &through.address()]);
         let (ended, _) = witness.wait_end();
         let log = witness.log();
         assert_eq!(ended.code(), Some(13), "{log}");
         assert!(log.contains(&message) && log.contains("install pinfold 0.3.0 or newer"), "{log}");
     }
-    // A member of such a cluster does not go on as one either.
+    // An existing member of such a cluster cannot become a witness either.
     new.stop();
     new.edit(|config| config["consensus"]["raft"]["witness"] = true.into());
     new.spawn(&["daemon"]);

@@ -1,4 +1,4 @@
-//! Zones and votes. `benches/zones.py` tries them over a slow line.
+//! Zones and votes. `benches/zones.py` exercises them over a slow link.
 
 use crate::support::browser::Browser;
 use crate::support::cluster::{Cluster, Peer, SECRET};
@@ -19,7 +19,7 @@ fn two_copies(board: usize, config: &mut Value) {
     config["cluster"]["repin_grace"] = "1s".into();
 }
 
-/// So many boards at home, and the last one invited to the cottage.
+/// `at_home` boards at home, followed by one that is invited into the zone "Cottage".
 fn two_houses(at_home: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::with(at_home, two_copies);
     let token = cluster.peers[0].does(&[&["invite", "--zone", "Cottage"], flags].concat());
@@ -53,7 +53,7 @@ fn bitswap(peer: &Peer, counter: &str) -> u64 {
     serde_json::from_slice::<Value>(&answer.body).expect("JSON")[counter].as_u64().expect("a number")
 }
 
-/// Megabytes in which no block repeats.
+/// Content of the given size in which no block repeats.
 fn content(megabytes: u32) -> Vec<u8> {
     (0..megabytes * 250_000).flat_map(u32::to_le_bytes).collect()
 }
@@ -82,7 +82,7 @@ fn a_zone_that_is_out_of_reach_is_not_reported_to_have_everything() {
     let [home, far] = &mut cluster.peers[..] else { panic!("two peers") };
     home.does(&["peers", "limit", "1Mbit"]);
     home.put("film", content(4));
-    // That takes longer than a ping's interval, so the far board has been heard since the upload.
+    // This takes longer than the ping interval, so the far board has sent a ping since the upload.
     becomes(true, || bitswap(far, "DataReceived") > 1_500_000);
     far.kill();
     let backlog = home.json("GET", "/health/content")["zone_backlog"].take();
@@ -343,7 +343,7 @@ fn a_read_does_not_wait_for_a_neighbour_that_has_only_read_the_block() {
     let cluster = two_houses(2, &["--no-vote"]);
     let far = &cluster.peers[2];
     let flags = ["--wait", "--rmin", "1", "--rmax", "1", "--allocations", &far.id()];
-    // The first file only has the boards connect.
+    // The first file only makes the boards connect.
     for (name, timeout) in [("first", "60"), ("second", "5")] {
         let cid = far.add_bytes(name, name, &flags);
         for reader in &cluster.peers[..2] {
