@@ -27,7 +27,7 @@ const STREAMED_IN_JAVA: &str = r#"class Members {
     }
 }"#;
 
-/// A line for each member, with its size.
+/// Reads an archive as a stream in Java, and returns a line for each member with its size.
 fn members_in_java(archive: &Path) -> String {
     let program = archive.with_file_name("Members.java");
     std::fs::write(&program, STREAMED_IN_JAVA).expect("written");
@@ -42,7 +42,8 @@ fn has_readers() -> bool {
     has("unzip") && has("python3") && has("7zz") && has("bsdtar")
 }
 
-/// Saves an archive, and calls `meanwhile` once it has begun. Zeros become holes, so that gigabytes of them take no room.
+/// Downloads an archive, and calls `meanwhile` once the response has begun. Writes a sparse file, so that
+/// gigabytes of zeros take no space.
 fn download(cluster: &Cluster, path: &str, meanwhile: impl FnOnce()) -> PathBuf {
     let url = format!("{}{path}", cluster.peers[0].url());
     let mut response = ureq::get(&url).call().expect("an archive");
@@ -128,7 +129,7 @@ fn a_folder_a_selection_and_a_link_download_as_zip() {
     let some = download(&cluster, "/files/Fotos?format=zip&only=run&only=in/long", || ());
     assert_eq!(members(&some), json!({ "Fotos/": 0, "Fotos/in/long": 600_000, "Fotos/run": 2 }));
 
-    // A name that is not UTF-8 must not be declared as that.
+    // A name that is not valid UTF-8 must not be flagged as UTF-8.
     let old = PathBuf::from(cluster.local("old", &[("a", "")]));
     std::fs::rename(old.join("a"), old.join(std::ffi::OsStr::from_bytes(b"M\x81ll"))).expect("renamed");
     peer.does(&["add", old.to_str().expect("UTF-8")]);

@@ -1,4 +1,4 @@
-//! Pins, requests and files with the same content: an action ends or changes only the claims that it is about.
+//! Pins, requests and files with the same content: an action ends or changes only the claims that it targets.
 
 mod marks;
 
@@ -101,7 +101,7 @@ fn no_pin_unpin_or_expiry_touches_an_ordinary_file() {
 
     assert_eq!(add(&cluster, "added", "same", &[]), cid);
     peer.does(&["cp", "added", "copy"]);
-    // An expiry that passes while the request is handled is refused.
+    // Leave some time: a pin that expires while the request is handled is refused.
     peer.does(&["pin", "add", "--no-status", "--expire-in", "4s", &cid]);
     becomes(["copy", "drive", "mfs"], || peer.names(""));
     assert_eq!(is_listed(), [false; 2]);

@@ -1,4 +1,4 @@
-//! The file tree from the command line: nothing is replaced unasked, and nothing disappears.
+//! The file tree from the command line: nothing is replaced without being asked for, and nothing disappears.
 
 use crate::support;
 

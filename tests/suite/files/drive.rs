@@ -13,14 +13,14 @@ use support::logins::{open_to_users, Login, PASSWORD};
 const LOCK: &str =
     r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>"#;
 
-/// Takes a lock; its token in brackets.
+/// Takes a lock, and returns its token in angle brackets.
 fn lock(peer: &Peer, path: &str) -> String {
     peer.dav(&format!("LOCK {path}"), &[("Timeout", "Second-3600")], LOCK)
         .header("Lock-Token")
         .expect("a token")
 }
 
-/// A PUT of four bytes that has passed its checks, and waits for them.
+/// Starts a four-byte `PUT`, and returns once the server has passed its checks and waits for the body.
 fn begun(peer: &Peer, path: &str, login: Login) -> TcpStream {
     let mut upload = login.with("Expect", "100-continue").begin(peer.rest(), &format!("PUT /dav/{path}"), 4);
     let mut answer = [0; 25];

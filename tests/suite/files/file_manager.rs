@@ -1,4 +1,4 @@
-//! The page as a file manager, used with mouse, keys and a finger.
+//! The web page as a file manager, used with mouse, keyboard and touch.
 
 use crate::support;
 
@@ -42,7 +42,7 @@ fn with_login() -> Cluster {
     cluster
 }
 
-/// A bitmap of one colour, taken so many days into 2024.
+/// Writes a one-pixel bitmap that is dated `day` days into 2024.
 fn photo(cluster: &Cluster, name: &str, day: u8, padding: usize) {
     let header = b"BM\x1e\0\0\0\0\0\0\0\x1a\0\0\0\x0c\0\0\0\x01\0\x01\0\x01\0\x18\0";
     let path = cluster.path(name);

@@ -1,4 +1,5 @@
-//! Sequences of ordinary commands after which a file must still be there, and the check that mends what earlier releases left.
+//! Sequences of ordinary commands that must not lose a file, and the check that repairs what earlier releases
+//! left behind.
 
 use crate::support;
 
@@ -10,7 +11,7 @@ use support::http::send;
 use support::logins::{open_to_users, Login};
 use support::older_build;
 
-/// A lost block fails a read soon.
+/// Makes the read of a lost block fail quickly.
 fn impatient(config: &mut Value) {
     config["ipfs_connector"]["embedded"]["pin_timeout"] = json!("3s");
 }
@@ -29,8 +30,8 @@ fn output_text(peer: &Peer, args: &[&str]) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Deletes `photos/a`, `photos/sub` and `single` for good, and restores them while other claims have their content. Returns the
-/// CIDs of `photos` and `single`.
+/// Permanently deletes `photos/a`, `photos/sub` and `single`, and restores them while other claims hold their
+/// content. Returns the CIDs of `photos` and `single`.
 fn restore_beside_other_claims(cluster: &Cluster) -> [String; 2] {
     let peer = &cluster.peers[0];
     let local = cluster.local("photos", &[("a", "first"), ("b", "second"), ("sub/c", "third")]);

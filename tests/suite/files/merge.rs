@@ -1,4 +1,4 @@
-//! `add --merge` sends only what differs, and reports what an upload of everything would.
+//! `add --merge` sends only what differs, but reports the same as a full upload.
 
 use crate::support::cluster::{ok, run, Cluster, Peer, SECRET};
 use crate::support::files::becomes;
@@ -6,7 +6,7 @@ use serde_json::json;
 use std::fs::{self, File};
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The bytes that a board's uploads have stored, also if it had them already.
+/// The bytes that have been uploaded to a board, including blocks that it already had.
 fn uploaded(peer: &Peer) -> u64 {
     let metrics =
         crate::support::http::send(peer.figures(), "GET", "/metrics", &[], None).expect("metrics").text();
@@ -88,7 +88,7 @@ fn a_changed_folder_gets_the_options_unless_they_would_harm_other_files() {
     let local = cluster.local("mm", &[("f", "1")]);
     let merge = |more: &[&str]| peer.ctl(&[&["add", "--merge", "--rmin=1", &local], more].concat());
     let is_public = || peer.json("GET", "/files/mm?format=stat")["public"] == true;
-    // A new file gets the copies of its folder at once.
+    // Probe the folder's number of copies with a new file, which inherits it at once.
     let most_copies = |probe: &str| {
         peer.json("GET", &format!("/allocations/{}", peer.put("mm/other", probe)))["replication_factor_max"]
             .take()
@@ -217,7 +217,7 @@ fn a_subfolder_that_is_sent_again_unchanged_keeps_its_cid() {
     ok(peer.ctl(&["add", "--merge", "--public", &local]));
     assert_eq!(["same", "same/deep"].map(cid), before[..2]);
     assert!(before[0] != "" && cid("other") != before[2]);
-    // The merge has saved these files too, so they must not go with the first upload's pin.
+    // The merge has saved these files too, so removing the first upload's pin must not delete them.
     peer.ctl(&["pin", "rm", &whole]);
     assert_eq!(peer.read("mm/same/deep/a"), "1");
 }

@@ -1,4 +1,4 @@
-//! `ipfs files` through the proxy, beside the same commands at a real Kubo.
+//! `ipfs files` through the proxy, compared with the same commands on a real Kubo.
 
 use crate::support;
 

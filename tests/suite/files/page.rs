@@ -29,7 +29,7 @@ fn jpeg(browser: &Browser, width: u32, height: u32) -> Vec<u8> {
     data_encoding::BASE64.decode(drawn.as_str().expect("text").as_bytes()).expect("base64")
 }
 
-/// A photo as from a camera that was held upright.
+/// Adds Exif data to a photo: a thumbnail, and the orientation of a camera held upright.
 fn with_thumbnail(photo: &[u8], thumbnail: &[u8]) -> Vec<u8> {
     let main = b"MM\0\x2a\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0\x06\0\0\0\0\0\x1a";
     let small = b"\0\x02\x02\x01\0\x04\0\0\0\x01\0\0\0\x38\x02\x02\0\x04\0\0\0\x01";

@@ -1,4 +1,4 @@
-//! Whose folder is whose, at every listener.
+//! Folder ownership and access rights, on every listener.
 
 use crate::support;
 
@@ -168,7 +168,7 @@ fn the_owner_names_who_reads_and_who_writes() {
     peer.refuses(&["access", "club", "--read", "nobody"], "no user");
     peer.refuses(&["access", "ann", "--everyone"], "keeps its owner");
 
-    // Neither replacing the folder nor restoring a file after its end lifts the restriction.
+    // The restriction survives replacing the folder, and restoring a file after the folder has been deleted.
     peer.does(&["add", "--replace", "club", &cluster.local("new", &[("a", "new")])]);
     assert_eq!(all("GET club/a"), [200, 200, 404]);
     peer.does(&["rm", "club/a", "club"]);

@@ -1,4 +1,4 @@
-//! `get` gives back what went in, and `--resume` fetches only what is missing.
+//! `get` returns exactly what was added, and `--resume` fetches only what is missing.
 
 use crate::support::cluster::{is_root, ok, run, Cluster};
 use crate::support::{damage, executable::executable, has};
@@ -9,7 +9,7 @@ use std::os::unix::fs::{symlink, MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// A proxy that breaks every connection after so many bytes of its answer.
+/// A proxy that cuts every connection after `after` bytes of the response.
 fn breaking(to: SocketAddr, after: u64) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("its address").to_string();
@@ -70,7 +70,7 @@ fn a_broken_download_is_continued() {
         if is_damaged {
             fs::write(part.join("partial"), "garbage").expect("written");
         }
-        // The proxy lets only the rest through.
+        // The proxy's limit is enough for the remainder, but not for the whole download.
         ok(run([
             "--host",
             &if is_damaged { peer.url() } else { proxy.clone() },
@@ -116,7 +116,7 @@ fn identical_files_are_skipped_and_different_ones_need_force() {
     }
     cluster.local("out/in", &[("small", "sa")]);
     peer.refuses(&resume, "differs");
-    // What a link leads to does not count as being here.
+    // Files behind a symlink do not count as already downloaded.
     fs::rename(format!("{out}/in/sub"), format!("{out}/elsewhere"))
         .and(symlink("../elsewhere", format!("{out}/in/sub")))
         .expect("a link");
@@ -193,7 +193,7 @@ fn get_with_lost_files(flag: &str) {
         assert_eq!(saved, ["a", "sub/kept", "z"].map(|name| out.join(name)));
         assert!(code == 1 && report["files"] == 3 && report["bytes"] == 13, "{report}");
     };
-    // At the same time, since each waits for the first lost block.
+    // Run both in parallel, because each waits for the first lost block to time out.
     std::thread::scope(|scope| {
         for what in ["in", &cid] {
             scope.spawn(move || get(what));

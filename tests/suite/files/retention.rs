@@ -1,4 +1,4 @@
-//! How the content of files is kept and released: copies, age, space, and days without a majority.
+//! How the content of files is kept and released: copies, age, space, and loss of the majority.
 
 use crate::support;
 
@@ -52,7 +52,7 @@ fn a_file_that_is_deleted_from_an_added_folder_frees_its_space() {
     for path in ["a/large", "a/sub/third"] {
         let cid = peer.does(&["ls", "--cid", path]);
         peer.does(&["rm", path]);
-        // Until then it keeps its pin, even when the leader goes through all of them.
+        // While the file is in Removed, the folder keeps its pin, even when the leader reviews all pins.
         peer.does(&["copies", "a", "2"]);
         becomes(2, || peer.json("GET", &format!("/allocations/{pin}"))["replication_factor_min"].take());
         peer.does(&["removed", "--empty"]);
@@ -61,15 +61,15 @@ fn a_file_that_is_deleted_from_an_added_folder_frees_its_space() {
         assert!(is_among(&peer.does(&["ipfs", "gc"]), &cid), "{path}");
         assert_eq!(cluster.peers[1].does(&["cat", "a/sub/small", "a/last"]), "smalllast");
     }
-    // Unpinning the CID that it was added with succeeds, and changes nothing.
+    // Unpinning the folder's original CID succeeds, and changes nothing.
     peer.does(&["pin", "rm", &whole]);
     assert_eq!(peer.pinned_cids(), [pin]);
-    // The first CID keeps all of its files again, and the rest when they go.
+    // Once the folder is added again, its original CID covers all files, until that claim ends.
     assert_eq!(peer.does(&["add", "-Q", "--name", "again", &local]), whole);
     becomes([whole.clone()], || peer.pinned_cids());
     // "again" wants more copies than "a", which is no reason to split their pin.
     peer.does(&["copies", "a", "1"]);
-    // The leader has gone through all pins when this one has changed.
+    // A change to this pin shows that the leader has reviewed all pins.
     let other = peer.put("other", "other");
     peer.does(&["copies", "other", "1"]);
     becomes(1, || peer.json("GET", &format!("/allocations/{other}"))["replication_factor_min"].take());
@@ -100,7 +100,7 @@ fn splitting_the_pin_of_a_folder_takes_no_copy_from_a_board() {
     });
     assert_eq!(peer.json("GET", &format!("/allocations/{twin}"))["replication_factor_min"], -1);
     assert_eq!(peer.does(&["cat", &format!("copy {copies}/twin"), "a/sub/other"]), "twinother");
-    // Unpinning the CID that it was added with succeeds and changes nothing, for as long as the folder exists.
+    // Unpinning the folder's original CID succeeds and changes nothing, for as long as the folder exists.
     peer.does(&["pin", "rm", &whole]);
     assert_eq!(peer.does(&["cat", "a/twin", "a/sub/other"]), "twinother");
     peer.names("").iter().for_each(|name| drop(peer.does(&["rm", name])));
@@ -120,7 +120,7 @@ fn removed(peer: &Peer) -> Vec<String> {
         .collect()
 }
 
-/// Waits until the leader has gone through Removed from start to end, which a surplus version shows.
+/// Waits for a full pass of the leader over Removed, detected by the deletion of a surplus version.
 fn until_looked_at(peer: &Peer) {
     for _ in 0..2 {
         let surplus = peer.put("version", "surplus");
@@ -129,7 +129,7 @@ fn until_looked_at(peer: &Peer) {
     }
 }
 
-/// Peers that look at Removed often, and keep no versions.
+/// Peers that check Removed often and keep no versions, with a fake clock.
 fn watchful(count: usize, storage: impl Fn(usize) -> &'static str) -> Option<(Cluster, Clock)> {
     let mut cluster = Cluster::with(count, |n, config| {
         config["cluster"]["state_sync_interval"] = json!("200ms");
@@ -172,7 +172,7 @@ fn removed_files_stay_for_thirty_days_whatever_the_clock_said() {
     assert_eq!(removed(peer).len(), 3, "the two days before the restart count");
 }
 
-/// The whole days from the real time to a date in an answer, rounded.
+/// The number of days from the real time to a date in a response, rounded.
 fn days_until(date: &Value) -> i64 {
     let date = Timestamp::parse(date.as_str().expect("a date")).expect("a date");
     (date.secs - Timestamp::now().secs + DAY / 2).div_euclid(DAY)
@@ -357,7 +357,7 @@ fn without_versions_a_removed_file_still_stays() {
     becomes([last], || peer.pinned_cids());
 }
 
-/// 3.2 MB.
+/// 3.2 MB of content, different for each seed.
 fn content(seed: u32) -> Vec<u8> {
     (0..800_000_u32).flat_map(|n| (n + (seed << 24)).to_le_bytes()).collect()
 }
@@ -373,7 +373,7 @@ fn the_oldest_removed_file_makes_room_after_two_days_with_an_alert() {
     peer.does(&["rm", "photos"]);
     peer.put("kept", content(3));
     let size = || peer.json("GET", "/removed")["size"].as_u64();
-    // Longer than a board has to be full before anything is done about it.
+    // Wait longer than a board must be full before the leader frees space.
     for _ in 0..8 {
         until_looked_at(peer);
     }

@@ -16,7 +16,7 @@ const LOCK: &str =
 struct Nginx(Child);
 
 impl Nginx {
-    /// Starts it with the `location` block of the guide.
+    /// Starts nginx with the `location` block from the guide.
     fn start(folder: &Path, at: SocketAddr, board: SocketAddr) -> Nginx {
         let guide = include_str!("../../../docs/guides/files.md");
         let location = guide.split_inclusive('}').find_map(|part| Some(&part[part.find("location /")?..]));
@@ -28,7 +28,7 @@ impl Nginx {
             "daemon off; master_process off; pid pid; error_log stderr; events {{}}
              http {{ access_log off; {temporary} server {{ listen {at}; {location} }} }}"
         );
-        // As root, it gives its temporary folder to another user.
+        // Use a separate folder, because nginx run as root hands its temporary folder to another user.
         std::fs::create_dir(folder).expect("a folder");
         std::fs::write(folder.join("nginx.conf"), config).expect("a file");
         let nginx =

@@ -1,8 +1,8 @@
-//! A search for sequences of ordinary commands that lose a file. Real peers run random steps from a seed, and after each
-//! collection everything that was promised must be readable, and the reports must say so.
+//! A randomised search for sequences of ordinary commands that lose a file. Real peers run steps drawn from a
+//! seed. After each garbage collection, everything promised must be readable, and the reports must agree.
 //!
-//! A failure is saved in `target/tmp/sequences`, and then shortened in at most `PINFOLD_SHRINK_RUNS` runs.
-//! `PINFOLD_SEQUENCES=N` tries N seeds, from `PINFOLD_SEED` on.
+//! A failure is saved in `target/tmp/sequences`, and then shrunk in at most `PINFOLD_SHRINK_RUNS` runs.
+//! `PINFOLD_SEQUENCES=N` tries N seeds, starting at `PINFOLD_SEED`.
 
 mod backups;
 mod disasters;
@@ -18,14 +18,14 @@ use std::path::{Path, PathBuf};
 use steps::Step;
 
 const STEPS: usize = 20;
-/// Most runs that are spent on shortening a failure.
+/// The default limit on the runs spent shrinking a failure.
 const SHRINK_RUNS: u64 = 80;
 
-/// Where a search runs.
+/// The parameters of a search.
 #[derive(Clone, Copy)]
 struct Setup {
     peers: usize,
-    /// Whether every sequence has a backup and a restore, and its last backup goes into a fresh cluster too.
+    /// Whether every sequence includes a backup and a restore, and ends by restoring into a fresh cluster.
     recovers: bool,
     seed: u64,
 }
@@ -33,7 +33,7 @@ struct Setup {
 /// A broken promise.
 struct Failure<S = Step> {
     what: String,
-    /// The steps up to it, and the commands that they became.
+    /// The steps that led to the failure. `commands` holds the commands that they ran.
     steps: Vec<S>,
     commands: Vec<String>,
 }
@@ -65,7 +65,7 @@ fn run(Setup { peers, recovers, seed }: Setup, steps: &[Step]) -> Result<usize, 
     Ok(succeeded)
 }
 
-/// Leaves out ever smaller stretches of steps, as long as the rest still fails.
+/// Shrinks a failure by removing ever shorter runs of steps, as long as the rest still fails.
 fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize, Failure<S>>) -> Failure<S> {
     let mut runs = 0;
     let mut stretch = failure.steps.len().div_ceil(2);
@@ -85,14 +85,14 @@ fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize,
     failure
 }
 
-/// Where the running test keeps what explains a failure of this seed.
+/// The folder in which the running test saves the details of a failure with this seed.
 fn evidence_folder(seed: u64) -> PathBuf {
     let thread = std::thread::current();
     let test = thread.name().and_then(|name| name.rsplit(':').next()).unwrap_or("search");
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sequences/{test}-{seed}"))
 }
 
-/// Draws steps from each of so many seeds, and runs them.
+/// Draws and runs a sequence of steps for each seed.
 fn try_seeds<S: Clone + Debug>(
     seeds: u64,
     draw: impl Fn(&mut Dice) -> Vec<S>,
@@ -103,7 +103,7 @@ fn try_seeds<S: Clone + Debug>(
     for seed in first..first + number("PINFOLD_SEQUENCES", seeds) {
         let steps = draw(&mut Dice::of(seed));
         drawn += steps.len();
-        // Before the run, so that a panic or a kill leaves them too.
+        // Save the steps before the run, so that they survive a panic or a kill.
         let folder = evidence_folder(seed);
         let _ = std::fs::remove_dir_all(&folder);
         std::fs::create_dir_all(&folder).expect("a folder");

@@ -22,7 +22,7 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     };
     let album = add("photo", &["-w", "--name", "album"]);
     add("1", &["--name", "twin.txt"]);
-    // Pins have their times in whole seconds.
+    // Pin timestamps have a resolution of one second.
     let second = pinfold_base::clock::Timestamp::now().secs;
     becomes(true, || pinfold_base::clock::Timestamp::now().secs > second);
     add("2", &["--name", "twin.txt"]);
@@ -58,7 +58,7 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     assert_eq!(older_command.expect("it starts").stdout, b"draftanother");
     new.does(&["rm", "album"]);
     new.refuses(&["cat", "album/f"], "no content has this name");
-    // The link has become a claim, and the one to what was unpinned has ended.
+    // One link has become a claim. The other, whose content was unpinned, has ended.
     becomes(1, || new.json("GET", "/links").as_array().expect("links").len());
     new.does(&["removed", "--empty"]);
     new.does(&["ipfs", "gc"]);

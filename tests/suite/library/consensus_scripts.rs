@@ -1,27 +1,30 @@
-//! Golden scripts for consensus: each file in `tests/scripts/consensus/` is one story of a simulated cluster,
-//! its name the sentence that it shows. `UPDATE_GOLDENFILES=1 cargo test --test suite library::consensus_scripts` writes the
-//! expected text again; a difference in review *is* the change of behaviour.
+//! Golden scripts for consensus. Each file in `tests/scripts/consensus/` is one scenario for a simulated
+//! cluster, named after the behaviour that it shows. To regenerate the expected output, run
+//! `UPDATE_GOLDENFILES=1 cargo test --test suite library::consensus_scripts`. Any diff is a change in
+//! behaviour, and needs review.
 //!
-//! Commands (N is a peer's number; times are in ticks of 25 ms):
+//! Commands (N is a peer's number, and times are in ticks of 25 ms):
 //!
-//! - `cluster N…`: the first one founds, the others join; waits until all vote.
-//! - `witness N`: it votes and holds no content, whenever it becomes a member.
-//! - `zone N name`, `vote N on|off`: where a member is, and whether it may vote.
-//! - `found N`, `join N`, `add N at=M`: empty disks that found; that wait; a peer that becomes a member.
-//! - `crash N`, `restart N`, `disk N fails`: power cut, start again on the same disks, broken disks.
-//! - `damage N I…`: the disk of N gives back other bytes for these entries of the log than were written.
-//! - `slow N LEAST MOST`: whatever N's disks do takes so many milliseconds.
-//! - `lost N M…`: M and others notice that their connections to N are gone.
-//! - `mute N M`, `cut N M`, `isolate N`, `heal`, `faults drop=.. duplicate=.. delay=.. break=..`: the network.
-//! - `pin N name…`, `unpin N name`, `fill N count`: changes asked at peer N.
-//! - `link N id…`, `unlink N id`: links to give away, which `sim::model` knows from their family.
-//! - `key N`: the members agree on what nobody else knows, as N asks.
-//! - `remove N at=M`, `handover N`, `read N`: members, leadership, ReadIndex. `want-removed N at=M` and
-//!   `want-pinned N name` do not wait.
-//! - `settle`, `run T`, `await N I`: lets time pass until all agree; for T ticks; until N has entry I in its log.
-//! - `status`, `pins`, `members N`, `log N`: what is.
+//! - `cluster N…`: the first peer founds a cluster and the others join. Waits until all vote.
+//! - `witness N`: N will vote but hold no content once it is a member.
+//! - `zone N name`, `vote N on|off`: set a member's zone, and whether it may vote.
+//! - `found N`, `join N`: start N on empty disks, to found a cluster or to wait to be added.
+//! - `add N at=M`: ask M to add N as a member.
+//! - `crash N`, `restart N`, `disk N fails`: cut the power, restart on the same disks, break the disks.
+//! - `damage N I…`: corrupt these log entries on N's disk.
+//! - `slow N LEAST MOST`: each of N's disk operations takes between LEAST and MOST milliseconds.
+//! - `lost N M…`: the peers M notice that their connections to N are gone.
+//! - `mute N M`, `cut N M`, `isolate N`, `heal`, `faults drop=.. duplicate=.. delay=.. break=..`: control the
+//!   network.
+//! - `pin N name…`, `unpin N name`, `fill N count`: request pin changes through N.
+//! - `link N id…`, `unlink N id`: create and revoke share links through N.
+//! - `key N`: N asks the members to agree on a membership key.
+//! - `remove N at=M`, `handover N`, `read N`: remove a member, transfer leadership, make a ReadIndex read.
+//! - `want-removed N at=M`, `want-pinned N name`: like `remove` and `pin`, but without waiting.
+//! - `settle`, `run T`, `await N I`: run until all agree, for T ticks, or until N has entry I in its log.
+//! - `status`, `pins`, `members N`, `log N`: print the current state.
 //!
-//! Random misfortune over many seeds is in `tests/sim.rs`.
+//! `tests/sim.rs` runs random faults over many seeds.
 
 use cid::Cid;
 use pinfold_base::clock::Timestamp;

@@ -1,6 +1,6 @@
-//! What the settings of `consensus.raft` do, on virtual time, network and disk: each is changed, and the difference
-//! is measured in ticks. (Those that need threads are tested in `src/raft/tests.rs`, those that can be seen
-//! from outside a process in `tests/suite/commands/config_effects.rs`.)
+//! The effect of each `consensus.raft` setting, measured in ticks with simulated time, network and disk.
+//! Settings that need threads are tested in `src/raft/tests.rs`, and those that are visible from outside the
+//! process in `tests/suite/commands/config_effects.rs`.
 
 use pinfold_raft::ConsensusConfig;
 use pinfold_sim::{NetworkFaults, Request, Sim};
@@ -49,7 +49,7 @@ fn the_lease_ends_the_office_of_a_leader_that_hears_from_nobody() {
     let (short, medium) = (stays(Duration::from_millis(400)), stays(Duration::from_millis(600)));
     assert!((350..=475).contains(&short.as_millis()), "{short:?}");
     assert!((550..=675).contains(&medium.as_millis()), "{medium:?}");
-    // A longer one than two election timeouts is cut by Raft itself.
+    // Raft itself caps the lease at two election timeouts.
     assert!(stays(Duration::from_secs(60)) <= Duration::from_millis(825));
 }
 
@@ -64,7 +64,7 @@ fn the_log_is_looked_at_for_truncation_once_in_snapshot_interval() {
             sim.ask(leader, Request::pin(&format!("p{n}")), LIMIT);
             sim.run(2).expect("sound");
         }
-        // A second, in which the state is flushed.
+        // Run for over a second, so that the state is flushed.
         sim.run(60).expect("sound");
         sim.driver(1).expect("up").log_bounds().0
     };
@@ -102,7 +102,7 @@ fn trailing_logs_stay_and_snapshot_threshold_is_waited_for() {
 #[test]
 fn no_message_has_more_entries_than_max_append_entries() {
     let longest = |most: usize| {
-        // A log that is kept whole, or the peer that was away would get a snapshot.
+        // Keep the whole log. Otherwise the isolated peer would catch up from a snapshot.
         let mut sim = three(4, |c| (c.max_append_entries, c.trailing_logs) = (most, 1000));
         let leader = sim.leader().expect("a leader");
         for n in 0..50 {
@@ -124,8 +124,8 @@ fn no_message_has_more_entries_than_max_append_entries() {
 
 #[test]
 fn commit_timeout_is_how_late_a_lost_commit_is_told_again() {
-    // Every third frame is lost; what is measured is how long a follower has an entry and does not know that it is
-    // committed, over many entries.
+    // With a third of the frames lost, measure over many entries how long a follower holds an entry without
+    // knowing that it is committed.
     let lag = |timeout: Duration| {
         let mut sim = three(5, |c| c.commit_timeout = timeout);
         sim.set_faults(NetworkFaults { drop: 33, ..NetworkFaults::default() });

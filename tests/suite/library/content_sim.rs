@@ -1,4 +1,5 @@
-//! The simulated content of a cluster (`src/sim/content`). `PINFOLD_CONTENT_SEEDS=N` runs more seeds, from `PINFOLD_SEED`.
+//! Runs the content simulator (`src/sim/content`). `PINFOLD_CONTENT_SEEDS=N` runs N seeds, starting at
+//! `PINFOLD_SEED`.
 
 use pinfold_sim::content::{run, Report};
 

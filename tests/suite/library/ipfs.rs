@@ -1,8 +1,8 @@
-//! One set of acceptance tests for everything that implements [`Ipfs`], and both implementations against each
-//! other: the real Kubo through the connector, and the embedded node.
+//! Acceptance tests for both implementations of [`Ipfs`], the Kubo connector and the embedded node, and tests
+//! of their interoperability.
 //!
-//! Each implementation is started once (a Kubo costs seconds) and taken through all steps one after the other; a failure
-//! names the step. Steps leave nothing behind that another one would stumble over.
+//! Starting Kubo takes seconds, so each implementation is started once and runs all steps in order. A failure
+//! names its step. No step leaves anything behind that would disturb another.
 
 use crate::support;
 
@@ -19,13 +19,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use support::kubo::KuboDaemon;
 
-/// A pin without progress is given up after this in the tests that wait for it. It also holds for the pins that must
-/// succeed, so it has to outlast a stall of a busy machine.
+/// The timeout for a pin that makes no progress. It also applies to pins that must succeed, so it has to
+/// outlast a stall on a busy machine.
 pub const PIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A running node, and what keeps it so.
+/// A running node, with the resources that keep it alive.
 pub struct Node {
-    /// The node.
     pub ipfs: Arc<dyn Ipfs>,
     _keep: Box<dyn Any>,
 }
@@ -38,7 +37,7 @@ impl Node {
     }
 }
 
-/// A Kubo behind the connector; `None` where there is no Kubo.
+/// A Kubo behind the connector, or `None` if Kubo is not installed.
 pub fn kubo(psk: Option<[u8; 32]>, pin_timeout: Duration) -> Option<Node> {
     let daemon = KuboDaemon::start(psk)?;
     let config = IpfsHttpConfig {

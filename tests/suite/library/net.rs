@@ -1,4 +1,4 @@
-//! Hosts and calls, in one process over loopback: what works, and what each failure says.
+//! Hosts and RPCs in one process over loopback, including the error message for each failure.
 
 use crate::support;
 
@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use support::cluster::free_port;
 
-/// What a test may take before it has failed.
+/// How long a test waits before it fails.
 const PATIENCE: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_secs(10);
 const SECRET: Option<[u8; 32]> = Some([7; 32]);
@@ -206,7 +206,8 @@ fn another_secret_is_told_at_once_from_both_sides_and_to_strangers_without_one()
                 .expect("host")
         };
         let (ours, other, none) = (open(SECRET).await, open(Some([8; 32])).await, open(None).await);
-        // The greeting under another key is random: many tries meet every way a naive reader would hang.
+        // A handshake under another key looks like random bytes. Repeat it to hit the cases in which a naive
+        // reader would hang.
         for _ in 0..20 {
             let started = Instant::now();
             let error = ours.connect_addr(at(&other)).await.expect_err("another secret");
@@ -288,11 +289,12 @@ fn a_listen_address_that_is_taken_says_so() {
         assert_says(&error, Kind::Io, &["does not have that address"]);
         let error = Host::start(config("/ip4/127.0.0.1/udp/0/quic-v1")).await.err().expect("quic");
         assert_says(&error, Kind::Invalid, &["cannot listen on /ip4/127.0.0.1/udp/0/quic-v1"]);
-        // The default of ipfs-cluster has both.
+        // ipfs-cluster's default configuration lists both TCP and QUIC.
         let mut both = config("/ip4/127.0.0.1/tcp/0");
         both.listen.push("/ip4/127.0.0.1/udp/0/quic-v1".parse().expect("address"));
         Host::start(both).await.expect("TCP is enough");
-        // Closing frees the port. A process that another test is starting holds a copy of the socket until its exec.
+        // Closing frees the port, but a process that another test is starting holds a copy of the socket
+        // until its exec.
         a.close().await;
         until("the port to be closed", || TcpStream::connect(("127.0.0.1", port)).is_err()).await;
         Host::start(config(&address)).await.expect("free again");
@@ -349,7 +351,8 @@ fn only_so_many_connections_come_in() {
             let _ = other.connect_addr(at(&b)).await;
             others.push(other);
         }
-        // A refused one is up for a moment at its end, because the last word of the handshake is the caller's.
+        // A refused caller briefly sees itself as connected, because it sends the last message of the
+        // handshake.
         until("the refused are gone", || others.iter().filter(|o| o.is_connected(&b.peer_id())).count() == 3)
             .await;
         assert_eq!(b.connected().len(), 3);
@@ -368,7 +371,8 @@ fn dialling_each_other_at_the_same_moment_ends_in_one_peer() {
                 (Rpc::start(a.clone(), Arc::new(Everyone)), Rpc::start(b.clone(), Arc::new(Everyone)));
             rpc_b.expect("rpc").answers(()).one(&PUBLIC, |(), _, ()| Box::pin(async { Ok(1) }));
             let rpc_a = rpc_a.expect("rpc");
-            // The protocol was registered after the connection was up; identify tells of it.
+            // The protocol was registered after the connection came up, so retry until identify has announced
+            // it.
             let deadline = Instant::now() + PATIENCE;
             while let Err(error) = rpc_a.ask(b.peer_id(), &PUBLIC, &()).await {
                 testkit::assert_in_time!(Instant::now() < deadline, "{error}");
@@ -447,7 +451,7 @@ fn raw_streams_carry_bytes_and_an_unknown_protocol_is_a_version_mismatch() {
         })
         .detach();
         a.set_addresses(b.peer_id(), b.addresses());
-        // Many at once: none is lost.
+        // None of many concurrent streams is lost.
         let mut all = Vec::new();
         for n in 0..200u8 {
             let (a, peer) = (a.clone(), b.peer_id());
@@ -532,7 +536,7 @@ fn a_hundred_thousand_rows_stream_and_an_upload_is_summed() {
                 next += 1;
             }
             assert_eq!(next, 100_000);
-            // 28 bytes a row in frames; encryption and multiplexing must not double that.
+            // A framed row takes 28 bytes. Encryption and multiplexing must not double that.
             assert!(b.host().bandwidth().1 - before < 4_000_000, "small frames go together");
 
             let mut call = a.open(peer, &SUM).await.expect("open");
@@ -590,12 +594,12 @@ fn strangers_are_refused_what_only_members_may_call() {
         assert_eq!(call(&PUBLIC).await.expect("public"), 1);
         members.0.lock().expect("lock").insert(a.peer_id());
         assert_eq!(call(&PRIVATE).await.expect("member"), 1);
-        // What a peer asks of itself needs no membership.
+        // A peer can call itself without being a member.
         assert_eq!(rpc_b.ask(b.peer_id(), &PRIVATE, &()).await.expect("itself"), 1);
     });
 }
 
-/// Counts handlers that run; a dropped one counts down.
+/// Decrements the count of running handlers when it is dropped.
 struct Running(Arc<AtomicUsize>);
 
 impl Drop for Running {
@@ -644,7 +648,7 @@ fn a_dropped_call_is_cancelled_at_the_far_end_and_too_many_calls_are_refused() {
         assert_says(&error, Kind::Timeout, &["hang", "100ms"]);
         drop(call);
         until("the permit is given back", || running.load(Ordering::SeqCst) == 0).await;
-        // A host that closes ends what waits for it.
+        // Closing a host fails the calls that are waiting for it.
         let mut call = rpc_a.open(b.peer_id(), &HANG).await.expect("open");
         call.send(&()).await.expect("send");
         call.flush().await.expect("flush");
@@ -699,7 +703,7 @@ fn oversized_truncated_and_nonsensical_frames_end_only_their_call() {
     });
 }
 
-/// Needs a network with multicast, which machines for tests often lack:
+/// Needs a network with multicast, which test machines often lack:
 /// `PINFOLD_MULTICAST=1 cargo test --test suite -- --ignored neighbours`.
 #[test]
 #[ignore = "needs a network with multicast"]
@@ -730,7 +734,8 @@ fn neighbours_of_the_same_network_are_discovered() {
     });
 }
 
-/// Prints the speed of block transfer: `PINFOLD_MEASURE=1 cargo test --test suite measure_block -- --ignored --nocapture`.
+/// Prints the speed of block transfer:
+/// `PINFOLD_MEASURE=1 cargo test --test suite measure_block -- --ignored --nocapture`.
 #[test]
 #[ignore = "measures"]
 fn measure_block_transfer_and_calls() {
@@ -764,7 +769,7 @@ fn measure_block_transfer_and_calls() {
     });
 }
 
-/// Forwards so many connections to a host, and counts the bytes of each.
+/// Relays up to `connections` connections to a host, and counts the bytes on each.
 fn relay(to: &Host, connections: usize) -> (Multiaddr, Arc<[AtomicUsize]>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address =
@@ -840,7 +845,7 @@ fn an_answer_that_comes_before_the_end_of_the_request_is_not_lost() {
         b.answers(()).one(&LENGTH, |(), _, text| Box::pin(async move { Ok(text.len()) }));
         let id = a.host().connect_addr(relay(b.host(), 1).0).await.expect("connect");
         let mut call = a.open(id, &LENGTH).await.expect("a call");
-        // A request of this size leaves at once, without its end mark.
+        // A request of this size is sent at once, before its end marker.
         call.send(&"x".repeat(100_000)).await.expect("sent");
         for _ in 0..20 {
             a.ask(id, &LENGTH, &String::new()).await.expect("a later call is answered");

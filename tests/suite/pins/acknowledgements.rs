@@ -1,4 +1,4 @@
-//! What an upload waits for, and what it says when it gets less.
+//! The copies that an upload waits for, and what it reports when it gets fewer.
 
 use crate::support;
 
@@ -6,7 +6,7 @@ use serde_json::json;
 use support::cluster::{Cluster, Peer, SECRET};
 use support::files::becomes;
 
-/// Boards on machines of their own; `full` of them, the last ones, have no room.
+/// `count` boards on separate machines. The last `full` of them have only 10 MB of storage.
 fn boards(count: usize, full: usize) -> Cluster {
     Cluster::with(count, |n, config| {
         config["informer"]["tags"]["tags"]["machine"] = json!(format!("m{n}"));
@@ -55,14 +55,14 @@ fn an_upload_waits_for_two_boards_and_the_third_catches_up() {
     cluster.peers[third].signal("STOP");
     let bytes = content(1, 12_000_000);
     let cid = cluster.peers[leader].put("film", &bytes);
-    // The board that took the upload dies at once.
+    // Kill the board that took the upload right after its acknowledgement.
     cluster.peers[leader].kill();
     cluster.peers[third].signal("CONT");
     becomes(true, || cluster.peers[second].dav("GET film", &[], "").body == bytes);
     cluster.peers[second].wait_status(&cid, "pinned", 2);
 }
 
-/// Uploads that follow each other closely share their calls to the holders, if those support it.
+/// Uploads in quick succession share their RPCs to the holders, if those support it.
 fn upload_in_quick_succession(peer: &Peer, folder: &str) {
     peer.does(&["mkdir", folder]);
     for n in 0..8 {

@@ -1,5 +1,5 @@
-//! `pinfold backup`: the pin list of a running peer as files that both ways of importing take back; never at the cost of
-//! older files, nor of the peer's own room on the disk.
+//! `pinfold backup` saves a running peer's pin list in files that both `pin import` and `state import`
+//! accept. It never endangers good older backups or the disk space that the peer needs.
 
 use crate::support;
 
@@ -22,7 +22,7 @@ fn files(folder: &Path) -> Vec<String> {
     names
 }
 
-/// What a folder has with these backups.
+/// The sorted file names in a folder that holds these backups.
 fn numbered<const N: usize>(numbers: [u32; N]) -> Vec<String> {
     let files_of = |n| {
         [
@@ -56,10 +56,10 @@ fn a_backup_of_a_running_peer_is_taken_back_in_both_ways() {
     let backup = std::fs::read_to_string(&file).expect("the backup");
     let before = peer.lines("/allocations");
     peer.stop();
-    // Line by line what an export of the stopped peer has.
+    // The backup is identical to an export of the stopped peer.
     assert_eq!(backup, ok(peer.ctl(&["state", "export"])));
 
-    // Into another peer that runs ...
+    // Import it into a running peer.
     let mut other = running(tmp.path().join("other"));
     ok(other.ctl(&["pin", "import", file.to_str().expect("UTF-8")]));
     let names = |peer: &Peer| -> Vec<String> {
@@ -76,7 +76,7 @@ fn a_backup_of_a_running_peer_is_taken_back_in_both_ways() {
     wanted.sort();
     assert_eq!(names(&other), wanted);
     other.stop();
-    // ... and into a third that is stopped.
+    // Import it into a stopped peer.
     let mut third = running(tmp.path().join("third"));
     third.stop();
     ok(third.ctl(&["state", "import", "-f", file.to_str().expect("UTF-8")]));
@@ -90,19 +90,19 @@ fn old_backups_go_and_good_ones_are_not_pushed_out() {
     let peer = running(tmp.path().join("p"));
     let rotation = tmp.path().join("shelf");
     let backup = |keep: &str| ok(peer.ctl(&["backup", "--keep", keep, rotation.to_str().expect("UTF-8")]));
-    // A new peer has an empty list, and that is one, too.
+    // A new peer's empty list is a valid backup.
     assert!(backup("3").starts_with("saved 0 pins to "));
     for n in 1..=4 {
         peer.json("POST", &format!("/pins/{}", cid_of(n)));
         backup("3");
     }
     assert_eq!(files(&rotation), numbered([3, 4, 5]));
-    // Nothing new: no new file, however often the timer asks.
+    // Without changes no new file is written, however often the backup runs.
     for _ in 0..4 {
         assert!(backup("3").contains("nothing has changed since"));
     }
     assert_eq!(files(&rotation), numbered([3, 4, 5]));
-    // A list that is suddenly empty takes nobody's place.
+    // A list that is suddenly empty does not rotate out older backups.
     for n in 1..=4 {
         peer.json("DELETE", &format!("/pins/{}", cid_of(n)));
     }
@@ -139,7 +139,7 @@ fn the_room_that_the_peer_needs_is_left_to_it() {
     let refused = backup();
     assert_eq!(refused.status.code(), Some(9), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("free some space"), "{refused:?}");
-    // Whole files only.
+    // No partial file is left behind.
     assert_eq!(files(&at), numbered([1]));
 }
 
@@ -148,7 +148,7 @@ fn the_room_that_the_peer_needs_is_left_to_it() {
 fn a_backup_has_nothing_that_changed_while_it_was_read() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = running(tmp.path().join("p"));
-    // More than the connection and the peer's buffers hold, so that the end is read after the change.
+    // The list exceeds the socket's and the peer's buffers, so that its end is read after the change.
     let line =
         |n| format!("{{\"cid\":\"{}\",\"metadata\":{{\"m\":\"{}\"}}}}\n", cid_of(n), "x".repeat(8_000));
     let list = tmp.path().join("list");

@@ -1,4 +1,4 @@
-//! The backups of one folder share their blocks, also with those of earlier releases.
+//! Backups in one folder share their blocks, even with backups written by earlier releases.
 
 use crate::support;
 
@@ -27,7 +27,7 @@ fn with_album() -> (Cluster, String) {
     (cluster, backup)
 }
 
-/// Deletes a file for good, and waits until the pins have followed.
+/// Deletes a file permanently, and waits until the pins reflect that.
 fn delete(peer: &Peer, path: &str) {
     let before = peer.pinned_cids();
     peer.does(&["rm", path]);
@@ -57,7 +57,7 @@ fn deleting_a_photo_stores_no_other_again_and_its_space_goes_with_its_last_backu
     back_up();
     assert_eq!(photos_in(&backup), 2);
 
-    // Neither the index nor the order of the files matters, as in somebody's own tar of the folder.
+    // A user's own tar of the folder restores too: neither the index nor the order of the files matters.
     let mut tar = tar::Builder::new(Vec::new());
     tar.append_dir_all("backup", &backup).expect("packed");
     let target = Cluster::of(1);
@@ -81,7 +81,7 @@ fn archives_of_the_last_release_are_reused_and_it_deletes_none_that_is_needed() 
     peer.does(&["backup", "--verify", &format!("{backup}/pinset-000001.ndjson")]);
     assert!(String::from_utf8_lossy(&old(&["restore", &backup]).stderr).contains("upgrade pinfold"));
 
-    // It drops the only list that names the pin of the first archive.
+    // The old release rotates out the only list that names the first archive's pin.
     delete(peer, "album/b");
     ok(old(&["backup", "--keep", "2", "--content", &backup]));
     peer.does(&["backup", "--verify", &backup]);

@@ -18,7 +18,7 @@ fn post(peer: &Peer, query: &str, body: &[u8]) -> Answer {
     send(peer.rest(), "POST", &format!("/pins{query}"), &[], Some(body)).expect("an answer")
 }
 
-/// The answer to a list that was taken.
+/// Imports a list that must be accepted, and returns the response.
 fn import(peer: &Peer, query: &str, body: &[u8]) -> Value {
     let answer = post(peer, query, body);
     assert_eq!(answer.status, 200, "{}\n{}", answer.text(), peer.log());
@@ -46,7 +46,7 @@ fn tens_of_thousands_of_pins_in_one_request_reach_every_peer() {
     let _turn = support::turn();
     const PINS: u64 = 30_000;
     let cluster = Cluster::of(3);
-    // A follower takes it as the leader does.
+    // A follower accepts an import just as the leader does.
     let follower = (cluster.leader() + 1) % 3;
     let done = import(&cluster.peers[follower], "?name=bulk&meta-from=list&replication=2", &list(0..PINS));
     assert_eq!(counts(&done), (PINS, PINS, 0, 0, 0), "{done}");
@@ -59,14 +59,14 @@ fn tens_of_thousands_of_pins_in_one_request_reach_every_peer() {
     let pin = cluster.peers[0].json("GET", &format!("/allocations/{}", cid_of(PINS - 1)));
     assert_eq!((&pin["name"], &pin["metadata"]["from"]), (&json!("bulk"), &json!("list")));
     assert_eq!(pin["allocations"].as_array().expect("allocations").len(), 2);
-    // A thousand pins are one entry of the log.
+    // Pins are batched, a thousand to a log entry.
     let position = || {
         let health = cluster.peers[0].json("GET", "/health/consensus?consistency=strong");
         ["applied", "term"].map(|key| health[key].as_u64().expect(key))
     };
     let [applied, term] = position();
     assert!(applied < PINS / 100, "{applied} entries");
-    // Sent again it changes nothing, and writes nothing.
+    // Repeating the import changes nothing and writes nothing to the log.
     let again = import(&cluster.peers[0], "?name=bulk&meta-from=list&replication=2", &list(0..PINS));
     assert_eq!(counts(&again), (PINS, 0, 0, PINS, 0), "{again}");
     // Each new leader writes one empty entry.
@@ -102,7 +102,7 @@ fn an_export_comes_back_as_it_was() {
     });
 }
 
-/// Whatever a program lists says less than the pins have.
+/// Lists from other programs carry fewer fields than pins do, so importing one must not erase the rest.
 #[test]
 fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
     let cluster = Cluster::of(2);
@@ -124,7 +124,7 @@ fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
         peer.json("POST", &format!("/pins/{ends}?name=two&replication=1&expire-in=10h"));
         let before = (pin(&kept), pin(&ends));
         std::fs::write(&file, &form).expect("a file");
-        // Nobody gives an expiry: the list is to be kept.
+        // Neither the list nor a flag gives an expiry, so the import removes the existing one.
         let message = ok(peer.ctl(&["pin", "import", path]));
         assert_eq!(message, "0 added, 1 changed, 1 already there, 0 rejected\n", "{form}");
         assert_eq!(pin(&kept), before.0, "{form}");
@@ -134,7 +134,7 @@ fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
             assert_eq!(after[field], before.1[field], "{form}");
         }
     }
-    // Flags that are given apply, and the rest stays.
+    // Explicit flags apply, and all other fields are kept.
     std::fs::write(&file, &kept).expect("a file");
     ok(peer.ctl(&["pin", "import", "--expire-in", "1h", "--metadata", "a=b", path]));
     let after = pin(&kept);
@@ -148,7 +148,7 @@ fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
     assert_eq!((&after["name"], after["allocations"].as_array().map(Vec::len)), (&json!("renamed"), Some(2)));
     std::fs::write(&file, "").expect("a file");
     assert_eq!(ok(peer.ctl(&["pin", "import", path])), "0 added, 0 changed, 0 already there, 0 rejected\n");
-    // New ones get from the flags what the list leaves open, also a list in JSON.
+    // For new pins, the flags fill in the fields that the list omits, even in a JSON list.
     let new = format!("{{\"cid\":\"{}\",\"name\":\"own\"}}\n{{\"cid\":\"{}\"}}\n", cid_of(3), cid_of(4));
     std::fs::write(&file, new).expect("a file");
     ok(peer.ctl(&["pin", "import", "--name", "new", "--expire-in", "1h", "--metadata", "k=v", path]));
@@ -272,7 +272,7 @@ fn the_later_of_two_lines_wins_wherever_they_are() {
     let peer = &cluster.peers[0];
     let named = |n, name: &str| format!("{{\"cid\":\"{}\",\"name\":\"{name}\"}}\n", cid_of(n));
     let mut text = named(0, "first") + &named(0, "second");
-    // The same CID in each of many batches, which are under way at the same time.
+    // Repeat one CID across many batches that are in flight at the same time.
     for n in 1..6_000 {
         text.push_str(&named(n, "other"));
         if n % 500 == 0 {
@@ -282,7 +282,7 @@ fn the_later_of_two_lines_wins_wherever_they_are() {
     let done = import(peer, "", text.as_bytes());
     assert_eq!(counts(&done), (6_012, 6_000, 12, 0, 0), "{done}");
     assert_eq!(peer.json("GET", &format!("/allocations/{}", cid_of(0)))["name"], "turn 5500");
-    // A pin that has changed since is changed again; one that may not be is refused, and stays.
+    // A later import changes a pin again. A forbidden change is rejected and leaves the pin as it is.
     let again = format!("{}{{\"cid\":\"{}\",\"mode\":\"direct\"}}\n", named(0, "first"), cid_of(1));
     let done = import(peer, "", again.as_bytes());
     assert_eq!(counts(&done), (2, 0, 1, 0, 1), "{done}");
@@ -299,7 +299,7 @@ fn what_is_no_list_is_refused_before_it_is_read_to_its_end() {
         assert!(refusal(&answer).contains("there is no pin in the list"), "{}", answer.text());
     }
     assert_eq!(counts(&import(peer, "", b"[]")), (0, 0, 0, 0, 0));
-    // As curl sends a file with -d: all lines become one.
+    // `curl -d` strips the newlines from a file.
     let form = [("Content-Type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
     for joined in [format!("cid,name{},one{},two", cid_of(1), cid_of(2)), format!("# mine{}", cid_of(1))] {
         let answer = send(peer.rest(), "POST", "/pins", &form, Some(joined.as_bytes())).expect("an answer");
@@ -332,7 +332,7 @@ fn what_is_no_list_is_refused_before_it_is_read_to_its_end() {
     assert_eq!(peer.pinned_cids().len(), 0);
 }
 
-/// A request whose answer may come before it is sent.
+/// Posts a list while reading the response, which may arrive before the body has been sent.
 fn post_early(peer: &Peer, body: &[u8]) -> Answer {
     let to = peer.rest();
     let mut stream = TcpStream::connect(to).expect("a connection");
@@ -347,7 +347,7 @@ fn post_early(peer: &Peer, body: &[u8]) -> Answer {
         let _ = reader.read_to_end(&mut raw);
         raw
     });
-    // Whether the rest is taken or the connection closed is the server's choice.
+    // The server may read the rest or close the connection.
     let _ = stream.write_all(body);
     let raw = answer.join().expect("the reader");
     let text = String::from_utf8_lossy(&raw);
@@ -366,14 +366,14 @@ fn a_list_that_is_cut_off_is_taken_up_to_its_last_whole_line() {
     let head = format!("POST /pins HTTP/1.1\r\nHost: {to}\r\nContent-Length: {}\r\n\r\n", body.len() + 1_000);
     stream.write_all(head.as_bytes()).expect("head");
     stream.write_all(&body).expect("body");
-    // The beginning of a line that never ends, which would be a CID by itself.
+    // An unterminated last line, which would be a valid CID by itself.
     stream.write_all(cid_of(9_999).as_bytes()).expect("body");
     wait_for("what has come", LIMIT, || match peer.pinned_cids().len() {
         2_500 => Ok(()),
         n => Err(format!("{n}")),
     });
     drop(stream);
-    // Not even later; and the peer goes on as if nothing had been.
+    // Closing the connection does not import that line either, and the next import works normally.
     assert_eq!(counts(&import(peer, "", &list(0..2_501))), (2_501, 1, 0, 2_500, 0));
     assert!(!peer.pinned_cids().contains(&cid_of(9_999)));
 }
@@ -406,7 +406,7 @@ fn a_list_in_drops_is_not_held_back() {
 #[ignore = "slow: CPU time"]
 fn without_a_majority_in_the_middle_it_says_how_far_it_came_and_can_be_repeated() {
     let mut cluster = Cluster::with(3, |_, config| {
-        // The first half has to be committed within these, too.
+        // These timeouts must be long enough to commit the first half.
         config["consensus"]["raft"]["network_timeout"] = "6s".into();
         config["consensus"]["raft"]["wait_for_leader_timeout"] = "6s".into();
     });
@@ -440,7 +440,7 @@ fn without_a_majority_in_the_middle_it_says_how_far_it_came_and_can_be_repeated(
     let peer = &cluster.peers[leader];
     wait_for("the whole list", LIMIT, || {
         let answer = post(peer, "", &[first.clone(), second.clone()].concat());
-        // What was under way when the majority went may have been committed since.
+        // Batches that were in flight when the majority was lost may have been committed since.
         match answer.status {
             200 => Ok(()),
             other => Err(format!("{other} {}", answer.text())),
@@ -475,7 +475,7 @@ fn the_command_takes_a_file_and_standard_input() {
     let text = format!("{}\nnonsense\n", cid_of(2_000));
     child.stdin.take().expect("standard input").write_all(text.as_bytes()).expect("written");
     let out = child.wait_with_output().expect("its output");
-    // Refused lines are printed, and show in the exit code although the others are done.
+    // Rejected lines are printed and set the exit code, but the other lines are imported.
     assert_eq!(out.status.code(), Some(1));
     let done: Value = serde_json::from_slice(&out.stdout).expect("JSON");
     assert_eq!(counts(&done), (2, 1, 0, 0, 1));

@@ -1,4 +1,4 @@
-//! `GET /events`: what happens to pins and what people are told, for programs that follow it.
+//! `GET /events`: the stream of pin changes and notifications for client programs.
 
 use crate::support::{self, http};
 
@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use support::cluster::{cid_of, Cluster, Peer, PATIENCE};
 use support::{deadline, wait_for};
 
-/// As many as may follow one board.
+/// The maximum number of subscribers per board.
 const MOST: usize = 32;
 
-/// An event as it came.
+/// An event as received.
 #[derive(Clone, Debug, PartialEq)]
 struct Event {
     id: Option<String>,
@@ -20,7 +20,7 @@ struct Event {
     data: Value,
 }
 
-/// One who follows, as a browser does it.
+/// A subscriber that reads server-sent events, as a browser does.
 struct Reader(BufReader<Box<dyn Read + Send>>);
 
 impl Reader {
@@ -90,13 +90,13 @@ fn changes_of_pins_are_told_by_name_and_a_reader_goes_on_at_another_board() {
     other.json("DELETE", &format!("/pins/{}", cid_of(1)));
     let removed = reader.expect("removed");
     assert_eq!((&removed.data["name"], removed.data.get("expired")), (&"holiday".into(), None));
-    // It is refused if it expires while the boards compare their clocks.
+    // Leave some time: a pin that expires while the boards compare their clocks is refused.
     pin(other, 2, "?name=concert&expire-in=4s");
     let put_again = reader.expect("put");
     let expired = reader.expect("removed");
     assert_eq!((&expired.data["name"], &expired.data["expired"]), (&"concert".into(), &true.into()));
 
-    // The same events with the same ids, wherever one goes on.
+    // Resuming on either board gives the same events with the same IDs.
     let last = put.id.as_deref().expect("an id");
     let rest = [removed, put_again, expired];
     for (peer, query, header) in [
@@ -118,7 +118,7 @@ fn who_missed_more_than_is_known_is_told_so_and_nonsense_is_refused() {
     let first = reader.expect("ready").id.expect("an id");
     pin(peer, 1, "");
     reader.expect("put");
-    // It ends with the peer, and does not hold it up.
+    // An open stream ends with the peer, and does not delay its shutdown.
     let (status, took) = peer.stop();
     assert!(status.success(), "{status}");
     testkit::assert_in_time!(took < Duration::from_secs(8), "{took:?}");
@@ -175,7 +175,7 @@ fn who_takes_nothing_holds_nobody_up_and_the_seats_are_counted() {
     let peer = &cluster.peers[0];
     let mut stuck = TcpStream::connect(peer.rest()).expect("a connection");
     write!(stuck, "GET /events HTTP/1.1\r\nHost: pinfold\r\nConnection: close\r\n\r\n").expect("sent");
-    // It takes the beginning of its answer and no more.
+    // This subscriber reads the start of the response, and then stalls.
     stuck.read_exact(&mut [0; 12]).expect("a status");
     let readers: Vec<Reader> = (1..MOST).map(|_| Reader::open(peer, "", None)).collect();
     let (status, full) = peer.request("GET", "/events").expect("an answer");
@@ -196,9 +196,9 @@ fn who_takes_nothing_holds_nobody_up_and_the_seats_are_counted() {
     pin(peer, PINS, "");
     let newest = reader.expect("put");
     assert_eq!(newest.data["cid"], cid_of(PINS));
-    // It wakes up, and learns that it has missed something, perhaps more than once, and then what is new.
+    // When the stalled subscriber resumes, it gets at least one `missed` event, followed by the new events.
     let woke = Instant::now();
-    // Heartbeats end every read, so only a deadline for all lines can end the wait.
+    // Heartbeats keep any single read from timing out, so the wait needs an overall deadline.
     let mut lines = BufReader::new(stuck).lines().map(|line| {
         testkit::assert_in_time!(woke.elapsed() < PATIENCE, "the reader to catch up");
         line.expect("a line")

@@ -1,4 +1,4 @@
-//! A peer that is a moment behind refuses nothing, and leaves nothing out, for a pin that is no more or is not there yet.
+//! A peer that lags a moment behind must not refuse or skip a request because of its stale view of a pin.
 
 use crate::support;
 
@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use support::cluster::{cid_of, ok, Cluster, Peer};
 use support::http::{send, Answer};
 
-/// How often the peer is caught napping; each time several requests race with what it missed.
+/// How often the peer is suspended. Each time, several requests race with the changes that it missed.
 const ROUNDS: u64 = 8;
 
-/// What the cluster has, as of now.
+/// The current pin, from a strong read.
 fn pin(peer: &Peer, cid: &str) -> Option<Value> {
     let (status, body) =
         peer.request("GET", &format!("/allocations/{cid}?consistency=strong")).expect("an answer");
@@ -37,7 +37,7 @@ fn what_others_did_a_moment_ago_decides() {
             leader.json("DELETE", &format!("/pins/{cid}"));
         }
         leader.json("POST", &format!("/pins/{old}?name=old"));
-        // They wait in the queues of its sockets, beside what the leader has told it meanwhile.
+        // These requests queue up in the suspended peer's sockets, alongside the leader's updates.
         let ask = |to: SocketAddr, path: String, body: &str| -> std::thread::JoinHandle<Answer> {
             let body = body.as_bytes().to_vec();
             std::thread::spawn(move || send(to, "POST", &path, &[], Some(&body)).expect("an answer"))

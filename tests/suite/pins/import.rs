@@ -1,4 +1,4 @@
-//! `state import`: pinsets of every age, and files that are none, as a person meets them.
+//! `state import` with pinsets from every ipfs-cluster version, and with files that are not pinsets.
 
 use crate::support;
 
@@ -9,7 +9,7 @@ use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
 const EXPORT: &str = include_str!("../../golden/state-export.ndjson");
-/// Printed while the cluster ran.
+/// The output of `pin ls` on a running ipfs-cluster.
 const LISTED: &str = include_str!("../../golden/pin-ls.json");
 const OLD_PEER: &str = "12D3KooWNUfLafUxLcHFg89f7Zx473UHz1f2tw4AR227DP6ZP2L3";
 
@@ -29,14 +29,14 @@ fn import(peer: &Peer, text: &[u8], flags: &[&str]) -> Output {
     let mut child = command.spawn().expect("starts");
     let mut input = child.stdin.take().expect("stdin");
     let text = text.to_vec();
-    // It may give up before it has read everything.
+    // The command may exit before it has read everything.
     let writer = std::thread::spawn(move || drop(input.write_all(&text)));
     let output = child.wait_with_output().expect("ends");
     writer.join().expect("writer");
     output
 }
 
-/// What the state holds, by CID.
+/// The pins in the peer's state.
 fn export(peer: &Peer) -> Vec<Value> {
     let text = ok(peer.ctl(&["state", "export"]));
     text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
@@ -51,17 +51,17 @@ fn the_forms_of_all_ages_are_read() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = one(&tmp);
     let (a, b) = (cid_of(1), cid_of(2));
-    // 0.3: one list, spread over lines, few fields.
+    // ipfs-cluster 0.3: one pretty-printed array, with few fields.
     let list = serde_json::to_string_pretty(&json!([
         {"cid": a, "name": "one", "allocations": [OLD_PEER], "replication_factor_min": 1, "replication_factor_max": 2},
         {"cid": b, "name": "", "allocations": null, "replication_factor_min": -1, "replication_factor_max": -1, "recursive": false},
     ]));
-    // Before names were agreed on: a map, with its version, of factors in Go's own spelling.
+    // Before the field names were settled: a versioned map with Go's own field names.
     let map = json!({"Version": 2, "PinMap": {
         a.clone(): {"Cid": a, "Allocations": [OLD_PEER], "ReplicationFactor": 1, "Name": "one"},
         b.clone(): {"Everywhere": true, "max_depth": 0},
     }});
-    // 0.10 to 0.14: links and bits; 1.x: today's.
+    // 0.10 to 0.14 write CIDs as links and types as bit flags. 1.x writes the current format.
     let links = format!(
         "{{\"cid\":{{\"/\":\"{a}\"}},\"type\":2,\"max_depth\":-1,\"name\":\"one\",\"allocations\":[\"{OLD_PEER}\"],\
          \"replication_factor_min\":1,\"replication_factor_max\":2,\"reference\":null}}\r\n\
@@ -103,7 +103,7 @@ fn the_forms_of_all_ages_are_read() {
     }
     let output = import(&peer, EXPORT.as_bytes(), &[]);
     assert!(output.status.success() && export(&peer).len() == 3, "{}", output_text(&output));
-    // Its own pins carry what ipfs-cluster's Raft mode copied from one to the next, and that is said.
+    // The import warns about fields that ipfs-cluster's Raft mode copied from one pin to the next.
     for word in ["3 pins share their pin_update with pins made at other times", "3 pins share their metadata"]
     {
         assert!(output_text(&output).contains(word), "\"{word}\" is missing: {}", output_text(&output));
@@ -115,7 +115,7 @@ fn the_forms_of_all_ages_are_read() {
     );
 }
 
-/// Their order says nothing.
+/// The order of the holders is not significant.
 fn sort_holders(pin: &mut Value) {
     pin["allocations"].as_array_mut().expect("a list").sort_by_key(ToString::to_string);
 }
@@ -137,7 +137,7 @@ fn what_a_running_ipfs_cluster_lists_is_imported_whole() {
         sort_holders(&mut imported);
         assert_eq!(&imported, pin);
     }
-    // Another cluster chooses its own holders, and keeps the rest.
+    // `pin import` into another cluster chooses new holders, and keeps all other fields.
     let cluster = Cluster::of(1);
     let file = tmp.path().join("pins.json");
     std::fs::write(&file, LISTED).expect("a file");
@@ -231,7 +231,8 @@ fn files_that_are_no_pinset_are_refused_quickly_with_the_reason() {
         assert!(output_text(&refused).len() < 100_000, "{what}: too many words");
     }
     assert_eq!(export(&peer), before);
-    // Nothing at all is what a failed export leaves; a pinset without pins says so.
+    // Empty input is refused, because a failed export leaves just that. An empty pinset must be written as
+    // `[]`.
     let empty = import(&peer, b"\n", &[]);
     assert!(
         empty.status.code() == Some(2) && output_text(&empty).contains("the input is empty"),
@@ -256,7 +257,7 @@ fn files_that_are_no_pinset_are_refused_quickly_with_the_reason() {
     assert!(export(&peer).is_empty());
 }
 
-/// A failed export may hold a message in place of pins, and an IPNS name is none either.
+/// A failed export may contain an error message instead of pins. An IPNS name is not a pin either.
 #[test]
 fn a_file_without_a_pin_replaces_nothing() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -340,13 +341,13 @@ fn holders_of_another_cluster_do_not_leave_the_pins_unheld() {
     assert!(output_text(&dropped).contains("1 pin lost holders"), "{}", output_text(&dropped));
     assert!(!output_text(&dropped).contains("unknown holder"), "{}", output_text(&dropped));
     assert_eq!(export(&peer)[0]["allocations"], json!([peer.id()]));
-    // Peers that are known from before will be back: they keep what they hold.
+    // Peers in the peerstore are expected to return, so they keep their allocations.
     let address = format!("/ip4/10.0.0.1/tcp/9096/p2p/{OLD_PEER}\n");
     std::fs::write(peer.folder.join("peerstore"), address).expect("peerstore");
     let known = import(&peer, line.as_bytes(), &["--reallocate"]);
     assert!(!output_text(&known).contains("lost holders"), "{}", output_text(&known));
     assert_eq!(export(&peer)[0]["allocations"], json!([OLD_PEER, peer.id()]));
-    // And it runs: alone, it elects itself, and has the pin.
+    // The imported state starts: the peer elects itself and has the pin.
     std::fs::write(peer.folder.join("peerstore"), "").expect("peerstore");
     ok(import(&peer, line.as_bytes(), &["--reallocate"]));
     peer.start(&["daemon"]);
@@ -354,7 +355,7 @@ fn holders_of_another_cluster_do_not_leave_the_pins_unheld() {
     assert_eq!(peer.consensus()["cluster_version"], pinfold_state::version::SPOKEN);
 }
 
-/// The whole way back: a cluster is stopped, one peer imports, the others join it anew.
+/// The full procedure: stop the cluster, import on one peer, and let the others join it afresh.
 #[test]
 fn a_backup_of_one_cluster_becomes_another() {
     let mut cluster = Cluster::of(2);
@@ -383,7 +384,7 @@ fn a_backup_of_one_cluster_becomes_another() {
         output_text(&imported)
     );
     cluster.peers[0].spawn_with(&["daemon"], |command| {
-        // Until everybody is back, nobody's copies are to be made anew.
+        // Do not replace any copies until all peers are back.
         command.env("CLUSTER_DISABLEREPINNING", "true");
     });
     cluster.peers[0].wait_ready();

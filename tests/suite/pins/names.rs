@@ -1,4 +1,4 @@
-//! Content and boards by their names: what `pinfold` takes instead of CIDs and ids.
+//! The names that `pinfold` accepts in place of CIDs and peer IDs.
 
 use crate::support;
 
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// Runs a command of a peer in a folder.
+/// Runs a command against a peer, with `folder` as the working directory.
 fn at(peer: &Peer, folder: &std::path::Path, args: &[&str]) -> Output {
     let mut command = pinfold();
     command.current_dir(folder).args(["-c", peer.path()]).args(args);
@@ -30,7 +30,7 @@ fn content_goes_by_the_name_of_its_file() {
     let add = |args: &[&str]| ok(at(peer, folder.path(), &[&["add", "-Q"], args].concat())).trim().to_owned();
     let (holiday, film) = (add(&["holiday/"]), add(&["a \"film\"\n.mp4"]));
 
-    // Adding it again changes no name that it has.
+    // Adding the same content again keeps its existing names.
     assert_eq!(add(&["holiday", "--name", "Crete"]), holiday);
     add(&["holiday"]);
     // `ls` shows what the other board has applied and pinned so far.
@@ -54,7 +54,7 @@ fn content_goes_by_the_name_of_its_file() {
     assert!(elsewhere.join("Crete/2024/beach.jpg").is_file());
     assert_eq!(ok(other.ctl(&["cat", &format!("{}/2024/beach.jpg", &holiday[..12])])), "sand\n");
 
-    // Two that fit are shown, and none is guessed.
+    // An ambiguous name is refused, and both matches are listed.
     ok(peer.ctl(&["pin", "add", "--no-status", "--name", "Crete", &cid_of(1)]));
     let both = refused(&peer.ctl(&["pin", "rm", "Crete"]));
     assert!(both.contains(&holiday) && both.contains(&cid_of(1)), "{both}");

@@ -8,7 +8,7 @@ use support::browser::Browser;
 use support::cluster::{cid_of, Cluster};
 use support::files::becomes;
 
-/// A CID with its content inside, so that pinning it fetches nothing.
+/// A CID with its content inline, so that pinning it fetches nothing.
 fn inline(n: u8) -> cid::Cid {
     cid::Cid::new_v1(0x55, multihash::Multihash::wrap(0, &[n; 32]).expect("short"))
 }
@@ -75,7 +75,7 @@ fn an_owner_pins_finds_changes_and_removes() {
     browser.click("Undo");
     becomes(62, || board.pinned_cids().len());
 
-    // As on a page without TLS.
+    // Without TLS, browsers provide no clipboard API.
     browser.run("delete Navigator.prototype.clipboard");
     let file = board.put("note", "a note");
     clicks(&["Files", "What to do with note", "Copy CID"]);

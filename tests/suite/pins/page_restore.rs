@@ -8,7 +8,8 @@ use crate::support::wait_for;
 use serde_json::{json, Value};
 use std::path::{Path, PathBuf};
 
-/// An admin at the first backup on a board's disk. Every private name in these tests has `secret` in it.
+/// An admin who works with the first backup on a board's disk. Every private name in these tests contains
+/// `secret`.
 struct Admin<'p> {
     login: Login,
     peer: &'p Peer,
@@ -150,7 +151,7 @@ fn shows(browser: &Browser, words: &str, picture: &str) {
     assert_eq!(browser.run("return document.body.innerText.includes('secret-')"), false);
 }
 
-/// Without a required login, a browser on the board would not be asked who it is.
+/// Requires a login first, because a browser on the board itself would otherwise not be asked to sign in.
 fn sign_in(browser: &Browser, peer: &mut Peer, place: &str) {
     peer.stop();
     peer.edit(|config| config["api"]["restapi"]["require_login"] = true.into());

@@ -16,7 +16,7 @@ fn leaf(text: &'static str) -> Block {
     Block::new(hash::cid_of(1, hash::RAW, text.as_bytes()), text.into())
 }
 
-/// Its entries are called 0, 1 and so on.
+/// A directory block whose entries are named 0, 1 and so on.
 fn folder(entries: &[Cid]) -> Block {
     let links =
         entries.iter().zip(0..).map(|(cid, n)| PbLink { cid: *cid, name: format!("{n}").into(), size: 1 });
@@ -47,7 +47,7 @@ fn post(login: &Login, peer: &Peer, query: &str, archive: Vec<u8>) -> Answer {
     send(peer.rest(), "POST", &format!("/add?format=car&{query}"), &headers, Some(&body)).expect("an answer")
 }
 
-/// Uploads a part; the block that the answer says is missing.
+/// Uploads a partial archive, and returns the block that the response reports as missing.
 fn add(peer: &Peer, query: &str, root: &Block, blocks: &[&Block]) -> Option<Cid> {
     let answer = post(&Login::default(), peer, query, archive(root.cid, blocks));
     assert!(answer.status == 200 && answer.text().contains(&root.cid.to_string()), "{}", answer.text());
@@ -176,7 +176,7 @@ fn a_restored_part_does_not_depend_on_its_root() {
     let (source, [root, a, _]) = (Cluster::of(1), dag());
     let backup = source.local("backup", &[]);
     add(&source.peers[0], "", &root, &[&a]);
-    // Both commands fail over the incomplete root, and do the rest.
+    // Both commands report the incomplete root as a failure, but handle everything else.
     source.peers[0].ctl(&["backup", "--content", &backup]);
     let target = Cluster::with(1, |_, config| review_often(config));
     let peer = &target.peers[0];

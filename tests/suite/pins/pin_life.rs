@@ -1,5 +1,5 @@
-//! The life of a pin: it waits, is worked on, comes or fails with its reason, gives way to others, goes on after a
-//! restart, changes its number of copies, and goes.
+//! The life cycle of a pin: it is queued, is fetched, succeeds or fails with a reason, yields to other pins,
+//! resumes after a restart, changes its number of copies, and is removed.
 
 use crate::support;
 
@@ -11,7 +11,7 @@ use support::files::becomes;
 use support::node_cluster::{error_of, listed, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
 
-/// A peer over a scripted daemon.
+/// A peer that uses a fake daemon.
 fn over_fake(mood: DaemonBehaviour, change: impl Fn(&mut Value)) -> (Cluster, FakeKubo) {
     let at = free_port();
     let daemon = FakeKubo::start(at, mood);
@@ -63,7 +63,7 @@ fn pins_wait_run_and_come_as_many_at_once_as_are_allowed() {
 #[test]
 #[ignore = "slow: long waits"]
 fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_for() {
-    // Each step comes within the time, all of them do not.
+    // Each step is shorter than the timeout, but their sum is longer.
     let limit = STEPS.1 * 3;
     assert!(STEPS.1 * STEPS.0 > limit * 2);
     let (cluster, daemon) = over_fake(DaemonBehaviour::Slow, |config| {
@@ -72,7 +72,7 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     let peer = &cluster.peers[0];
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     peer.wait_status(&cid_of(1), "pinned", 1);
-    // Signs of life are no progress.
+    // Responses that only show the daemon is alive do not count as progress.
     daemon.turn(DaemonBehaviour::Searching);
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{}", cid_of(2)));
@@ -87,12 +87,12 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     assert_eq!(item["peer_map"][peer.id()]["attempt_count"], 1, "{item}");
     let text = ok(peer.ctl(&["status", &cid_of(2)]));
     assert!(text.contains("PIN_ERROR") && text.contains("no provider found"), "{text}");
-    // It comes as soon as somebody has it, by itself.
+    // The pin succeeds by itself once the content is available.
     daemon.turn(DaemonBehaviour::Good);
     peer.wait_status(&cid_of(2), "pinned", 1);
 }
 
-/// More pins that nobody has than there are workers, and then one that is there.
+/// A pin of available content succeeds, even behind more unavailable pins than there are workers.
 fn stuck_pins_block_nobody(node: Node) {
     let Some(fold) = NodeCluster::of(2, node, |_, config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 2.into();
@@ -119,12 +119,12 @@ fn stuck_pins_block_nobody(node: Node) {
     let took = began.elapsed();
     testkit::assert_in_time!(took < Duration::from_secs(45), "{took:?} behind {stuck} pins that nobody has");
     println!("{node:?}: {took:?}");
-    // What will be retried soon says so and is tried again.
+    // The errors announce the retry.
     let in_error = peer.lines("/pins?local=true&filter=pin_error");
     for item in &in_error {
         assert!(error_of(item, peer).contains("will be retried soon"), "{item}");
     }
-    // The second time it is quick: what failed waits behind what was never tried.
+    // The next pin is quick, because retries queue behind pins that have never been tried.
     let cid = fold.put(1, b"and this");
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{cid}"));
@@ -142,7 +142,7 @@ fn pins_that_nobody_has_block_nobody_in_kubo() {
     stuck_pins_block_nobody(Node::Kubo);
 }
 
-/// Killed with pins at work, in line and failed; what comes of them.
+/// A peer that is killed with running, queued and failed pins resumes all of them.
 fn a_restart_goes_on(node: Node) {
     let Some(mut fold) = NodeCluster::of(2, node, |_, config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
@@ -155,7 +155,7 @@ fn a_restart_goes_on(node: Node) {
         return;
     };
     let missing: Vec<Vec<u8>> = (0..3u8).map(|n| vec![n; 5_000 + n as usize]).collect();
-    // Known by their CIDs before anybody has them.
+    // Compute the CIDs without storing the content.
     let cids: Vec<String> = missing.iter().map(|content| only_hash(&fold, content)).collect();
     for cid in &cids {
         fold.peer(0).json("POST", &format!("/pins/{cid}?name=kept"));
@@ -164,7 +164,7 @@ fn a_restart_goes_on(node: Node) {
     fold.cluster.peers[1].kill();
     fold.cluster.peers[1].start(&["daemon"]);
     let peer = fold.peer(1);
-    // Errors are not forgotten, and the rest goes on.
+    // The error survives the restart, unless the pin is already being retried.
     let item = peer.json("GET", &format!("/pins/{}?local=true", cids[0]));
     let after = error_of(&item, peer);
     let tried = ["pinning", "pin_queued"].contains(&status_of(&item, peer).as_str());
@@ -177,7 +177,7 @@ fn a_restart_goes_on(node: Node) {
     }
 }
 
-/// The CID of content that is stored nowhere.
+/// The CID of `content`, computed without storing it.
 fn only_hash(fold: &NodeCluster, content: &[u8]) -> String {
     match fold.kubos.first() {
         Some(kubo) => kubo.add(content, &["--only-hash"]),
@@ -200,7 +200,7 @@ fn a_restart_in_the_middle_goes_on_in_kubo() {
     a_restart_goes_on(Node::Kubo);
 }
 
-/// The peers that the shared list names for a pin, by number; all of them for a pin that is everywhere.
+/// The indexes of the peers that a pin is allocated to: all of them if it is pinned everywhere.
 fn allocated(fold: &NodeCluster, cid: &str) -> Vec<usize> {
     let pin = stored(fold.peer(0), cid);
     let named: Vec<&str> =
@@ -210,7 +210,7 @@ fn allocated(fold: &NodeCluster, cid: &str) -> Vec<usize> {
     all.filter(here).collect()
 }
 
-/// Copies come and go one by one, and those that stay are those that were there.
+/// Changing the replication factors adds or drops copies, but never moves one.
 fn factors_move_as_little_as_possible(node: Node) {
     let Some(fold) = NodeCluster::of(3, node, |_, _| {}) else { return };
     let cid = fold.put(0, b"copied here and there");
@@ -240,11 +240,11 @@ fn factors_move_as_little_as_possible(node: Node) {
     assert_eq!(set("replication-min=1&replication-max=3"), two);
     let last = set("replication=1");
     assert!(two.contains(&last[0]), "{two:?} {last:?}");
-    // Everywhere, and back to one: it is one of those that have it.
+    // Going from everywhere back to one copy keeps an existing holder.
     assert_eq!(set("replication=-1"), [0, 1, 2]);
     let back = set("replication=1");
     assert_eq!(back.len(), 1);
-    // What cannot be is refused, and changes nothing.
+    // Impossible factors are refused and change nothing.
     for bad in
         ["replication=4", "replication-min=3&replication-max=2", "replication-min=-1&replication-max=2"]
     {
@@ -307,7 +307,7 @@ fn a_short_queue_keeps_the_rest_on_disk_and_loses_nothing() {
     for n in 0..20 {
         peer.json("POST", &format!("/pins/{}", cid_of(n)));
     }
-    // All are accounted for, in memory or not.
+    // The status counts all pins, whether they are queued in memory or on disk.
     until("twenty on their way", || match counts(peer, ["pinning", "pin_queued", "pin_error"]) {
         [a, b, c] if a + b + c == 20 && a > 0 => Ok(()),
         other => Err(format!("{other:?}")),
@@ -339,7 +339,7 @@ fn what_is_young_and_did_not_fail_often_has_priority() {
         true => Ok(()),
         false => Err("not yet".into()),
     });
-    // Older than allowed as soon as it is there.
+    // With this age limit, a pin is too old for priority as soon as it exists.
     let (old, _b) = lone("1ms", 5);
     let peer = &old.peers[0];
     peer.json("POST", &format!("/pins/{first}"));
@@ -347,7 +347,7 @@ fn what_is_young_and_did_not_fail_often_has_priority() {
         "pinning" if !priority(peer, &first) => Ok(()),
         other => Err(other.to_string()),
     });
-    // Failed more often than allowed: asked again by hand, it is one among many.
+    // A pin that has failed too often gets no priority, even when it is recovered manually.
     let (mut failed, _c) = lone("24h", 1);
     failed.peers[0].restart_past_first_comparison();
     let peer = &failed.peers[0];
@@ -384,13 +384,13 @@ fn unpinning_can_be_refused() {
     assert!(error_of(&item, fold.peer(0)).contains("unpin_disable"), "{item}");
     assert!(fold.kubos[0].has_pinned(&cid, "recursive"));
     assert!(fold.peer(0).pinned_cids().is_empty());
-    // Unpinned by hand, it is settled.
+    // A manual unpin in Kubo clears the error.
     fold.kubos[0].ok(&["pin", "rm", &cid]);
     let item = fold.peer(0).json("POST", &format!("/pins/{cid}/sync"));
     assert_eq!(status_of(&item, fold.peer(0)), "unpinned", "{item}");
 }
 
-/// The same block by a CID that calls it something else.
+/// The CID of the same block, with the codec changed to dag-pb.
 fn as_folder(cid: &str) -> String {
     let cid: cid::Cid = cid.parse().expect("a CID");
     cid::Cid::new_v1(0x70, *cid.hash()).to_string()
@@ -400,7 +400,7 @@ fn errors_tell_their_cause(node: Node) {
     let Some(fold) = NodeCluster::of(1, node, |_, config| {
         for connector in ["embedded", "ipfshttp"] {
             if let Some(section) = config["ipfs_connector"].get_mut(connector) {
-                // A busy node must have time to read the block that is no folder.
+                // Give a busy node enough time to read the mislabelled block.
                 section["pin_timeout"] = "3s".into();
             }
         }
@@ -416,7 +416,7 @@ fn errors_tell_their_cause(node: Node) {
     assert!(nobody.contains("no provider found") && nobody.contains("start or connect"), "{nobody}");
     let words = error(&as_folder(&fold.put(0, b"these are words and no folder")));
     assert!(words.contains("the content does not match its CID"), "{words}");
-    // Tried again, they fail again, and the attempts are counted.
+    // Retries fail again, and the attempts are counted.
     for cid in [cid_of(1), as_folder(&fold.put(0, b"these are words and no folder"))] {
         ok(peer.ctl(&["recover", &cid]));
         until("the second failure", || {
@@ -486,7 +486,7 @@ fn to_pin_without_an_expiry_is_to_keep_for_good() {
         assert_eq!(pin["expire_at"], "0001-01-01T00:00:00Z", "{again:?}");
         assert_eq!((&pin["name"], &pin["metadata"]), (&json!("photos"), &json!({"a": "1"})), "{again:?}");
     }
-    // A program that asks for the same by the REST API.
+    // The same through the REST API.
     peer.json("POST", &format!("/pins/{cid}?keep=true&expire-in=10h"));
     let pin = peer.json("POST", &format!("/pins/{cid}?keep=true"));
     assert_eq!((&pin["expire_at"], &pin["name"]), (&json!("0001-01-01T00:00:00Z"), &json!("photos")));
@@ -526,11 +526,11 @@ fn what_is_not_given_stays_as_it_is() {
         let end = pin["expire_at"].clone();
         assert_ne!(end, json!("0001-01-01T00:00:00Z"));
 
-        // An upload never shortens it, and says so.
+        // An upload never shortens the expiry, and says so.
         let (_, err) = message(peer, &["add", "--expire-in", "6s", one]);
         assert!(err.contains("was already pinned and stays pinned until"), "{err}");
         assert_eq!(stored(peer, cid)["expire_at"], end);
-        // What is given as the default is the default again.
+        // An explicit 0 resets an option to its default.
         message(peer, &["pin", "add", "--expire-in", "0", "-r", "0", cid]);
         let pin = stored(peer, cid);
         assert_eq!((&pin["expire_at"], &pin["name"]), (&json!("0001-01-01T00:00:00Z"), &json!("photos")));
@@ -542,16 +542,16 @@ fn what_is_not_given_stays_as_it_is() {
         upload_by_rest(peer, "/add?expire-in=6s&name=photos&meta-a=1", upload);
         assert_eq!(stored(peer, cid)["expire_at"], "0001-01-01T00:00:00Z");
     }
-    // A list of CIDs leaves them as they are, too.
+    // Importing a list of CIDs leaves existing pins unchanged too.
     let list = cluster.path("list");
     std::fs::write(&list, format!("{cid}\n")).expect("file");
     let (done, _) = message(other, &["pin", "import", list.to_str().expect("UTF-8")]);
     assert!(done.contains("1 already there"), "{done}");
-    // The REST API means the default, as ipfs-cluster does.
+    // In the REST API an omitted option means the default, as in ipfs-cluster.
     let pin = other.json("POST", &format!("/pins/{cid}"));
     assert_eq!((&pin["name"], &pin["metadata"]), (&json!(""), &json!({})));
 
-    // Two people at two boards in the same moment: neither undoes what the other does.
+    // Concurrent changes to different fields on two boards do not undo each other.
     for round in 0..5 {
         let (name, note) = (format!("n{round}"), format!("k{round}=v"));
         std::thread::scope(|both| {
@@ -561,7 +561,7 @@ fn what_is_not_given_stays_as_it_is() {
         let pin = stored(other, cid);
         assert_eq!((&pin["name"], &pin["metadata"][&note[..2]]), (&json!(name), &json!("v")), "{pin}");
     }
-    // Without a majority nothing is changed, and the one who is missing is named.
+    // Without a majority the change is refused, with the reason.
     leader.signal("STOP");
     let refused = other.ctl(&["pin", "add", "--name", "lonely", cid]);
     let message = String::from_utf8_lossy(&refused.stderr).into_owned();

@@ -1,5 +1,5 @@
-//! `pinfold backup --content` and `pinfold restore`: what was kept comes back, names and bytes; what was damaged or cut off is
-//! told, and nothing that is there is harmed.
+//! `pinfold backup --content` and `pinfold restore`: names and content come back, damage and truncation are
+//! reported, and existing data is left intact.
 
 use crate::support;
 
@@ -13,7 +13,7 @@ use support::disk::SmallDisk;
 use support::files::becomes;
 use support::kubo::KuboDaemon;
 
-/// More than one piece of a stream.
+/// Large enough to span several pieces of a backup stream.
 const LARGE: usize = 20 << 20;
 
 fn running(at: PathBuf) -> Peer {
@@ -41,7 +41,7 @@ fn with_content(tmp: &Path) -> Peer {
     peer
 }
 
-/// Everything that [`with_content`] made is there, by its name.
+/// Asserts that everything [`with_content`] added is readable by its name.
 fn assert_whole(tmp: &Path, peer: &Peer) {
     assert_eq!(ok(peer.ctl(&["cat", "note"])), "milk");
     let copy = tempfile::tempdir().expect("folder");
@@ -75,7 +75,7 @@ fn files_come_back_on_a_fresh_board_and_beside_what_another_one_has() {
     let other = running(tmp.path().join("other"));
     fs::write(tmp.path().join("own"), "mine").expect("a file");
     ok(other.ctl(&["add", "--wait", text(&tmp.path().join("own"))]));
-    // Once more harms nothing.
+    // Restoring twice is harmless.
     for _ in 0..2 {
         ok(other.ctl(&["restore", text(&backup)]));
         assert_whole(tmp.path(), &other);
@@ -99,12 +99,12 @@ fn content_stays_as_long_as_a_list_names_it() {
     ok(peer.ctl(&["pin", "rm", "note"]));
     keep();
     assert!(holds(&backup, "milk"), "the older list has it still");
-    // What was there then can be had back.
+    // The older backup can still be restored.
     let then = running(tmp.path().join("then"));
     ok(then.ctl(&["restore", text(&backup.join("pinset-000001.ndjson"))]));
     assert_whole(tmp.path(), &then);
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
-    // Nobody has that one: it is told, and the rest is kept all the same.
+    // The backup reports the unavailable pin, and saves everything else.
     let short = peer.ctl(&["backup", "--keep", "2", "--content", text(&backup)]);
     assert_eq!(short.status.code(), Some(1), "{short:?}");
     assert!(String::from_utf8_lossy(&short.stderr).contains(&cid_of(1)), "{short:?}");
@@ -121,7 +121,7 @@ fn restored(peer: &Peer, stream: &[u8]) -> Output {
     peer.fed(&["restore", "-"], stream)
 }
 
-/// Where the last file of a tar archive begins: cut off there, it looks complete.
+/// The offset of a tar archive's last member. An archive that is truncated there looks complete.
 fn last_member(stream: &[u8]) -> usize {
     let mut archive = tar::Archive::new(stream);
     let starts =
@@ -151,7 +151,7 @@ fn a_stream_that_was_cut_off_fails_and_pins_only_what_is_whole() {
     assert!(done.status.success(), "{done:?}");
     assert_whole(tmp.path(), &other);
 
-    // Unpacked by tar it is a backup like one that was written into a folder.
+    // An unpacked stream is equivalent to a backup written to a folder.
     let unpacked = tmp.path().join("unpacked");
     tar::Archive::new(&stream[..]).unpack(&unpacked).expect("a tar archive");
     let third = running(tmp.path().join("third"));
@@ -196,7 +196,7 @@ fn what_the_backup_lacks_is_named() {
     ok(peer.ctl(&["backup", "--content", text(&backup)]));
     peer.stop();
     fs::remove_file(&archives_of(&backup)[1]).expect("an archive less");
-    // As a browser names what it has downloaded twice.
+    // A browser gives this name to a file that it has downloaded twice.
     let list = backup.join("pinset-000002 (1).ndjson");
     fs::rename(backup.join("pinset-000002.ndjson"), &list).expect("renamed");
 
@@ -208,7 +208,7 @@ fn what_the_backup_lacks_is_named() {
     assert!(told.contains("the content of 1 pin is back"), "{told}");
     assert_eq!(ok(other.ctl(&["cat", "holiday/sub/day"])), "sun");
 
-    // A backup of the list alone: there is a command for that.
+    // For a backup without content, the error points to `pin import`.
     fs::remove_dir_all(backup.join("content")).expect("no content");
     let refused = other.ctl(&["restore", text(&list)]);
     let told = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -230,7 +230,7 @@ fn a_full_disk_ends_the_backup_with_what_is_whole() {
     assert!(files.iter().all(|path| path.extension().is_some_and(|end| end == "car")), "{files:?}");
     let is_unfinished = || files_below(&backup).iter().any(|path| text(path).contains("/unfinished-"));
     assert!(is_unfinished());
-    // With room it goes on where it was.
+    // Once there is space, the backup resumes where it stopped.
     disk.make_room();
     let (code, report) = peer.report(&["backup", "--content", text(&backup)]);
     assert!(code == 0 && report["content"]["bytes"].as_u64() < Some(LARGE as u64 * 2 / 3), "{report}");
@@ -281,7 +281,7 @@ fn content_that_fits_only_on_all_boards_together_comes_back_with_its_copies() {
         assert!(target.peers[1].read(&format!("films/{n}")) == film(n), "film {n}");
     }
 
-    // One board is too small. What it lists it has, and the rest is named.
+    // A single board is too small. It lists only the files it could restore, and reports the rest.
     let small = with_room(1, "10MB");
     let done = small.peers[0].ctl(&["--enc", "json", "restore", &backup]);
     assert_eq!(done.status.code(), Some(1), "{done:?}");
@@ -331,7 +331,7 @@ fn small_pins_share_an_archive_that_kubo_reads() {
         assert!(cids.iter().all(|cid| kubo.has_pinned(cid, "recursive")));
     }
 
-    // What no list names leaves the pack.
+    // Content that no list names any more is removed from the pack.
     peer.does(&["rm", "f0"]);
     peer.does(&["removed", "--empty"]);
     assert!(keep().contains("19 pins (0 new"));
@@ -340,7 +340,7 @@ fn small_pins_share_an_archive_that_kubo_reads() {
         |bytes: &[u8], n| bytes.windows(content(n).len()).position(|window| window == content(n).as_bytes());
     assert_eq!(find(&bytes, 0), None);
 
-    // Damage costs one pin.
+    // A damaged block affects only its own pin.
     let at = find(&bytes, 7).expect("a file");
     bytes[at] ^= 1;
     fs::write(pack(), bytes).expect("written");
@@ -376,7 +376,7 @@ fn an_archive_that_ends_early_and_a_list_that_was_changed_are_found() {
     let cid = peer.put("note", distinct(1, 600_000));
     let backup = source.local("backup", &[]);
     peer.does(&["backup", "--content", &backup]);
-    // Nothing but the first block, with the end of a section at the end of the file.
+    // Truncate the archive cleanly after its first block, at a section boundary.
     let first = support::http::send(
         peer.rest(),
         "GET",
@@ -432,7 +432,7 @@ fn backups_of_earlier_releases_come_back() {
         assert!(!restored(&from_stream.peers[0], &stream[..last_member(&stream)]).status.success());
         let results =
             [from_folder.peers[0].ctl(&["restore", text(&backup)]), restored(&from_stream.peers[0], &stream)];
-        // From a stream of 0.13.0 or later, the pin that was whole before the cut is there already.
+        // A stream from 0.13.0 or later has already restored the pin that was complete before the cut.
         let early = [0, usize::from(!["0.7.0", "0.11.1"].contains(&release))];
         let peers = [&from_folder.peers[0], &from_stream.peers[0]];
         for ((peer, result), early) in peers.into_iter().zip(results).zip(early) {

@@ -1,4 +1,4 @@
-//! What a backup holds besides files and pins, who may take it, and when a restore brings it back.
+//! What a backup holds besides files and pins, who may save that, and when a restore brings it back.
 
 use crate::support;
 
@@ -14,7 +14,7 @@ use support::logins::{open_to_users, opened, Login};
 
 const OTHER_SECRET: &str = "ffeeddccbbaa99887766554433221100ffeeddccbbaa99887766554433221100";
 
-/// Boards that have nothing in common with those of the backup.
+/// A cluster that shares nothing with the backed-up one, not even the secret.
 fn strangers(boards: usize) -> Cluster {
     Cluster::with(boards, |_, config| {
         open_to_users(config);
@@ -35,7 +35,7 @@ fn share(peer: &Peer, args: &[&str]) -> String {
     link["path"].as_str().expect("a path").to_owned()
 }
 
-/// What a stranger gets at an address.
+/// The body that an anonymous remote visitor gets at `path`, if the request succeeds.
 fn visit(peer: &Peer, path: &str) -> Option<String> {
     let answer = send(peer.rest(), "GET", path, &Login::remote().0, None).expect("an answer");
     (answer.status == 200).then(|| answer.text())
@@ -137,7 +137,7 @@ fn everything_comes_back_in_a_cluster_with_another_secret() {
     let other = &target.peers[0];
     assert_eq!(other.pinned_cids(), peer.pinned_cids());
 
-    // A backup of the restored cluster has the same addresses, and a new secret still ends them.
+    // A backup of the restored cluster keeps the same URLs, and changing the secret still revokes them.
     let (again, third) = (target.local("again", &[]), opened());
     other.does(&["backup", "--content", &again]);
     third.peers[0].does(&["restore", &again]);
@@ -145,7 +145,7 @@ fn everything_comes_back_in_a_cluster_with_another_secret() {
     third.peers[0].does(&["change-secret"]);
     becomes(None, || visit(&third.peers[0], &fixed));
 
-    // No claim is left that the backup did not have.
+    // The restore has created no claims beyond those in the backup.
     assert_eq!(ann.status(other.pinning(), &format!("DELETE {request}")), 202);
     for link in other.json("GET", "/links").as_array().expect("links") {
         other.does(&["share", "rm", link["id"].as_str().expect("an id")]);
@@ -227,7 +227,7 @@ fn secrets_are_saved_only_on_a_board_and_only_where_they_are_wanted() {
         );
     }
 
-    // Files come back without the secrets, and the loss is named.
+    // Without the secrets file, the restore reports the loss but still brings the files back.
     let (backup, target) = (cluster.local("whole", &[]), opened());
     peer.does(&["backup", "--content", &backup]);
     fs::remove_file(format!("{backup}/manifest-000001.secrets.json")).expect("the secrets");

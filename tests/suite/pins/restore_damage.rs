@@ -1,4 +1,5 @@
-//! Damage to a cluster or to a backup costs the files that it touches, and a later backup or restore mends it.
+//! Damage to a cluster or a backup affects only the files it touches, and a later backup or restore repairs
+//! it.
 
 use crate::support;
 
@@ -15,12 +16,12 @@ use support::files::becomes;
 
 const ALBUM: [&str; 4] = ["a", "b", "trip/c", "trip/d"];
 
-/// No two names share a block. Those that end in `d` have two leaves.
+/// The content of the file `name`. No two files share a block, and names that end in `d` get two leaves.
 fn text(name: &str) -> String {
     format!("<{name}>\n").repeat(if name.ends_with('d') { 40_000 } else { 20 })
 }
 
-/// Adds a folder whose files have their paths as text.
+/// Adds a folder in which each file's content is derived from its path.
 fn add(cluster: &Cluster, folder: &str, names: &[&str]) -> String {
     let texts: Vec<String> = names.iter().map(|name| text(&format!("{folder}/{name}"))).collect();
     let files: Vec<_> = names.iter().copied().zip(texts.iter().map(String::as_str)).collect();
@@ -132,7 +133,7 @@ fn an_archive_is_written_again_if_its_size_has_changed_or_a_check_has_found_dama
     assert_eq!(back_up().1["content"]["new"], 0, "an archive of the right size is not read");
     let (code, report) = peer.report(&["backup", "--verify", &backup]);
     assert_eq!((code, affected(&report)), (1, vec!["album/trip/c"]));
-    // What the cluster can give is worse than what the folder has, but not both together.
+    // Now the cluster and the backup each lack a different file. Together they have everything.
     lose(peer, text("album/a").as_bytes());
     assert_eq!(back_up().0, 0);
     peer.does(&["backup", "--verify", &backup]);
@@ -162,8 +163,8 @@ fn a_damaged_header_in_a_stream_costs_only_the_file_behind_it() {
     }
 }
 
-/// Damages copies of a backup with small pins and a large one. `--verify` and `restore` name exactly the files that were hit, the
-/// others come back, and a backup mends it.
+/// Damages copies of a backup that has small pins and a large one. `--verify` and `restore` must name exactly
+/// the files that were hit, the other files must come back, and another backup must repair the damage.
 fn damage_at_random(written_by: &Path, rounds: usize, restores: usize) {
     let (source, backup) = with_album();
     let peer = &source.peers[0];
@@ -208,7 +209,7 @@ fn damage_at_random(written_by: &Path, rounds: usize, restores: usize) {
             let target = Cluster::of(1);
             let other = &target.peers[0];
             check(other, &["restore", &copy]);
-            // It refuses while the first block of a file is lost.
+            // Ignore the result: garbage collection refuses to run while the first block of a file is lost.
             other.ctl(&["ipfs", "gc"]);
             for (path, _) in files.iter().filter(|(_, cid)| !damage.touches(cid)) {
                 assert!(other.read(path) == text(path), "{path} after {}", damage.description);

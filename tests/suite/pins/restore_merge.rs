@@ -42,7 +42,8 @@ fn state(peer: &Peer) -> Vec<Value> {
         .collect()
 }
 
-/// Restores, and checks that a dry run before it and a second run change nothing. Returns what the first has listed.
+/// Restores, and checks that neither a dry run before it nor a second run changes anything. Returns the
+/// changes that the restore reported.
 fn restore(peer: &Peer, args: &[&str]) -> Vec<String> {
     let run = |flags: &[&str]| {
         let (code, report) = peer.report(&[&["restore"], args, flags].concat());

@@ -7,7 +7,8 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{channel, Receiver, Sender};
 use std::thread;
 
-/// Relays connections to an API. A request for the tree announces itself with a sender, and waits until that is dropped.
+/// A proxy for an API. For each request for the tree it emits a sender, and holds the request until that
+/// sender is dropped.
 fn relay(api: SocketAddr) -> (String, Receiver<Sender<()>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));

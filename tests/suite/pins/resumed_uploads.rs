@@ -1,5 +1,5 @@
-//! Uploads that go on after a break (`/uploads`): pieces that break off anywhere, connections that hang, clients that never
-//! come back, a peer that is killed. What comes of them is what `POST /add` makes.
+//! Resumable uploads (`/uploads`): pieces that break off at any byte, hanging connections, clients that never
+//! return, and a peer that is killed. The result must be the same as with `POST /add`.
 
 use crate::support;
 
@@ -14,7 +14,7 @@ use support::wait_for;
 
 const PIECE: &str = "application/offset+octet-stream";
 
-/// Bytes that no other seed has.
+/// Pseudo-random bytes, different for each seed.
 fn noise(seed: u64, count: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = move || {
@@ -26,7 +26,7 @@ fn noise(seed: u64, count: usize) -> Vec<u8> {
     (0..count.div_ceil(8)).flat_map(|_| next().to_le_bytes()).take(count).collect()
 }
 
-/// A form of files.
+/// The content type and body of a multipart form with these files.
 fn form(files: &[(&str, &[u8])]) -> (String, Vec<u8>) {
     let part = |(name, content): &(&str, &[u8])| {
         let disposition = format!("form-data; name=\"file\"; filename=\"{name}\"");
@@ -40,7 +40,7 @@ fn ask(peer: &Peer, method: &str, path: &str, headers: &[(&str, &str)], body: Op
     send(peer.rest(), method, path, &headers, body).expect("an answer")
 }
 
-/// Begins an upload; its path.
+/// Creates an upload, and returns its path.
 fn begin(peer: &Peer, query: &str, kind: &str, length: usize) -> String {
     let headers =
         [("Content-Type", kind), ("Upload-Length", &length.to_string()), ("Tus-Resumable", "1.0.0")];
@@ -59,7 +59,7 @@ fn offset(answer: &Answer) -> usize {
     answer.header("Upload-Offset").expect("an offset").parse().expect("a number")
 }
 
-/// Announces a piece and sends only a part of it; the connection is still open.
+/// Announces a piece but sends only part of it, and returns the open connection.
 fn half(peer: &Peer, place: &str, offset: usize, announced: usize, piece: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(peer.rest()).expect("the port is open");
     stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
@@ -71,7 +71,7 @@ fn half(peer: &Peer, place: &str, offset: usize, announced: usize, piece: &[u8])
     stream
 }
 
-/// The answer to an upload whose content has all come.
+/// Waits for the result of an upload whose content has all been sent.
 fn outcome(peer: &Peer, place: &str) -> Answer {
     wait_for("the answer", PATIENCE, || match ask(peer, "GET", place, &[], None) {
         answer if answer.status == 202 => Err("it is at work".into()),
@@ -86,7 +86,7 @@ fn blocks(peer: &Peer) -> usize {
     answer.text().lines().count()
 }
 
-/// How many blocks a collection of garbage leaves on a board.
+/// Collects garbage on a board, and returns the number of blocks left.
 fn blocks_left(peer: &Peer) -> usize {
     peer.json("POST", "/ipfs/gc?local=true");
     blocks(peer)
@@ -109,16 +109,16 @@ fn an_upload_that_breaks_off_at_any_byte_ends_as_one_that_came_whole() {
     let place = begin(peer, query, &kind, body.len());
     assert_eq!(offset(&ask(peer, "HEAD", &place, &[], None)), 0);
 
-    // Where the last boundary begins, behind which nothing counts.
+    // The start of the closing boundary. Nothing after it matters.
     let end = body.len() - 27;
     let mut at = 0;
     for until in [1, 30, 131, 70_000, 1_500_003, end - 1, end + 5, body.len() - 1] {
-        // It breaks off, and a part of it may be lost with the connection.
+        // Drop the connection, which may lose some of the bytes sent.
         drop(half(peer, &place, at, body.len() - at, &body[at..until]));
         let reached = ask(peer, "HEAD", &place, &[], None);
         assert_eq!((reached.status, reached.header("Upload-Length")), (200, Some(body.len().to_string())));
         at = offset(&reached);
-        // What was on its way may still arrive, and take the place of this.
+        // Bytes from the dropped connection may still arrive and move the offset, so retry.
         wait_for("the rest of the piece", PATIENCE, || {
             assert!(at <= until, "{at} after {until}");
             let taken = patch(peer, &place, at, &body[at..until]);
@@ -130,7 +130,7 @@ fn an_upload_that_breaks_off_at_any_byte_ends_as_one_that_came_whole() {
             }
         });
         assert_eq!(at, until);
-        // Nothing is taken twice, and nothing is left out.
+        // An offset that would repeat or skip a byte is refused.
         for wrong in [at + 1, at - 1] {
             let refused = patch(peer, &place, wrong, b"x");
             assert_eq!((refused.status, offset(&refused)), (409, at), "{}", refused.text());
@@ -158,7 +158,7 @@ fn an_upload_that_breaks_off_at_any_byte_ends_as_one_that_came_whole() {
     }
 }
 
-/// As tus-js-client and tuspy do it by the examples in their manuals.
+/// Follows the examples in the manuals of tus-js-client and tuspy.
 #[test]
 fn clients_of_the_tus_protocol_send_the_file_itself() {
     let cluster = Cluster::of(1);
@@ -170,7 +170,7 @@ fn clients_of_the_tus_protocol_send_the_file_itself() {
             [("Tus-Resumable", "1.0.0"), ("Upload-Length", length.as_str()), ("Upload-Metadata", metadata)];
         let begun = ask(peer, "POST", "/uploads/", &headers, Some(b""));
         assert_eq!(begun.status, 201, "{}", begun.text());
-        // Relative to the address that was asked.
+        // `Location` is relative to the request URL.
         format!("/uploads/{}", begun.header("Location").expect("its place"))
     };
     let cid = |place: &str| {
@@ -179,7 +179,7 @@ fn clients_of_the_tus_protocol_send_the_file_itself() {
             answer.text().lines().last().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
         line.unwrap_or_else(|| panic!("{answer:?}"))["cid"].as_str().expect("a CID").to_owned()
     };
-    // "50% off.jpg"
+    // The file name is "50% off.jpg" in Base64.
     let place = begin(content.len(), "filetype aW1hZ2UvanBlZw==,filename NTAlIG9mZi5qcGc=,is_private");
     assert_eq!(patch(peer, &place, 0, &content[..300_000]).status, 204);
     assert_eq!(offset(&ask(peer, "HEAD", &place, &[], None)), 300_000);
@@ -209,7 +209,7 @@ fn whoever_comes_back_need_not_wait_for_the_end_of_a_dead_connection() {
         if reached > 0 {
             return Ok(reached);
         }
-        // It was faster than the piece.
+        // The `HEAD` request overtook the piece, so send the piece again.
         hanging = half(peer, &place, 0, body.len(), &body[..200_000]);
         Err("nothing yet".into())
     });
@@ -229,11 +229,11 @@ fn what_nobody_goes_on_with_is_garbage() {
     let begun = |peer: &Peer| {
         let place = begin(peer, "", &kind, body.len());
         assert_eq!(patch(peer, &place, 0, &body[..most]).status, 204);
-        // A piece is answered before its blocks are stored.
+        // A piece is acknowledged before its blocks are stored.
         becomes(true, || blocks(peer) > 0);
         place
     };
-    // Given up.
+    // The client cancels the upload.
     let place = begun(peer);
     assert!(blocks_left(peer) > 0, "a running upload keeps its blocks");
     assert_eq!(ask(peer, "DELETE", &place, &[], None).status, 204);
@@ -241,28 +241,28 @@ fn what_nobody_goes_on_with_is_garbage() {
         assert_eq!(ask(peer, method, &place, &[], body).status, 404, "{method}");
     }
     cluster.peers.iter().for_each(wait_empty);
-    // Killed with its peer.
+    // The peer is killed during the upload.
     let place = begun(peer);
     assert!(blocks_left(peer) > 0, "a running upload keeps its blocks");
     cluster.peers[0].kill();
-    // Not earlier, because a collection may take longer than this.
+    // Shorten the timeout only now, because the garbage collections above may take longer than this.
     cluster.peers[0].edit(|config| config["api"]["restapi"]["upload_idle_timeout"] = "3s".into());
     cluster.peers[0].start(&["daemon"]);
     cluster.peers.iter().for_each(wait_empty);
     let peer = &cluster.peers[0];
     assert_eq!(patch(peer, &place, most, &body[most..]).status, 404);
     peer.wait_candidates(2);
-    // Left alone. Asking about it would keep it.
+    // The client abandons the upload. Do not poll it, which would keep it alive.
     let place = begun(peer);
     cluster.peers.iter().for_each(wait_empty);
     let gone = patch(peer, &place, most, &body[most..]);
     assert!(gone.status == 404 && gone.text().contains("start the upload again"), "{}", gone.text());
-    // The same content still goes through.
+    // The same content can still be uploaded.
     let place = begin(peer, "", &kind, body.len());
     assert_eq!(patch(peer, &place, 0, &body).status, 204);
     assert_eq!(outcome(peer, &place).status, 200);
     assert_eq!(peer.pinned_cids().len(), 1);
-    // One that is open holds up no stop.
+    // An open upload does not delay shutdown.
     begin(peer, "", &kind, body.len());
     let (status, took) = cluster.peers[0].stop();
     assert!(status.success(), "{status}");
@@ -297,7 +297,7 @@ fn what_add_refuses_is_refused_here() {
     }
     assert_eq!(ask(peer, "PATCH", "/uploads/0", &[("Content-Type", PIECE)], Some(b"x")).status, 404);
 
-    // The store has no room: the one who sends hears it, and whoever asks later.
+    // A full store is reported to the sender, and to any later request for the result.
     let place = begin(peer, "stream-channels=false", &kind, body.len());
     let wrong = ask(peer, "PATCH", &place, &[("Upload-Offset", "0")], Some(b"x"));
     assert_eq!(wrong.status, 415, "{}", wrong.text());
@@ -316,7 +316,7 @@ fn what_add_refuses_is_refused_here() {
     let place = begin(peer, "", &kind, 40_000);
     let long = patch(peer, &place, 0, &[b'x'; 40_001]);
     assert!(long.status == 413 && long.text().contains("too many"), "{}", long.text());
-    // What is no form is none in pieces, either.
+    // An invalid form is also refused when it arrives in pieces.
     wait_for("a refusal", PATIENCE, || {
         let reached = offset(&ask(peer, "HEAD", &place, &[], None));
         let refused = patch(peer, &place, reached, &vec![b'x'; (40_000 - reached).min(20_000)]);
@@ -326,7 +326,7 @@ fn what_add_refuses_is_refused_here() {
         }
     });
 
-    // No more than so many at once, until one ends.
+    // The number of open uploads is limited. Ending one frees a slot.
     let places: Vec<_> = (0..8).map(|_| begin(peer, "", &kind, body.len())).collect();
     let (status, text) = post("", &good);
     assert!(status == 503 && text.contains("too many uploads"), "{status} {text}");

@@ -15,7 +15,7 @@ const DAY: i64 = 86_400;
 pub(super) const SET_UP: &[&str] = &["backup-schedule", "--same-disk", "--wait"];
 const NOW: &[&str] = &["backup-schedule", "--now", "--wait"];
 
-/// The last board has the disk.
+/// A cluster whose last board has the backup disk.
 pub(super) fn cluster_with(boards: usize, disk: &Path) -> Cluster {
     Cluster::with(boards, |board, config| {
         open_to_users(config);
@@ -118,7 +118,7 @@ fn the_others_tell_that_a_dead_board_is_overdue() {
     board.kill();
     clock.set(2 * DAY);
     wait_for("the alert", PATIENCE, || {
-        // The dead board may have had the turn to send alerts, until its ping expires.
+        // It may be the dead board's turn to send alerts until its ping expires.
         clock.pass(1);
         webhook
             .told()
@@ -146,7 +146,7 @@ fn a_run_finds_and_mends_damage_in_old_archives() {
     assert!(!peer.does(NOW).contains("damaged"));
 }
 
-/// How many processes work in a folder.
+/// The number of processes whose working directory is `folder`.
 fn processes_in(folder: &Path) -> usize {
     let processes = fs::read_dir("/proc").expect("the processes").flatten();
     processes

@@ -75,7 +75,7 @@ fn the_page_pins_and_unpins_without_touching_an_added_file() {
     assert_eq!(board.json("GET", "/files/file?format=stat"), listed);
 }
 
-/// The page may reach such a board under the cluster's name.
+/// The page can reach a board that runs the last release through the cluster's shared name.
 #[test]
 fn the_last_release_refuses_the_requests_of_the_page_instead_of_changing_a_file() {
     let Some(old) = support::older_build(support::LAST_RELEASE) else { return };

@@ -1,5 +1,6 @@
-//! The three states of a pin and how they come together: what the cluster shares (`pin ls`), what each peer knows of it
-//! (`status`), and what its IPFS node has (`sync`, the intervals, and a node that was restarted, wiped or replaced).
+//! The three views of a pin, and how they are reconciled: the cluster's shared list (`pin ls`), each peer's
+//! status (`status`), and what its IPFS node has. Covers `sync`, the periodic checks, and nodes that were
+//! restarted, wiped or replaced.
 
 use crate::support;
 
@@ -13,10 +14,10 @@ use support::fake_kubo::{free_port, DaemonBehaviour, FakeKubo};
 use support::node_cluster::{error_of, listed, posted, status_of, Node, NodeCluster, NEVER};
 use support::wait_for;
 
-/// What an item of a peer says that IPFS lost.
+/// The status of a pin that IPFS has lost.
 const LOST: &str = "unexpectedly_unpinned";
 
-/// How often a daemon was asked to list its pins, which only a comparison does.
+/// How often a daemon was asked to list all its pins, which only a reconciliation does.
 fn lists(daemon: &FakeKubo) -> usize {
     daemon.asked("pin/ls").iter().filter(|query| !query.contains("arg=")).count()
 }
@@ -45,7 +46,7 @@ fn the_shared_list_is_read_from_any_peer_and_the_statuses_from_all() {
         let status = peer.json("GET", &format!("/pins/{}", cids[0]));
         assert_eq!(status["peer_map"].as_object().expect("peer_map").len(), 3, "{status}");
     }
-    // Without the others, and so without a majority, the list is still read; the statuses say who is missing.
+    // Without a majority the list is still readable, and the statuses show which peers are missing.
     cluster.peers[1].kill();
     cluster.peers[2].kill();
     assert_eq!(cluster.peers[0].pinned_cids().len(), 3);
@@ -56,7 +57,7 @@ fn the_shared_list_is_read_from_any_peer_and_the_statuses_from_all() {
         assert_eq!(status_of(&everywhere, away), "cluster_error", "{everywhere}");
         assert!(!error_of(&everywhere, away).is_empty());
     }
-    // A comparison does what it can, and says who could not.
+    // A sync covers the reachable peers, and reports errors for the others.
     let items = posted(&cluster.peers[0], "/pins/sync");
     for pin in cluster.peers[0].lines("/allocations") {
         if let Some(away) = [one, two].into_iter().find(|away| pin["allocations"][0] == away.id()) {
@@ -83,12 +84,12 @@ fn sync_compares_with_ipfs_now_and_recover_repairs() {
     let hand = kubo.add(b"by hand", &[]);
     kubo.ok(&["pin", "rm", &one]);
     kubo.ok(&["pin", "rm", &two]);
-    // Nobody has looked: the list says what was achieved.
+    // Until the next sync, the status still shows the last known result.
     assert_eq!(listed(peer, &one), "pinned");
     let text = ok(peer.ctl(&["sync", &one]));
     assert!(text.contains("UNEXPECTEDLY_UNPINNED") && text.contains("PINNED"), "{text}");
     assert_eq!((listed(peer, &one), listed(peer, &two)), (LOST.into(), "pinned".into()));
-    // Everything: what the comparison changed, and what was in error already. From any peer, about all.
+    // A full sync through any peer covers all peers. It returns what it changed, and what had already failed.
     let items = posted(other, "/pins/sync");
     let of = |cid: &String| items.iter().find(|i| i["cid"] == cid.as_str());
     assert_eq!(items.len(), 2, "{items:?}");
@@ -101,16 +102,16 @@ fn sync_compares_with_ipfs_now_and_recover_repairs() {
     assert_eq!(posted(other, "/pins/sync?local=true"), Vec::<Value>::new());
     let filtered = peer.lines(&format!("/pins?filter={LOST}"));
     assert_eq!(filtered.len(), 2, "{filtered:?}");
-    // It shows, and repairs nothing; recover does.
+    // `sync` only reports the loss. `recover` repairs it.
     assert!(!kubo.has_pinned(&one, "recursive"));
     ok(peer.ctl(&["recover", &one]));
     fold.wait_held(&one, &[0, 1]);
     assert!(!kubo.has_pinned(&two, "recursive"));
-    // Pinned by hand meanwhile: that is as good.
+    // A manual pin in Kubo counts as a repair too.
     kubo.ok(&["pin", "add", &two]);
     let item = peer.json("POST", &format!("/pins/{two}/sync"));
     assert_eq!((status_of(&item, peer), listed(peer, &two)), ("pinned".into(), "pinned".into()));
-    // In the program of that age, too; with nothing to say it says nothing.
+    // `sync` also works under the name `ipfs-cluster-ctl`, and prints nothing if all is well.
     let ctl = fold.cluster.path("ipfs-cluster-ctl");
     std::os::unix::fs::symlink(executable(), &ctl).expect("symlink");
     let host = format!("/ip4/127.0.0.1/tcp/{}", peer.url().rsplit(':').next().expect("port"));
@@ -122,7 +123,7 @@ fn sync_compares_with_ipfs_now_and_recover_repairs() {
     assert!(message(&["sync", "--local", &kept]).contains("PINNED"));
     let bad = peer.request("POST", "/pins/no-cid/sync").expect("an answer");
     assert!(bad.0 == 400 && bad.1.contains("error decoding Cid"), "{bad:?}");
-    // What is not pinned is unpinned, and what was pinned by hand is nobody's business.
+    // An unknown CID is reported as unpinned, and pins made directly in Kubo are left alone.
     assert_eq!(status_of(&peer.json("POST", &format!("/pins/{}/sync", cid_of(7))), peer), "unpinned");
     assert!(kubo.has_pinned(&hand, "recursive") && listed(peer, &hand) == "none");
 }
@@ -141,12 +142,12 @@ fn a_block_of_a_pinned_folder_is_not_taken_for_a_pin_of_its_own() {
         peer.json("POST", &format!("/pins/{cid}"));
         peer.wait_status(cid, "pinned", 1);
     }
-    // The comparison soon after the start may notice the loss first, and repair it.
+    // The reconciliation shortly after startup may notice the loss first, and repair it.
     let items = wait_for("a sync that finds the loss", PATIENCE, || {
         fold.wait_held(&child, &[0]);
         kubo.ok(&["pin", "rm", &child]);
         let items = posted(peer, "/pins/sync");
-        // Only while it has no pin of its own does Kubo list the child as kept by the folder.
+        // Kubo lists the child as indirectly pinned only while it has no pin of its own.
         let is_indirect = !kubo.ok(&["pin", "ls", "--type=indirect"]).is_empty();
         Some(items)
             .filter(|items| is_indirect && !items.is_empty())
@@ -159,7 +160,7 @@ fn a_block_of_a_pinned_folder_is_not_taken_for_a_pin_of_its_own() {
     );
     ok(peer.ctl(&["recover"]));
     fold.wait_held(&child, &[0]);
-    // Unpinned in the cluster, it stays by the folder and is not called pinned.
+    // Once unpinned in the cluster, the child is kept by its folder but not reported as pinned.
     peer.json("DELETE", &format!("/pins/{child}"));
     peer.wait_status(&child, "unpinned", 1);
     assert_eq!((listed(peer, &child), listed(peer, &root)), ("none".into(), "pinned".into()));
@@ -186,7 +187,7 @@ fn each_interval_does_its_part() {
         ("pin_recover_interval", lone(1, "pin_recover_interval")),
         ("state_sync_interval", lone(2, "state_sync_interval")),
     ];
-    // The comparison that follows the start repairs, whatever the intervals are.
+    // Wait for the reconciliation at startup, which repairs pins regardless of the intervals.
     for (_, daemon) in &daemons {
         wait_first_comparison(daemon);
     }
@@ -201,7 +202,7 @@ fn each_interval_does_its_part() {
     for (_, daemon) in &daemons {
         daemon.forget(&cid);
     }
-    // The first and the second compare and repair; the third does not look.
+    // The first two intervals reconcile with IPFS and repair. `state_sync_interval` only expires pins.
     let peers: Vec<_> = folds.iter().map(|(_, cluster)| &cluster.peers[0]).collect();
     let until = |what: &str, done: &dyn Fn() -> bool| {
         wait_for(what, PATIENCE, || if done() { Ok(()) } else { Err("not yet".into()) });
@@ -214,7 +215,7 @@ fn each_interval_does_its_part() {
     assert!(!daemons[2].1.pins().contains(&cid));
     assert_eq!(listed(peers[0], &short), "pinned", "expiry is not looked for");
     assert!(!daemons[2].1.pins().contains(&short), "what expired is unpinned");
-    // By hand it is repaired at once.
+    // A manual `recover` repairs it at once.
     ok(peers[2].ctl(&["recover"]));
     until("the repair by hand", &|| daemons[2].1.pins().contains(&cid) && listed(peers[2], &cid) == "pinned");
 }
@@ -248,7 +249,7 @@ fn a_daemon_that_tells_another_start_or_identity_is_compared_with_at_once() {
     daemon.become_other(Some(other), Some("2000.5"), &[]);
     back("the pin after a replacement");
     assert!(peer.log().contains(&format!("has changed: it is now {other}")), "{}", peer.log());
-    // A connection that closes is no restart: one that only goes idle is not asked for all its pins.
+    // A closed connection does not imply a restart, so the peer does not list all pins again.
     let before = lists(&daemon);
     daemon.hang_up();
     let seen = daemon.asked("id").len();
@@ -270,7 +271,7 @@ fn a_kubo_that_was_restarted_wiped_or_replaced_is_filled_again() {
     fold.peer(0).wait_status(&cid, "pinned", 2);
     fold.wait_held(&cid, &[0, 1]);
     let id = fold.kubos[1].id();
-    // Unpinned while it was down.
+    // Remove the pin from Kubo's repository while the daemon is down.
     fold.kubos[1].kill();
     fold.kubos[1].ok(&["pin", "rm", &cid]);
     fold.kubos[1].run();
@@ -301,7 +302,7 @@ fn an_embedded_node_that_lost_its_folder_is_filled_again() {
     peer.stop();
     std::fs::remove_dir_all(peer.folder.join("ipfs")).expect("the blocks");
     peer.start(&["daemon"]);
-    // It is found out by the comparison that follows the start.
+    // The reconciliation at startup finds the loss.
     wait_for("the comparison", PATIENCE, || {
         let log = fold.peer(1).log();
         match log.contains("no longer pinned in IPFS") {

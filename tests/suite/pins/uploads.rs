@@ -1,5 +1,5 @@
-//! Uploads that break off, repeat a name or find the store full: what is left of them on every board, and what others
-//! keep of it.
+//! Uploads that break off, repeat a name or find the store full: what they leave behind on each board, and
+//! which of their blocks other uploads keep.
 
 use crate::support;
 
@@ -15,7 +15,7 @@ use support::wait_for;
 /// Bytes of one chunk of a file.
 const CHUNK: usize = 262_144;
 
-/// Chunks that no other seed has.
+/// Pseudo-random chunks, different for each seed.
 fn chunks(seed: u64, count: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = move || {
@@ -77,7 +77,7 @@ impl Half {
         Half { stream, rest: body[end..].to_vec() }
     }
 
-    /// Sends the rest; what comes back.
+    /// Sends the rest, and returns the response.
     fn end(mut self) -> String {
         self.stream.write_all(&self.rest).expect("sent");
         let mut answer = Vec::new();
@@ -86,7 +86,7 @@ impl Half {
     }
 }
 
-/// Waits until every one of these boards has more than so many blocks; what they have.
+/// Waits until each board has more than `more_than` blocks, and returns each board's blocks.
 fn wait_blocks(peers: &[Peer], more_than: usize) -> Vec<BTreeSet<String>> {
     let have = |peer: &Peer| {
         wait_for("blocks of an upload", PATIENCE, || match blocks(peer) {
@@ -118,12 +118,12 @@ fn what_was_removed_goes_with_the_next_collection() {
 fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others() {
     let mut cluster = Cluster::of(3);
     let shared = chunks(1, 12);
-    // One that goes on all the while, of the same content at its beginning.
+    // This upload stays open throughout, and starts with the same chunks as those that break off.
     let running = Half::begin(&cluster.peers[0], &[shared.clone(), chunks(2, 12)].concat());
     let needed = wait_blocks(&cluster.peers, 15);
     let gone = |what: &str, peers: &[Peer], needed: &[BTreeSet<String>]| {
         for (peer, needed) in peers.iter().zip(needed) {
-            // A board may hear of the end a moment later.
+            // A board may learn a moment later that the upload has ended.
             wait_for(what, PATIENCE, || {
                 collect(peer, true);
                 let now = blocks(peer);
@@ -137,12 +137,12 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
             });
         }
     };
-    // The client goes away.
+    // The client disconnects.
     let broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(3, 20)].concat());
     wait_blocks(&cluster.peers, 24);
     drop(broken);
     gone("the client went away", &cluster.peers, &needed);
-    // What comes is no form any more.
+    // The rest of the body is not a valid form.
     let mut broken = Half::begin(&cluster.peers[1], &[shared.clone(), chunks(4, 20)].concat());
     wait_blocks(&cluster.peers, 24);
     broken.rest.fill(b'x');
@@ -156,7 +156,7 @@ fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others()
     gone("the importer was killed", &cluster.peers[..2], &needed);
     drop(broken);
     cluster.peers[2].start(&["daemon"]);
-    // Its own part of the running upload ended with it; the others finish.
+    // The restarted board has dropped out of the running upload, which finishes on the others.
     let message = running.end();
     assert!(message.contains("\"cid\""), "{message}");
     let cid = cluster.peers[0].pinned_cids().remove(0);
@@ -178,7 +178,7 @@ fn an_upload_that_the_store_has_no_room_for_takes_none() {
         assert!(refused.status == 507 && refused.text().contains("storage_max"), "{}", refused.text());
     }
     assert_eq!(peer.pinned_cids(), Vec::<String>::new());
-    // Nobody has to collect garbage first.
+    // The space is available again without a manual garbage collection.
     let taken = add(peer.rest(), "/add", &[("small", &chunks(3, 20))]);
     assert_eq!(taken.status, 200, "{}", taken.text());
     collect(peer, false);
@@ -192,7 +192,7 @@ fn a_kubo_is_not_told_to_collect_garbage_while_an_upload_comes_in() {
     let stored = || fold.kubos[0].ok(&["refs", "local"]).lines().count();
     let before = stored();
     let running = Half::begin(peer, &content);
-    // Garbage is collected only now: an upload that comes meanwhile is refused itself.
+    // Wait for the upload to start, because one that arrives during a garbage collection is refused itself.
     wait_for("blocks of the upload", PATIENCE, || match stored() {
         now if now > before => Ok(()),
         now => Err(format!("{now} blocks")),

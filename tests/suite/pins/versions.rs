@@ -1,4 +1,5 @@
-//! One name, one content at a time: replaced by several people at once, taken back, and given up after a while.
+//! A name refers to one version at a time: concurrent replacements, rollbacks, and the expiry of old
+//! versions.
 
 use crate::support;
 
@@ -9,7 +10,7 @@ use std::path::Path;
 use support::cluster::{ok, Cluster, Peer, PATIENCE};
 use support::wait_for;
 
-/// Gives the name to a file with this content; its CID.
+/// Replaces `name` with a file of this content, and returns its CID.
 fn replace(peer: &Peer, folder: &Path, name: &str, content: &str) -> String {
     let file = folder.join("draft");
     std::fs::write(&file, content).expect("a file");
@@ -55,7 +56,7 @@ fn a_name_goes_from_version_to_version_and_back() {
     assert!(!peer.ctl(&["versions", "notes.txt", "--forget", &one]).status.success(), "it has the name");
     assert!(!peer.ctl(&["versions", "notes.txt", "--back-to", &two]).status.success(), "it is gone");
 
-    // Where several pins have the name, none is guessed.
+    // Replacing is refused if several pins have the name.
     for content in ["four", "five"] {
         std::fs::write(&notes, content).expect("a file");
         ok(peer.ctl(&["add", "--name", "list", "--expire-in", "24h", notes.to_str().expect("UTF-8")]));
@@ -64,7 +65,7 @@ fn a_name_goes_from_version_to_version_and_back() {
     let why = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && why.contains("2 pins are called \"list\""), "{why}");
 
-    // A list brings the versions to another cluster, where it means one thing too.
+    // Importing the pin list carries the versions to another cluster, where the name is unambiguous too.
     for content in ["six", "seven"] {
         replace(peer, folder.path(), "last.txt", content);
     }
@@ -85,7 +86,7 @@ fn of_two_who_replace_one_name_at_the_same_time_one_is_told() {
     let folder = tempfile::tempdir().expect("a folder");
     replace(fast, folder.path(), "plan", "of both");
 
-    // An upload that has begun, and ends after the other one.
+    // This upload starts first, but finishes after the other one.
     let head = "--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"plan\"\r\n\r\nof the slow ";
     let tail = "one\r\n--x--\r\n";
     let mut upload = TcpStream::connect(slow.rest()).expect("the API");
@@ -96,7 +97,7 @@ fn of_two_who_replace_one_name_at_the_same_time_one_is_told() {
         head.len() + tail.len()
     )
     .expect("sent");
-    // Its blocks are asked for where they go: the upload knows by then what it replaces.
+    // Wait until the upload has looked up the version that it replaces.
     wait_for("the upload to begin", PATIENCE, || match slow.log().contains("replaces") {
         true => Ok(()),
         false => Err("it has not".to_owned()),

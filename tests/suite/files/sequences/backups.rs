@@ -1,4 +1,5 @@
-//! What a restore promises: every ordinary file of the backup is back with its settings, and no unpin takes it again.
+//! What a restore promises: every ordinary file in the backup is back with its settings, and no unpin removes
+//! it.
 
 use super::driver::Driver;
 use super::promises::{entries_of, Effect, Entry};
@@ -10,7 +11,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-/// All backups of a sequence share it.
+/// The folder that all backups of a sequence share.
 const FOLDER: &str = "backup";
 
 #[derive(Clone)]
@@ -38,7 +39,7 @@ fn stands_for(present: &Entry, saved: &Entry) -> bool {
     let is_alike = present.is_folder == saved.is_folder
         && (saved.is_folder || present.cid == saved.cid)
         && unnumbered(&present.origin) == unnumbered(&saved.origin);
-    // An entry that has moved gets nothing.
+    // An entry that has moved since the backup does not get its settings back.
     let has_settings =
         saved.settings.iter().zip(&present.settings).all(|(then, now)| then.is_null() || !now.is_null());
     match saved.is_removed {
@@ -51,7 +52,8 @@ fn stands_for(present: &Entry, saved: &Entry) -> bool {
 }
 
 impl Driver {
-    /// Every second backup follows one that was killed. All that are kept must be whole after both.
+    /// Makes a backup, half of the time after one that is killed. All retained backups must verify after
+    /// each.
     pub fn back_up(&mut self, [keep, is_killed, moment]: [usize; 3]) -> Result<(), String> {
         let args = ["backup", "--content", "--keep", ["1", "2", "3"][keep % 3], FOLDER];
         if is_killed % 2 == 0 {
@@ -63,7 +65,8 @@ impl Driver {
             self.verify_backups()?;
         }
         self.command(&args);
-        // A restore tells a later pin from a saved one by its time, which is in seconds.
+        // A restore tells a later pin from a saved one by its timestamp, which has a resolution of one
+        // second.
         self.jump(1);
         self.verify_backups()
     }
@@ -77,7 +80,8 @@ impl Driver {
             let backup = Backup { list, entries: entries_of(&lines) };
             match self.peer().report(&["backup", "--verify", backup.path()]) {
                 (0, _) => self.backups.push(backup),
-                // A pin of a CID that was collected has never had content.
+                // Tolerate missing content: a CID that was pinned after being garbage-collected never had
+                // any.
                 (_, report) if report["left_out"][0]["what"] == "content" => {}
                 (_, report) => return Err(format!("{} is not whole: {report}", backup.path())),
             }
@@ -136,7 +140,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Restores the last backup into a fresh cluster, after damaging it if there are `dice`.
+    /// Restores the last backup into a fresh cluster. With `dice`, damages the backup first.
     pub fn recover(&mut self, dice: Option<Dice>) -> Result<(), String> {
         let Some((backup, mut fresh)) = self.backups.pop().zip(Driver::start(1)) else { return Ok(()) };
         self.commands.push("in a fresh cluster:".to_owned());
@@ -163,7 +167,7 @@ impl Driver {
         self.observe(Some(Effect::Adds))?;
         self.check_restored(backup)?;
         self.unpin_all()?;
-        // It refuses while the first block of a file is lost.
+        // Ignore the result: garbage collection refuses to run while the first block of a file is lost.
         self.command(&["ipfs", "gc"]);
         for file in backup.ordinary().filter(|entry| !entry.is_folder) {
             if let Some(cid) = file.cid.as_ref().filter(|cid| !damage.touches(cid)) {

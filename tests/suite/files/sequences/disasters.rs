@@ -1,7 +1,7 @@
-//! The search with three boards that die, fill up, are removed, continue alone and join again.
+//! The randomised search with three boards that die, fill up, are removed, continue alone and rejoin.
 //!
-//! Faults may lose files. No command may: a listed file that a live board had stays readable unless its owner deletes it, a
-//! majority stays a majority, and `overview` claims nothing that is not so.
+//! Faults may lose files, but commands must not. A listed file that a live board had stays readable unless
+//! its owner deletes it, no command costs the majority, and `overview` reports nothing false.
 
 mod checks;
 mod site;
@@ -29,10 +29,10 @@ enum Action {
     Return,
     /// A board's store gets a limit just above what it holds.
     Fill,
-    /// The same, and a folder is added of which only a part fits there.
+    /// Like `Fill`, and then adds a folder that fits only partly on that board.
     FillWithPart,
     Enlarge,
-    /// All boards but one die, and that continues without them.
+    /// All boards but one die, and the survivor continues without them.
     Continue,
 }
 

@@ -18,10 +18,10 @@ const REPORT_LAG: usize = 20;
 
 pub struct Driver {
     pub cluster: Cluster,
-    /// Only a single peer has one: a jump would cost several their leader.
+    /// Only a one-peer cluster has a fake clock, because a jump would make a larger one lose its leader.
     clock: Option<Clock>,
     pub passed: i64,
-    /// The peer that the present step goes to.
+    /// The peer that the current step is sent to.
     at: usize,
     pub promises: Promises,
     /// The CID that the last step was about.
@@ -72,7 +72,7 @@ impl Driver {
         command
     }
 
-    /// Runs `pinfold`; its output if it succeeds.
+    /// Runs `pinfold`, and returns its output if it succeeds.
     pub fn command(&mut self, args: &[&str]) -> Option<String> {
         let output = self.prepare(args).output().expect("the executable starts");
         crash::check(&args.join(" "), Some(output.status), &String::from_utf8_lossy(&output.stderr));
@@ -80,7 +80,7 @@ impl Driver {
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Sends `METHOD path` to the API that has the path; the answer if it succeeds.
+    /// Sends `METHOD path` to the API that serves the path, and returns the response if it succeeds.
     pub fn request(&mut self, request: &str, body: &str) -> Option<Value> {
         let (method, path) = request.split_once(' ').expect("a method");
         let (api, path) = match path.strip_prefix("/service") {
@@ -115,7 +115,7 @@ impl Driver {
         self.peer().lines("/allocations?tree=true&consistency=strong")
     }
 
-    /// How many rounds each of the leader's jobs has done; `None` while one is at work.
+    /// The number of rounds that each of the leader's jobs has completed, or `None` while one is busy.
     fn rounds(leader: &Peer) -> Option<Vec<u64>> {
         let socket = UnixStream::connect(leader.folder.join("api.sock")).expect("the socket");
         let answer = send_over(socket, "localhost", "GET", "/health/workers", &[], None).expect("an answer");
@@ -152,7 +152,7 @@ impl Driver {
                 _ => last = Some((rounds, now)),
             }
             self.jump(2);
-            // A request wakes the peer, which then sees its timers.
+            // The request wakes the peer, so that it notices its expired timers.
             Err(format!("at entry {}", applied(self)))
         });
     }
@@ -168,7 +168,7 @@ impl Driver {
     }
 
     pub fn observe(&mut self, effect: Option<Effect>) -> Result<(), String> {
-        // An export is no snapshot, so it counts only if nothing has been applied meanwhile.
+        // An export is not a snapshot, so it is valid only if nothing was applied meanwhile.
         let (export, removed) = wait_for("a quiet moment", PATIENCE, || {
             let applied = || self.peer().consensus()["applied"].clone();
             let (before, state) = (applied(), (self.export(), self.removed()));
@@ -219,10 +219,10 @@ impl Driver {
         Err(format!("{path} cannot be read: {status} {body:.200}"))
     }
 
-    /// Reads the files of a folder as a user finds them.
+    /// Reads all files under a folder by their paths, as a user would.
     fn read_folder(&self, folder: &str) -> Result<(), String> {
         let (200, listing) = self.peer().request("GET", &format!("/files/{folder}"))? else {
-            // An expiry has ended it just now.
+            // The folder has just expired.
             return Ok(());
         };
         for entry in
@@ -237,7 +237,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Everything that is promised can be read, and the reports agree.
+    /// Checks that everything promised is readable, and that the reports agree.
     fn check(&mut self) -> Result<(), String> {
         self.settle();
         self.observe(None)?;
@@ -278,7 +278,8 @@ impl Driver {
         Err(format!("everything can be read, but the reports say: {lost:?} {listed} {}", content["lost"]))
     }
 
-    /// Unlike `wait_for`, it leaves the failure to the search.
+    /// Retries `check`. Unlike `wait_for`, returns the failure instead of panicking, so that it can be
+    /// shrunk.
     fn eventually(&mut self, check: impl Fn(&mut Driver) -> Result<(), String>) -> Result<(), String> {
         for _ in 0..REPORT_LAG {
             if check(self).is_ok() {
@@ -289,7 +290,7 @@ impl Driver {
         check(self)
     }
 
-    /// Ends the claims of one kind after the other, and checks what is left each time.
+    /// Ends the claims one kind at a time, and checks what is left after each.
     pub fn wind_down(&mut self) -> Result<(), String> {
         self.collect()?;
         for pin in self.export() {

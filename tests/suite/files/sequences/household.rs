@@ -1,7 +1,8 @@
-//! The same search with people in it: two members, a guest, an admin and an append-only token, among restricted folders, quotas
-//! and different times in Removed. It keeps no model of the rules, and only watches what each of them can read.
+//! The randomised search with several users: two members, a guest, an admin and an append-only token, among
+//! restricted folders, quotas and different retention times. It has no model of the rules, and only watches
+//! what each user can read.
 //!
-//! Every content has a size of its own, by which listings identify it.
+//! Each content has a unique size, which identifies it in listings.
 
 mod leaks;
 
@@ -19,7 +20,7 @@ const PEOPLE: [&str; 5] = ["ann", "tim", "laptop", "boss", "gus"];
 const LAPTOP: usize = 2;
 const BOSS: usize = 3;
 const GUEST: usize = 4;
-/// A time in Removed of more than this many seconds is the long one.
+/// A retention time above this many seconds counts as long.
 const LONG: i64 = 50 * 7 * 86_400;
 const FOLDERS: [&str; 9] = [
     "Family/Trip",
@@ -58,7 +59,7 @@ enum Kind {
 struct Step {
     kind: Kind,
     who: usize,
-    /// Whether it is about the last step's path or the folder of that, as real mischief is.
+    /// Whether the step targets the previous step's path or its folder, as a real attempt at abuse would.
     goes_on: bool,
     picks: [usize; 2],
 }
@@ -116,11 +117,11 @@ type Tree = BTreeMap<String, Option<Content>>;
 struct Household {
     cluster: Cluster,
     logins: Vec<Login>,
-    /// The last content that was tried.
+    /// The content of the last attempted write.
     written: Content,
-    /// What each person could ever read by right.
+    /// The contents that each user has ever been entitled to read.
     allowed: Vec<BTreeSet<Content>>,
-    /// What was ever in a common folder with the long time, and where.
+    /// Every content that was ever in a common folder with the long retention time, and its path.
     protected: BTreeMap<Content, String>,
     examined: BTreeSet<(String, Content)>,
     times: Vec<Timestamp>,
@@ -221,7 +222,8 @@ impl Household {
         Login::default().json(self.peer(), &format!("GET /files/{}?format=stat", escaped(path)), "")
     }
 
-    /// Returns what the step has put in a new place in plain view, or `None` if it was refused.
+    /// Performs a step. Returns the contents that it may legitimately have exposed in a new place, or `None`
+    /// if it was refused.
     fn take(&mut self, step: Step) -> Option<BTreeSet<Content>> {
         let login = self.logins[step.who].clone();
         let tree = self.tree(&login);
@@ -296,7 +298,8 @@ impl Household {
             }
             kind => {
                 plain.clear();
-                // A common file returns to its folder also if that has moved into the token's, which is common too.
+                // A common file returns to its folder even if that has moved into the token's folder, which
+                // is common too.
                 if matches!(kind, Kind::Restore | Kind::Rewind) && step.who != LAPTOP {
                     plain.clone_from(&self.allowed[GUEST]);
                 }
@@ -343,7 +346,7 @@ impl Household {
         answer.map(|_| plain)
     }
 
-    /// The answer to a request, unless that was refused.
+    /// Sends a request as the user `who`, and returns the response unless it was refused.
     fn ask(&mut self, who: usize, request: &str, body: &str) -> Option<Value> {
         let (status, answer) = self.logins[who].ask(self.peer(), request, body);
         self.commands.push(format!("{}: {request} {body} -> {status} {}", PEOPLE[who], answer.trim()));
@@ -351,7 +354,7 @@ impl Household {
         (status < 300).then(|| serde_json::from_str(&answer).unwrap_or_default())
     }
 
-    /// Fails if somebody can read something new that was not put before them in plain view.
+    /// Fails if a user can newly read content other than `plain`, which the step legitimately exposed.
     fn watch(&mut self, plain: &BTreeSet<Content>) -> Result<(), String> {
         for (who, login) in self.logins.clone().iter().enumerate() {
             let tree = self.tree(login);
@@ -388,8 +391,8 @@ impl Household {
         self.check_marks()
     }
 
-    /// The token deletes every file. The admin restores whatever would still be in Removed in a year, and must then have all
-    /// that was protected.
+    /// The token deletes every file. The admin then restores whatever would still be in Removed in a year,
+    /// which must include everything in `protected`.
     fn check_retention(&self) -> Result<(), String> {
         let (peer, boss) = (self.peer(), &self.logins[BOSS]);
         for (path, _) in self.tree(&self.logins[LAPTOP]).iter().filter(|(_, content)| content.is_some()) {
@@ -412,7 +415,7 @@ impl Household {
         Err(format!("these files, by size and first path, are lost before their time: {lost:?}"))
     }
 
-    /// Every path with its content, rights, quota and time in Removed.
+    /// Every path with its content, access rights, quota and retention time.
     fn snapshot(&self) -> BTreeSet<String> {
         let line = |(path, content): (String, Option<Content>)| {
             let stat = self.stat(&path);
@@ -435,7 +438,8 @@ impl Household {
     }
 }
 
-/// Even seeds end with a rewind, and so delete nothing for good. Odd ones end with restoring what was protected.
+/// Even seeds end with a rewind, so they delete nothing permanently. Odd seeds end by restoring the protected
+/// files.
 fn run(seed: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
     let mut home = Household::start();
     let rewinds = seed.is_multiple_of(2);

@@ -1,12 +1,12 @@
-//! What the commands so far have promised to keep. It does not predict the tree: it looks at the tree after every step, and
-//! judges whatever has gone.
+//! What the commands so far have promised to keep. The model does not predict the tree: it inspects the tree
+//! after every step, and checks that whatever has disappeared was allowed to.
 
 use super::steps::{DAY, HOUR};
 use pinfold_state::tree::{REMOVED, ROOT};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a link lasts, less the real time that a run can take.
+/// The lifetime of a link, minus the real time that a run can take.
 const LINK_LIFE: i64 = 7 * DAY - HOUR;
 
 /// What a step that succeeded may do.
@@ -15,7 +15,7 @@ pub enum Effect {
     Adds,
     /// Entries may move, also to Removed.
     Rearranges,
-    /// The same, and what is at this path is now an ordinary file or folder.
+    /// Like `Rearranges`, and the entry at this path is now an ordinary file or folder.
     Saves(String),
     Deletes(u64),
     Empties,
@@ -49,11 +49,11 @@ pub struct Entry {
     pub is_removed: bool,
     /// Where it is, or was before it was removed; not escaped.
     pub origin: String,
-    /// Its own number of copies and time in Removed.
+    /// Its own settings for the number of copies and the retention time.
     pub settings: [Value; 2],
     /// Its id and those of the folders above it, from the top.
     lineage: Vec<u64>,
-    /// The CIDs of the added entries among those.
+    /// The CIDs of the added entries in `lineage`.
     pub added: Vec<String>,
 }
 
@@ -153,7 +153,7 @@ impl Promises {
         self.known.get(choice % self.known.len().max(1)).cloned()
     }
 
-    /// Takes in the state after a step. `now` is the peers' time.
+    /// Checks and records the state after a step. `now` is the peers' time.
     pub fn observe(
         &mut self,
         effect: &Effect,
@@ -226,7 +226,7 @@ impl Promises {
             Effect::Pins(cid) if self.entries.iter().all(|entry| !entry.added.contains(cid)) => {
                 self.plain_pins.insert(cid.clone());
             }
-            // It may find a plain pin, and leave its expiry.
+            // The command may find an existing plain pin and keep its expiry.
             Effect::PinsPlainly(cid) if !self.expiring.contains(cid) => {
                 self.plain_pins.insert(cid.clone());
             }
@@ -239,7 +239,7 @@ impl Promises {
                 self.requests.retain(|_, requested| requested != cid);
             }
             Effect::Requests { id, cid } => drop(self.requests.insert(id.clone(), cid.clone())),
-            // The service lists a plain pin under its CID.
+            // The pinning service lists a plain pin with its CID as the request ID.
             Effect::EndsRequest(id) => {
                 self.plain_pins.remove(id);
                 self.requests.remove(id);

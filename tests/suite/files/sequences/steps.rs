@@ -1,5 +1,5 @@
-//! The steps of a sequence, and the commands that they become. There are few names, and steps tend to stay with
-//! one content, so that claims meet. Other contents are rare, so that no second claim hides a loss.
+//! The steps of a sequence, and the commands that they run. There are few names, and steps tend to reuse the
+//! same content, so that claims overlap. Other contents are rare, so that no second claim hides a loss.
 
 use super::driver::Driver;
 use super::promises::{Effect, Entry};
@@ -13,7 +13,7 @@ const FOLDERS: [&str; 2] = ["x", "y"];
 /// Contents below this number are common.
 const COMMON: usize = 4;
 const CONTENTS: usize = 60;
-/// What is in the folders that are added: paths and contents.
+/// The paths and contents of the folders that steps add.
 const LAYOUTS: [&[(&str, usize)]; 3] =
     [&[("a", 0), ("b", 1)], &[("a", 0), ("b", 2), ("y/c", 3)], &[("y/c", 3), ("y/a", 1)]];
 
@@ -28,7 +28,7 @@ pub enum Action {
     Move,
     Copy,
     Remove,
-    /// Removes, and deletes that for good.
+    /// Removes an entry, and then deletes it permanently.
     Delete,
     Undo,
     Empty,
@@ -84,15 +84,16 @@ const ACTIONS: [(Action, usize); 27] = {
     ]
 };
 
-/// An action, and numbers that choose among whatever exists when it is taken. So any part of a sequence can be run.
+/// An action, with numbers that choose among whatever exists when it runs. This makes any subsequence
+/// runnable.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
     pub action: Action,
     pub choices: [usize; 3],
 }
 
-/// Every sequence leaves most actions out, so that the others meet more often. Half of them take a backup early, and restore it
-/// late.
+/// Draws a sequence. Each omits most actions, so that the remaining ones interact more often. Half of the
+/// sequences make a backup early and restore it late.
 pub fn draw(dice: &mut Dice, count: usize, always_restores: bool) -> Vec<Step> {
     let allowed = ACTIONS.into_iter().filter(|(_, weight)| dice.below(6) < *weight);
     let mut urn: Vec<Action> = allowed.flat_map(|(action, weight)| vec![action; weight]).collect();
@@ -142,7 +143,7 @@ impl Driver {
         Some(entry)
     }
 
-    /// A CID that can be read, likewise.
+    /// A readable CID, often the one that the last step was about.
     fn cid(&mut self, choice: usize) -> Option<String> {
         let readable = self.promises.readable_cids();
         let same = self.focus.take().filter(|cid| !choice.is_multiple_of(4) && readable.contains(cid));
@@ -150,7 +151,7 @@ impl Driver {
         self.focus.clone()
     }
 
-    /// A folder, with its final slash.
+    /// The path of a folder with a trailing slash, or an empty string for the root.
     fn folder(&self, choice: usize) -> String {
         let folders: Vec<_> =
             self.promises.entries().filter(|entry| !entry.is_removed && entry.is_folder).cloned().collect();
@@ -180,7 +181,7 @@ impl Driver {
         Some(Effect::Saves(path.to_owned()))
     }
 
-    /// Sends the commands of a step. `None` if there was nothing to choose, or they were refused.
+    /// Runs the commands of a step. Returns `None` if there was nothing to act on, or if they were refused.
     pub fn perform(&mut self, Step { action, choices: [one, two, three] }: Step) -> Option<Effect> {
         match action {
             Action::AddFile | Action::AddFolder => {

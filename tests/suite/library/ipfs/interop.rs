@@ -14,14 +14,14 @@ async fn exchange(psk: Option<[u8; 32]>) {
     let ours = embedded(psk, PATIENCE).await;
     let (kubo_ipfs, our_ipfs) = (kubo.ipfs.clone(), ours.ipfs.clone());
 
-    // Kubo gets ours: it learns where from the pin's origins.
+    // Kubo fetches our content, which it finds through the pin's origins.
     let data = content(40, 5_000_000);
     let cid = add_file(&*our_ipfs, &data).await;
     let origin = PinTask { providers: vec![ours.address().await], ..request(cid, PinMode::Recursive) };
     kubo_ipfs.pin(origin, quiet()).await.expect("Kubo pins what we have");
     assert!(read(&*kubo_ipfs, &cid.to_string(), None).await == data);
 
-    // We get Kubo's, of both directions over the one connection.
+    // We fetch Kubo's content over the same connection.
     let root = add_folder(&*kubo_ipfs, 41).await;
     our_ipfs.pin(request(root, PinMode::Recursive), quiet()).await.expect("we pin what Kubo has");
     assert!(read(&*our_ipfs, &format!("{root}/sub/big"), None).await == content(41, 700_000));
@@ -42,14 +42,14 @@ async fn exchange(psk: Option<[u8; 32]>) {
     });
     fetched.await.expect("all of them");
 
-    // What comes late is offered to who waits, both ways.
+    // A block that arrives later is offered to the node that is waiting for it, in both directions.
     for (waits, has, text) in
         [(&our_ipfs, &kubo_ipfs, "late at Kubo"), (&kubo_ipfs, &our_ipfs, "late at ours")]
     {
         let cid = hash::cid_of(1, hash::RAW, text.as_bytes());
         let waiter = waits.clone();
         let waiting = spawn(async move { waiter.get_block(&cid, true).await });
-        // Long enough for the want to be told and denied; if it is not, the test is only easier.
+        // Allow time for the want to be sent and denied. If that takes longer, the test is only weaker.
         sleep(Duration::from_millis(500)).await;
         has.put_blocks(vec![Block::new(cid, text.as_bytes().to_vec().into())]).await.expect("stored");
         assert_eq!(waiting.await.expect(text), text.as_bytes());

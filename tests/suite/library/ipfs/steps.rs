@@ -1,4 +1,4 @@
-//! The acceptance steps: what every [`Ipfs`] must do, whatever is behind it.
+//! The acceptance steps that every implementation of [`Ipfs`] must pass.
 
 use super::{Node, PIN_TIMEOUT};
 use async_trait::async_trait;
@@ -50,7 +50,7 @@ impl<'a> Upload<'a> {
     }
 }
 
-/// Bytes that no other step has.
+/// Pseudo-random bytes, different for each seed.
 pub fn content(seed: u8, length: usize) -> Vec<u8> {
     let mut state = u32::from(seed) + 1;
     let next = |_| {

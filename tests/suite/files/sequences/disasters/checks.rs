@@ -4,13 +4,13 @@ use super::site::{Effect, Site};
 use crate::support::recovery::hash_of;
 use std::collections::BTreeMap;
 
-/// For the path and CID of each listed file, how many live boards have it. Every file is one block.
+/// The number of live boards that have each listed file, by path and CID. Every file is one block.
 pub type Copies = BTreeMap<(String, String), usize>;
 
 fn count_copies(site: &Site) -> Copies {
     let files = site.front().files_below("");
     let mut stores = Vec::from_iter(site.live_peers().map(|peer| peer.stored()));
-    // A block may move to a board that has been read already.
+    // Read all stores twice, because a block may move to a board that has already been read.
     stores.iter_mut().zip(site.live_peers()).for_each(|(store, peer)| store.extend(peer.stored()));
     let count = |cid: &str| stores.iter().filter(|store| store.contains(&hash_of(cid))).count();
     files
@@ -39,7 +39,7 @@ pub fn after_step(site: &Site, before: &Copies, effect: &Effect) -> Copies {
         assert_eq!(answer.status, 200, "{path} cannot be read: {}", answer.text());
     }
     if [", each with ", "1 pin, with "].iter().any(|claim| overview.contains(claim)) {
-        // The survey may be a moment older than the newest files.
+        // The overview may predate the newest files, so check only those that existed before the step.
         for ((path, _), count) in copies.iter().filter(|(file, _)| before.contains_key(file)) {
             let wanted = if path.starts_with("two/") { 2 } else { 1 };
             assert!(*count >= wanted, "{path} has {count} copies, but the overview says:\n{overview}");

@@ -16,13 +16,13 @@ const COPIES: [&[&str]; 3] = [&[], &["--rmin", "1", "--rmax", "1"], &["--rmin", 
 enum State {
     Live,
     Dead,
-    /// This board has continued without it, in the latest recovery.
+    /// The board with this index has continued without it in the latest recovery.
     GivenUpBy(usize),
     /// It has to start over with `state cleanup`.
     Outside,
 }
 
-/// Which files a step may cost.
+/// Which files a step is allowed to lose.
 pub enum Effect {
     Harmless,
     Deleted(String),
@@ -35,7 +35,7 @@ pub struct Site {
     has_majority: bool,
     /// The board that was filled last.
     full: Option<usize>,
-    /// Numbers the files, so that each has other bytes.
+    /// A counter that gives each file different content.
     serial: u64,
     pub commands: Vec<String>,
     pub succeeded: usize,
@@ -53,7 +53,7 @@ impl Site {
             cluster.peers[0].does(&["mkdir", folder]);
             cluster.peers[0].does(&["copies", folder, copies]);
         }
-        // No store can be limited to less than this.
+        // Fill the stores up to the smallest allowed limit, so that `Fill` can set one just above their size.
         let ballast = cluster.peers[0].add_bytes("ballast", noise(u64::MAX, MIN_STORE), &["--no-pin"]);
         cluster.peers[0].does(&["pin", "add", "--wait", &ballast]);
         let states = [State::Live; BOARDS];
@@ -80,12 +80,12 @@ impl Site {
         self.live().into_iter().map(|n| &self.cluster.peers[n])
     }
 
-    /// The board that the checks ask.
+    /// The board that the checks query.
     pub fn front(&self) -> &Peer {
         &self.cluster.peers[self.live()[0]]
     }
 
-    /// Keeps those of the first failure, which shortening must not overwrite.
+    /// Saves the peers' logs for the first failure only, so that shrinking does not overwrite them.
     pub fn save_logs(&self, folder: &Path) {
         for (n, peer) in self.cluster.peers.iter().enumerate().filter(|_| !folder.join("failure").exists()) {
             std::fs::write(folder.join(format!("p{n}.log")), peer.log()).expect("saved");
@@ -137,7 +137,7 @@ impl Site {
                 return Effect::Fault;
             }
             Action::Continue => {
-                // The worst survivor is the one that had no room.
+                // Prefer the full board, which is the worst possible survivor.
                 self.continue_on(self.full.filter(|full| self.live().contains(full)).unwrap_or(at));
                 return Effect::Fault;
             }
@@ -162,7 +162,8 @@ impl Site {
         Effect::Harmless
     }
 
-    /// Finds out whether the live boards have a majority, and if so waits until they agree and votes have stopped changing.
+    /// Determines whether the live boards have a majority. If so, waits until they agree and the voters are
+    /// stable.
     fn settle(&mut self) {
         let ids = Vec::from_iter(self.live_peers().map(|peer| Value::from(peer.id())));
         let mut has_majority = false;
@@ -202,7 +203,7 @@ impl Site {
             State::Dead => State::GivenUpBy(survivor),
             State::GivenUpBy(_) | State::Outside => State::Outside,
         });
-        // A running fetch protects its blocks, which hides what a collection would do to them.
+        // A running fetch protects its blocks, which would hide what garbage collection does to them.
         let peer = &self.cluster.peers[survivor];
         becomes(0, || peer.lines("/pins?local=true&filter=pinning,pin_queued").len());
     }
@@ -231,7 +232,7 @@ impl Site {
             }
         }
         self.states[board] = State::Live;
-        // Without a majority, each board lists what it knew last.
+        // Without a majority, each board's listing may be stale.
         if self.has_majority {
             Effect::Harmless
         } else {

@@ -1,5 +1,5 @@
-//! What gets out of the household: a link serves only versions of the file that was shared, no answer names a file to somebody
-//! who never saw it, and a pin keeps its mark.
+//! Checks for leaks: a link serves only versions of the shared file, no response names a file to a user who
+//! never saw it, and a pin keeps its public or private mark.
 
 use super::{escaped, Content, Household, Step, Tree, GUEST, PEOPLE};
 use crate::support::logins::Login;
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const PREFIX: &str = "file-";
 
-/// A name that can be found in any answer.
+/// A file name that is easy to find in any response.
 pub(super) fn name(number: u64) -> String {
     format!("{PREFIX}{number}")
 }
@@ -21,7 +21,7 @@ fn names_in(text: &str) -> impl Iterator<Item = u64> + '_ {
 
 struct Link {
     address: String,
-    /// Where its file was after the last step, unless the link showed nothing.
+    /// The path of its file after the last step, or `None` if the link served nothing.
     path: Option<String>,
     versions: BTreeSet<Content>,
 }
@@ -29,11 +29,11 @@ struct Link {
 #[derive(Default)]
 pub(super) struct Exposure {
     links: Vec<Link>,
-    /// What each content was written over, directly or not.
+    /// The contents that each content has overwritten, directly or indirectly.
     earlier: BTreeMap<Content, BTreeSet<Content>>,
     /// The names that each person has had in their tree.
     names: [BTreeSet<u64>; PEOPLE.len()],
-    /// What each has been told since the last check.
+    /// The responses that each user has received since the last check.
     pub(super) answers: [String; PEOPLE.len()],
     marks: BTreeMap<String, bool>,
 }
@@ -43,7 +43,8 @@ impl Exposure {
         self.earlier.get(&content).into_iter().flatten().copied().chain([content]).collect()
     }
 
-    /// A version that a rewind has replaced with its predecessor stays a version of that file: another rewind can bring it back.
+    /// Notes a rewind. The undone content remains a version of the file, because another rewind can bring it
+    /// back.
     pub(super) fn note_rewind(&mut self, undone: Content, restored: Content) {
         let history = self.history(undone);
         if history.contains(&restored) {
@@ -57,7 +58,7 @@ impl Exposure {
         let history = self.history(old);
         self.earlier.entry(new).or_default().extend(history);
         for link in &mut self.links {
-            // A link also shows nothing while its file is out of its author's sight.
+            // A link also serves nothing while its creator cannot see the file.
             if link.path.as_ref().map_or(link.versions.contains(&old), |shared| shared == path) {
                 link.versions.insert(new);
             }
@@ -65,7 +66,7 @@ impl Exposure {
     }
 }
 
-/// The steps return what [`Household::take`] does.
+/// These steps return the same as [`Household::take`].
 impl Household {
     pub(super) fn share(&mut self, who: usize, path: &str, content: Content) -> Option<BTreeSet<Content>> {
         let link = self.ask(who, "POST /links", &json!({ "file": path, "follow": true }).to_string())?;
@@ -74,7 +75,7 @@ impl Household {
         Some(BTreeSet::new())
     }
 
-    /// Sends a request to the drive. A `PUT` has the last content.
+    /// Sends a request to the drive. A `PUT` carries the latest content, `written`.
     fn drive(&mut self, who: usize, method: &str, path: &str, to: &str) -> bool {
         let body = "x".repeat(if method == "PUT" { self.written as usize } else { 0 });
         let (request, destination) = (format!("{method} {}", escaped(path)), format!("/dav/{}", escaped(to)));
@@ -88,7 +89,7 @@ impl Household {
         status < 300
     }
 
-    /// Saves by renaming, or does what only looks like it: with a second person, or by way of another folder.
+    /// Saves by renaming, or imitates that pattern with a second user or through another folder.
     pub(super) fn save(
         &mut self,
         step: Step,
@@ -116,7 +117,7 @@ impl Household {
             if !self.drive(who, method, path, to) {
                 break;
             }
-            // Others see a file in passing.
+            // Other users may see the file while it passes through another folder.
             for viewer in (0..PEOPLE.len()).filter(|_| folder != here) {
                 let seen = self.tree(&self.logins[viewer]).into_values().flatten();
                 self.allowed[viewer].extend(seen.filter(|content| [old, new].contains(content)));
@@ -125,7 +126,8 @@ impl Household {
         Some([old, new].into())
     }
 
-    /// Shares a file, writes over it, and restores the old version beside it. Then the file may go, and the copy is written.
+    /// Shares a file, overwrites it, and restores the old version beside it. Then it may remove the file, and
+    /// writes to the restored copy.
     pub(super) fn restore_version(
         &mut self,
         step: Step,
@@ -157,7 +159,7 @@ impl Household {
         Some([old, new, self.written].into())
     }
 
-    /// Pins all that has a mark again without one, and then a file's content with one.
+    /// Pins every marked CID again without a mark, and then pins a file's content with one.
     pub(super) fn pin(&mut self, step: Step, path: &str) -> Option<BTreeSet<Content>> {
         let (cid, public) = (self.stat(path)["cid"].as_str()?.to_owned(), step.picks[1] < 500);
         let mut pins =
@@ -200,7 +202,8 @@ impl Household {
         Ok(())
     }
 
-    /// Looks at a person's answers, their Removed and their links, and at their plans for rewinding to the start.
+    /// Checks that a user's responses, Removed, links and rewind plans name only files that the user has
+    /// seen.
     pub(super) fn check_names(&mut self, who: usize, tree: &Tree, removed: &[Value]) -> Result<(), String> {
         self.exposure.names[who].extend(tree.keys().flat_map(|path| names_in(path)));
         let mut answers = vec![std::mem::take(&mut self.exposure.answers[who]), json!(removed).to_string()];
