@@ -1,6 +1,6 @@
-//! A small HTTP/1.1 server for tests: one thread per connection, one request per connection, answers from a
-//! function. It can do what well-behaved servers do not: break off, stay silent, answer before the request
-//! is through.
+//! A small HTTP/1.1 server for tests, with one thread and one request per connection. A closure supplies the
+//! responses. The server can also misbehave: disconnect early, stay silent, or respond before the request is
+//! complete.
 
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
@@ -8,7 +8,6 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// A request.
 #[derive(Clone, Debug, Default)]
 pub struct ReceivedRequest {
     pub method: String,
@@ -25,7 +24,7 @@ impl ReceivedRequest {
     }
 }
 
-/// An answer.
+/// The response to send.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub status: u16,
@@ -34,9 +33,8 @@ pub struct Answer {
     pub trailer: Option<String>,
     /// Close the connection before the end of the body.
     pub broken: bool,
-    /// Say nothing at all.
+    /// Send no response at all.
     pub silent: bool,
-    /// Headers and their values.
     pub headers: Vec<(String, String)>,
 }
 
@@ -122,14 +120,15 @@ pub struct Server {
 }
 
 impl Server {
-    /// Answers whole requests.
+    /// Starts a server that reads and records each complete request, and responds with `answer`.
     pub fn start(answer: impl Fn(&ReceivedRequest) -> Answer + Send + Sync + 'static) -> Server {
         let asked: Arc<Mutex<Vec<ReceivedRequest>>> = Arc::default();
         let log = Arc::clone(&asked);
         let server = Self::raw(move |mut asked, mut reader, mut stream| {
             read_body(&mut asked, &mut reader)?;
             let answered = answer(&asked);
-            // Before the answer, after which the client may exit and the test look.
+            // Record the request first: once it has the response, the client may exit and the test may read
+            // the log.
             log.lock().expect("log").push(asked);
             answered.write(&mut stream)?;
             stream.flush()
@@ -137,7 +136,8 @@ impl Server {
         Server { asked, ..server }
     }
 
-    /// Hands out the connection after the head of the request, which is not recorded.
+    /// Starts a server that reads the request head and passes the connection to `talk`. Requests are not
+    /// recorded.
     pub fn raw(
         talk: impl Fn(ReceivedRequest, BufReader<TcpStream>, TcpStream) -> std::io::Result<()>
             + Send
@@ -155,7 +155,7 @@ impl Server {
                     let Ok(copy) = stream.try_clone() else { return };
                     let mut reader = BufReader::new(copy);
                     let Ok(Some(head)) = read_head(&mut reader) else { return };
-                    // A client that goes away early is what some tests are about.
+                    // Ignore errors, because some tests make the client disconnect early.
                     let _ = talk(head, reader, stream);
                 });
             }
@@ -198,7 +198,7 @@ fn read_head(reader: &mut impl BufRead) -> std::io::Result<Option<ReceivedReques
     Ok(Some(asked))
 }
 
-/// Reads a body by its length or its chunks.
+/// Reads a body that has a `Content-Length` or is chunked.
 pub fn read_body(asked: &mut ReceivedRequest, reader: &mut impl BufRead) -> std::io::Result<()> {
     if let Some(length) = asked.header("content-length").and_then(|l| l.parse::<usize>().ok()) {
         asked.body = vec![0; length];

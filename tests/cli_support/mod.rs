@@ -1,5 +1,5 @@
-//! What the tests of the command line share: running the executable under any of its names, and a small
-//! HTTP server that answers as it is told.
+//! Helpers for the command-line tests: running the executable under any of its names, and a small scripted
+//! HTTP server.
 
 pub mod http;
 
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// No command of these tests may take longer.
+/// Time limit for each command.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// How a command ended.
@@ -20,11 +20,11 @@ pub struct CommandResult {
     pub err: String,
 }
 
-/// A command of the executable under `name`, in `folder`, with nothing of this machine's environment.
+/// Builds a command that runs the executable as `name` in `folder`, with a clean environment.
 pub fn command(name: &str, words: &[String], folder: &Path) -> Command {
     let link = folder.join(name);
     if !link.exists() {
-        // Another test may have been quicker.
+        // Another test may have created the link in the meantime.
         let _ = std::os::unix::fs::symlink(executable(), &link);
     }
     let mut command = Command::new(link);
@@ -33,17 +33,17 @@ pub fn command(name: &str, words: &[String], folder: &Path) -> Command {
     command
 }
 
-/// Runs the executable under `name` to its end.
+/// Runs the executable as `name` and waits for it to exit.
 pub fn run_as(name: &str, words: &[String], folder: &Path, input: &str) -> CommandResult {
     let mut child = command(name, words, folder).spawn().expect("the executable starts");
     let mut stdin = child.stdin.take().expect("stdin");
-    // A command that does not read its input closes the pipe; that is its right.
+    // A command that does not read its input may close the pipe.
     let _ = stdin.write_all(input.as_bytes());
     drop(stdin);
     finish(child)
 }
 
-/// The rest of a running command.
+/// Waits for a running command to exit and collects its output.
 pub fn finish(mut child: Child) -> CommandResult {
     let mut stdout = child.stdout.take().expect("stdout");
     let mut stderr = child.stderr.take().expect("stderr");
@@ -72,7 +72,6 @@ pub fn finish(mut child: Child) -> CommandResult {
     CommandResult { code: status.code().unwrap_or(-1), out: text(out), err: text(err) }
 }
 
-/// Words of a command line.
 pub fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_string).collect()
 }

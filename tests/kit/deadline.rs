@@ -1,4 +1,4 @@
-//! How a test says that it has only run out of time, which is the one failure that the gate retries
+//! Marks a test failure as a timeout, which is the only kind of failure that the gate retries
 //! (`.ci/missed-deadlines`).
 
 /// Fails the test with a missed deadline.
@@ -7,12 +7,13 @@ pub fn missed(what: impl std::fmt::Display) -> ! {
     panic!("{}", message(what))
 }
 
-/// The same as an error message, for callers that decide themselves whether to fail.
+/// The message for a missed deadline, for callers that decide for themselves whether to fail.
 pub fn message(what: impl std::fmt::Display) -> String {
     format!("missed deadline: {what}")
 }
 
-/// `assert!` for an upper bound on real time, which a busy machine can exceed. Assert everything else separately.
+/// `assert!` for an upper bound on real time, which a busy machine can exceed. Assert everything else
+/// separately.
 #[macro_export]
 macro_rules! assert_in_time {
     ($in_time:expr $(,)?) => {

@@ -1,5 +1,5 @@
-//! Chance that can be repeated: everything random in a test follows from one printed number, the same in each run unless
-//! another one is asked for.
+//! Reproducible randomness. Every random choice in a test derives from one printed seed, which is the same in
+//! each run unless it is overridden.
 
 /// A random sequence (SplitMix64).
 #[derive(Clone, Debug)]
@@ -8,7 +8,7 @@ pub struct Dice {
 }
 
 impl Dice {
-    /// The sequence of `$PINFOLD_SEED`, else of 1; prints it, with how to have it again.
+    /// Seeds from `$PINFOLD_SEED` (default 1), and prints the seed and how to reuse it.
     pub fn new(test: &str) -> Dice {
         let seed =
             std::env::var("PINFOLD_SEED").map_or(1, |text| text.parse().expect("PINFOLD_SEED is a number"));
@@ -16,12 +16,12 @@ impl Dice {
         Dice::of(seed)
     }
 
-    /// The sequence of this number.
+    /// Seeds from the given number.
     pub fn of(seed: u64) -> Dice {
         Dice { state: seed }
     }
 
-    /// Another sequence that follows from this one.
+    /// Derives a separate sequence from this one.
     pub fn fork(&mut self) -> Dice {
         Dice { state: self.number() }
     }
@@ -35,27 +35,27 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// A number below `n`, which is not 0.
+    /// A number below `n`, which must not be 0.
     pub fn below(&mut self, n: usize) -> usize {
         (self.number() % n as u64) as usize
     }
 
-    /// True once in `n` times.
+    /// True with a probability of 1 in `n`.
     pub fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }
 
-    /// A duration in milliseconds between the two.
+    /// A duration of `from` to `to` milliseconds, inclusive.
     pub fn millis(&mut self, from: u64, to: u64) -> std::time::Duration {
         std::time::Duration::from_millis(from + self.number() % (to - from + 1))
     }
 
-    /// One of them.
+    /// A random element of the slice.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
     }
 
-    /// Puts them in a random order.
+    /// Shuffles the slice in place.
     pub fn shuffle<T>(&mut self, list: &mut [T]) {
         for i in (1..list.len()).rev() {
             list.swap(i, self.below(i + 1));

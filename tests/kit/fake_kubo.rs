@@ -1,7 +1,7 @@
-//! The server of a fake IPFS daemon. What it answers is up to the test.
+//! The HTTP server of a fake IPFS daemon. The test supplies the responses.
 //!
-//! tiny_http never hangs up by itself, so a relay stands in front of it that does: for answers that are cut, and for the
-//! end of the daemon, which its clients see as they see that of a real one.
+//! `tiny_http` never closes a connection by itself, so a relay in front of it does. That lets a test truncate
+//! a response, and lets clients see the fake stop as they would see a real daemon stop.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tiny_http::{Request, Server};
 
-/// Its port is free again after the drop.
+/// A running server. Dropping it frees its port.
 pub struct FakeServer {
     server: Arc<Server>,
     address: SocketAddr,
@@ -22,7 +22,7 @@ pub struct FakeServer {
 
 #[derive(Default)]
 pub struct Relay {
-    /// Client connections by the port that the relay uses towards tiny_http.
+    /// Client connections, keyed by the local port of the relay's connection to `tiny_http`.
     clients: Mutex<HashMap<u16, TcpStream>>,
     is_over: AtomicBool,
 }
@@ -82,7 +82,7 @@ impl Drop for FakeServer {
 }
 
 impl Relay {
-    /// Whether the server is being dropped, which waits for all answers to end.
+    /// Whether the server is being dropped. The drop waits for all handlers to return.
     pub fn is_over(&self) -> bool {
         self.is_over.load(Ordering::SeqCst)
     }
@@ -91,7 +91,7 @@ impl Relay {
     pub fn cut_after<T>(&self, request: Request, answer: impl FnOnce(Request) -> T) -> T {
         let port = request.remote_addr().map_or(0, SocketAddr::port);
         let outcome = answer(request);
-        // What was written must get through first: the relay flushes as it reads.
+        // Give the relay time to forward what was written. It flushes as it reads.
         std::thread::sleep(Duration::from_millis(50));
         if let Some(client) = self.clients.lock().remove(&port) {
             let _ = client.shutdown(Shutdown::Both);
@@ -105,7 +105,7 @@ impl Relay {
                 return;
             }
             let (Ok(client), Ok(server)) = (client, TcpStream::connect(back)) else { continue };
-            // Answers are small and waited for.
+            // Responses are small and clients block on them, so disable Nagle's algorithm.
             client.set_nodelay(true).and_then(|()| server.set_nodelay(true)).expect("TCP");
             let port = server.local_addr().expect("connected").port();
             self.clients.lock().insert(port, client.try_clone().expect("a descriptor"));

@@ -1,7 +1,7 @@
-//! The corpus of the fuzz targets, and what they make of their input.
+//! The corpus of the fuzz targets, and helpers that turn their input into values.
 //!
-//! `tests/fuzz/corpus/TARGET.hex` has what the fuzzer has learnt, one input per line. Inputs that were given a name, such as
-//! findings, are files in the folder `TARGET` beside it.
+//! `tests/fuzz/corpus/TARGET.hex` holds the inputs that the fuzzer has discovered, one per line. Named
+//! inputs, such as findings, are files in the folder `TARGET` beside it.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ pub fn corpus_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus")
 }
 
-/// A target's inputs, each with where it is from.
+/// A target's inputs, each with a label that says where it is stored.
 pub fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     let folder = corpus_folder().join(target);
     let packed = std::fs::read_to_string(folder.with_extension("hex")).expect("a corpus");
@@ -23,7 +23,8 @@ pub fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     learnt.chain(named).collect()
 }
 
-/// Bytes, taken from the front: decisions first, text last. At the end everything is zero.
+/// A cursor over the fuzz input. Targets read their decisions first and free text last. Once it is exhausted,
+/// it yields zeros.
 pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {
@@ -49,7 +50,7 @@ impl<'a> Input<'a> {
         std::array::from_fn(|_| self.byte())
     }
 
-    /// A number of the kind that code trips over: small, near a power of two, at the end, or any.
+    /// A number biased towards edge cases: small, a power of two, near `u64::MAX`, or arbitrary.
     pub fn number(&mut self) -> u64 {
         match self.byte() {
             n @ 0..=199 => u64::from(n),
@@ -59,13 +60,13 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Some bytes: their length comes first.
+    /// A length-prefixed slice.
     pub fn bytes(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte());
         self.take(length)
     }
 
-    /// At most that many bytes.
+    /// The next `length` bytes, or fewer at the end of the input.
     pub fn take(&mut self, length: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(length.min(self.0.len()));
         self.0 = rest;
@@ -86,7 +87,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// `data` in pieces whose lengths follow from `seed`.
+/// Splits `data` into pieces whose lengths derive from `seed`.
 pub fn pieces<E>(data: &[u8], seed: u8) -> Vec<Result<bytes::Bytes, E>> {
     let (mut out, mut rest, mut state) = (Vec::new(), data, u32::from(seed) | 1);
     while !rest.is_empty() {
@@ -98,13 +99,13 @@ pub fn pieces<E>(data: &[u8], seed: u8) -> Vec<Result<bytes::Bytes, E>> {
     out
 }
 
-/// Where the inputs of this process have their folders: in memory, where `tests/fuzz/run` finds a place for that.
+/// The parent of this process's scratch folders. `tests/fuzz/run` puts it in memory if it can.
 pub fn folders() -> PathBuf {
     let base = std::env::var_os("PINFOLD_FUZZ_DIR").map_or_else(std::env::temp_dir, Into::into);
     base.join(format!("pinfold-fuzz-{}", std::process::id()))
 }
 
-/// An empty folder, made anew for each input.
+/// An empty scratch folder, recreated for each input.
 pub fn folder(name: &str) -> PathBuf {
     let folder = folders().join(name);
     let _ = std::fs::remove_dir_all(&folder);

@@ -1,4 +1,4 @@
-//! What the tests of all crates share: deadlines, seeded randomness, skipped tests, a fake daemon and fuzzing.
+//! Test helpers for all crates: deadlines, seeded randomness, skipped tests, a fake daemon and fuzzing.
 
 pub mod deadline;
 pub mod dice;
@@ -8,8 +8,8 @@ pub mod skipped;
 
 pub use skipped::skip;
 
-/// Whether this variable is set. An ignored test that is not a slow one (a child process, a measurement) returns at once
-/// without its variable, so that `--include-ignored` adds only the slow tier.
+/// Whether this variable is set. An ignored test that is not a slow one (a child process, a measurement)
+/// returns at once without its variable, so that `--include-ignored` adds only the slow tier.
 pub fn requested(variable: &str) -> bool {
     std::env::var_os(variable).is_some()
 }

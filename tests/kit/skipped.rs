@@ -1,10 +1,10 @@
-//! What cannot run on this machine: each test says so itself, and `summary.rs` sums it up after the last one.
+//! Records the tests that cannot run on this machine. `summary.rs` reports them after the last test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-/// Says that a test was skipped, and what it takes to run it; a failure where everything must run.
+/// Records that a test was skipped and what it needs. Fails the test if `PINFOLD_REQUIRE_ALL` is set.
 pub fn skip(why: &str) {
     assert!(
         std::env::var_os("PINFOLD_REQUIRE_ALL").is_none(),
@@ -18,7 +18,8 @@ pub fn skip(why: &str) {
     file.and_then(|mut file| file.write_all(note.as_bytes())).expect("a note beside the test's executable");
 }
 
-/// All programs of one `cargo test` are its children, and theirs are the same notes.
+/// The notes file of one `cargo test`. All its test programs are its children, so they find the file by their
+/// parent's process id.
 fn notes(cargo: u32) -> PathBuf {
     folder().join(format!("skipped-{cargo}.txt"))
 }
@@ -28,8 +29,8 @@ fn folder() -> PathBuf {
     program.parent().expect("a folder").to_owned()
 }
 
-/// One line about everything that this `cargo test` skipped, if it did. Removes the notes, also those of runs that ended
-/// before their last line.
+/// A one-line summary of what this `cargo test` skipped, if anything. Deletes its notes, and those left by
+/// runs that ended before their summary.
 pub fn summary() -> Option<String> {
     let ours = notes(std::os::unix::process::parent_id());
     let text = std::fs::read_to_string(&ours).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The end of `cargo test`: one line about the tests that were skipped, and what it takes to run them. Cargo tests packages in
-//! the order of their names, so this one's has to be the last.
+//! Ends `cargo test` with one line about the skipped tests and what they need. Cargo tests packages in
+//! alphabetical order, so this package's name must sort last.
 
 use testkit::skipped;
 

@@ -1,7 +1,7 @@
 //! Boards on a network of their own: network namespaces behind a switch, without a route to anywhere else.
 //!
-//! Each board has its own addresses (10.77.0.N), its own loopback with all the usual ports free, and its own home
-//! folder, so that commands run on it exactly as a person would type them. Needs root and iproute2.
+//! Each board has its own address (10.77.0.N), its own loopback with all the usual ports free, and its own
+//! home folder, so commands run on it exactly as a user would type them. Needs root and iproute2.
 
 use super::cluster::is_root;
 use std::net::{SocketAddr, TcpStream};
@@ -10,7 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// Boards and their switch; everything that runs on them ends with this value.
+/// Boards and their switch. Dropping this kills everything that runs on them.
 pub struct Boards {
     names: Vec<String>,
     switch: String,
@@ -31,7 +31,7 @@ fn try_ip(args: &[&str]) -> Result<(), String> {
 }
 
 impl Boards {
-    /// `None`, and says why, where namespaces cannot be made.
+    /// Returns `None` and skips the test if namespaces cannot be created.
     pub fn new(count: usize) -> Option<Boards> {
         if !is_root() {
             super::skip("boards need root");
@@ -96,12 +96,12 @@ impl Boards {
         );
     }
 
-    /// Adds a stand-in for `sudo`, for root already types the commands.
+    /// Adds a stand-in for `sudo`, since the commands already run as root.
     pub fn add_sudo(&self) {
         self.add_program("sudo", "#!/bin/sh\nexec \"$@\"\n");
     }
 
-    /// Puts the real `ipfs-cluster-service` in the place of pinfold under that name.
+    /// Replaces the `ipfs-cluster-service` link to pinfold with the real program.
     pub fn add_ipfs_cluster(&self, program: &Path) {
         let link = self.programs.join("ipfs-cluster-service");
         std::fs::remove_file(&link).expect("the link to pinfold");
@@ -112,8 +112,9 @@ impl Boards {
         super::write_script(&self.programs.join(name), script);
     }
 
-    /// Takes the boards' local network away and gives them one as a VPN makes it: an interface `tailscale0` with the
-    /// addresses 100.100.0.N and fd7a:115c:a1e0::N and the small packets of a tunnel, and the command that tells them.
+    /// Replaces the boards' LAN with a simulated VPN: an interface `tailscale0` with the addresses
+    /// 100.100.0.N and `fd7a:115c:a1e0::N` and a tunnel's small MTU, and a `tailscale` command that prints
+    /// those addresses.
     pub fn add_vpn(&self) {
         ip(&["-n", &self.switch, "link", "add", "br1", "type", "bridge"]);
         ip(&["-n", &self.switch, "link", "set", "br1", "up"]);
@@ -127,7 +128,7 @@ impl Boards {
             ip(&["-n", board, "addr", "add", &four, "dev", "tailscale0"]);
             ip(&["-n", board, "-6", "addr", "add", &six, "dev", "tailscale0", "nodad"]);
             ip(&["-n", board, "link", "set", "tailscale0", "mtu", "1280", "up"]);
-            // Each in another house.
+            // Each board is in a different house, so there is no shared LAN.
             ip(&["-n", board, "link", "set", "eth0", "down"]);
         }
         let script = "#!/bin/sh\n[ \"$1\" = ip ] || exit 1\nn=${HOME##*board}\n\
@@ -145,7 +146,8 @@ impl Boards {
         &self.names[n - 1]
     }
 
-    /// Does something on board `n`: its connections, and the programs that it starts, are in that board's network.
+    /// Runs `work` in board `n`'s network namespace, which also applies to its connections and child
+    /// processes.
     pub fn inside<T: Send>(&self, n: usize, work: impl FnOnce() -> T + Send) -> T {
         let entrance = std::fs::File::open(format!("/run/netns/{}", self.namespace(n))).expect("a namespace");
         let entered = || {
@@ -156,13 +158,13 @@ impl Boards {
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Somebody on board `n` who makes connections.
+    /// A dialer that opens connections from board `n`.
     pub fn porter(&self, n: usize) -> NamespaceDialer {
         NamespaceDialer::start(self.namespace(n))
     }
 
-    /// From now on nothing that board `from` sends to board `to` arrives, and `from` is not told: its packets go to a
-    /// card that nobody has. What `to` sends to `from` does arrive.
+    /// Silently drops all packets from board `from` to board `to`, by sending them to an unused MAC address.
+    /// Packets in the other direction still arrive.
     pub fn silence(&self, from: usize, to: usize) {
         let lost = ["lladdr", "02:00:00:00:00:00", "dev", "eth0", "nud", "permanent"];
         ip(&[&["-n", self.namespace(from), "neigh", "replace", &address(to)][..], &lost].concat());
@@ -178,9 +180,9 @@ impl Boards {
         ip(&["-n", self.namespace(from), "neigh", "del", &address(to), "dev", "eth0"]);
     }
 
-    /// A program on board `n`, with a clean environment.
+    /// Builds a command that runs on board `n` with a clean environment.
     pub fn command(&self, n: usize, program: &str) -> Command {
-        // Not `ip netns exec`, which gives each command its own view of what is mounted.
+        // Avoid `ip netns exec`, which gives each command its own mount namespace.
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", self.names[n - 1])).arg(program);
         let path = format!("{}:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", self.programs.display());
@@ -190,12 +192,12 @@ impl Boards {
         command
     }
 
-    /// Runs a shell script to its end.
+    /// Runs a shell script and waits for it to exit.
     pub fn sh(&self, n: usize, script: &str) -> Output {
         self.command(n, "sh").args(["-euc", script]).output().expect("sh starts")
     }
 
-    /// What a script that must succeed said, without the space around it.
+    /// Runs a script that must succeed, and returns its trimmed stdout.
     pub fn ok(&self, n: usize, script: &str) -> String {
         let output = self.sh(n, script);
         let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -203,7 +205,7 @@ impl Boards {
         out.trim().to_string()
     }
 
-    /// Starts something that stays; its output goes to a file in `home/<name>.log`.
+    /// Starts a long-running script. Its output goes to `home/<name>.log`.
     pub fn start(&self, n: usize, name: &str, script: &str) -> Running {
         let log = self.home(n).join(format!("{name}.log"));
         let file = std::fs::OpenOptions::new().create(true).append(true).open(&log).expect("a log");
@@ -214,21 +216,21 @@ impl Boards {
     }
 }
 
-/// Makes connections on a board for whoever is not on it: a socket stays in the network in which it was made, whoever
-/// uses it. Clone is cheap.
+/// Opens connections on a board for threads outside its namespace. This works because a socket stays in the
+/// namespace that created it. Cheap to clone.
 #[derive(Clone)]
 pub struct NamespaceDialer {
     orders: std::sync::mpsc::Sender<Order>,
 }
 
-/// Where to, and for whom.
+/// The address to connect to, and the channel for the result.
 type Order = (SocketAddr, std::sync::mpsc::SyncSender<std::io::Result<TcpStream>>);
 
-/// A connection on the same board is there at once or never.
+/// A short timeout is enough, because a connection within a board succeeds at once or not at all.
 const CONNECT: Duration = Duration::from_secs(2);
 
 impl NamespaceDialer {
-    /// A thread that lives on the board.
+    /// Spawns a thread in the board's namespace.
     fn start(namespace: &str) -> NamespaceDialer {
         let entrance = std::fs::File::open(format!("/run/netns/{namespace}")).expect("a namespace");
         let (orders, taken) = std::sync::mpsc::channel::<Order>();
@@ -241,7 +243,7 @@ impl NamespaceDialer {
         NamespaceDialer { orders }
     }
 
-    /// A connection to an address as it is on the board.
+    /// Connects to an address as seen from the board.
     pub fn connect(&self, to: SocketAddr) -> std::io::Result<TcpStream> {
         let (reply, answer) = std::sync::mpsc::sync_channel(1);
         let gone = |_| std::io::Error::other("the porter is gone");
@@ -282,7 +284,7 @@ impl Drop for Boards {
             }
             let _ = Command::new("ip").args(["netns", "del", name]).output();
         }
-        // What the commands of a guide have mounted; the folder is removed after this.
+        // Unmount whatever a guide's commands have mounted, before the folder is removed.
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let places = mounts.lines().filter_map(|line| line.split(' ').nth(1));
         for place in places.filter(|place| Path::new(place).starts_with(self.root.path())) {
@@ -291,28 +293,27 @@ impl Drop for Boards {
     }
 }
 
-/// Something that runs on a board.
+/// A process running on a board.
 pub struct Running {
     child: Child,
     log: PathBuf,
 }
 
 impl Running {
-    /// What it has said so far.
+    /// Its output so far.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Where that is kept.
     pub fn log_path(&self) -> &Path {
         &self.log
     }
 
-    /// Waits until its log satisfies `found`; panics when it ends before.
+    /// Waits until its log satisfies `found`. Panics if the process exits first.
     pub fn wait_until<T>(&mut self, what: &str, found: impl Fn(&str) -> Option<T>) -> T {
         let (child, log) = (&mut self.child, &self.log);
         super::wait_for(what, super::cluster::PATIENCE, || {
-            // First the child, then the log: what it said last counts.
+            // Check for exit before reading the log, so that the last output is not missed.
             let ended = child.try_wait().expect("a child");
             let text = std::fs::read_to_string(log).unwrap_or_default();
             match (found(&text), ended) {
@@ -323,12 +324,12 @@ impl Running {
         })
     }
 
-    /// The same for words.
+    /// Waits until its log contains `words`.
     pub fn wait_for(&mut self, words: &str) {
         self.wait_until(words, |log| log.contains(words).then_some(()));
     }
 
-    /// Ctrl-C: everything that was started with it gets the signal; returns when it has ended.
+    /// Sends SIGINT to the whole process group, as Ctrl-C does, and waits for the process to exit.
     pub fn interrupt(&mut self) {
         let group = format!("-{}", self.child.id());
         let sent = Command::new("kill").args(["-INT", "--", &group]).status().expect("kill");
@@ -339,7 +340,6 @@ impl Running {
         });
     }
 
-    /// Whether it still runs.
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().expect("a child").is_none()
     }
@@ -348,7 +348,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         let ended = self.child.try_wait().ok().flatten();
-        // The shell and what it started.
+        // Kill the whole process group: the shell and its children.
         let group = format!("-{}", self.child.id());
         let _ = Command::new("kill").args(["-KILL", "--", &group]).stderr(Stdio::null()).status();
         let _ = self.child.wait();

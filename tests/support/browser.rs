@@ -1,4 +1,4 @@
-//! A headless Chromium that does what a test says, by WebDriver. Needs `chromedriver` (Debian: chromium-driver).
+//! A headless Chromium, driven through WebDriver. Needs `chromedriver` (Debian: chromium-driver).
 
 use super::cluster::{free_port, is_root, PATIENCE};
 use super::gestures::{LAPTOP, PHONE};
@@ -6,7 +6,7 @@ use super::{deadline, skip, wait_for};
 use serde_json::{json, Value};
 use std::process::{Child, Command, Stdio};
 
-/// The key under which WebDriver tells an element.
+/// The JSON key that holds an element reference in WebDriver.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
 /// One window.
@@ -18,12 +18,12 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens one; `None`, and says so, where there is no driver.
+    /// Opens a browser. Returns `None` and skips the test if there is no driver.
     pub fn open() -> Option<Browser> {
         Browser::open_with(|_| {})
     }
 
-    /// The same, with variables for the browser.
+    /// Like [`Browser::open`], but `change` can adjust the driver's command, such as its environment.
     pub fn open_with(change: impl FnOnce(&mut Command)) -> Option<Browser> {
         Browser::launch(change, &[])
     }
@@ -55,7 +55,7 @@ impl Browser {
             format!("--user-data-dir={}", browser._profile.path().display()),
         ];
         args.extend(flags.iter().map(ToString::to_string));
-        // It does not start for root with it.
+        // Chromium refuses to run as root with its sandbox enabled.
         if is_root() {
             args.push("--no-sandbox".to_owned());
         }
@@ -81,19 +81,18 @@ impl Browser {
         }
     }
 
-    /// Goes to an address.
     pub fn visit(&self, url: &str) {
         self.post("/url", &json!({ "url": url })).expect("a page");
     }
 
-    /// What a piece of JavaScript returns.
+    /// Runs JavaScript and returns its result.
     pub fn run(&self, script: &str) -> Value {
         self.post("/execute/sync", &json!({ "script": script, "args": [] })).expect(script)
     }
 
-    /// Waits until a piece of JavaScript returns something that counts as true.
+    /// Waits until a JavaScript expression yields something other than `null` or `false`.
     pub fn wait(&self, script: &str) -> Value {
-        // A script fails while the page is being loaded again.
+        // A script fails while the page is reloading.
         let tried = |script: &str| {
             self.post("/execute/sync", &json!({ "script": format!("return {script}"), "args": [] }))
         };
@@ -123,7 +122,7 @@ impl Browser {
         }
     }
 
-    /// [`Browser::inspect`] on a phone and on a laptop.
+    /// Runs [`Browser::inspect`] at phone and laptop widths.
     pub fn inspect_widths(&self, name: &str) {
         for width in [PHONE, LAPTOP] {
             self.screen(width);
@@ -131,7 +130,8 @@ impl Browser {
         }
     }
 
-    /// Clicks the first button or link in reach that says this, or has it for a label.
+    /// Clicks the first visible button or link with this text or ARIA label. If a dialog is open, only its
+    /// buttons count.
     pub fn click(&self, text: &str) {
         self.wait(&format!(
             "(() => {{ const found = [...document.querySelectorAll(document.querySelector(':modal') ? ':modal button' : 'button, a')].find((b) => \
@@ -141,7 +141,7 @@ impl Browser {
         ));
     }
 
-    /// Puts a picture of the window into the folder that `$PINFOLD_PICTURES` names, for people to look at.
+    /// Saves a screenshot in the folder `$PINFOLD_PICTURES`, if that is set, for manual review.
     pub fn picture(&self, name: &str) {
         let Some(folder) = std::env::var_os("PINFOLD_PICTURES") else { return };
         let file = std::path::Path::new(&folder).join(format!("{name}.png"));

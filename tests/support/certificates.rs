@@ -1,4 +1,4 @@
-//! Certificates for tests, made by `openssl`, good between any two times.
+//! Test certificates with any validity period, made by `openssl`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,7 @@ pub struct Pair {
     pub key: PathBuf,
 }
 
-/// `YYYYMMDDHHMMSSZ`, so many days from now.
+/// The time `days` days from now, as `YYYYMMDDHHMMSSZ`.
 pub fn days_from_now(days: i64) -> String {
     let secs = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("clock").as_secs();
     let output = Command::new("date")
@@ -19,7 +19,8 @@ pub fn days_from_now(days: i64) -> String {
     String::from_utf8(output.stdout).expect("text").trim().to_owned()
 }
 
-/// Makes a pair for `localhost` and 127.0.0.1 that signs itself. `None`, having said so, without openssl.
+/// Makes a self-signed pair for `localhost` and 127.0.0.1. Returns `None` and skips the test without
+/// `openssl`.
 pub fn make(folder: &Path, name: &str, from: i64, to: i64) -> Option<Pair> {
     let work = folder.join(format!("{name}.ca"));
     std::fs::create_dir(&work).expect("folder");

@@ -1,10 +1,10 @@
-//! The clocks of a peer: the test sets the date, and can let time pass at once.
+//! Fake clocks for a peer: a test can set the date and skip time forward.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// A clock that the test sets: a library that is loaded before libc, made by the C compiler that building needs
-/// anyway. The offsets lie in a file that both map.
+/// A clock that the test controls through an `LD_PRELOAD` library, compiled with the C compiler that the
+/// build needs anyway. The offsets are in a file that the test writes and the process maps.
 pub struct Clock {
     library: PathBuf,
     offset: PathBuf,
@@ -49,7 +49,8 @@ int gettimeofday(struct timeval *restrict out, void *restrict zone) {
 "#;
 
 impl Clock {
-    /// The real time, until it is set. `None`, having said so, without a C compiler.
+    /// A clock that shows the real time until it is set. Returns `None` and skips the test without a C
+    /// compiler.
     pub fn new(at: &Path) -> Option<Clock> {
         let (source, library) = (at.join("clock.c"), at.join("clock.so"));
         std::fs::write(&source, CLOCK).expect("source");
@@ -65,7 +66,7 @@ impl Clock {
         Some(clock)
     }
 
-    /// Seconds by which the date is wrong. Monotonic time is left alone.
+    /// Offsets the date by `seconds`. Monotonic time is unaffected.
     pub fn set(&self, seconds: i64) {
         self.write(0, seconds);
     }
@@ -75,19 +76,19 @@ impl Clock {
         self.write(8, self.passed.fetch_add(seconds, Ordering::Relaxed) + seconds);
     }
 
-    /// In place, because the process has the file mapped.
+    /// Writes in place, because the process has the file mapped.
     fn write(&self, at: u64, seconds: i64) {
         use std::os::unix::fs::FileExt;
         let file = std::fs::File::options().create(true).truncate(false).write(true).open(&self.offset);
         file.expect("offset").write_all_at(&seconds.to_ne_bytes(), at).expect("offset");
     }
 
-    /// Makes a command live by this clock.
+    /// Makes a command use this clock.
     pub fn of(&self, command: &mut std::process::Command) {
         command.env("LD_PRELOAD", &self.library).env("PINFOLD_TEST_CLOCK", &self.offset);
     }
 
-    /// Starts a peer that lives by this clock.
+    /// Starts a peer that uses this clock.
     pub fn start(&self, peer: &mut super::cluster::Peer) {
         peer.spawn_with(&["daemon"], |command| self.of(command));
         peer.wait_ready();

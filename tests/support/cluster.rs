@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
-/// Everything here happens on a machine that compiles beside it.
+/// A generous deadline, because the machine may be compiling at the same time.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The executable under test.
@@ -18,7 +18,7 @@ pub fn pinfold() -> Command {
     under_test(&executable())
 }
 
-/// The same by another name.
+/// Builds a command for `program` with the test environment.
 pub fn under_test(program: &Path) -> Command {
     let mut command = Command::new(program);
     for (key, _) in
@@ -30,7 +30,7 @@ pub fn under_test(program: &Path) -> Command {
     command
 }
 
-/// Runs the executable to its end.
+/// Runs the executable and waits for it to exit.
 pub fn run<const N: usize>(args: [&str; N]) -> Output {
     pinfold().args(args).stdin(Stdio::null()).output().expect("the executable starts")
 }
@@ -50,18 +50,18 @@ pub fn ok(output: Output) -> String {
 /// One peer: its folder, and its process while it runs.
 pub struct Peer {
     pub folder: PathBuf,
-    /// What it is run by, and its commands.
+    /// The executable that runs the peer and its client commands.
     program: PathBuf,
     child: Option<Child>,
 }
 
 impl Peer {
-    /// A folder that is not initialised.
+    /// A peer whose folder is not initialised yet.
     pub fn fresh(folder: PathBuf) -> Peer {
         Peer::fresh_by(&executable(), folder)
     }
 
-    /// The same for another executable.
+    /// Like [`Peer::fresh`], with another executable.
     pub fn fresh_by(program: &Path, folder: PathBuf) -> Peer {
         Peer { folder, program: program.to_path_buf(), child: None }
     }
@@ -71,7 +71,7 @@ impl Peer {
         Peer::init_by(&executable(), folder, name, secret)
     }
 
-    /// The same with another executable.
+    /// Like [`Peer::init`], with another executable.
     pub fn init_by(program: &Path, folder: PathBuf, name: &str, secret: &str) -> Peer {
         let peer = Peer::fresh_by(program, folder);
         let mut init = under_test(program);
@@ -83,7 +83,8 @@ impl Peer {
         peer
     }
 
-    /// Gives it ports that no other test has. Those that pinfold chooses may go to another program while it is not running.
+    /// Assigns ports that are reserved for this test. Another program could take the ports that pinfold picks
+    /// while the peer is not running.
     pub fn take_free_ports(&self) {
         self.edit(|config| {
             if let Some(node) = config["ipfs_connector"].get_mut("embedded") {
@@ -93,7 +94,7 @@ impl Peer {
             config["cluster"]["listen_multiaddress"] = at(free_port());
             config["api"]["restapi"]["http_listen_multiaddress"] = at(free_port());
             config["api"]["ipfsproxy"]["listen_multiaddress"] = at(free_port());
-            // Older releases have less.
+            // Older releases lack some of these sections.
             for api in ["gateway", "pinsvcapi"] {
                 if let Some(api) = config["api"].get_mut(api) {
                     api["http_listen_multiaddress"] = at(free_port());
@@ -123,7 +124,7 @@ impl Peer {
         serde_json::from_slice(&std::fs::read(file).expect("service.json")).expect("JSON")
     }
 
-    /// Where its output goes.
+    /// The peer's output so far.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
@@ -143,18 +144,18 @@ impl Peer {
         self.spawn_with(args, |_| {});
     }
 
-    /// The same, with variables and more.
+    /// Like [`Peer::spawn`], but `change` can adjust the command, such as its environment.
     pub fn spawn_with(&mut self, args: &[&str], change: impl FnOnce(&mut Command)) {
         self.spawn_by(under_test(&self.program), args, change);
     }
 
-    /// Starts by another name of the executable, and waits until it is ready.
+    /// Starts the peer with another executable, or under another name, and waits until it is ready.
     pub fn start_as(&mut self, program: &Path, args: &[&str]) {
         self.spawn_as(program, args);
         self.wait_ready();
     }
 
-    /// The same without waiting.
+    /// Like [`Peer::start_as`], without waiting.
     pub fn spawn_as(&mut self, program: &Path, args: &[&str]) {
         self.spawn_by(under_test(program), args, |_| {});
     }
@@ -190,8 +191,8 @@ impl Peer {
         });
     }
 
-    /// Restarts the peer and waits for the comparison with IPFS that follows every start. That comparison retries failed
-    /// pins and repairs missing ones, which would disturb a test that does either by itself.
+    /// Restarts the peer and waits for the comparison with IPFS that follows every start. That comparison
+    /// retries failed pins and repairs missing ones, which would disturb a test that does either by itself.
     pub fn restart_past_first_comparison(&mut self) {
         self.stop();
         self.start(&["daemon", "--loglevel", "info,pintracker:debug"]);
@@ -201,7 +202,7 @@ impl Peer {
         });
     }
 
-    /// Waits until a worker has run so many more rounds.
+    /// Waits until a worker has run `more` further rounds.
     pub fn wait_rounds(&self, worker: &str, more: u64) {
         let rounds = || {
             let (_, all) = self.report(&["health", "workers"]);
@@ -226,7 +227,7 @@ impl Peer {
         super::signal(self.pid(), signal);
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         let ended = child.try_wait().expect("child");
@@ -235,7 +236,7 @@ impl Peer {
         crash::check(self.path(), ended, &self.log());
     }
 
-    /// SIGTERM; how it ended and how long that took.
+    /// Sends SIGTERM. Returns the exit status and how long the shutdown took.
     pub fn stop(&mut self) -> (ExitStatus, Duration) {
         self.signal("TERM");
         self.wait_end()
@@ -259,27 +260,27 @@ impl Peer {
         format!("http://{}", self.rest())
     }
 
-    /// Where its REST API is.
+    /// The address of its REST API.
     pub fn rest(&self) -> SocketAddr {
         self.api("restapi", "http_listen_multiaddress")
     }
 
-    /// Where its IPFS proxy is.
+    /// The address of its IPFS proxy.
     pub fn proxy(&self) -> SocketAddr {
         self.api("ipfsproxy", "listen_multiaddress")
     }
 
-    /// Where its gateway is.
+    /// The address of its gateway.
     pub fn gateway(&self) -> SocketAddr {
         self.api("gateway", "http_listen_multiaddress")
     }
 
-    /// Where its pinning service API is.
+    /// The address of its pinning service API.
     pub fn pinning(&self) -> SocketAddr {
         self.api("pinsvcapi", "http_listen_multiaddress")
     }
 
-    /// Where its figures for Prometheus are.
+    /// The address of its Prometheus metrics.
     pub fn figures(&self) -> SocketAddr {
         self.at("/observations/metrics/prometheus_endpoint")
     }
@@ -309,7 +310,7 @@ impl Peer {
         format!("{text}/p2p/{}", self.id())
     }
 
-    /// One HTTP request: status and body.
+    /// Sends one HTTP request, and returns the status and body.
     pub fn request(&self, method: &str, path: &str) -> Result<(u16, String), String> {
         let agent: ureq::Agent = ureq::Agent::config_builder()
             .timeout_global(Some(PATIENCE))
@@ -342,7 +343,7 @@ impl Peer {
         body
     }
 
-    /// A request that must succeed; its JSON.
+    /// The JSON response to a request that must succeed.
     pub fn json(&self, method: &str, path: &str) -> Value {
         serde_json::from_str(&self.body(method, path)).unwrap_or(Value::Null)
     }
@@ -369,8 +370,8 @@ impl Peer {
         cids
     }
 
-    /// Waits until this many peers report the status for a CID, and returns that report. A second request may get
-    /// another: failed pins are retried at any time.
+    /// Waits until `how_many` peers report the status for a CID, and returns that report. A second request
+    /// may get a different one, because failed pins can be retried at any time.
     pub fn wait_status(&self, cid: &str, wanted: &str, how_many: usize) -> Value {
         wait_for(&format!("{cid} {wanted} on {how_many}"), PATIENCE, || {
             let info = self.json("GET", &format!("/pins/{cid}"));
@@ -397,18 +398,18 @@ impl Peer {
         });
     }
 
-    /// What it says of the consensus.
+    /// The peer's view of the consensus.
     pub fn consensus(&self) -> Value {
         self.json("GET", "/health/consensus")
     }
 
-    /// Waits until this peer knows of so many that vote, witnesses among them: before that, the loss of one may be
-    /// the loss of the majority.
+    /// Waits until this peer knows of `n` voters, including witnesses. Until then, losing one peer may cost
+    /// the majority.
     pub fn wait_voters(&self, n: usize) {
         wait_for(&format!("{n} voters"), PATIENCE, || {
             let health = self.consensus();
             let members = health["members"].as_array().expect("members");
-            // Older ones say it by the role alone.
+            // Older releases report only the role.
             let votes = |m: &&Value| m["role"] == "voter" || m["votes"] == true;
             (members.iter().filter(votes).count() == n).then_some(()).ok_or_else(|| health.to_string())
         });
@@ -433,16 +434,17 @@ pub struct Cluster {
 /// A secret for tests.
 pub const SECRET: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
-/// The voters that a cluster has at most, unless it was told otherwise.
+/// The default maximum number of voters in a cluster.
 const MOST_VOTERS: usize = 7;
 
 impl Cluster {
-    /// `n` peers, the first one founding, the others joining one after the other; whoever is to vote does.
+    /// Starts `n` peers. The first founds the cluster and the others join one by one. Returns once all peers
+    /// that should vote are voters.
     pub fn of(n: usize) -> Cluster {
         Cluster::with(n, |_, _| {})
     }
 
-    /// The same with changes to each service.json.
+    /// Like [`Cluster::of`], with changes to each service.json.
     pub fn with(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
         let cluster = Cluster::members(n, change);
         for peer in &cluster.peers {
@@ -451,7 +453,7 @@ impl Cluster {
         cluster
     }
 
-    /// As [`Cluster::with`], for peers that do not all tell of their free space.
+    /// Like [`Cluster::with`], for clusters in which some peers do not report free space.
     pub fn members(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut cluster = Cluster { peers: Vec::new(), folder };
@@ -490,7 +492,7 @@ impl Cluster {
         self.folder.path().join(name)
     }
 
-    /// The index of the leader: some peer names it, and it says so itself.
+    /// The index of the leader, once a peer names it and the leader itself agrees.
     pub fn leader(&self) -> usize {
         let named_by = |peer: &Peer| -> Option<usize> {
             let (200, body) = peer.request("GET", "/health/consensus").ok()? else { return None };
@@ -499,7 +501,7 @@ impl Cluster {
         };
         wait_for("a leader", PATIENCE, || {
             for peer in self.peers.iter().filter(|p| p.child.is_some()) {
-                // Who has just lost one may still name it.
+                // A peer may still name a leader that has just stopped.
                 let Some(i) = named_by(peer).filter(|i| self.peers[*i].child.is_some()) else { continue };
                 if named_by(&self.peers[i]) == Some(i) {
                     return Ok(i);

@@ -1,4 +1,4 @@
-//! Noticing that a peer has crashed, so that a wait for it does not pass for a missed deadline.
+//! Detects crashed peers, so that a crash is not reported as a missed deadline.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
@@ -10,7 +10,8 @@ const FATAL_SIGNALS: [i32; 3] = [4, 6, 11];
 
 /// Fails the test if a process has panicked or crashed. `ended` is its status if it has ended by itself.
 ///
-/// In a test that is failing already, any bad end is reported as a crash, since it may be the cause.
+/// In a test that is already failing, any unsuccessful exit is reported as a crash, since it may be the
+/// cause.
 pub fn check(who: &str, ended: Option<ExitStatus>, log: &str) {
     let signal = ended.and_then(|status| status.signal());
     let crashed = log.contains(PANIC) || signal.is_some_and(|signal| FATAL_SIGNALS.contains(&signal));

@@ -48,23 +48,23 @@ pub fn overwrite(folder: &Path, bytes: &[u8]) {
 pub struct Damage {
     pub description: String,
     links: BTreeMap<Cid, Vec<Cid>>,
-    /// Blocks of which a copy was hit, and those of which a copy was not.
+    /// Blocks with at least one damaged copy. `spared` holds those with at least one intact copy.
     touched: BTreeSet<Cid>,
     spared: BTreeSet<Cid>,
 }
 
 impl Damage {
-    /// Inverts a stretch of one archive, or cuts it off.
+    /// Inverts a range of bytes in one archive, or truncates it.
     pub fn at_random(backup: &Path, dice: &mut Dice) -> Damage {
         let mut archives = files_below(&backup.join("content"));
-        // Not by name, which follows from random ids.
+        // Sort by size for a reproducible order, because the names derive from random ids.
         archives.sort_by_key(|path| path.metadata().expect("an archive").len());
-        // The largest has most of the blocks.
+        // Favour the largest archive, which has most of the blocks.
         let victim = dice.below(archives.len() + 2).min(archives.len().saturating_sub(1));
         let mut damage = Damage::default();
         for (n, path) in archives.iter().enumerate() {
             let mut bytes = std::fs::read(path).expect("an archive");
-            // Headers and folders come first, and would rarely be hit.
+            // Favour the start of the archive, whose headers and folders would otherwise rarely be hit.
             let reach = bytes.len().min(*dice.pick(&[200, 2_000, usize::MAX]));
             let start = dice.below(reach);
             let length = *dice.pick(&[1, 16, 512, 4_096, usize::MAX]);
@@ -103,8 +103,8 @@ impl Damage {
         self.any_below(&file.parse().expect("a CID"), &|block| self.touched.contains(block))
     }
 
-    /// Checks the `affected_files` of a report against the paths and CIDs of a backup's files. One that the backup has twice
-    /// may be named if one copy was hit, and must be if both were.
+    /// Checks the `affected_files` of a report against the paths and CIDs of a backup's files. A file that
+    /// the backup stores twice may be listed if one copy was hit, and must be listed if both were.
     pub fn check_named(&self, named: &Value, files: &[(String, String)]) -> Result<(), String> {
         let named: BTreeSet<&str> = named
             .as_array()

@@ -1,16 +1,16 @@
-//! Small disks that fill up and folders that cannot be written: mounts, so for root only.
+//! Small disks that fill up, and read-only folders. Both are mounts, so they need root.
 
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A file system of its own at a folder; unmounted with the value.
+/// A file system mounted at a folder, and unmounted on drop.
 pub struct SmallDisk {
     at: PathBuf,
 }
 
-/// `mount`, or `None` where this process may not.
+/// Runs `mount`. Returns `None` and skips the test if that fails.
 fn mount(args: &[&str]) -> Option<()> {
     let output = Command::new("mount").args(args).output().ok()?;
     if !output.status.success() {
@@ -22,7 +22,7 @@ fn mount(args: &[&str]) -> Option<()> {
 }
 
 impl SmallDisk {
-    /// A disk of this many MiB, in memory. `None`, having said so, where mounting is not possible.
+    /// An in-memory disk of this many MiB. Returns `None` and skips the test if mounting is not possible.
     pub fn mount(at: &Path, mebibytes: u32) -> Option<SmallDisk> {
         std::fs::create_dir_all(at).expect("a mount point");
         let (size, path) = (format!("size={mebibytes}m,mode=0700"), at.to_str().expect("UTF-8"));
@@ -30,7 +30,7 @@ impl SmallDisk {
         Some(SmallDisk { at: at.to_owned() })
     }
 
-    /// The folder as it is, but not to be written.
+    /// Makes an existing folder read-only.
     pub fn read_only(at: &Path) -> Option<SmallDisk> {
         let path = at.to_str().expect("UTF-8");
         mount(&["--bind", path, path])?;
@@ -55,14 +55,13 @@ impl SmallDisk {
         let chunk = vec![1; 64 << 10];
         while self.free() > free {
             let n = usize::try_from(self.free() - free).expect("small").min(chunk.len());
-            // Somebody else may take the last bytes: full is full.
+            // Another process may take the last bytes, which fills the disk just as well.
             if file.write_all(&chunk[..n]).is_err() {
                 return;
             }
         }
     }
 
-    /// Takes the ballast away.
     pub fn make_room(&self) {
         std::fs::remove_file(self.ballast()).expect("ballast");
     }
@@ -70,7 +69,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: a process that still lives keeps its files, and the test's folder can go.
+        // Unmount lazily, so that the test's folder can be removed even if a process still has files open.
         let _ = Command::new("umount").arg("-l").arg(&self.at).status();
     }
 }

@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The executable that cargo has built, or the one that `$PINFOLD_UNDER_TEST` names: one for another kind of board, by a
-/// script that runs it emulated (`tests/foreign` makes these), or one out of a package.
+/// The executable that cargo built, or the one that `$PINFOLD_UNDER_TEST` names. That can be one from a
+/// package, or a script that emulates another architecture's executable (`tests/foreign` writes these).
 pub fn executable() -> PathBuf {
     std::env::var_os("PINFOLD_UNDER_TEST")
         .map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_pinfold")), PathBuf::from)
 }
 
-/// A copy of the executable that any user who can enter `folder` can run. The clone may be out of their reach, as below
-/// `/root`.
+/// Copies the executable so that any user who can enter `folder` can run it. The clone itself may be
+/// inaccessible to them, for example under `/root`.
 pub fn copy_into(folder: &Path) -> PathBuf {
     let copy = folder.join("pinfold");
     // Another process writes it, for the reason given at `write_script`.

@@ -1,4 +1,5 @@
-//! An IPFS daemon as scripted by the test: good, or bad in one of the ways daemons are, changing while it runs.
+//! A scripted IPFS daemon. It works normally or fails in one of the ways that real daemons do, and the test
+//! can switch its behaviour while it runs.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -8,51 +9,50 @@ use std::time::Duration;
 use testkit::fake_kubo::{FakeServer, Relay};
 use tiny_http::{Header, Request, Response};
 
-/// How it behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum DaemonBehaviour {
-    /// As Kubo.
+    /// Behaves like Kubo.
     Good,
     /// Something else answers on the port: a router's page, with status 200.
     Html,
-    /// The same with status 500, as a proxy in front of a dead daemon has it.
+    /// An HTML page with status 500, as from a proxy in front of a dead daemon.
     HtmlError,
-    /// Everything is somewhere else.
+    /// Redirects every request.
     Redirect,
     /// Answers end in the middle of a line.
     HalfLines,
-    /// Lists of pins are empty, and questions about one are answered well.
+    /// Pin listings are empty, but queries for a single pin are answered correctly.
     ShortList,
-    /// Answers are cut in the middle of a line, and the connection with them.
+    /// The connection closes in the middle of a line.
     Cut,
-    /// JSON of another shape.
+    /// Responses are JSON of the wrong shape.
     WrongShape,
     /// Every call fails.
     Broken,
     /// Its disk is full.
     DiskFull,
-    /// Pins begin well, and fail in the trailer of the answer.
+    /// Pins start normally, then fail in the response's trailer.
     TrailerError,
-    /// Pins go on and on without progress, as fast as the connection takes it.
+    /// Pins stream updates forever without advancing, as fast as the connection allows.
     EndlessProgress,
-    /// Every answer is one line without an end.
+    /// Every response is one endless line.
     EndlessLine,
-    /// Pins never come, as when nobody has the content: twice a second a sign of life.
+    /// Pins never finish, as when nobody has the content. A keep-alive line is sent twice a second.
     Searching,
-    /// Pins take a step now and then, and come in the end ([`STEPS`]).
+    /// Pins advance slowly and finish eventually ([`STEPS`]).
     Slow,
-    /// Calls are taken and never answered.
+    /// Calls are accepted and never answered.
     Silent,
-    /// Pins and unpins take effect after a moment ([`LATE`]), also when the client has gone.
+    /// Pins and unpins take effect after a delay ([`LATE`]), even if the client has disconnected.
     Late,
-    /// Garbage collection removes [`GARBAGE`] and fails between the two.
+    /// Garbage collection removes the two blocks of [`GARBAGE`], and reports an error between them.
     Rusty,
 }
 
-/// When a late daemon has a CID pinned, and when unpinned: the later call overtakes the earlier one.
+/// The delays of a pin and an unpin in a late daemon, chosen so that an unpin overtakes an earlier pin.
 pub const LATE: (Duration, Duration) = (Duration::from_millis(700), Duration::from_millis(100));
 
-/// What there is to collect.
+/// The blocks that garbage collection reports as removed.
 pub const GARBAGE: [&str; 2] = [
     "bafkreib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy",
     "bafkreia5soyosjro42brn4n2jrwu77la6log53d4yvh5tvfgqwzy7a4u2y",
@@ -61,14 +61,14 @@ pub const GARBAGE: [&str; 2] = [
 /// Steps of a slow pin, and the pause after each.
 pub const STEPS: (u32, Duration) = (8, Duration::from_millis(500));
 
-/// What it has and was asked.
+/// The daemon's state and the requests that it has received.
 #[derive(Default)]
 struct Store {
     mood: Option<DaemonBehaviour>,
     pins: BTreeSet<String>,
     id: String,
     started: Option<String>,
-    /// Pins under way, and the most there have been.
+    /// The current and the peak number of pins in progress.
     running: (usize, usize),
     /// Commands in order, with their query.
     asked: Vec<String>,
@@ -78,11 +78,11 @@ struct Store {
 #[derive(Default)]
 struct Shared {
     store: Mutex<Store>,
-    /// Requests that are never answered are kept until the end, as their drop would answer.
+    /// Requests that must stay unanswered. They are kept because dropping one sends a response.
     unanswered: Mutex<Vec<Request>>,
 }
 
-/// A running fake; its port is free again after the drop.
+/// A running fake daemon. Dropping it frees its port.
 pub struct FakeKubo {
     server: FakeServer,
     shared: Arc<Shared>,
@@ -93,7 +93,7 @@ pub fn free_port() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], super::cluster::free_port()))
 }
 
-/// Requests that are worked on at once: more than a peer under test sends.
+/// Number of handler threads: more than the concurrent requests of a peer under test.
 const THREADS: usize = 40;
 
 impl FakeKubo {
@@ -117,12 +117,13 @@ impl FakeKubo {
         self.shared.store.lock().expect("lock")
     }
 
-    /// Behaves like this from now on.
+    /// Switches the daemon's behaviour.
     pub fn turn(&self, mood: DaemonBehaviour) {
         self.store().mood = Some(mood);
     }
 
-    /// Is another one from now on, by identity or by the start of its process, with these pins.
+    /// Simulates a replaced or restarted daemon: sets its identity, start time and pins, and closes all
+    /// connections.
     pub fn become_other(&self, id: Option<&str>, started: Option<&str>, pins: &[&str]) {
         let mut store = self.store();
         if let Some(id) = id {
@@ -148,7 +149,7 @@ impl FakeKubo {
         self.store().pins.clone()
     }
 
-    /// Pins and unpins under way that are counted.
+    /// The number of pins and unpins in progress. Only `Searching`, `Slow` and `Late` daemons count them.
     pub fn running(&self) -> usize {
         self.store().running.0
     }
@@ -225,14 +226,14 @@ impl Shared {
         }
     }
 
-    /// Counts pins under way.
+    /// Adjusts the number of pins in progress.
     fn count(&self, change: isize) {
         let (now, most) = &mut self.store.lock().expect("lock").running;
         *now = now.checked_add_signed(change).expect("counted");
         *most = (*most).max(*now);
     }
 
-    /// A pin that takes its time.
+    /// Answers a pin request slowly, with progress updates.
     fn steps(&self, request: Request, cid: &str) -> std::io::Result<()> {
         let mut out = request.into_writer();
         write!(out, "{HEAD}\r\n")?;
@@ -244,7 +245,7 @@ impl Shared {
         let stepped = (1..=STEPS.0).try_for_each(|step| {
             line(format!("{{\"Progress\":{step}}}\n")).map(|()| std::thread::sleep(STEPS.1))
         });
-        // Before the confirmation, for the next pin may follow it at once.
+        // Decrement before confirming, because the next pin may follow at once.
         self.count(-1);
         stepped?;
         self.store.lock().expect("lock").pins.insert(cid.to_string());
@@ -254,21 +255,21 @@ impl Shared {
     }
 }
 
-/// The head of an answer in pieces, but for its last line.
+/// The head of a chunked response, without the final blank line.
 const HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n";
 
-/// A value of a query.
+/// The value of a query parameter.
 fn argument(query: &str, name: &str) -> String {
     let pairs = query.split('&').filter_map(|p| p.split_once('='));
     pairs.filter(|(k, _)| *k == name).map(|(_, v)| v.to_owned()).next().unwrap_or_default()
 }
 
-/// Status and body.
+/// The status and body of the response to `url`.
 fn answer(url: &str, mood: DaemonBehaviour, store: &mut Store) -> (u16, String) {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let argument = |name: &str| argument(query, name);
     let pins = &mut store.pins;
-    // Those that are bad in one thing only.
+    // These behaviours break one thing and otherwise work normally.
     let works = matches!(
         mood,
         DaemonBehaviour::Good
@@ -358,7 +359,8 @@ fn respond(request: Request, mood: DaemonBehaviour, status: u16, body: String) {
     let _ = request.respond(response);
 }
 
-/// The head of a good answer, and a piece of body again and again, until the client goes.
+/// Sends a successful response head, then repeats `piece` up to `times` times or until the client
+/// disconnects.
 fn pieces(request: Request, relay: &Relay, piece: &str, times: u32, pause: Duration) -> std::io::Result<()> {
     let mut out = request.into_writer();
     write!(out, "{HEAD}\r\n")?;

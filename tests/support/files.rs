@@ -22,18 +22,18 @@ impl Peer {
         Login::default().dav(self, request, headers, body)
     }
 
-    /// Writes a file; its CID.
+    /// Writes a file and returns its CID.
     pub fn put(&self, path: &str, content: impl AsRef<[u8]>) -> String {
         let answer = self.dav(&format!("PUT {path}"), &[], content);
         answer.header("ETag").unwrap_or_else(|| panic!("{path}: {}", answer.text())).replace('"', "")
     }
 
-    /// A file as a majority has it.
+    /// Reads a file with strong consistency.
     pub fn read(&self, path: &str) -> String {
         self.dav(&format!("GET {path}?consistency=strong"), &[], "").text()
     }
 
-    /// The names in a folder, likewise.
+    /// Lists the names in a folder with strong consistency.
     pub fn names(&self, folder: &str) -> Vec<String> {
         let listing = self.json("GET", &format!("/files/{folder}?consistency=strong"));
         let entries = listing["entries"].as_array().expect("entries").iter();
@@ -59,7 +59,7 @@ impl Peer {
         command.args(["-c", self.path()]).args(args);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("pinfold starts");
-        // One that refuses early reads no further.
+        // A command that fails early may not read all its input.
         let _ = child.stdin.take().expect("its input").write_all(input);
         child.wait_with_output().expect("its end")
     }
@@ -73,7 +73,7 @@ impl Peer {
 }
 
 impl Cluster {
-    /// Writes local files below a folder; its path.
+    /// Writes local files below a folder, and returns the folder's path.
     pub fn local(&self, folder: &str, files: &[(&str, &str)]) -> String {
         for (name, content) in files {
             let path = self.path(folder).join(name);

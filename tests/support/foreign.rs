@@ -1,4 +1,4 @@
-//! The release executables for other kinds of boards, and what runs them here.
+//! The release executables for other architectures, and the wrappers that run them on this machine.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,7 +10,8 @@ pub const ARMV7: &str = "armv7-unknown-linux-musleabihf";
 /// A PC: no emulation.
 pub const X86_64: &str = "x86_64-unknown-linux-musl";
 
-/// A program that runs the executable of a target; `None`, having said so, without executable or emulator.
+/// A wrapper that runs the executable for `target`. Returns `None` and skips the test if the executable or
+/// the emulator is missing.
 pub fn foreign(target: &str) -> Option<PathBuf> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/foreign");
     let output = Command::new(script).args(["--wrapper", target]).output().expect("tests/foreign starts");

@@ -1,4 +1,5 @@
-//! A mouse, a finger and a keyboard for the [`Browser`], and screens to look at. Their events are trusted ones, as a person's are.
+//! Mouse, touch and keyboard input for the [`Browser`], and emulated screens. The events are trusted
+//! (`isTrusted`), like those of a real user.
 
 use super::browser::Browser;
 use super::skip;
@@ -7,7 +8,7 @@ use serde_json::{json, Value};
 pub const PHONE: u32 = 390;
 pub const LAPTOP: u32 = 1280;
 
-/// What WebDriver calls the keys that type no character.
+/// WebDriver's codes for non-printing keys.
 pub mod key {
     pub const BACKSPACE: char = '\u{e003}';
     pub const ENTER: char = '\u{e007}';
@@ -30,7 +31,7 @@ impl Browser {
         self.post("/goog/cdp/execute", &json!({ "cmd": command, "params": params })).expect(command);
     }
 
-    /// A screen of this width; that of a [`PHONE`] is touched.
+    /// Emulates a screen of this width. At [`PHONE`] width it is a touch screen.
     pub fn screen(&self, width: u32) {
         let is_phone = width == PHONE;
         let metrics = json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": is_phone });
@@ -109,7 +110,7 @@ impl Browser {
         .expect("keys");
     }
 
-    /// Limits uploads to so many bytes a second; -1 lifts the limit.
+    /// Limits uploads to `upload` bytes per second. -1 lifts the limit.
     pub fn throttle(&self, upload: i64) {
         self.devtools("Network.enable", json!({}));
         let line =
@@ -125,7 +126,8 @@ impl Browser {
         self.devtools("Page.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": folder }));
     }
 
-    /// Checks, in light and in dark, that nothing overflows sideways and that axe (`$PINFOLD_TEST_AXE`) has no complaint.
+    /// Checks that nothing overflows horizontally, and that axe (`$PINFOLD_TEST_AXE`) finds no violations in
+    /// the light and dark themes.
     pub fn inspect(&self, name: &str) {
         let overflows = "return [document.documentElement, ...document.querySelectorAll(':modal')] \
             .some((box) => box.scrollWidth > box.clientWidth)";

@@ -1,24 +1,28 @@
-//! Clients that write down what they asked and what they were told.
+//! Clients that record their requests and responses, for the linearizability check.
 //!
-//! Each client belongs to one peer and has one request under way: pin under a new name, unpin, read with
-//! `?consistency=strong`, or read locally. The CIDs are few at one time, so that clients meet, and each is given up for
-//! a new one after some operations, so that a history stays short enough to be checked. What each answer is worth:
+//! Each client talks to one peer and has one request in flight: a pin under a new name, an unpin, a read with
+//! `?consistency=strong`, or a local read. Only a few CIDs are in use at a time, so that clients contend for
+//! them. Each CID is retired after some operations, so that its history stays short enough to check.
+//! Responses are recorded as follows:
 //!
-//! | what came back | what is written down |
+//! | response | recorded as |
 //! |---|---|
-//! | no connection | nothing: nothing was asked |
-//! | 200, or 404 with the words for a CID that is not pinned | the operation with its answer |
-//! | 5xx, a cut connection, silence for [`PATIENCE`] | a write: perhaps, at any time from now on; a read: nothing |
-//! | anything else | an odd answer, which fails the run |
+//! | no connection | nothing, since no request was sent |
+//! | 200, or 404 with the message for an unpinned CID | the operation with its answer |
+//! | 5xx, a broken connection, no response within [`PATIENCE`] | a write that may take effect at any later time; nothing for a read |
+//! | anything else | an unexpected response, which fails the run |
 //!
-//! Every third CID is used as the name of a file instead, which is replaced, removed and read in the same way.
+//! Every third CID is used as the name of a file instead, which is replaced, removed and read in the same
+//! way.
 //!
-//! Others, the keepers, have each CID for themselves, so that its end is known without any checker.
+//! Other clients, the keepers, each use CIDs of their own, so the final state of those is known without a
+//! checker.
 //!
-//! Local reads promise less and are kept apart: what they show must have been written by somebody who had begun.
+//! Local reads have a weaker guarantee and are recorded separately: the value that they return must come from
+//! a write that had already started.
 //!
-//! Calls and answers are numbered by one counter, taken before the request is sent and after the answer was read, so
-//! that "ended before the other began" is never claimed wrongly.
+//! One counter numbers calls and responses. It is read before a request is sent and after its response is
+//! read, so the history never wrongly claims that one operation ended before another began.
 
 use super::boards::NamespaceDialer;
 use super::dice::Dice;
@@ -33,27 +37,28 @@ use std::time::{Duration, Instant};
 const IN_USE: usize = 4;
 /// Operations on one CID before another takes its place.
 const OPERATIONS: usize = 60;
-/// How long a client waits for an answer; longer than a peer may take to give one (`CONSENSUS` in `nemesis.rs`).
+/// How long a client waits for an answer; longer than a peer may take to give one (`CONSENSUS` in
+/// `nemesis.rs`).
 pub const PATIENCE: Duration = Duration::from_secs(6);
-/// Between two tries of a client whose peer does not answer.
+/// The pause before a client retries when its peer does not answer.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Between two CIDs of a keeper.
+/// The pause before a keeper moves on to its next CID.
 const KEEPER: Duration = Duration::from_millis(5);
 
 /// Where an API is served.
 #[derive(Clone)]
 pub struct ApiEndpoint {
     pub address: SocketAddr,
-    /// Who makes connections there, when that is another network.
+    /// Opens the connections if the API is in another network namespace.
     pub porter: Option<NamespaceDialer>,
 }
 
 /// Why there is no answer.
 #[derive(Debug)]
 pub enum Silence {
-    /// Nobody took the call: nothing happened.
+    /// The connection failed, so the request had no effect.
     Closed,
-    /// The call was taken: something may have happened.
+    /// The connection was accepted, so the request may have had an effect.
     Cut(String),
 }
 
@@ -63,7 +68,7 @@ impl ApiEndpoint {
         self.ask_with(method, path, limit, None)
     }
 
-    /// The same, with a form that has one file.
+    /// Like [`ApiEndpoint::ask`], optionally with a form that has one file.
     fn ask_with(
         &self,
         method: &str,
@@ -96,7 +101,7 @@ pub struct Register {
 }
 
 impl Register {
-    /// Its history so far, by the time of the calls.
+    /// Its history so far, sorted by call time.
     pub fn history(&self) -> Vec<Operation> {
         let mut history = lock(&self.operations).clone();
         history.sort_by_key(|o| o.call);
@@ -108,8 +113,8 @@ impl Register {
         lock(&self.local).clone()
     }
 
-    /// What must be there now, when its history says so without any doubt: its last write was answered, and began
-    /// after every other write had been.
+    /// The value that the register must have now, if its history determines it: all writes were answered, and
+    /// the last one began after all the others had ended.
     pub fn outcome(&self) -> Option<Option<Name>> {
         let history = self.history();
         let writes: Vec<&Operation> =
@@ -129,20 +134,20 @@ impl Register {
 pub enum PlannedCall {
     Pin,
     Unpin,
-    /// Up to date.
+    /// A strongly consistent read.
     Read,
-    /// As this peer has it.
+    /// A read of the peer's local state.
     Local,
 }
 
-/// How much was done.
+/// Request counters.
 #[derive(Default)]
 pub struct Tally {
     /// Writes and strong reads with an answer.
     pub answered: AtomicUsize,
-    /// Writes without one.
+    /// Writes without an answer.
     pub unanswered: AtomicUsize,
-    /// Requests whose connection died under way.
+    /// Requests whose connection broke while they were in flight.
     pub cut: AtomicUsize,
     /// Refusals (5xx).
     pub refused: AtomicUsize,
@@ -158,7 +163,7 @@ pub struct Load {
     in_use: Mutex<Vec<Arc<Register>>>,
     all: Mutex<Vec<Arc<Register>>>,
     stop: AtomicBool,
-    /// When acknowledged writes were asked for and answered.
+    /// The start and end time of each acknowledged write.
     served: Mutex<Vec<(Instant, Instant)>>,
     odd: Mutex<Vec<String>>,
     pub tally: Tally,
@@ -168,19 +173,19 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("nobody panics with it")
 }
 
-/// Content that is in its own name: whoever is to hold it has it.
+/// An inline CID. It contains its own content, so a holder never has to fetch anything.
 fn inline(n: usize) -> String {
     let hash = multihash::Multihash::wrap(0, format!("nemesis {n}").as_bytes()).expect("a short text");
     cid::Cid::new_v1(0x55, hash).to_string()
 }
 
-/// What is in a file whose CID contains it.
+/// The content of a file that has an inline CID.
 pub fn content_of(file: &serde_json::Value) -> Option<String> {
     String::from_utf8(file["cid"].as_str()?.parse::<cid::Cid>().ok()?.hash().digest().to_vec()).ok()
 }
 
 impl Load {
-    /// Nobody works yet.
+    /// Creates the shared state. No client is running yet.
     pub fn new(listeners: Vec<ApiEndpoint>) -> Load {
         let load = Load {
             endpoints: listeners,
@@ -211,7 +216,7 @@ impl Load {
         register
     }
 
-    /// One that is in use, which may give its place to another after that.
+    /// Picks one of the registers in use, and replaces it with a new one once it has had enough operations.
     pub fn register(&self, dice: &mut Dice) -> Arc<Register> {
         let place = dice.below(IN_USE);
         let register = lock(&self.in_use)[place].clone();
@@ -222,7 +227,7 @@ impl Load {
         register
     }
 
-    /// A client of one peer, until [`Load::stop`].
+    /// Runs a client of one peer until [`Load::stop`].
     pub fn client(&self, number: u32, peer: usize, mut dice: Dice) {
         while !self.stop.load(Ordering::Relaxed) {
             let register = self.register(&mut dice);
@@ -238,8 +243,8 @@ impl Load {
         }
     }
 
-    /// A client whose CIDs nobody else touches: it pins one, and unpins every other one again. What was acknowledged here
-    /// needs no checker: it must be so in the end.
+    /// Runs a client that has its CIDs to itself. It pins each one and unpins every second one. No checker is
+    /// needed: whatever was acknowledged must hold at the end.
     pub fn keeper(&self, number: u32, peer: usize) {
         for turn in 0_u64.. {
             if self.stop.load(Ordering::Relaxed) {
@@ -252,7 +257,7 @@ impl Load {
         }
     }
 
-    /// Does one operation and writes it down. Whether it was answered.
+    /// Performs and records one operation. Returns whether it was answered.
     pub fn perform(&self, client: u32, peer: usize, register: &Register, planned: PlannedCall) -> bool {
         let name = if planned == PlannedCall::Pin { self.names.fetch_add(1, Ordering::Relaxed) } else { 0 };
         let cid = &register.cid;
@@ -344,26 +349,26 @@ impl Load {
         true
     }
 
-    /// How long after `since` the first write was acknowledged that was asked for after it.
+    /// The time from `since` to the first acknowledgement of a write that was sent after `since`.
     pub fn next_write(&self, since: Instant) -> Option<Duration> {
         let served = lock(&self.served);
         let lately = served.iter().rev().take_while(|(_, end)| *end >= since);
         lately.filter(|(asked, _)| *asked >= since).map(|(_, end)| *end - since).min()
     }
 
-    /// The longest time without an acknowledged write, and how many there were.
+    /// The longest time without an acknowledged write, and the number of acknowledged writes.
     pub fn longest_gap(&self) -> (Duration, usize) {
         let mut ends: Vec<Instant> = lock(&self.served).iter().map(|(_, end)| *end).collect();
         ends.sort_unstable();
         (ends.windows(2).map(|w| w[1] - w[0]).max().unwrap_or_default(), ends.len())
     }
 
-    /// Clients end after the request they are at.
+    /// Tells the clients to stop after their current request.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Every CID there was.
+    /// All registers, including the retired ones.
     pub fn registers(&self) -> Vec<Arc<Register>> {
         lock(&self.all).clone()
     }
@@ -374,7 +379,7 @@ impl Load {
     }
 }
 
-/// The name in a local read must have been written by somebody who had begun before the read ended.
+/// The local reads that saw a name whose write had not begun by the time the read ended.
 pub fn from_nowhere(history: &[Operation], local: &[Operation]) -> Vec<Operation> {
     let written = |read: &Operation, name| {
         let by = |o: &&Operation| matches!(o.what, OperationKind::Pin(n) | OperationKind::MaybePin(n) if n == name);

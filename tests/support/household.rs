@@ -1,5 +1,5 @@
-//! Open boards of one cluster and a laptop on a network of their own. The laptop resolves `.local` as a desktop does: with
-//! avahi-daemon and libnss-mdns.
+//! The open boards of one cluster and a laptop, on an isolated network. The laptop resolves `.local` as a
+//! desktop does, with avahi-daemon and libnss-mdns.
 
 use super::boards::{address, Boards, Running};
 use super::browser::Browser;
@@ -12,7 +12,7 @@ pub const ANN: &str = "-u 'ann:sun and sea'";
 pub const FLOATING: &str = "10.77.0.200";
 const GUIDE: &str = include_str!("../../docs/guides/one-address.md");
 
-/// The file in the guide that has these words.
+/// The guide's code block that contains `words`.
 pub fn from_guide(words: &str) -> &'static str {
     GUIDE.split("\n\n").find(|part| part.starts_with("    ") && part.contains(words)).expect(words)
 }
@@ -34,7 +34,8 @@ exec unshare --mount sh -ec 'mount -t tmpfs none /run; mount --bind nsswitch.con
     exec avahi-daemon --no-drop-root --no-chroot --no-rlimits --file "$PWD/avahi.conf"'"#;
 
 impl Household {
-    /// With nothing running on the boards; `None`, and says why, where something is missing.
+    /// Creates the network with nothing running on the boards. Returns `None` and skips the test if a
+    /// prerequisite is missing.
     pub fn new(boards: usize) -> Option<Household> {
         let net = Boards::new(boards + 1).filter(|_| has("avahi-daemon") && has("curl"))?;
         let mut avahi = net.start(boards + 1, "avahi", AVAHI);
@@ -42,7 +43,7 @@ impl Household {
         Some(Household { peers: (0..boards).map(|_| None).collect(), avahi, net, laptop: boards + 1 })
     }
 
-    /// Three boards, set up as the README says. The laptop has the cluster's authority.
+    /// Three boards, set up as the README says. The laptop has the cluster's CA certificate.
     pub fn of_three() -> Option<Household> {
         let mut home = Household::new(3)?;
         home.start(1, "up");
@@ -51,7 +52,7 @@ impl Household {
         Some(home)
     }
 
-    /// Has all other boards join the first, which is open. The laptop gets the cluster's authority.
+    /// Joins these boards to the first one, which must be open. The laptop gets the cluster's CA certificate.
     pub fn join(&mut self, boards: &[usize]) {
         let token = self.net.ok(1, &format!("pinfold invite --boards {}", boards.len()));
         for board in boards {
@@ -82,7 +83,7 @@ impl Household {
         self.start_as(board, &format!("board{board}"), &format!("pinfold {words}"));
     }
 
-    /// The same with any name and command.
+    /// Like [`Household::start`], with any peer name and command.
     pub fn start_as(&mut self, board: usize, name: &str, command: &str) {
         let _ = std::fs::remove_file(self.net.home(board).join("peer.log"));
         let script = format!("CLUSTER_PEERNAME={name} exec {command}");
@@ -93,7 +94,7 @@ impl Household {
         self.peers[board - 1].as_ref().map(Running::log).unwrap_or_default()
     }
 
-    /// kill -9.
+    /// Kills a board's peer with SIGKILL.
     pub fn kill(&mut self, board: usize) {
         self.peers[board - 1] = None;
     }
@@ -111,7 +112,7 @@ impl Household {
         self.net.start(board, "keepalived", script)
     }
 
-    /// Waits until exactly one of these boards has the floating address; which.
+    /// Waits until exactly one of these boards has the floating address, and returns that board.
     pub fn with_floating_address(&self, alive: &[usize]) -> usize {
         self.until_status("204", &format!("https://{FLOATING}:9094/health/ready"));
         wait_for("one board with the address", PATIENCE, || {
@@ -133,19 +134,19 @@ impl Household {
         });
     }
 
-    /// The words that put a program among Avahi's clients.
+    /// The command prefix that runs a program in Avahi's mount namespace, where it can resolve `.local`.
     pub fn with_resolver(&self) -> String {
         let home = self.net.home(self.laptop);
         let pid = std::fs::read_to_string(home.join("avahi.pid")).expect("Avahi's process id");
         format!("nsenter --mount --target {} --wd={}", pid.trim(), home.display())
     }
 
-    /// What a command says on the laptop.
+    /// Runs a command on the laptop and returns its output.
     pub fn on_laptop(&self, command: &str) -> String {
         self.net.ok(self.laptop, &format!("{} {command}", self.with_resolver()))
     }
 
-    /// The status that curl gets on the laptop; 000 without a connection that it trusts.
+    /// The HTTP status that curl gets on the laptop, or 000 if it cannot make a trusted connection.
     pub fn status(&self, words: &str) -> String {
         self.on_laptop(&format!(
             "curl -s -m 5 --cacert pinfold-ca.crt -o /dev/null -w '%{{http_code}}' {words} || true"
@@ -160,7 +161,8 @@ impl Household {
         });
     }
 
-    /// Waits until a fresh lookup gives one of these machines; which, and after how long.
+    /// Waits until a fresh lookup of `name` returns one of these machines. Returns the machine and the time
+    /// taken.
     pub fn until_answered(&self, name: &str, by: &[usize]) -> (usize, Duration) {
         let began = Instant::now();
         let found = wait_for(&format!("{name} at one of {by:?}"), PATIENCE, || {

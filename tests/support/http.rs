@@ -1,4 +1,5 @@
-//! A small HTTP client for tests: one request per connection, everything that came back, trailers too.
+//! A small HTTP client for tests. It sends one request per connection and keeps the whole response, including
+//! trailers.
 
 use serde_json::Value;
 use std::io::{ErrorKind, Read, Write};
@@ -12,7 +13,7 @@ pub struct Answer {
     pub status: u16,
     /// Headers in order.
     pub headers: Vec<(String, String)>,
-    /// The body, without its chunks.
+    /// The body, with chunked encoding removed.
     pub body: Vec<u8>,
     /// Trailers in order.
     pub trailers: Vec<(String, String)>,
@@ -49,7 +50,7 @@ pub fn send(
     send_over(stream, &to.to_string(), method, path, headers, body)
 }
 
-/// The same over a connection that is there already.
+/// Like [`send`], over an existing connection.
 pub fn send_over(
     mut stream: impl Read + Write,
     to: &str,
@@ -81,7 +82,7 @@ pub fn send_over(
         .ok_or_else(|| format!("{method} {path}: not HTTP: {:?}", String::from_utf8_lossy(&raw)))
 }
 
-/// A form of parts, each with its own headers.
+/// Builds a multipart form from parts with their own headers. Returns the content type and the body.
 pub fn multipart(parts: &[(Vec<(String, String)>, Vec<u8>)]) -> (String, Vec<u8>) {
     let boundary = "pinfold-test-boundary";
     let mut body = Vec::new();

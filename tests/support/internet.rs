@@ -1,4 +1,5 @@
-//! The small Internet of `tests/peers/internet.sh`: six Kubos and two homes, without a link to any other network.
+//! The small Internet of `tests/peers/internet.sh`: six Kubos and two homes, without a link to any other
+//! network.
 
 use super::browser::Browser;
 use super::cluster::{ok, Peer, PATIENCE, SECRET};
@@ -79,7 +80,7 @@ impl Internet {
         self.path(name)
     }
 
-    /// One of `service.sh`.
+    /// Starts one of the services of `service.sh`.
     pub fn service(&self, args: &[&str]) -> Service {
         let mut command = Command::new(format!("{PEERS}/service.sh"));
         spawn(command.arg(self.folder.path()).args(args), self.folder.path().join(format!("{}.out", args[0])))
@@ -100,7 +101,7 @@ impl Internet {
         Some(service)
     }
 
-    /// Runs words without spaces in them at a place.
+    /// Runs a command at a place in the network. `words` is split on spaces.
     pub fn run(&self, place: &str, words: &str) -> Output {
         let mut command = Command::new(format!("{PEERS}/inside.sh"));
         command
@@ -112,7 +113,7 @@ impl Internet {
             .expect("started")
     }
 
-    /// `ipfs` with the API at this port of a place; what it printed, or its error.
+    /// Runs `ipfs` against the API on this port of a place. Returns its stdout, or its stderr on failure.
     pub fn ipfs(&self, place: &str, port: u16, words: &str) -> Result<String, String> {
         let output =
             self.run(place, &format!("{} --api /ip4/127.0.0.1/tcp/{port} {words}", self.kubo.display()));
@@ -120,12 +121,12 @@ impl Internet {
         output.status.success().then(|| text(&output.stdout)).ok_or_else(|| text(&output.stderr))
     }
 
-    /// Repeats it until it succeeds: the DHT of six new nodes takes a moment.
+    /// Runs `ipfs` on Kubo `n` until it succeeds, because a DHT of six new nodes takes a moment to form.
     pub fn kubo(&self, n: usize, words: &str) -> String {
         wait_for(words, PATIENCE, || self.ipfs(&format!("p{n}"), 5001, &format!("--timeout 15s {words}")))
     }
 
-    /// A board that knows nothing but this network; not started.
+    /// Initialises a board that knows only this network, without starting it.
     pub fn board(&self, place: &str, name: &str, settings: &Value) -> Peer {
         let (program, folder) = (self.folder.path().join(format!("{name}.sh")), self.path(""));
         write_script(&program, &format!("#!/bin/sh\nSSL_CERT_FILE={folder}web.crt exec {PEERS}/inside.sh {folder} {place} {} \"$@\"\n", executable().display()));
@@ -137,8 +138,8 @@ impl Internet {
         board
     }
 
-    /// Works on a thread in the network of a place, with a browser there. The browser looks up no names, so that its own
-    /// traffic does not count against [`Internet::assert_contained`].
+    /// Runs `work` with a browser, on a thread in the network of a place. The browser resolves no names, so
+    /// that its own traffic does not trip [`Internet::assert_contained`].
     pub fn with_browser(&self, place: &str, work: impl FnOnce(&Browser) + Send) {
         let pid = std::fs::read_to_string(self.path("pid")).expect("a process id");
         let network =

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-/// Its `ipfs-cluster-service`; `None`, having said so, where there is none. Not looked for on the PATH, where it may be
-/// pinfold under that name.
+/// The path of the real `ipfs-cluster-service`. Returns `None` and skips the test if there is none. The
+/// `PATH` is not searched, because that name may be a link to pinfold there.
 pub fn needed() -> Option<PathBuf> {
     let Some(path) = std::env::var_os("PINFOLD_TEST_IPFS_CLUSTER").map(PathBuf::from) else {
         super::skip("no ipfs-cluster: set PINFOLD_TEST_IPFS_CLUSTER to its ipfs-cluster-service");

@@ -1,7 +1,8 @@
-//! A real Kubo daemon for a test: own repository, own ports, no Internet, gone with the value.
+//! A real Kubo daemon for a test, with its own repository and ports and no Internet access. It is killed on
+//! drop.
 //!
-//! Ports are chosen by the system at the first start and kept from then on, so that a daemon that was killed comes
-//! back where its clients look for it.
+//! The system chooses the ports at the first start. They are kept afterwards, so that a restarted daemon
+//! comes back where its clients expect it.
 
 use libp2p::Multiaddr;
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ pub fn executable() -> Option<PathBuf> {
     std::env::split_paths(&path).map(|folder| folder.join("ipfs")).find(|p| p.is_file())
 }
 
-/// The same for a test that cannot do without; `None`, having said so, where there is none.
+/// Like [`executable`], but skips the test if there is no Kubo.
 pub fn needed() -> Option<PathBuf> {
     let found = executable();
     if found.is_none() {
@@ -43,12 +44,13 @@ pub fn needed() -> Option<PathBuf> {
 }
 
 impl KuboDaemon {
-    /// Starts one, in a private network when a key is given. `None`, and says so, where there is no Kubo.
+    /// Starts a daemon, in a private network if a key is given. Returns `None` and skips the test if there is
+    /// no Kubo.
     pub fn start(psk: Option<[u8; 32]>) -> Option<KuboDaemon> {
         KuboDaemon::start_with(psk, &[])
     }
 
-    /// The same with flags for `ipfs daemon`.
+    /// Like [`KuboDaemon::start`], with flags for `ipfs daemon`.
     pub fn start_with(psk: Option<[u8; 32]>, flags: &'static [&'static str]) -> Option<KuboDaemon> {
         let ipfs = needed()?;
         let folder = tempfile::tempdir().expect("a folder");
@@ -65,12 +67,12 @@ impl KuboDaemon {
         Some(daemon)
     }
 
-    /// Where its repository is.
+    /// The path of its repository.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// `ipfs` on its repository.
+    /// Builds an `ipfs` command for its repository.
     fn command(&self) -> Command {
         let mut command = Command::new(&self.ipfs);
         command.env("IPFS_PATH", self.folder()).env("IPFS_TELEMETRY", "off").stdin(Stdio::null());
@@ -80,12 +82,12 @@ impl KuboDaemon {
         command
     }
 
-    /// Runs a command of its command line to the end.
+    /// Runs an `ipfs` command and waits for it to exit.
     pub fn output(&self, args: &[&str]) -> Output {
         self.command().args(args).output().expect("the ipfs executable starts")
     }
 
-    /// Standard output of a command that must succeed, without the space around it.
+    /// The trimmed stdout of a command that must succeed.
     pub fn ok(&self, args: &[&str]) -> String {
         let output = self.output(args);
         let words = String::from_utf8_lossy(&output.stderr);
@@ -93,7 +95,7 @@ impl KuboDaemon {
         String::from_utf8_lossy(&output.stdout).trim().to_string()
     }
 
-    /// Adds a file with this content without telling anybody; its CID.
+    /// Adds a file with this content directly to Kubo, and returns its CID.
     pub fn add(&self, content: &[u8], flags: &[&str]) -> String {
         let file = self.folder().join("to-be-added");
         std::fs::write(&file, content).expect("a file");
@@ -103,18 +105,17 @@ impl KuboDaemon {
         self.ok(&args)
     }
 
-    /// Whether it has pinned this CID in this way (`recursive`, `direct`).
+    /// Whether it has a pin of this kind (`recursive` or `direct`) for the CID.
     pub fn has_pinned(&self, cid: &str, kind: &str) -> bool {
         let output = self.output(&["pin", "ls", "-q", "--type", kind, cid]);
         output.status.success() && String::from_utf8_lossy(&output.stdout).trim() == cid
     }
 
-    /// Its peer id.
     pub fn id(&self) -> String {
         self.ok(&["id", "-f", "<id>"])
     }
 
-    /// A stopped daemon loses everything it holds; also its identity, unless that is kept.
+    /// Erases all data of a stopped daemon, including its identity unless `keep_identity` is set.
     pub fn wipe(&mut self, keep_identity: bool) {
         assert!(self.child.is_none(), "stopped before it is wiped");
         let before = self.config();
@@ -136,7 +137,6 @@ impl KuboDaemon {
         });
     }
 
-    /// Its configuration.
     pub fn config(&self) -> serde_json::Value {
         let file = std::fs::read(self.folder().join("config")).expect("config");
         serde_json::from_slice(&file).expect("JSON")
@@ -149,7 +149,7 @@ impl KuboDaemon {
         std::fs::write(self.folder().join("config"), config.to_string()).expect("config");
     }
 
-    /// kill -9.
+    /// Kills the daemon with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -160,7 +160,7 @@ impl KuboDaemon {
     /// Starts the daemon on its repository and waits until its API listens.
     pub fn run(&mut self) {
         let message = self.folder().join("api");
-        // What a killed daemon left behind must not be taken for the new one's.
+        // Remove the `api` file that a killed daemon left, so that it is not mistaken for the new one's.
         let _ = std::fs::remove_file(&message);
         let mut daemon = self.command();
         daemon.arg("daemon").args(self.flags).stdout(Stdio::null()).stderr(Stdio::null());

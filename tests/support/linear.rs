@@ -1,27 +1,29 @@
-//! Is a history of one pin linearizable?
+//! A linearizability checker for the history of one pin.
 //!
-//! **The question.** Clients pin, unpin and read one CID at the same time. Each operation has a moment when it was
-//! invoked and one when its answer came. The history is *linearizable* when every operation can be given one point in
-//! between, such that one after the other, in the order of these points, they give exactly the answers that were
-//! given. Operations on different CIDs do not depend on each other, so each CID is checked by itself (Herlihy and
-//! Wing's locality), which is what makes a hundred thousand operations checkable.
+//! **The property.** Clients pin, unpin and read one CID concurrently. Each operation has an invocation time
+//! and a response time. The history is *linearizable* if every operation can be assigned a point between the
+//! two, such that running the operations in that order gives exactly the recorded answers. Operations on
+//! different CIDs are independent, so each CID is checked separately (Herlihy and Wing's locality). That is
+//! what makes a hundred thousand operations checkable.
 //!
-//! **The model.** A CID is a register: absent, or a pin with a name. A test gives each pin a name of its own, so that
-//! whoever sees a name knows which write it sees. An unpin answers with what it removed, or that there was nothing.
+//! **The model.** A CID is a register that is either empty or holds a named pin. A test gives each pin a
+//! unique name, so a name identifies the write that a read saw. An unpin returns what it removed, if
+//! anything.
 //!
-//! **What nobody knows.** When a connection dies, the write may have happened, may still happen, or never will: it has
-//! no end, and need not be placed. A read without an answer says nothing and is left out by the recorder.
+//! **Unknown outcomes.** When a connection dies, its write may have happened, may still happen, or may never
+//! happen. Such a write has no end time and need not be placed. The recorder leaves out unanswered reads,
+//! which carry no information.
 //!
-//! **The search** is Wing and Gong's, with Lowe's cache: walk along the history, place an operation that was
-//! invoked before anything unplaced had ended, if the model allows its answer; on a dead end take back the last one.
-//! Two orders of the same operations that lead to the same state have the same future, so each pair of (operations
-//! placed, state) is tried once. Two savings keep unknown writes from doubling the work each time, both without
-//! changing the verdict: a pin without an answer whose name nobody ever saw is left out (placing it could only break
-//! something), and unpins without an answer are placed in the order of their invocation (they are alike, and the
-//! earlier one can do whatever the later one can).
+//! **The search** is Wing and Gong's, with Lowe's cache. It walks the history and places an operation that
+//! was invoked before any unplaced one had ended, if the model allows its answer. At a dead end it
+//! backtracks. Two orders of the same operations that reach the same state have the same future, so each pair
+//! of placed set and state is tried once. Two optimisations, which do not change the verdict, keep each
+//! unanswered write from doubling the work. An unanswered pin whose name was never seen is left out, since
+//! placing it can never help. Unanswered unpins are placed in invocation order, since they are
+//! interchangeable and an earlier one can go wherever a later one can.
 //!
-//! It must never: say "linearizable" because it ran out of effort ([`Verdict::Unknown`] is an answer of its own), or
-//! know anything of how pinfold works.
+//! The checker must never report "linearizable" because it ran out of effort (that is [`Verdict::Unknown`]),
+//! and must not depend on how pinfold works.
 
 use std::collections::HashSet;
 
@@ -33,9 +35,9 @@ pub type Name = u32;
 pub enum OperationKind {
     /// A pin that was acknowledged.
     Pin(Name),
-    /// An unpin that was answered: with what it removed, or that nothing was pinned.
+    /// An unpin that was answered, with the name that it removed, if any.
     Unpin(Option<Name>),
-    /// A read that must be up to date, and what it saw.
+    /// A strongly consistent read, with the name that it saw.
     Read(Option<Name>),
     /// A pin without an answer.
     MaybePin(Name),
@@ -49,7 +51,7 @@ impl OperationKind {
         !matches!(self, OperationKind::MaybePin(_) | OperationKind::MaybeUnpin)
     }
 
-    /// The register after it; `None` when this answer is not that of a register in this state.
+    /// The register's state after this operation, or `None` if its answer is impossible in `state`.
     fn apply(self, state: Option<Name>) -> Option<Option<Name>> {
         match self {
             OperationKind::Pin(name) | OperationKind::MaybePin(name) => Some(Some(name)),
@@ -71,30 +73,29 @@ impl OperationKind {
 /// One operation of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Who did it, for the reader of a report.
+    /// The client that made it. Only used in reports.
     pub client: u32,
     /// When it was invoked.
     pub call: u64,
-    /// When its answer was there; without meaning for one without an answer.
+    /// When its answer arrived. Meaningless for an unanswered operation.
     pub end: u64,
-    /// What it was.
+    /// The request and its answer.
     pub what: OperationKind,
 }
 
-/// The answer.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// There is an order that explains every answer.
     Linearizable,
-    /// There is none. The operations of the longest order that was found, and those that had ended by then and fit
-    /// nowhere: indices into the history.
+    /// No order explains every answer. Both fields are indices into the history.
     Violation {
-        /// Placed, in order.
+        /// The longest valid order that was found.
         placed: Vec<usize>,
-        /// Not to be placed.
+        /// Operations that had ended by then and fit nowhere.
         stuck: Vec<usize>,
     },
-    /// The effort was used up first.
+    /// The search reached its effort limit first.
     Unknown,
 }
 
@@ -102,7 +103,7 @@ pub enum Verdict {
 struct Timeline {
     /// The operation of each event, and whether it is the answer.
     events: Vec<(usize, bool)>,
-    /// Neighbours; event `e` is node `e + 1`, node 0 is the head.
+    /// Links of the doubly linked list. Event `e` is node `e + 1`, and node 0 is the head.
     next: Vec<usize>,
     previous: Vec<usize>,
     /// Nodes of an operation's call and answer.
@@ -113,7 +114,8 @@ impl Timeline {
     fn of(history: &[Operation], left_out: &HashSet<usize>) -> Timeline {
         let mut order = Vec::new();
         for (i, operation) in history.iter().enumerate().filter(|(i, _)| !left_out.contains(i)) {
-            // At one and the same time the call comes first: then they overlap, which claims less.
+            // On a tie, calls sort before answers. The operations then overlap, which is the weaker
+            // constraint.
             order.push((operation.call, false, i));
             if operation.what.is_sure() {
                 order.push((operation.end, true, i));
@@ -148,7 +150,7 @@ impl Timeline {
         self.previous[after] = before;
     }
 
-    /// Undoes an unlink; in reverse order of the unlinks.
+    /// Undoes an `unlink`. Nodes must be relinked in the reverse order of their removal.
     fn relink(&mut self, node: usize) {
         let (before, after) = (self.previous[node], self.next[node]);
         self.next[before] = node;
@@ -186,7 +188,7 @@ impl Set {
     }
 }
 
-/// Checks the history of one CID that nobody had pinned before, trying at most `effort` states.
+/// Checks the history of one initially unpinned CID, trying at most `effort` states.
 pub fn check(history: &[Operation], effort: usize) -> Verdict {
     let shown: HashSet<Name> = history.iter().filter_map(|o| o.what.shows()).collect();
     let unseen = |what| matches!(what, OperationKind::MaybePin(name) if !shown.contains(&name));
@@ -208,7 +210,7 @@ pub fn check(history: &[Operation], effort: usize) -> Verdict {
             let what = history[i].what;
             let in_turn = what != OperationKind::MaybeUnpin
                 || unpins.iter().find(|u| !done.has(**u)).is_some_and(|first| *first == i);
-            // Something that may as well not have happened need not be placed where it changes nothing.
+            // An unanswered write is optional, so do not place it where it would change nothing.
             let after = what.apply(state).filter(|after| in_turn && (what.is_sure() || *after != state));
             if let Some(after) = after {
                 done.flip(i);
@@ -228,7 +230,7 @@ pub fn check(history: &[Operation], effort: usize) -> Verdict {
             node = timeline.next[node];
             continue;
         }
-        // An answer of something that cannot be placed before it: a dead end.
+        // Dead end: this is the answer of an operation that could not be placed before it.
         if order.len() >= best.0.len() {
             let placed = order.iter().map(|(i, _)| *i).collect();
             best = (placed, timeline.event(node).into_iter().map(|(i, _)| i).collect());
@@ -245,7 +247,7 @@ pub fn check(history: &[Operation], effort: usize) -> Verdict {
     Verdict::Linearizable
 }
 
-/// A violation in words: the history by time, with the place of each operation in the longest order.
+/// Formats a violation: the history by time, with each operation's position in the longest order.
 pub fn explain(history: &[Operation], placed: &[usize], stuck: &[usize]) -> String {
     let mut by_time: Vec<usize> = (0..history.len()).collect();
     by_time.sort_by_key(|i| history[*i].call);

@@ -9,12 +9,12 @@ use std::process::{Output, Stdio};
 
 pub const PASSWORD: &str = "sun and sea";
 
-/// The headers by which somebody is known.
+/// The headers that identify a client.
 #[derive(Clone, Debug, Default)]
 pub struct Login(pub Vec<(String, String)>);
 
 impl Login {
-    /// Somebody on another machine, as a proxy on this one says.
+    /// An anonymous client on another machine, as reported by a local proxy.
     pub fn remote() -> Login {
         Login::default().with("X-Forwarded-For", "192.0.2.1")
     }
@@ -36,12 +36,12 @@ impl Login {
         Login::remote().with("Cookie", cookie.split(';').next().expect("a value"))
     }
 
-    /// From `pinfold token add`.
+    /// Logs in with a new token from `pinfold token add`.
     pub fn named(at: &Peer, words: &[&str]) -> Login {
         Login::bearer(&ok(at.ctl(&[&["token", "add"], words].concat())))
     }
 
-    /// From `POST /token` with this query.
+    /// Exchanges this login for a token, through `POST /token` with this query.
     pub fn exchanged(&self, at: &Peer, query: &str) -> Login {
         let answer = self.send(at, "POST", &format!("/token?{query}"), &Value::Null).text();
         let token: Value = serde_json::from_str(&answer).expect("JSON");
@@ -57,14 +57,14 @@ impl Login {
         send(at.rest(), method, path, &self.0, Some(body.to_string().as_bytes())).expect("an answer")
     }
 
-    /// The status and text of the answer to `GET /path` and the like at the REST API.
+    /// Sends a request such as `GET /path` to the REST API, and returns the status and body.
     pub fn ask(&self, at: &Peer, request: &str, body: &str) -> (u16, String) {
         let (method, path) = request.split_once(' ').expect("a method");
         let answer = send(at.rest(), method, path, &self.0, Some(body.as_bytes())).expect("an answer");
         (answer.status, answer.text())
     }
 
-    /// The JSON of an answer that must be a success.
+    /// The JSON response to a request that must succeed.
     pub fn json(&self, at: &Peer, request: &str, body: &str) -> Value {
         let (status, text) = self.ask(at, request, body);
         assert!(status < 300, "{request}: {status} {text}");
@@ -81,7 +81,7 @@ impl Login {
         )
     }
 
-    /// Sends the head of a request with a body of this length.
+    /// Sends only the head of a request, announcing a body of this length.
     pub fn begin(&self, to: SocketAddr, request: &str, length: usize) -> TcpStream {
         let headers: String = self.0.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let mut stream = TcpStream::connect(to).expect("a connection");
@@ -91,7 +91,7 @@ impl Login {
         stream
     }
 
-    /// The status of the answer to `GET /path` and the like; its body is not waited for.
+    /// Sends a request such as `GET /path`, and returns the status without waiting for the body.
     pub fn status(&self, to: SocketAddr, request: &str) -> u16 {
         let mut line = String::new();
         match BufReader::new(self.begin(to, request, 0)).read_line(&mut line) {
@@ -111,12 +111,12 @@ impl Login {
     }
 }
 
-/// One board whose APIs ask other machines for a login.
+/// A cluster of one board whose APIs require a login from other machines.
 pub fn opened() -> Cluster {
     Cluster::with(1, |_, config| open_to_users(config))
 }
 
-/// Opens every listener to users, on the loopback addresses that it has.
+/// Opens every listener to users, keeping its loopback address.
 pub fn open_to_users(config: &mut Value) {
     for section in
         ["/api/restapi", "/api/pinsvcapi", "/api/gateway", "/api/ipfsproxy", "/observations/metrics"]
@@ -136,7 +136,7 @@ impl Peer {
             .stderr(Stdio::piped())
             .spawn()
             .expect("it starts");
-        // It may have refused its arguments already.
+        // The command may already have exited because of bad arguments.
         let _ = writeln!(child.stdin.take().expect("a pipe"), "{password}");
         child.wait_with_output().expect("it ends")
     }

@@ -1,9 +1,9 @@
-//! A disk with a file system of its own, in a file, that can be unplugged and plugged in again: for root only.
+//! A loop-mounted disk image that can be unplugged and plugged in again. Needs root.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// A disk that may be mounted. Unmounted with the value.
+/// A disk image and its mount point. It is unmounted on drop.
 pub struct LoopDisk {
     image: PathBuf,
     at: PathBuf,
@@ -18,12 +18,13 @@ fn run(program: &str, args: &[&str]) -> Result<Output, String> {
 }
 
 impl LoopDisk {
-    /// A disk of this many MiB with ext4 on it, mounted at a folder. `None`, having said so, where that is not possible.
+    /// Mounts an ext4 disk of this many MiB at a folder. Returns `None` and skips the test if that is not
+    /// possible.
     pub fn new(image: &Path, at: &Path, mebibytes: u64) -> Option<LoopDisk> {
         LoopDisk::with_reserve(image, at, mebibytes, 0)
     }
 
-    /// The same with a part, in percent, that only root may use: ext4 keeps 5 where nobody says otherwise.
+    /// Like [`LoopDisk::new`], with a percentage reserved for root. The ext4 default is 5.
     pub fn with_reserve(image: &Path, at: &Path, mebibytes: u64, percent: u8) -> Option<LoopDisk> {
         std::fs::create_dir_all(at).expect("a mount point");
         std::fs::File::create(image).and_then(|f| f.set_len(mebibytes << 20)).expect("an image");
@@ -49,15 +50,16 @@ impl LoopDisk {
         self.try_plug_in().expect("mounted");
     }
 
-    /// Takes it away, whoever uses it.
+    /// Unmounts the disk, even if it is in use.
     pub fn unplug(&self) {
         run("umount", &["-l", self.at.to_str().expect("UTF-8")]).expect("unmounted");
     }
 
-    /// Waits until nobody uses it any more: until then mounting it gives the same file system, with its errors.
+    /// Waits until the disk is no longer in use. Until then, mounting it returns the old file system
+    /// instance, with its errors.
     pub fn wait_released(&self) {
-        // Every mount namespace that other tests have made meanwhile has a copy of the mount. Replacing the mount point
-        // detaches those.
+        // Every mount namespace that other tests have made meanwhile has a copy of the mount. Replacing the
+        // mount point detaches those.
         let replacement = self.at.with_extension("replacement");
         std::fs::create_dir(&replacement).expect("a folder");
         std::fs::rename(&replacement, &self.at).expect("an empty mount point");
@@ -71,7 +73,7 @@ impl LoopDisk {
         });
     }
 
-    /// From now on nothing can be read from it or written to it that is not in memory, as when its plug is pulled.
+    /// Makes all uncached reads and writes fail, as when the disk's cable is pulled.
     pub fn fail(&self) {
         // EXT4_IOC_SHUTDOWN, without writing the journal.
         self.ioctl("0x8004587d", "pack('L', 2)");
@@ -84,12 +86,12 @@ impl LoopDisk {
         run("perl", &["-e", &script, self.at.to_str().expect("UTF-8")]).expect("ioctl");
     }
 
-    /// The kernel stops writing to it, as after an error that it has met.
+    /// Makes the kernel stop writing to the disk, as it does after an error.
     pub fn turn_read_only(&self) {
         let _ = run("mount", &["-o", "remount,abort", self.at.to_str().expect("UTF-8")]);
     }
 
-    /// Writes a file with what is left, to the last byte, as a program of root does.
+    /// Fills the disk to the last byte, including the space reserved for root.
     pub fn fill(&self) {
         let mut file = std::fs::File::create(self.at.join("others")).expect("a file");
         let chunk = vec![1; 1 << 20];
@@ -97,18 +99,18 @@ impl LoopDisk {
         let _ = file.sync_all();
     }
 
-    /// Free bytes, with those that only root may use.
+    /// Free bytes, including those reserved for root.
     pub fn free(&self) -> u64 {
         let stat = rustix::fs::statvfs(&self.at).expect("statvfs");
         stat.f_bfree * stat.f_frsize
     }
 
-    /// The folder that it is, or would be, mounted at.
+    /// The mount point, whether or not the disk is mounted.
     pub fn at(&self) -> &Path {
         &self.at
     }
 
-    /// What is in that folder.
+    /// The sorted names in the mount point.
     pub fn names(&self) -> Vec<String> {
         let entries = std::fs::read_dir(&self.at).expect("the folder");
         let mut names: Vec<String> =

@@ -1,4 +1,4 @@
-//! Multicast DNS without a cache, to see who answers just now.
+//! Uncached multicast DNS queries, to see who answers right now.
 
 use simple_dns::rdata::RData;
 use simple_dns::{Name, Packet, Question, CLASS, TYPE};
@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Responders answer within 120 ms.
 const ANSWERS: Duration = Duration::from_millis(500);
 
-/// The IPv4 addresses with which the network of this thread's `eth0` answers one query for a name.
+/// Sends one query for `name` on this thread's `eth0`, and returns the IPv4 addresses in the answers.
 pub fn ask(name: &str, over_ipv6: bool) -> Vec<String> {
     let socket = UdpSocket::bind(if over_ipv6 { "[::]:0" } else { "0.0.0.0:0" }).expect("a socket");
     let group: SocketAddr = if over_ipv6 {

@@ -1,4 +1,4 @@
-//! What the black-box tests share.
+//! Helpers for the black-box tests.
 
 #![allow(dead_code)]
 
@@ -43,7 +43,7 @@ pub use waiting::wait_for;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Sends a signal to a process: `TERM`, `STOP`.
+/// Sends a signal, named like `TERM` or `STOP`, to a process.
 pub fn signal(pid: u32, name: &str) {
     use rustix::process::{kill_process, Pid, Signal};
     let signal = match name {
@@ -59,15 +59,15 @@ pub fn signal(pid: u32, name: &str) {
     kill_process(pid, signal).expect("signalled");
 }
 
-/// For tests that keep all cores busy, and for those that measure how long something takes: one of them runs at a time,
-/// beside all that only wait.
+/// A lock for tests that keep all cores busy or that measure time. They run one at a time, alongside the
+/// tests that mostly wait.
 pub fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    // One that failed has no claim to it.
+    // A failed test poisons the lock, which must not fail the others.
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether a program that this test needs is installed; says so where it is not.
+/// Whether a program that this test needs is installed. Records the test as skipped if not.
 pub fn has(program: &str) -> bool {
     let found = std::env::var_os("PATH")
         .is_some_and(|path| std::env::split_paths(&path).any(|folder| folder.join(program).is_file()));
@@ -77,15 +77,15 @@ pub fn has(program: &str) -> bool {
     found
 }
 
-/// Writes an executable script. Another process writes it: a descriptor of ours could live on in another test's fork, and
-/// running the script would then fail with "Text file busy".
+/// Writes an executable script. Another process writes it: a descriptor of ours could live on in another
+/// test's fork, and running the script would then fail with "Text file busy".
 pub fn write_script(path: &Path, text: &str) {
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", r#"printf %s "$0" > "$1" && chmod 755 "$1""#, text]).arg(path);
     assert!(shell.status().expect("a shell").success(), "cannot write {}", path.display());
 }
 
-/// Copies a folder with all that is in it, but for the socket that a killed peer leaves.
+/// Copies a folder recursively, except for the socket that a killed peer leaves behind.
 pub fn copy_tree(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("folder");
     for entry in std::fs::read_dir(from).expect("folder") {

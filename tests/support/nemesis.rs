@@ -1,15 +1,15 @@
-//! Peers, and what is done to them: kill -9, SIGSTOP, a network that is cut, a disk that is full, clean stops.
+//! Fault injection for a cluster of peers: SIGKILL, SIGSTOP, network partitions, full disks and clean stops.
 //!
-//! As root each peer is a board of its own, in a network namespace behind a switch (`boards.rs`), with a small disk of
-//! its own (`disk.rs`); else they are processes on loopback, and networks and disks are left alone. Clients reach each
-//! peer on its own board, over loopback, which no cut touches: what is cut is the way between peers.
+//! As root, each peer runs on its own board, in a network namespace behind a switch (`boards.rs`), with its
+//! own small disk (`disk.rs`). Otherwise the peers are processes on loopback, and there are no network or
+//! disk faults. Clients reach each peer over its board's loopback, so a partition only affects traffic
+//! between peers.
 //!
-//! The faults of a run are a deck of cards that is shuffled by the seed, so that every run has as many of each as it
-//! says. After each fault everything is made good again, and every peer must answer a strong read within
-//! [`RECOVERY`]; where a majority was left, writes must have gone on before that.
+//! The faults of a run are a fixed list shuffled by the seed, so every run has the intended number of each.
+//! Each fault is undone before the next, and every peer must then answer a strong read within [`RECOVERY`].
+//! If the fault left a majority, writes must have continued before it was undone.
 //!
-//! kill -9 takes the process, not the page cache: what was written and not flushed survives it. What does not
-//! survive a power cut is another test's subject.
+//! SIGKILL does not clear the page cache, so unflushed writes survive it. The crash images cover power cuts.
 
 use super::boards::{self, Boards};
 use super::cluster::{is_root, Peer, SECRET};
@@ -24,13 +24,13 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long a cluster with a majority, and then each peer of a whole one, may need to work again, on a machine
-/// that compiles beside it.
+/// How long a majority may take to accept writes again, and each peer to recover after a fault. It allows for
+/// a machine that is compiling at the same time.
 pub const RECOVERY: Duration = Duration::from_secs(45);
 /// Size of each peer's disk, MiB.
 const DISK: u32 = 96;
-/// Consensus is told to be quick, so that there are many elections, and to give up soon, so that a request ends before
-/// its client does. Its log is short, so that peers who were away get snapshots.
+/// Raft settings. Short timeouts cause many elections, and make a request fail before its client gives up. A
+/// short log makes returning peers need snapshots.
 const CONSENSUS: [(&str, &str); 6] = [
     ("heartbeat_timeout", "\"100ms\""),
     ("election_timeout", "\"500ms\""),
@@ -41,14 +41,14 @@ const CONSENSUS: [(&str, &str); 6] = [
 ];
 /// Log entries kept for peers that were away.
 const TRAILING: u32 = 50;
-/// Longest that the driver of one peer may need to say who leads.
+/// Time limit for a peer to report who the leader is.
 const ASK: Duration = Duration::from_secs(2);
-/// Clients that read at a peer that was just woken.
+/// Number of clients that read from a peer when it is resumed.
 const READERS: u32 = 6;
-/// The first number of clients that are no ordinary ones.
+/// The first client number for extra clients, such as those readers.
 const EXTRA: u32 = 900;
 
-/// To whom something is done.
+/// The peers that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultTarget {
     Anyone,
@@ -61,40 +61,41 @@ pub enum FaultTarget {
 /// How the network is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// The leader by itself.
+    /// The leader is isolated.
     Leader,
-    /// A minority by itself, or with the leader.
+    /// A minority is isolated, with or without the leader.
     Minority,
-    /// Nobody hears the leader, and it hears everybody.
+    /// The leader's outgoing packets are dropped.
     LeaderUnheard,
-    /// The leader hears nobody, and everybody hears it.
+    /// The leader's incoming packets are dropped.
     LeaderDeaf,
-    /// One peer does not hear one other.
+    /// Packets from one peer to one other are dropped.
     OneWire,
-    /// Each hears only its neighbours.
+    /// Each peer can reach only its neighbours.
     Chain,
 }
 
-/// What is done.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// kill -9, and a start after a while.
+    /// SIGKILL, then a restart after a delay.
     Kill(FaultTarget),
-    /// kill -9, and again while it starts.
+    /// SIGKILL, and again during the restart.
     KillTwice,
     /// SIGSTOP for longer than an election takes.
     Pause(FaultTarget),
-    /// The leader sleeps, another one takes over and is written to, and the old one is read the moment it wakes.
+    /// The leader is paused while another peer takes over and accepts writes. It gets reads as soon as it
+    /// resumes.
     StaleRead,
     Partition(Cut),
     /// No byte is free on a peer's disk.
     FullDisk,
-    /// SIGTERM, by which a leader hands over.
+    /// SIGTERM, on which a leader hands over leadership.
     Stop(FaultTarget),
 }
 
 impl Fault {
-    /// Kills in it.
+    /// The number of kills that this fault involves.
     fn kills(self, peers: usize) -> usize {
         match self {
             Fault::Kill(FaultTarget::All) => peers,
@@ -106,7 +107,7 @@ impl Fault {
     }
 }
 
-/// What is done once in every round.
+/// The faults of one round.
 const ROUND: [Fault; 16] = [
     Fault::Kill(FaultTarget::Leader),
     Fault::Kill(FaultTarget::Leader),
@@ -122,7 +123,7 @@ const ROUND: [Fault; 16] = [
     Fault::Partition(Cut::LeaderUnheard),
     Fault::FullDisk,
     Fault::Stop(FaultTarget::Leader),
-    // Two that differ from round to round.
+    // The last two are replaced from `IN_TURN`, so they differ from round to round.
     Fault::Partition(Cut::OneWire),
     Fault::Stop(FaultTarget::Anyone),
 ];
@@ -132,7 +133,7 @@ const IN_TURN: [[Fault; 2]; 3] = [
     [Fault::Partition(Cut::Chain), Fault::FullDisk],
 ];
 
-/// What is done instead where few kills are wanted.
+/// The round to use when only a few kills are requested.
 const SHORT_ROUND: [Fault; 4] = [
     Fault::Kill(FaultTarget::Leader),
     Fault::Kill(FaultTarget::All),
@@ -140,7 +141,7 @@ const SHORT_ROUND: [Fault; 4] = [
     Fault::Partition(Cut::Leader),
 ];
 
-/// A shuffled deck with at least this many kills.
+/// A shuffled list of faults with at least this many kills.
 pub fn deck(dice: &mut Dice, arena: &NemesisCluster, kills: usize) -> Vec<Fault> {
     let (mut deck, mut planned, mut rounds) = (Vec::new(), 0, 0);
     let kills_in = |round: &[Fault]| round.iter().map(|f| f.kills(arena.peers.len())).sum::<usize>();
@@ -158,16 +159,16 @@ pub fn deck(dice: &mut Dice, arena: &NemesisCluster, kills: usize) -> Vec<Fault>
     deck
 }
 
-/// What was done, and how long it was felt.
+/// Statistics on the injected faults and their effects.
 #[derive(Default)]
 pub struct InjectedFault {
     pub kills: usize,
-    /// Kills that cut a request under way.
+    /// Kills that interrupted a request.
     pub hits: usize,
     pub pauses: usize,
     pub partitions: usize,
     pub full: usize,
-    /// Peers that ended by themselves on a full disk, as they may.
+    /// Peers that exited on a full disk, which is allowed.
     pub ended: usize,
     pub stops: usize,
     pub leaders: BTreeSet<(u64, String)>,
@@ -175,13 +176,14 @@ pub struct InjectedFault {
     pub felt: Vec<(Duration, Fault)>,
     /// From the end of a fault until every peer answered a strong read.
     pub recovered: Vec<(Duration, Fault)>,
-    /// Strong reads at a leader that had just been woken.
+    /// Strong reads answered by a former leader that had just been resumed.
     pub woken: usize,
-    /// What no log may say.
+    /// Log lines that report a panic or a bug.
     pub complaints: Vec<String>,
 }
 
-/// The peers of one run. They end before their disks do, and these before the boards.
+/// The peers of one run. The field order matters: peers are dropped before their disks, and disks before the
+/// boards.
 pub struct NemesisCluster {
     pub peers: Vec<Peer>,
     programs: Vec<PathBuf>,
@@ -199,7 +201,7 @@ impl NemesisCluster {
         self.boards.is_some()
     }
 
-    /// A cluster of so many peers.
+    /// Starts a cluster of `count` peers.
     pub fn new(count: usize) -> NemesisCluster {
         let boards = if is_root() { Boards::new(count) } else { None };
         let folder = boards.is_none().then(|| tempfile::tempdir().expect("a folder"));
@@ -231,7 +233,7 @@ impl NemesisCluster {
                     let at = format!("/ip4/{}/tcp/9096", boards::address(n));
                     config["cluster"]["listen_multiaddress"] = at.into();
                 }
-                // What a full disk or a lost moment left behind is tried again soon.
+                // Retry soon after a pin has failed on a full disk or during a brief outage.
                 config["cluster"]["pin_recover_interval"] = "3s".into();
                 config["cluster"]["state_sync_interval"] = "3s".into();
                 let raft = &mut config["consensus"]["raft"];
@@ -242,7 +244,7 @@ impl NemesisCluster {
             });
             let inside = arena.boards.as_ref().map(|b| format!("ip netns exec {} ", b.namespace(n)));
             let script = format!(
-                // Without a line for each request: it would drown the rest.
+                // Turn off the request log, which would drown out everything else.
                 "#!/bin/sh\nexec {}{} -l info,restapilog:error \"$@\"\n",
                 inside.unwrap_or_default(),
                 executable().display()
@@ -277,7 +279,7 @@ impl NemesisCluster {
         answer.text().lines().map(|l| serde_json::from_str(l).expect("JSON")).collect()
     }
 
-    /// What a peer knows of the leader; `None` when it does not answer.
+    /// A peer's view of the consensus, or `None` if it does not answer.
     pub fn health(&self, peer: usize) -> Option<Value> {
         let answer = self.endpoints[peer].ask("GET", "/health/consensus", ASK).ok()?;
         serde_json::from_slice(&answer.body).ok()
@@ -323,7 +325,7 @@ impl NemesisCluster {
         self.peers.len() - victims.len() > self.peers.len() / 2
     }
 
-    /// Waits for a write that was asked for after `since`, and notes how long that took.
+    /// Waits for the acknowledgement of a write sent after `since`, and records the delay.
     fn feel(&mut self, load: &Load, since: Instant, fault: Fault) {
         let took = wait_for(&format!("a write during {fault:?}"), RECOVERY, || {
             load.next_write(since).ok_or_else(|| self.report())
@@ -331,7 +333,7 @@ impl NemesisCluster {
         self.done.felt.push((took, fault));
     }
 
-    /// What the peers say, for a failure.
+    /// Each peer's status and last log lines, for a failure message.
     fn report(&self) -> String {
         let all = self.all();
         let of = |p: usize| {
@@ -343,7 +345,7 @@ impl NemesisCluster {
         all.into_iter().map(of).collect()
     }
 
-    /// Notes what must not be in the log of a life that is over, or of the present one.
+    /// Collects panics and bug reports from the log of a peer's current or last process.
     pub fn read_log(&mut self, peer: usize) {
         let log = self.peers[peer].log();
         let bad = ["panicked at", "this is a bug", "hit a bug"];
@@ -362,12 +364,12 @@ impl NemesisCluster {
             self.peers[*v].kill();
             self.done.kills += 1;
         }
-        // A moment for the clients to notice: not needed for anything but the count.
+        // Give the clients a moment to notice. This only affects the count of hits.
         std::thread::sleep(Duration::from_millis(20));
         self.done.hits += (load.tally.cut.load(Ordering::Relaxed) - before).min(victims.len());
     }
 
-    /// Waits until every peer works: a strong read at each is answered.
+    /// Waits until every peer answers a strong read.
     pub fn recover(&mut self, since: Instant, fault: Fault) {
         for (n, listener) in self.endpoints.clone().iter().enumerate() {
             wait_for(&format!("a strong read at p{} after {fault:?}", n + 1), RECOVERY, || {
@@ -384,7 +386,7 @@ impl NemesisCluster {
         self.leader(&all);
     }
 
-    /// Does it, undoes it, and waits until everything works.
+    /// Injects a fault, undoes it, and waits until all peers work again.
     pub fn suffer(&mut self, fault: Fault, load: &Load, dice: &mut Dice) {
         let began = Instant::now();
         match fault {
@@ -414,7 +416,7 @@ impl NemesisCluster {
                 if self.leaves_majority(&victims) {
                     self.feel(load, now, fault);
                 }
-                // Beyond the longest election timeout, which is twice the shortest.
+                // Pause for longer than the longest election timeout, which is twice the shortest.
                 std::thread::sleep(dice.millis(1_200, 2_000).saturating_sub(now.elapsed()));
                 victims.iter().for_each(|v| self.peers[*v].signal("CONT"));
             }
@@ -458,7 +460,7 @@ impl NemesisCluster {
         let read = |reader: u32| load.perform(EXTRA + 1 + reader, asleep, &register, PlannedCall::Read);
         let peer = &self.peers[asleep];
         let woken = std::thread::scope(|scope| {
-            // Some have asked before it wakes, and some ask as it does.
+            // Half of the readers send their request before the peer resumes, and half as it does.
             let mut readers: Vec<_> = (0..READERS).map(|r| scope.spawn(move || read(r))).collect();
             std::thread::sleep(Duration::from_millis(50));
             peer.signal("CONT");
@@ -479,7 +481,7 @@ impl NemesisCluster {
         let silent: Vec<(usize, usize)> = match cut {
             Cut::Leader => both(&[leader], &others),
             Cut::Minority => {
-                // With the leader in it, or without.
+                // The leader is in the minority half of the time.
                 let mut order = others.clone();
                 order.insert(if dice.one_in(2) { 0 } else { order.len() }, leader);
                 let (few, most) = order.split_at((self.peers.len() - 1) / 2);
@@ -517,7 +519,7 @@ impl NemesisCluster {
         self.feel(load, Instant::now(), Fault::FullDisk);
         std::thread::sleep(dice.millis(500, 1_500));
         self.disks[victim].make_room();
-        // It goes on by itself, or has ended or is about to, with the reason.
+        // The peer either recovers by itself or exits with the reason.
         let listener = self.endpoints[victim].clone();
         let running = wait_for("a peer after its full disk", RECOVERY, || {
             let works = listener.ask("GET", "/id?consistency=strong", ASK);

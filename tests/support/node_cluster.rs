@@ -1,14 +1,14 @@
-//! Peers with their IPFS nodes, embedded or Kubo, behind one face: the same test runs over both.
+//! Peers with embedded or Kubo nodes behind one interface, so that the same test runs on both.
 
 use super::cluster::{ok, Cluster, Peer, PATIENCE};
 use super::kubo::KuboDaemon;
 use super::wait_for;
 use serde_json::{json, Value};
 
-/// An interval that never ends during a test.
+/// An interval that never elapses during a test.
 pub const NEVER: &str = "24h";
 
-/// Which IPFS nodes.
+/// The kind of IPFS node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Node {
     Embedded,
@@ -17,14 +17,15 @@ pub enum Node {
 
 /// Peers with a node each.
 pub struct NodeCluster {
-    // First, so that the peers stop before their daemons.
+    // Declared first, so that the peers are dropped before their daemons.
     pub cluster: Cluster,
-    /// None with embedded nodes.
+    /// Empty with embedded nodes.
     pub kubos: Vec<KuboDaemon>,
 }
 
 impl NodeCluster {
-    /// `n` of them, comparing with IPFS only when they are asked to or have a reason to; `None` where there is no Kubo.
+    /// Starts `n` peers that do not compare their pins with IPFS periodically, but only on request or when
+    /// they have a reason to. Returns `None` if Kubo is needed and missing.
     pub fn of(n: usize, node: Node, change: impl Fn(usize, &mut Value)) -> Option<NodeCluster> {
         let kubos = match node {
             Node::Embedded => Vec::new(),
@@ -52,7 +53,7 @@ impl NodeCluster {
         &self.cluster.peers[n]
     }
 
-    /// Stores content in one node, pinned by nobody; its CID.
+    /// Stores content in one node without pinning it, and returns its CID.
     pub fn put(&self, n: usize, content: &[u8]) -> String {
         match self.kubos.get(n) {
             Some(kubo) => kubo.add(content, &["--pin=false"]),
@@ -78,7 +79,7 @@ impl NodeCluster {
         }
     }
 
-    /// Whether a node has a CID pinned, in its own words.
+    /// Whether the node itself reports the CID as pinned.
     pub fn holds(&self, n: usize, cid: &str) -> bool {
         match self.kubos.get(n) {
             Some(kubo) => kubo.has_pinned(cid, "recursive"),
@@ -112,7 +113,7 @@ pub fn error_of(item: &Value, peer: &Peer) -> String {
     item["peer_map"][peer.id()]["error"].as_str().unwrap_or_default().to_string()
 }
 
-/// The status of a CID in the plain list of a peer, which asks IPFS nothing.
+/// The status of a CID in a peer's local pin list, which does not query IPFS.
 pub fn listed(peer: &Peer, cid: &str) -> String {
     let all = peer.lines("/pins?local=true");
     all.iter().find(|item| item["cid"] == cid).map_or_else(|| "none".into(), |item| status_of(item, peer))

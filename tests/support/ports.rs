@@ -1,4 +1,4 @@
-//! Ports for the peers of a test, which no other test on this machine is given meanwhile.
+//! Reserves ports for a test's peers, so that no other test on this machine gets them.
 
 use std::cell::RefCell;
 use std::net::TcpListener;
@@ -7,14 +7,14 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Where they begin: all are below the range that the system gives to outgoing connections, one of which may take a port
-/// while the peer that has it restarts.
+/// The first port. All ports are below the ephemeral range, where an outgoing connection could take one while
+/// its peer restarts.
 const FIRST: u16 = 12_000;
-/// Ports are reserved by the group, which a cluster of three fits into.
+/// Ports are reserved in groups of this size, which is enough for a cluster of three.
 const GROUP: u16 = 20;
 const GROUPS: u16 = 1000;
 
-/// What the thread of a test has reserved; the end of the thread releases it.
+/// The ports that a test's thread has reserved. They are released when the thread ends.
 #[derive(Default)]
 struct Reserved {
     left: Range<u16>,
@@ -24,8 +24,8 @@ struct Reserved {
 thread_local!(static RESERVED: RefCell<Reserved> = RefCell::default());
 
 impl Reserved {
-    /// A group of ports belongs to whoever has the socket of its name. Such names are taken in one step, are as many as
-    /// there are networks on this machine, as ports are, and vanish with the process however it ends.
+    /// Reserves a group by binding an abstract Unix socket named after it. Such names are bound atomically,
+    /// are per network namespace as ports are, and are released however the process ends.
     fn another_group(&mut self) {
         static NEXT: AtomicU16 = AtomicU16::new(0);
         let start = (std::process::id() % u32::from(GROUPS)) as u16;
@@ -43,7 +43,7 @@ impl Reserved {
     }
 }
 
-/// A port that nobody listens on, reserved until the calling thread ends: call it in the test's own.
+/// A free port, reserved until the calling thread ends. Call this on the test's own thread.
 pub fn free_port() -> u16 {
     RESERVED.with_borrow_mut(|reserved| loop {
         match reserved.left.next() {

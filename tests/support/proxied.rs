@@ -1,4 +1,4 @@
-//! Clusters whose IPFS proxies are asked, by HTTP and by the real `ipfs` command.
+//! Clusters for testing the IPFS proxy, over HTTP and with the real `ipfs` command.
 
 use super::cluster::{Cluster, Peer};
 use super::kubo::{executable, KuboDaemon};
@@ -6,20 +6,20 @@ use serde_json::{json, Value};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
-/// Peers, each with a Kubo of its own behind it and behind its proxy.
+/// Peers that each have their own Kubo, for both the connector and the proxy.
 pub struct Proxied {
-    // First, so that the peers stop before their daemons.
+    // Declared first, so that the peers are dropped before their daemons.
     pub cluster: Cluster,
     pub kubos: Vec<KuboDaemon>,
 }
 
 impl Proxied {
-    /// `n` of them; `None` where there is no Kubo.
+    /// Starts `n` peers. Returns `None` if there is no Kubo.
     pub fn of(n: usize) -> Option<Proxied> {
         Proxied::with(n, |_, _| {})
     }
 
-    /// The same with changes to each service.json.
+    /// Like [`Proxied::of`], with changes to each service.json.
     pub fn with(n: usize, change: impl Fn(usize, &mut Value)) -> Option<Proxied> {
         let kubos = (0..n).map(|_| KuboDaemon::start(None)).collect::<Option<Vec<_>>>()?;
         let cluster = Cluster::with(n, |i, config| {
@@ -58,12 +58,12 @@ pub fn ipfs(peer: &Peer, args: &[&str]) -> Command {
     command
 }
 
-/// Its standard output, when it must succeed.
+/// The stdout of an `ipfs` command that must succeed.
 pub fn ipfs_ok(peer: &Peer, args: &[&str]) -> String {
     finished(args, ipfs(peer, args).output().expect("the ipfs executable starts"))
 }
 
-/// The same with something on its standard input.
+/// Like [`ipfs_ok`], with `input` on stdin.
 pub fn ipfs_fed(peer: &Peer, args: &[&str], input: &[u8]) -> String {
     let mut command = ipfs(peer, args);
     let mut child = command
@@ -76,7 +76,7 @@ pub fn ipfs_fed(peer: &Peer, args: &[&str], input: &[u8]) -> String {
     finished(args, child.wait_with_output().expect("output"))
 }
 
-/// Its words, when it must fail.
+/// The stderr of an `ipfs` command that must fail.
 pub fn ipfs_fails(peer: &Peer, args: &[&str]) -> String {
     let output = ipfs(peer, args).output().expect("the ipfs executable starts");
     assert!(!output.status.success(), "ipfs {args:?} succeeded: {}", String::from_utf8_lossy(&output.stdout));

@@ -1,4 +1,5 @@
-//! A public network on loopback: boards whose every outside address is replaced, and strangers who watch them.
+//! A simulated public network on loopback: boards whose external addresses are all replaced by local ones,
+//! and outside nodes that observe them.
 
 use super::cluster::{free_port, Cluster, Peer, PATIENCE};
 use super::wait_for;
@@ -42,7 +43,7 @@ pub fn boards(n: usize, keys: &Value) -> Cluster {
 }
 
 impl Peer {
-    /// Switches it, and gives its public address.
+    /// Makes the board public, and returns its public address.
     pub fn go_public(&self, flag: &str) -> String {
         self.does(&["public", flag]);
         wait_for("a public address", PATIENCE, || {
@@ -56,13 +57,13 @@ impl Peer {
         wait_for(words, 2 * PATIENCE, || {
             let output = self.ctl(args);
             let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-            // Each attempt is a process.
+            // Poll slowly, because each attempt starts a process.
             std::thread::sleep(std::time::Duration::from_millis(if text.contains(words) { 0 } else { 200 }));
             text.contains(words).then_some(()).ok_or(text)
         });
     }
 
-    /// Adds a file; its CID.
+    /// Adds a file and returns its CID.
     pub fn add_bytes(&self, name: &str, content: impl AsRef<[u8]>, flags: &[&str]) -> String {
         let file = self.folder.with_file_name(name);
         std::fs::write(&file, content).expect("written");
@@ -77,7 +78,7 @@ struct BitswapLog {
     answers: HashMap<Cid, bool>,
 }
 
-/// A node that has no blocks, and notes all that it is told over Bitswap.
+/// An outside node that has no blocks and records the Bitswap messages that it receives.
 pub struct Stranger {
     pub host: Host,
     heard: Arc<Mutex<BitswapLog>>,
@@ -85,7 +86,7 @@ pub struct Stranger {
 }
 
 impl Stranger {
-    /// One that `lies` claims to have every block, and sends other bytes.
+    /// If `lies` is set, the node claims to have every block and sends wrong bytes.
     pub fn new(lies: bool) -> Stranger {
         let config = HostConfig {
             keypair: libp2p::identity::Keypair::generate_ed25519(),
@@ -152,7 +153,7 @@ async fn send(host: &Host, peer: PeerId, message: Bytes) -> pinfold_base::Result
     let mut stream = host.open(peer, PROTOCOL, PATIENCE).await?;
     stream.write_all(&message).await?;
     stream.close().await?;
-    // Dropping it before the other side has read it would reset it.
+    // Wait for the other side to close. Dropping the stream before it has been read would reset it.
     Ok(futures::io::copy(stream, &mut futures::io::sink()).await.map(drop)?)
 }
 
@@ -182,7 +183,7 @@ async fn listen(
     Ok(())
 }
 
-/// A web server that notes the paths that it is asked for.
+/// A web server that records the requested paths.
 pub struct WebServer {
     pub url: String,
     asked: Arc<Mutex<Vec<String>>>,
@@ -190,14 +191,14 @@ pub struct WebServer {
 }
 
 impl WebServer {
-    /// Where `answer` gives nothing, it hangs.
+    /// A request for which `answer` returns `None` hangs.
     pub fn new(answer: impl Fn(&str) -> Option<Vec<u8>> + Send + 'static) -> WebServer {
         WebServer::replying(move |request| {
             Some(tiny_http::Response::from_data(answer(request.url())?).boxed())
         })
     }
 
-    /// The same, with any status and headers.
+    /// Like [`WebServer::new`], with any status and headers.
     pub fn replying(
         mut answer: impl FnMut(&tiny_http::Request) -> Option<tiny_http::ResponseBox> + Send + 'static,
     ) -> WebServer {

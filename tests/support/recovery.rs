@@ -1,4 +1,5 @@
-//! Losing boards, continuing without them and bringing them back; and what their stores hold meanwhile.
+//! Helpers for losing boards, continuing without them and bringing them back, and for inspecting their
+//! stores.
 
 use super::cluster::{Cluster, Peer, PATIENCE};
 use super::dice::Dice;
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 
 pub const PHOTO_BYTES: usize = 250_000;
 
-/// Boards on machines of their own that notice a lost majority within seconds.
+/// Configures a board to count as a separate machine, and to notice a lost majority within seconds.
 pub fn board_config(board: usize, config: &mut Value) {
     quick_elections(config);
     config["consensus"]["raft"]["wait_for_leader_timeout"] = "3s".into();
@@ -19,7 +20,7 @@ pub fn board_config(board: usize, config: &mut Value) {
     config["cluster"]["disable_repinning"] = false.into();
 }
 
-/// Bytes whose blocks differ from each other, and for each seed.
+/// Test data in which every block is different, within one seed and between seeds.
 pub fn noise(seed: u64, size: usize) -> Vec<u8> {
     let mut dice = Dice::of(seed);
     let mut bytes = vec![0; size];
@@ -27,14 +28,14 @@ pub fn noise(seed: u64, size: usize) -> Vec<u8> {
     bytes
 }
 
-/// What a store knows a block by.
+/// The multihash under which a store keeps a block.
 pub fn hash_of(cid: &str) -> Vec<u8> {
     cid.parse::<cid::Cid>().expect(cid).hash().to_bytes()
 }
 
 impl Cluster {
-    /// Writes a local folder of photos of one block each, and returns its path. They are nested so that a board fetches them one
-    /// after the other, and one that runs out of room has some.
+    /// Writes a local folder of photos of one block each, and returns its path. They are nested so that a
+    /// board fetches them one after the other, and one that runs out of room has some.
     pub fn photos(&self, name: &str, seeds: std::ops::Range<u64>) -> String {
         let mut folder = self.path(name);
         for seed in seeds {
@@ -60,7 +61,7 @@ impl Peer {
         self.stored().contains(&hash_of(cid))
     }
 
-    /// The path and CID of every file below a folder, by its own state.
+    /// The path and CID of every file below a folder, from this peer's local state.
     pub fn files_below(&self, folder: &str) -> Vec<(String, String)> {
         let listing = self.json("GET", &format!("/files/{folder}"));
         let files = |entry: &Value| {
@@ -73,7 +74,7 @@ impl Peer {
         listing["entries"].as_array().expect("entries").iter().flat_map(files).collect()
     }
 
-    /// Sends an order of the page, and waits for the restart that follows.
+    /// Requests a recovery action as the web page does, and waits for the restart that follows.
     fn restart_to(&self, action: &str, board: &str) {
         let starts = || self.log().matches(" is ready: ").count();
         let (before, path) = (starts(), format!("/peers/{}/{action}", self.id()));
@@ -82,7 +83,7 @@ impl Peer {
         becomes(before + 1, starts);
     }
 
-    /// *Continue without it*.
+    /// Performs the web page's *Continue without it* action.
     pub fn continue_alone(&self) {
         let missing = wait_for("the offer to continue", PATIENCE, || {
             let status = self.json("GET", "/recovery");

@@ -1,14 +1,14 @@
-//! Disks that are as slow as a test wants, by libraries that a process loads before libc.
+//! Simulates slow disks with `LD_PRELOAD` libraries.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Where the additional time of a flush is in the file that the library maps.
+/// Offset of the extra flush delay in the file that the library maps.
 const MORE: u64 = 5 * 8;
 
-/// Compiles a library into a folder. `None`, having said so, without a C compiler.
+/// Compiles a library into a folder. Returns `None` and skips the test without a C compiler.
 fn library(at: &Path, source: &str) -> Option<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
     let library = at.join(source.file_name()?).with_extension("so");
@@ -55,7 +55,8 @@ pub struct SlowDisk {
 }
 
 impl SlowDisk {
-    /// As quick as the real one until it is told otherwise. `None`, having said so, without a C compiler.
+    /// A disk with no extra delay until [`SlowDisk::takes`] sets one. Returns `None` and skips the test
+    /// without a C compiler.
     pub fn new(at: &Path, name: &str) -> Option<SlowDisk> {
         let library = library(at, "benches/slow_flush.c")?;
         Some(SlowDisk { library, numbers: at.join(format!("{name}.flushes")) })
@@ -76,7 +77,7 @@ impl SlowDisk {
         u64::from_ne_bytes(count)
     }
 
-    /// From now on each flush takes so much longer. Written in place: the process has the file mapped.
+    /// Adds `more` to every later flush. Writes in place, because the process has the file mapped.
     pub fn takes(&self, more: Duration) {
         let file = std::fs::File::options().create(true).truncate(false).write(true).open(&self.numbers);
         let micros = more.as_micros() as u64;

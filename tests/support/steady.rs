@@ -1,4 +1,5 @@
-//! Test peers ride out a stall of a few seconds: it costs no election, and no ping lapses. Tests of failover opt out.
+//! Timers that let test peers ride out a stall of a few seconds without an election or an expired ping.
+//! Failover tests opt out.
 
 use serde_json::Value;
 
@@ -12,7 +13,8 @@ pub(super) fn steady_timers(config: &mut Value) {
     config["consensus"]["raft"]["election_timeout"] = "5s".into();
 }
 
-/// A peer that is silent for two seconds counts as gone, so a stall of one second can take it out of every allocation.
+/// A peer that is silent for two seconds counts as gone, so a stall of one second can take it out of every
+/// allocation.
 pub fn quick_pings(config: &mut Value) {
     config["cluster"]["monitor_ping_interval"] = "1s".into();
 }
@@ -22,7 +24,7 @@ pub fn quick_elections(config: &mut Value) {
     config["consensus"]["raft"]["election_timeout"] = "1s".into();
 }
 
-/// Both.
+/// Applies both [`quick_pings`] and [`quick_elections`].
 pub fn quick_failover(config: &mut Value) {
     quick_pings(config);
     quick_elections(config);

@@ -16,7 +16,7 @@ thread_local! {
 /// What [`end_poll`] unwinds with.
 struct Unavailable(String);
 
-/// Waits until `condition` gives something, at most `limit`; otherwise the test has missed a deadline.
+/// Polls `condition` until it returns `Ok`. After `limit`, fails the test with a missed deadline.
 #[track_caller]
 pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
@@ -26,7 +26,8 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> R
             Err(last) if began.elapsed() >= limit => {
                 deadline::missed(format!("{what}: not within {limit:?}; last: {last}"))
             }
-            // Many conditions start a process, and long waits would take the cores from what they wait for.
+            // Back off, because many conditions start a process, and polling them would starve the work that
+            // they wait for.
             Err(_) => std::thread::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)),
         }
     }
@@ -42,8 +43,8 @@ fn poll<T>(condition: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     })
 }
 
-/// For helpers that have got a 503, as peers answer during an election. Inside [`wait_for`] the condition ends as not
-/// met yet; elsewhere this returns, and the caller fails the test.
+/// Called by helpers that get a 503, which peers return during an election. Inside [`wait_for`], this ends
+/// the current poll as not yet met. Elsewhere it returns, and the caller fails the test.
 pub(super) fn end_poll(answer: String) {
     if POLLING.get() {
         resume_unwind(Box::new(Unavailable(answer)));

@@ -1,5 +1,5 @@
-//! A card without an emulator: `pinfold-card`, its scripts and its peer in namespaces, with loop devices as USB disks.
-//! Scripts in this folder stand in for systemd, udev and `lsblk`. Needs root.
+//! A card without an emulator: `pinfold-card`, its scripts and its peer in namespaces, with loop devices as
+//! USB disks. Scripts in this folder stand in for systemd, udev and `lsblk`. Needs root.
 
 use super::boards::{address, Boards, Running};
 use super::browser::Browser;
@@ -44,7 +44,7 @@ impl UsbDisk {
         disk
     }
 
-    /// With ext4, and what a script puts there.
+    /// An ext4 disk whose content is created by `script`.
     pub fn with(script: &str) -> UsbDisk {
         let disk = UsbDisk::blank();
         disk.sh("mkfs.ext4 -q -L HOLIDAY $DISK");
@@ -52,7 +52,7 @@ impl UsbDisk {
         disk
     }
 
-    /// Runs a script in its top folder, as on somebody's computer.
+    /// Mounts the disk and runs a script in its root folder, as a user would on another computer.
     pub fn change(&self, script: &str) -> String {
         self.sh(&format!("mount $DISK top; cd top; {script}; cd ..; umount top"))
     }
@@ -81,7 +81,7 @@ impl Drop for UsbDisk {
 }
 
 impl Card {
-    /// A new one that is switched off; `None`, having said why, where that is not possible.
+    /// A new card that is switched off. Returns `None` and skips the test if a prerequisite is missing.
     pub fn switched_off() -> Option<Card> {
         let boards = Boards::new(1).filter(|_| ["sfdisk", "curl", "setpriv"].into_iter().all(has))?;
         LoopDisk::new(&boards.root.path().join("trial.img"), &boards.root.path().join("trial"), 4)?;
@@ -96,14 +96,14 @@ impl Card {
         Some(card)
     }
 
-    /// One that has started a cluster.
+    /// A card that has started a cluster.
     pub fn set_up() -> Option<Card> {
         let card = Card::new()?;
         assert_eq!(card.submit("/start", &json!({ "name": USER, "password": PASSWORD }))["set_up"], true);
         Some(card)
     }
 
-    /// A file of the card, without what the card has mounted.
+    /// The path of a file on the card as seen from outside, without the card's mounts.
     pub fn file(&self, path: &str) -> PathBuf {
         self.boards.root.path().join("card").join(path)
     }
@@ -135,7 +135,7 @@ impl Card {
         output(shell.env("IPFS_CLUSTER_PATH", "/var/lib/pinfold").env("TMPDIR", "/tmp").env("HOME", "/"))
     }
 
-    /// Returns the id that the disk has until it is unplugged.
+    /// Plugs a disk in, and returns the id that it has until it is unplugged.
     pub fn plug(&self, disk: &UsbDisk) -> u64 {
         let id = self.plugs.fetch_add(1, Relaxed) + 1;
         std::fs::write(self.file("next"), &disk.name).expect("written");
@@ -161,7 +161,7 @@ impl Card {
         self.request(&format!("http://{}{path}", address(1)), ":", body)
     }
 
-    /// Asks the peer from the network.
+    /// Sends a request to the peer's network address as this user.
     pub fn api_as(&self, user: &str, password: &str, path: &str) -> Result<Value, String> {
         self.request(
             &format!("https://{}:9094{path}", address(1)),
@@ -189,7 +189,7 @@ impl Card {
         self.await_welcome("/state", is_idle)
     }
 
-    /// Has the card do something for an admin, and returns `/machine` once that has ended.
+    /// Requests a machine action as an admin, and returns `/machine` once the job has ended.
     pub fn act(&self, action: &str, values: &Value) -> Value {
         self.await_machine(is_idle);
         let url = format!("https://{}:9094/machine/{action}", address(1));
@@ -197,7 +197,7 @@ impl Card {
         self.await_machine(is_idle)
     }
 
-    /// Opens its address in a browser, if there is one.
+    /// Opens the card's address in a browser, if one is installed.
     pub fn browse(&self, work: impl FnOnce(&Browser) + Send) {
         self.boards.inside(1, || {
             let Some(browser) = Browser::open() else { return };

@@ -1,5 +1,6 @@
-//! Backups with content that drop older ones and rewrite their archives. Wherever that is cut, the folder has a backup, each of
-//! its backups is whole, and the next one succeeds.
+//! A workload of backups with content that prune older backups and rewrite their archives. After a power cut
+//! at any point, the folder must still have a backup, all its backups must be intact, and the next backup
+//! must succeed.
 
 use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
@@ -10,7 +11,7 @@ use pinfold_state::transfer::BackupRotation;
 use std::path::Path;
 use std::process::Output;
 
-/// The folder of the peer.
+/// The contract of this workload. Holds the path of the peer's folder.
 struct KeptBackups<'a>(&'a str);
 
 fn succeeded(output: Output) -> Result<(), String> {

@@ -1,48 +1,47 @@
-//! What a disk may hold after the power went: the model behind the images.
+//! The model behind the crash images: what a disk may hold after a power cut.
 //!
-//! A flush that returned makes what it covers certain: a file's bytes and length (`fsync`, `fdatasync`, writes through
-//! a file opened with `O_DSYNC`), a folder's names (`fsync` of the folder). Everything else *may* have happened:
+//! A completed flush makes what it covers durable: a file's bytes and length (`fsync`, `fdatasync`, or a
+//! write to a file opened with `O_DSYNC`), or a folder's names (`fsync` of the folder). All other changes are
+//! open, and a cut *may* keep:
 //!
-//! * any of the writes since, each by itself, in any order; of one write any of its 4 KiB pages or 512-byte sectors;
-//! * the length of a grown file before its bytes (the gap reads as zeros, or as what lay there before), the bytes
-//!   before the length, or both;
-//! * names: the first so many changes of all (a journal, as on ext4, xfs and f2fs), the first so many of each folder,
-//!   or any subset (no journal at all);
-//! * a flush in progress may have made any part of what it covers durable: that is a cut just before its return.
+//! * any of the writes since the last flush, in any order, and any of a write's 4 KiB pages or 512-byte
+//!   sectors;
+//! * a grown file's length without its bytes (the gap reads as zeros or stale data), its bytes without the
+//!   length, or both;
+//! * a prefix of all name changes (with a journal, as on ext4, xfs and f2fs), a prefix of each folder's, or
+//!   any subset (without a journal);
+//! * any part of what a flush in progress covers, which is modelled as a cut just before the flush returns.
 //!
-//! After a flush that *failed* the system takes the pages for clean: no later flush writes them again, although
-//! reading shows them. They may be on the disk or not until they are written anew.
+//! After a *failed* flush, the kernel marks the pages clean. Reads still return them, but no later flush
+//! writes them. They may or may not be on the disk until they are written again.
 //!
-//! Not modelled: bytes that change by themselves (bit rot), a sector that is half old and half new, a disk that
-//! acknowledges flushes which it does not do.
+//! Not modelled: bit rot, torn sectors, and disks that acknowledge flushes without performing them.
 
 use super::trace::{Event, Inode};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
-/// What a disk writes as one.
+/// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
-/// What the system writes as one.
+/// The unit in which the kernel writes back.
 const PAGE: usize = 4096;
-/// Changes between two flushes of which every subset is tried.
+/// Up to this many open changes, every subset is tried.
 const EXHAUSTIVE: usize = 5;
 
-/// A small generator: everything about an image follows from its number.
+/// A small seeded generator, so that an image can be reproduced from its number.
 #[derive(Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// The generator of a seed.
     pub fn new(seed: u64) -> Random {
-        // splitmix: near seeds give unrelated streams.
+        // Mix with SplitMix64, so that nearby seeds give unrelated streams.
         let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         Random((z ^ (z >> 31)) | 1)
     }
 
-    /// The next number.
     pub fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -50,12 +49,12 @@ impl Random {
         self.0
     }
 
-    /// A number below `bound`, which is not 0.
+    /// A number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         (self.next() >> 11) % bound
     }
 
-    /// True once in `n` times.
+    /// True with a probability of 1 in `n`.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
@@ -68,18 +67,18 @@ enum ChangeKind {
     Size(u64),
 }
 
-/// How sure a change is.
+/// How durable a change is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hold {
-    /// The next flush makes it certain.
+    /// The next flush makes it durable.
     Open,
-    /// A failed flush covered it: no other will, unless its page is written again.
+    /// A failed flush covered it, so no later flush will unless its page is written again.
     Lost,
-    /// It flushed itself, over others that are open.
+    /// A synchronous write: already durable, but on top of changes that are still open.
     Certain,
 }
 
-/// A change of a file, in its place among the others.
+/// A change to a file, and its durability.
 #[derive(Clone)]
 struct Change {
     what: ChangeKind,
@@ -88,9 +87,9 @@ struct Change {
 
 #[derive(Clone, Default)]
 struct File {
-    /// What is certain.
+    /// The content that survives any cut.
     durable: Arc<Vec<u8>>,
-    /// In order.
+    /// The changes on top of `durable`, in order.
     changes: Vec<Change>,
     /// Length as the process sees it.
     len: u64,
@@ -112,7 +111,7 @@ struct NameChange {
     set: Vec<(usize, String, Option<Node>)>,
 }
 
-/// A disk on which a trace is played.
+/// A simulated disk on which a trace is replayed.
 #[derive(Clone, Default)]
 pub struct Disk {
     files: Vec<File>,
@@ -120,14 +119,14 @@ pub struct Disk {
     folders: usize,
     /// Names as the process sees them.
     seen: Names,
-    /// Names that are certain.
+    /// Names that survive any cut.
     durable: Names,
     changes: Vec<NameChange>,
-    /// Counts what became certain: two images of different numbers differ in that.
+    /// Counts flushes and synchronous writes. It stands for the durable content in an image's fingerprint.
     certain: u64,
-    /// Flushes that returned, writes, changes of names: a trace without them shows nothing.
+    /// Successful flushes, including synchronous writes. A trace without flushes or writes tests nothing.
     pub flushes: u64,
-    /// Writes of files.
+    /// Writes to files.
     pub writes: u64,
 }
 
@@ -135,7 +134,7 @@ pub struct Disk {
 const ROOT: usize = 0;
 
 impl Disk {
-    /// A disk with what lies in `folder` now, all of it certain.
+    /// A disk with the current content of `folder`, all of it durable.
     pub fn with(folder: &Path) -> Disk {
         use std::os::unix::fs::MetadataExt as _;
         let mut disk = Disk { folders: 1, ..Disk::default() };
@@ -207,7 +206,7 @@ impl Disk {
     /// Plays one event.
     ///
     /// # Errors
-    /// For one that cannot be, or that the model does not know: then the images would not be what a disk may hold.
+    /// Fails on an impossible or unknown event, after which the images would not match a real disk.
     pub fn play(&mut self, event: &Event) -> Result<(), String> {
         if matches!(event, Event::Sync { .. } | Event::Write { durable: true, .. }) {
             self.certain += 1;
@@ -285,7 +284,8 @@ impl Disk {
         self.changes.len() + self.files.iter().map(|f| f.changes.len()).sum::<usize>()
     }
 
-    /// Images of a cut now: every subset while that is few, and `random` more.
+    /// The number of images for a cut at this point: every subset of the open changes if there are few, plus
+    /// random ones as set by `random`.
     pub fn images(&self, random: usize) -> usize {
         let open = self.open_changes();
         if open == 0 {
@@ -297,13 +297,13 @@ impl Disk {
         }
     }
 
-    /// One image of a cut now.
+    /// Builds one image of a cut at this point.
     pub fn image(&self, variant: usize, seed: u64) -> Image {
         let mut random = Random::new(seed);
         let open = self.open_changes();
         let exhaustive = open <= EXHAUSTIVE && variant < 1 << open;
         let mut kinds = Kinds::default();
-        // Which of the changes happened, in the order: names, then file by file.
+        // Which open changes reached the disk: name changes first, then each file's.
         let mut bits: Vec<bool> = if exhaustive {
             (0..open).map(|bit| variant >> bit & 1 == 1).collect()
         } else if open > EXHAUSTIVE && variant < 2 {
@@ -348,18 +348,18 @@ impl Disk {
         image
     }
 
-    /// The names that there are, given which of the open changes happened.
+    /// The names in the image, given which of the open changes reached the disk.
     fn names(&self, mut bits: Vec<bool>, free: bool, random: &mut Random, kinds: &mut Kinds) -> Names {
         let mut names = self.durable.clone();
         if free && !self.changes.is_empty() {
             match random.below(4) {
                 0 | 1 => {
-                    // A journal: the first so many.
+                    // With a journal, a prefix of the changes survives.
                     let n = random.below(self.changes.len() as u64 + 1) as usize;
                     bits.iter_mut().enumerate().for_each(|(i, bit)| *bit = i < n);
                 }
                 2 => {
-                    // Each folder by itself.
+                    // A separate prefix for each folder.
                     let folders: BTreeSet<usize> = self.changes.iter().map(|c| c.folders[1]).collect();
                     for folder in folders {
                         let of: Vec<usize> =
@@ -397,7 +397,7 @@ impl File {
         self.len = self.len.max(end);
         let (first, last) = (at / PAGE as u64, end.div_ceil(PAGE as u64));
         for change in &mut self.changes {
-            // What a failed flush left in this page is written with it now.
+            // Data that a failed flush left in this page is written back along with the new write.
             if let (ChangeKind::Write { at, .. }, Hold::Lost) = (&change.what, change.hold) {
                 if (first..last).contains(&(at / PAGE as u64)) {
                     change.hold = Hold::Open;
@@ -414,18 +414,18 @@ impl File {
         }
     }
 
-    /// A flush succeeded: what is open becomes certain, but for what a failed one has hidden.
+    /// Handles a successful flush: open changes become durable, except those lost by an earlier failed flush.
     fn settle(&mut self) {
         let durable = Arc::make_mut(&mut self.durable);
         for change in self.changes.iter().filter(|change| change.hold != Hold::Lost) {
             apply(durable, &change.what, None);
         }
         self.changes.retain(|change| change.hold == Hold::Lost);
-        // Lengths are the folder's books: they are written whatever became of the pages.
+        // The length is metadata, which is written whatever happened to the pages.
         durable.resize(self.len as usize, 0);
     }
 
-    /// A flush failed: page by page, nobody knows.
+    /// Handles a failed flush, after which each page may or may not be on the disk.
     fn lose(&mut self) {
         let mut pieces = Vec::new();
         for change in std::mem::take(&mut self.changes) {
@@ -471,7 +471,7 @@ fn apply(bytes: &mut Vec<u8>, what: &ChangeKind, sectors: Option<&dyn Fn(usize) 
     }
 }
 
-/// Which of `n` open changes happened.
+/// Picks which of `n` open changes reached the disk.
 fn pick(n: usize, random: &mut Random, kinds: &mut Kinds) -> Vec<bool> {
     match random.below(5) {
         0 => {
@@ -480,7 +480,7 @@ fn pick(n: usize, random: &mut Random, kinds: &mut Kinds) -> Vec<bool> {
             (0..n).map(|i| i < k).collect()
         }
         1 => {
-            // Reordered: the end and not the beginning.
+            // Reordered: only a suffix survives.
             kinds.subset = true;
             let k = random.below(n as u64 + 1) as usize;
             (0..n).map(|i| i >= k).collect()
@@ -506,7 +506,7 @@ fn cut(file: &File, chosen: &[bool], free: bool, random: &mut Random, kinds: &mu
     let mut bytes = (*file.durable).clone();
     let length = random.below(4);
     if free && length < 2 && bytes.len() < file.len as usize {
-        // The length went ahead of the bytes.
+        // The new length reached the disk before the bytes.
         kinds.length = true;
         let from = bytes.len();
         bytes.resize(file.len as usize, 0);
@@ -530,7 +530,7 @@ fn cut(file: &File, chosen: &[bool], free: bool, random: &mut Random, kinds: &mu
         }
     }
     if free && length == 2 && bytes.len() > file.durable.len() {
-        // The bytes went ahead of the length: nobody sees them.
+        // The bytes reached the disk before the new length, so they are invisible.
         kinds.length = true;
         bytes.truncate(file.durable.len());
     }
@@ -540,15 +540,15 @@ fn cut(file: &File, chosen: &[bool], free: bool, random: &mut Random, kinds: &mu
 /// What sorts of damage an image shows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Kinds {
-    /// The first so many changes.
+    /// A prefix of the open changes survived.
     pub prefix: bool,
-    /// Some of them, in another order than they were made.
+    /// A subset survived, as if the changes had been reordered.
     pub subset: bool,
-    /// Parts of a write.
+    /// Only part of a write survived.
     pub torn: bool,
-    /// Length and bytes apart.
+    /// A file's length and its bytes are out of step.
     pub length: bool,
-    /// Names that are not there yet, or still.
+    /// A name is still missing, or not yet removed.
     pub names: bool,
 }
 
@@ -556,11 +556,11 @@ pub struct Kinds {
 pub struct Image {
     /// Path and content.
     pub files: Vec<(String, Arc<Vec<u8>>)>,
-    /// Folders, each after the one it is in.
+    /// Folders, parents first.
     pub folders: Vec<String>,
-    /// What is special about it.
+    /// The kinds of damage in this image.
     pub kinds: Kinds,
-    /// Two images with the same number here are the same.
+    /// Images with the same fingerprint are identical.
     pub fingerprint: u64,
 }
 
@@ -577,7 +577,7 @@ impl Image {
     }
 }
 
-/// Sums an image up: what was certain by its number, what was open by its bytes.
+/// Hashes an image: the durable part by its counter, and the open part by its bytes.
 struct Fingerprint(u64);
 
 impl Fingerprint {

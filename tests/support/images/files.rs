@@ -1,8 +1,8 @@
-//! The small files and the moves of whole folders: the configuration, the identity, addresses, an import of the
-//! pinset, backups, and `state upgrade` of data that 0.1.0 wrote.
+//! Workloads for small files and folder renames: the configuration, the identity, addresses, a pinset import,
+//! backups, and `state upgrade` of data that 0.1.0 wrote.
 //!
-//! Each is the old one or the new one, whole; once it was acknowledged it is the new one; and in between nothing looks
-//! like a peer that never was.
+//! After a cut, each must be entirely the old version or entirely the new one, and the new one if it was
+//! acknowledged. No intermediate state may make an existing peer look like one that was never set up.
 
 use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
@@ -18,7 +18,7 @@ use pinfold_state::{transfer, Pin, PinReader, StateMachine};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Versions of the configuration, and imports.
+/// Number of configuration versions, and of imports.
 const ROUNDS: u64 = 8;
 
 fn folder(root: &Path) -> PeerFolder {
@@ -29,7 +29,7 @@ fn data(root: &Path) -> PathBuf {
     folder(root).path().join("raft")
 }
 
-/// The pinset of an import, as its file; import `n` has `n` pins.
+/// The pinset file for import `n`, which has `n` pins.
 fn pinset(n: u64) -> Vec<u8> {
     let state = store::memory::MemoryState::new();
     let pin = |i: u64| Ok(Pin::new(cid_of(1, RAW, &[i as u8]), Timestamp::ZERO));
@@ -45,7 +45,7 @@ fn text(error: pinfold_base::Error) -> String {
     error.to_string()
 }
 
-/// The child's work: rounds of everything.
+/// The child process: repeats all the operations for several rounds.
 pub fn child() {
     let Some(child) = Child::here() else { return };
     let seed: u64 = child.work.parse().expect("a seed");
@@ -84,11 +84,11 @@ pub fn child() {
     }
 }
 
-/// What the child has said.
+/// What the child's marks have reported so far.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     peer: Option<String>,
-    /// Acknowledged and begun.
+    /// The last version acknowledged, and the last one begun.
     config: (u64, u64),
     import: (u64, u64),
     backup: u64,
@@ -130,7 +130,7 @@ impl Contract for Files {
     fn check(&self, root: &Path, known: &Known, _random: Random) -> Result<Verdict, String> {
         let folder = folder(root);
         let Some(peer) = &known.peer else {
-            // A first start that was cut off: done again, it works.
+            // The first start was interrupted, so repeating it must work.
             if !folder.service_json().exists() {
                 let options = init::InitOptions { embedded: true, ..Default::default() };
                 init::init(&folder, &options, &Env::empty()).map_err(|e| format!("init again: {e}"))?;
@@ -155,7 +155,7 @@ impl Contract for Files {
         let pins = if data.exists() {
             pins_in(&data)?
         } else if done == 0 || begun > done && moved.exists() {
-            // Between the old one's going and the new one's coming.
+            // The cut came after the old data folder was moved away and before the new one was in place.
             if done == 0 {
                 0
             } else {
@@ -206,7 +206,7 @@ fn recorded<C: Contract>(
 
 const OPTIONS: StoreOptions =
     StoreOptions { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
-/// What the data that 0.1.0 wrote has.
+/// Number of pins in the 0.1.0 fixture.
 const PINS: u64 = 9;
 
 /// The child that upgrades.

@@ -1,5 +1,6 @@
-//! A block store of format 1, written by a 32-bit or a 64-bit system, is converted, migrated and shrunk. Wherever that is cut, the
-//! store opens with its pin and all its blocks, without a rebuild, and finishes the migration.
+//! A workload that converts, migrates and shrinks a format 1 block store from a 32-bit or 64-bit system.
+//! After a cut at any point, the store must open with its pin and all its blocks, without a rebuild, and
+//! finish the migration.
 
 use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
@@ -10,7 +11,7 @@ use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold_state::store::pages::PageFile;
 use std::path::Path;
 
-/// The lines, and the three blocks that link to them.
+/// The fixture's blocks: one for each of 200 lines, and three that link to them.
 const BLOCKS: u64 = 203;
 
 pub fn copy_fixture(bits: &str, to: &Path) {

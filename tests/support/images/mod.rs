@@ -1,12 +1,13 @@
-//! Crash images: real LMDB and real files under a recorder, and every state that a power cut may leave, opened again.
+//! Crash images: records the real writes of LMDB and other files, then reopens every state that a power cut
+//! could leave.
 //!
 //! ```text
-//! recorder.c ─ trace ─> disk (what is certain, what is open) ─ images ─> search (real code, contract) ─> report
+//! recorder.c ─ trace ─> disk (durable and open changes) ─ images ─> search (real code, contract) ─> report
 //! ```
 //!
-//! [`trace`] runs a workload in a child under the recorder; [`disk`] is the model of what a disk may hold; [`search`]
-//! builds the images and hands them to a contract; [`store`], [`node`], [`migration`], [`backup`] and [`files`] are
-//! workloads with contracts.
+//! [`trace`] runs a workload in a child under the recorder; [`disk`] is the model of what a disk may hold;
+//! [`search`] builds the images and hands them to a contract; [`store`], [`node`], [`migration`], [`backup`]
+//! and [`files`] are workloads with contracts.
 
 #![allow(dead_code)]
 

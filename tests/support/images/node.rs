@@ -1,9 +1,9 @@
-//! The embedded node: a workload of puts, pins, removals, collections and restarts over small block files, and what
-//! must hold after it is cut anywhere.
+//! The embedded node's workload (puts, pins, removals, garbage collections and restarts over small block
+//! files), and the contract that must hold after a cut at any point.
 //!
-//! A block that was acknowledged is whole, unless a collection that was asked for may have taken it; a pin that is
-//! recorded is complete, and only those since the last commit of the index may be missing; what was collected stays
-//! away; and nothing that is served differs from its CID by a bit.
+//! An acknowledged block is intact, unless a requested collection may have removed it. A recorded pin is
+//! complete, and only pins made since the last index commit may be missing. Collected blocks do not come
+//! back. Every block that is served matches its CID.
 
 use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
@@ -24,17 +24,16 @@ use std::time::Duration;
 
 /// Steps of one workload.
 const STEPS: usize = 70;
-/// Raw blocks that the workload knows.
+/// Number of distinct raw blocks in the workload.
 const BLOCKS: u64 = 160;
-/// Block files of this size, so that there are many.
+/// Size of a block file. It is small so that there are many files.
 const SEGMENT: u64 = 24 << 10;
 
-/// One step.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Several at once, each durable when it is acknowledged: they share flushes.
+    /// Concurrent puts that share flushes. Each is durable when it is acknowledged.
     Put(Vec<Vec<Cid>>),
-    /// Blocks that wait for no flush, and the pin that makes them durable.
+    /// Stores blocks without a flush, then makes them durable with a pin.
     Pin {
         root: Cid,
         mode: PinMode,
@@ -42,21 +41,21 @@ enum Step {
     },
     Unpin(Cid),
     Collect,
-    /// These very blocks, where no pin holds them.
+    /// Removes these blocks unless a pin holds them.
     Remove(Vec<Cid>),
     /// Write the index.
     Index,
-    /// Stop cleanly, and start.
+    /// Stops cleanly and starts again.
     Reopen,
-    /// A flush of the disk fails in the middle of a put; after a restart the same is put again.
+    /// A flush fails during a put. The put is repeated after a restart.
     FailedFlush(Vec<Cid>),
 }
 
-/// What will be done.
+/// The steps of a workload and the content that they use.
 pub struct Plan {
     steps: Vec<Step>,
     content: BTreeMap<Cid, Bytes>,
-    /// Blocks that a DAG has, its root among them.
+    /// The blocks of each DAG, including its root.
     dags: BTreeMap<Cid, Vec<Cid>>,
 }
 
@@ -88,7 +87,7 @@ impl Plan {
         Plan::of(seed, STEPS)
     }
 
-    /// The same with another number of steps.
+    /// Like [`Plan::new`], with a given number of steps.
     pub fn of(seed: u64, steps: usize) -> Plan {
         let mut random = Random::new(seed);
         let mut plan =
@@ -145,7 +144,7 @@ async fn open(folder: &Path) -> pinfold_base::Result<EmbeddedNode> {
     config.segment_size = SEGMENT;
     config.pin_timeout = Duration::from_secs(5);
     config.storage_max = Some(1 << 30);
-    // The tasks of the node before end in their own time, and the last one lets the folder go.
+    // The previous node's tasks end asynchronously, and the folder stays locked until the last one has.
     let deadline = std::time::Instant::now() + Duration::from_secs(10);
     loop {
         match EmbeddedNode::open(config.clone()).await {
@@ -175,10 +174,11 @@ async fn collect(node: &EmbeddedNode) -> pinfold_base::Result<Vec<Cid>> {
     node.gc().await?.try_collect().await
 }
 
-/// Does the plan, saying what begins and what is acknowledged; `order` is for the recorder.
+/// Runs the plan, and reports through `say` when each step begins and is acknowledged. `order` sends commands
+/// to the recorder.
 ///
 /// # Errors
-/// The first error of the node; nothing after it was done.
+/// Stops at the node's first error and returns it.
 pub async fn work(
     folder: &Path,
     plan: &Plan,
@@ -222,7 +222,7 @@ pub async fn work(
                 node.close().await;
                 drop(node);
                 node = open(folder).await?;
-                // As the tracker does, in case the disk has failed while the node was closing.
+                // Pin again as the tracker would, in case the disk failed while the node was closing.
                 for (root, mode) in pins {
                     pin(&node, root, mode).await?;
                 }
@@ -231,7 +231,7 @@ pub async fn work(
             Step::FailedFlush(cids) => {
                 if let Some(order) = order {
                     drop(node.blocks_here().await?);
-                    // The write passes, its flush does not.
+                    // Let the write succeed and its flush fail.
                     order("!fail 2 5 0");
                     let first = put(&node, plan, cids).await;
                     order("!ok");
@@ -259,15 +259,15 @@ pub async fn work(
     Ok(())
 }
 
-/// What the child has said.
+/// What the child's marks have reported so far.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     open: bool,
     /// Steps that were acknowledged.
     done: usize,
-    /// The one under way.
+    /// The step in progress.
     begun: Option<usize>,
-    /// Its parts that were acknowledged.
+    /// The acknowledged parts of that step.
     parts: BTreeSet<usize>,
     marks: u64,
 }
@@ -275,19 +275,19 @@ pub struct Known {
 /// See [`Contract`].
 pub struct Kept {
     plan: Plan,
-    /// What is promised after so many steps, none of the next begun.
+    /// `after[n]` is what must hold when `n` steps are done and the next has not begun.
     after: Vec<Promise>,
 }
 
-/// What is promised.
+/// What must hold at one point of the workload.
 #[derive(Clone, Default)]
 struct Promise {
-    /// Must be whole.
+    /// Blocks that must be intact.
     whole: BTreeSet<Cid>,
-    /// Were removed, and must not come back.
+    /// Blocks that were removed and must not come back.
     gone: BTreeSet<Cid>,
     pins: BTreeMap<Cid, PinMode>,
-    /// The new ones since the index was committed, oldest first.
+    /// Pins added since the last index commit, oldest first.
     lazy: Vec<Cid>,
 }
 
@@ -307,7 +307,7 @@ impl Promise {
         self.pins.iter().flat_map(reached).collect()
     }
 
-    /// After this step was acknowledged.
+    /// Updates the promise for a step that was acknowledged.
     fn done(&mut self, step: &Step, plan: &Plan) {
         if !matches!(step, Step::Put(_) | Step::Pin { .. } | Step::FailedFlush(_)) {
             self.lazy.clear();
@@ -336,7 +336,7 @@ impl Promise {
         }
     }
 
-    /// While this step is under way.
+    /// Updates the promise for a step that is in progress.
     fn begun(&mut self, step: &Step, plan: &Plan, parts: &BTreeSet<usize>) {
         let touched: Vec<Cid> = match step {
             Step::Put(groups) => {
@@ -356,7 +356,7 @@ impl Promise {
             }
             Step::Unpin(_) | Step::Index | Step::Reopen => Vec::new(),
         };
-        // May be there again.
+        // The step may already have stored removed blocks again.
         self.gone.retain(|cid| !touched.contains(cid));
     }
 }
@@ -401,7 +401,7 @@ impl Kept {
         {
             return Err(incident);
         }
-        // Pins: those that were acknowledged, and no other but what is under way.
+        // The pins must be the acknowledged ones, give or take the step in progress.
         let pins: BTreeMap<Cid, PinMode> =
             node.list_pins().await.map_err(text)?.try_collect().await.map_err(|e| format!("pins: {e}"))?;
         let mut wanted = promise.pins.clone();
@@ -420,7 +420,7 @@ impl Kept {
         if pins != wanted {
             return Err(format!("the pins are {pins:?} and should be {wanted:?}"));
         }
-        // What is pinned is whole, acknowledged or not.
+        // Pinned content must be complete, even if its pin was not acknowledged.
         let mut whole = promise.whole.clone();
         whole.extend(Promise { pins, ..Promise::default() }.live(&self.plan));
         self.blocks(node, &whole, &promise.gone)?;
@@ -442,7 +442,7 @@ impl Kept {
         Ok(())
     }
 
-    /// Reads everything there ever was.
+    /// Reads every block of the plan, and checks it against `whole` and `gone`.
     fn blocks(&self, node: &EmbeddedNode, whole: &BTreeSet<Cid>, gone: &BTreeSet<Cid>) -> Result<(), String> {
         for (cid, data) in &self.plan.content {
             let found = node.blocks().get(cid);
@@ -485,7 +485,7 @@ impl Contract for Kept {
     }
 }
 
-/// The child's work; `work` is the seed.
+/// The child process. Its `work` string is the seed.
 pub fn child() {
     let Some(child) = Child::here() else { return };
     let seed: u64 = child.work.parse().expect("a seed");

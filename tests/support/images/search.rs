@@ -1,4 +1,5 @@
-//! The search: cuts a trace everywhere, builds images, opens each with the real code, and checks the contract.
+//! The search: cuts a trace everywhere, builds images, opens each with the real code, and checks the
+//! contract.
 
 use super::disk::{Disk, Kinds, Random};
 use super::trace::Event;
@@ -12,21 +13,21 @@ use std::time::Instant;
 /// What an image turned out to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It opened, with all that was promised.
+    /// It opened, and kept every promise.
     Kept,
-    /// It was refused with a sentence, before anything was promised.
+    /// It was rejected with an error message, at a point when nothing had been promised yet.
     Refused,
 }
 
-/// What must hold after the power went.
+/// What must hold after a power cut.
 pub trait Contract: Sync {
     /// What was promised, and what was under way, at some moment.
     type Known: Clone + Default;
 
-    /// The workload said something.
+    /// Updates `known` with a mark from the workload.
     fn note(&self, known: &mut Self::Known, mark: &str);
 
-    /// Images with the same content and the same number here need to be checked once.
+    /// Identifies the state of `known`. Images with the same content and level are checked only once.
     fn level(&self, known: &Self::Known) -> u64;
 
     /// Opens an image with the real code, and checks it.
@@ -42,41 +43,40 @@ pub struct Search<'a, C> {
     pub name: &'a str,
     /// The seed of the workload; the images follow from it and their numbers.
     pub seed: u64,
-    /// What was there before the recording began.
+    /// The disk before the recording began.
     pub before: &'a Disk,
-    /// What happened.
+    /// The recorded trace.
     pub events: &'a [Event],
     /// What must hold.
     pub contract: &'a C,
-    /// About how many images.
+    /// Approximate number of images to check.
     pub images: u64,
-    /// Only this one.
+    /// Checks only this crash point and variant.
     pub only: Option<(usize, usize)>,
 }
 
-/// What was looked at.
+/// Statistics of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Images that were opened and checked; no two of them are the same at the same moment.
+    /// Images that were opened and checked, without duplicates.
     pub images: u64,
     /// Images that had been seen already.
     pub repeated: u64,
     /// Of [`Report::images`], those that were refused before anything was promised.
     pub refused: u64,
-    /// Moments of the cut.
+    /// Crash points.
     pub cuts: u64,
-    /// Writes and flushes of the traces.
+    /// Writes in the traces.
     pub writes: u64,
-    /// Flushes.
+    /// Flushes in the traces.
     pub flushes: u64,
-    /// Images of which a prefix, a subset, torn writes, lengths and bytes apart, names apart.
+    /// Images by kind of damage: prefix, subset, torn write, length and names.
     pub kinds: [u64; 5],
-    /// Seconds.
+    /// Elapsed time.
     pub seconds: f64,
 }
 
 impl Report {
-    /// Adds another's figures.
     pub fn add(&mut self, other: &Report) {
         self.images += other.images;
         self.repeated += other.repeated;
@@ -111,18 +111,18 @@ impl std::fmt::Display for Report {
 /// An image that broke a promise.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// What and how to see it again.
+    /// What failed, and how to reproduce it.
     pub message: String,
-    /// Images looked at before.
+    /// Number of images checked before this one.
     pub after: u64,
 }
 
-/// A folder in memory where there is one: nothing here needs a disk.
+/// A temporary folder, in memory if possible, since nothing here needs a real disk.
 pub fn fast_folder() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder")
 }
 
-/// A cut is worth its images after what changes the disk, and after what was promised.
+/// Whether to cut after this event. The start of a flush changes neither the disk nor the promises.
 fn worth(event: &Event) -> bool {
     !matches!(event, Event::SyncStart { .. })
 }
@@ -131,11 +131,11 @@ impl<C: Contract> Search<'_, C> {
     /// Searches, on all cores.
     ///
     /// # Errors
-    /// The first image that breaks a promise; it is kept.
+    /// Returns the first image that breaks a promise, and saves it for inspection.
     pub fn run(&self) -> Result<Report, Box<Failure>> {
         let started = Instant::now();
         let broken = |message: String| Box::new(Failure { message, after: 0 });
-        // How many images each cut can have, to share them out.
+        // Count the images that the cuts allow, to divide the budget among them.
         let (mut disk, mut sure, mut open) = (self.before.clone(), 0u64, 0u64);
         for event in self.events {
             disk.play(event).map_err(|e| broken(format!("{}: {e}", self.name)))?;
@@ -148,7 +148,7 @@ impl<C: Contract> Search<'_, C> {
             return Err(broken(format!("{}: nothing was recorded", self.name)));
         }
         let random = (self.images.saturating_sub(sure) / open).max(2) as usize;
-        // More moments than images are wanted: then not every moment.
+        // If the budget is too small for all crash points, sample them.
         let skip = ((sure + 2 * open) / self.images.max(1)).max(1);
         let seen = Mutex::new(HashSet::new());
         let stop = AtomicBool::new(false);
@@ -216,7 +216,8 @@ impl<C: Contract> Search<'_, C> {
                 }
                 report.images += 1;
                 report.count(image.kinds);
-                // Reading a map beyond the end of its file kills the process (SIGBUS): then this file tells where.
+                // Reading a memory map past the end of its file kills the process (SIGBUS). This file then
+                // identifies the image.
                 let this = format!("{}, seed {}, image {point}.{variant}\n", self.name, self.seed);
                 std::fs::write(&now, this).expect("a note");
                 std::fs::create_dir_all(&at).expect("the image's folder");
@@ -249,7 +250,7 @@ impl<C: Contract> Search<'_, C> {
         (report, None)
     }
 
-    /// Writes a failing image where it stays, as it was before anybody opened it.
+    /// Saves a failing image for inspection, in its state before it was opened.
     fn keep(&self, image: &super::disk::Image, point: usize, variant: usize) -> PathBuf {
         let name = format!("image-{}-{}-{point}.{variant}", self.name, self.seed);
         let to = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -262,7 +263,7 @@ impl<C: Contract> Search<'_, C> {
     }
 }
 
-/// An event in few words.
+/// A short description of an event.
 fn brief(event: &Event) -> String {
     match event {
         Event::Write { inode, at, data, durable } => {

@@ -1,9 +1,10 @@
-//! The cluster's two stores: a workload of all that the consensus driver does with them, and what must hold after it
-//! is cut anywhere.
+//! A workload of everything that the consensus driver does with the log and state stores, and the contract
+//! that must hold after a cut at any point.
 //!
-//! The workload is planned from a seed beforehand, so that parent and child know every version of log and state there
-//! will ever be. The child says which version it begins to write and which was acknowledged; between the two lies
-//! what an image may show. A log version is one `append`; a state version is one flush, install or snapshot.
+//! The workload is planned in advance from a seed, so parent and child both know every version of the log and
+//! the state. The child reports each version when it starts to write it and when it is acknowledged. An image
+//! may show any version from the last acknowledged one to the last one begun. A log version is one `append`.
+//! A state version is one flush, install or snapshot.
 
 use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
@@ -26,14 +27,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Small maps, so that they grow; the disk is not looked at.
+/// Small memory maps, so that they have to grow, and no reserve of disk space.
 pub const OPTIONS: StoreOptions =
     StoreOptions { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
-/// CIDs that the workload knows.
+/// Number of distinct CIDs in the workload.
 const CIDS: u64 = 150;
 /// Steps of one workload.
 const STEPS: usize = 110;
-/// Changes of the disk of which it is certain that they come before the founding is over.
+/// The founding makes at least this many disk changes.
 const FOUNDING: u64 = 20;
 
 type PinMap = Arc<BTreeMap<Vec<u8>, Pin>>;
@@ -48,12 +49,12 @@ struct LogVersion {
     cluster_id: u64,
     /// Where the log began when it was last emptied.
     start: Applied,
-    /// Everything since, with what was forgotten later.
+    /// All entries since `start`, including those that were truncated later.
     entries: Arc<Vec<Entry>>,
-    /// Up to here it may have been forgotten.
+    /// Entries up to this index may have been truncated.
     mark: u64,
     hard: Hard,
-    /// Up to here entries are never replaced.
+    /// Entries up to this index are never replaced.
     committed: u64,
 }
 
@@ -74,7 +75,7 @@ struct StateVersion {
     pins: PinMap,
     local: Rows,
     digest: u128,
-    /// An installed snapshot, ahead of the log until this version of it is written.
+    /// Set for an installed snapshot, which is ahead of the log until this log version is written.
     needs_log: Option<usize>,
 }
 
@@ -89,17 +90,17 @@ enum Step {
     Apply(u64),
     Local(Vec<u8>, Option<Vec<u8>>),
     Flush,
-    /// The state is flushed while the log goes on, as in the product.
+    /// Flushes the state concurrently with log appends, as in production.
     FlushBeside(Vec<LogBatch>),
     Truncate(u64),
     Install(Given, LogBatch),
-    /// Give a snapshot to somebody.
+    /// Takes a snapshot, as if to send it to another peer.
     Give,
-    /// Stop without a flush, and start.
+    /// Stops without a flush and starts again.
     Reopen,
 }
 
-/// What will be done, and every version that it makes.
+/// The steps of a workload, and every version that they produce.
 pub struct Plan {
     raft_id: u64,
     cluster_id: u64,
@@ -137,7 +138,6 @@ fn member(raft_id: u64) -> Member {
     }
 }
 
-/// The usual settings.
 fn consensus() -> ConsensusConfig {
     ConsensusConfig {
         peer_id: peer(),
@@ -167,7 +167,7 @@ fn pin(random: &mut Random) -> Pin {
         Pin::new(cid(random.below(CIDS)), Timestamp::from_unix_nanos(1_000_000_000 * 1_700_000_000));
     pin.name = format!("pin {}", random.below(1_000));
     let bytes = match random.below(12) {
-        // Overflow pages.
+        // Large enough for LMDB's overflow pages.
         0 => 2_000 + random.below(9_000),
         1 | 2 => random.below(600),
         _ => 0,
@@ -181,7 +181,7 @@ fn pin(random: &mut Random) -> Pin {
 fn command(random: &mut Random) -> Vec<u8> {
     match random.below(14) {
         0 => Vec::new(),
-        // Of a pin that there never is: refused by all.
+        // Removes a pin that never exists, so the command is always rejected.
         1 => Command::Pin(PinChange::Remove(cid(CIDS))).encode(),
         2..=4 => Command::Pin(PinChange::Remove(cid(random.below(CIDS)))).encode(),
         5 => Command::Pin(PinChange::PutMany((0..2 + random.below(30)).map(|_| pin(random)).collect()))
@@ -190,7 +190,7 @@ fn command(random: &mut Random) -> Vec<u8> {
     }
 }
 
-/// The plain model: what a command does to the pins.
+/// The reference model of what a command does to the pins.
 fn apply_plain(pins: &mut BTreeMap<Vec<u8>, Pin>, bytes: &[u8]) {
     let put = |pins: &mut BTreeMap<Vec<u8>, Pin>, pin: Pin| pins.insert(pin.cid.to_bytes(), pin);
     match Command::decode(bytes) {
@@ -201,7 +201,7 @@ fn apply_plain(pins: &mut BTreeMap<Vec<u8>, Pin>, bytes: &[u8]) {
     }
 }
 
-/// The planner: the model of both stores as it goes.
+/// Builds a plan, and tracks a model of both stores along the way.
 struct Planner {
     random: Random,
     plan: Plan,
@@ -221,7 +221,7 @@ impl Plan {
         Plan::of(seed, raft_id, STEPS)
     }
 
-    /// The same with another number of steps.
+    /// Like [`Plan::new`], with a given number of steps.
     pub fn of(seed: u64, raft_id: u64, steps: usize) -> Plan {
         let cluster_id = seed | 1;
         let reference = Arc::new(MemoryState::new());
@@ -311,7 +311,7 @@ impl Planner {
         LogBatch { entries, hard_state, reset_to }
     }
 
-    /// Entries at the end, or a new leader's in place of what was not committed.
+    /// Appends entries, or replaces uncommitted ones as a new leader would.
     fn append(&mut self) -> LogBatch {
         let last = self.log.last();
         let mut first = last + 1;
@@ -334,7 +334,7 @@ impl Planner {
         self.batch(entries, hard, None)
     }
 
-    /// A hard state alone.
+    /// Writes only the hard state.
     fn vote(&mut self) -> LogBatch {
         self.term += 1;
         self.batch(Vec::new(), true, None)
@@ -376,7 +376,7 @@ impl Planner {
         self.dirty = false;
     }
 
-    /// Below what the state has durably applied.
+    /// Truncates the log, no further than the state has durably applied.
     fn truncate(&mut self) -> Step {
         let durable = self.plan.states.last().expect("there is one").applied.index;
         let index = self.log.mark + self.random.below(durable.saturating_sub(self.log.mark) + 1);
@@ -407,7 +407,7 @@ impl Planner {
         Step::Install(Given { store, applied }, batch)
     }
 
-    /// What was not flushed is applied again; local records since then are gone.
+    /// After a restart, unflushed entries are applied again and unflushed local records are lost.
     fn reopen(&mut self) -> Step {
         let durable = self.plan.states.last().expect("there is one");
         self.local = durable.local.clone();
@@ -416,7 +416,7 @@ impl Planner {
     }
 }
 
-/// Gives a state to a store as a snapshot, chunk by chunk.
+/// Transfers a state to a store as a snapshot, chunk by chunk.
 fn hand_over(from: &dyn StateStore, to: &dyn StateStore, applied: Applied) -> pinfold_base::Result<()> {
     let (mut source, mut sink) = (from.snapshot()?, to.begin_install()?);
     loop {
@@ -428,7 +428,7 @@ fn hand_over(from: &dyn StateStore, to: &dyn StateStore, applied: Applied) -> pi
     }
 }
 
-/// The stores as the child has them open.
+/// The child's open stores.
 pub struct Live {
     log: LmdbLog,
     state: Arc<LmdbState>,
@@ -441,7 +441,7 @@ fn open_both(root: &Path) -> pinfold_base::Result<(LmdbLog, LmdbState)> {
 }
 
 impl Live {
-    /// A first start: the stores are made and a cluster of one is founded.
+    /// Performs a first start: creates the stores and founds a cluster of one.
     pub fn found(root: &Path, cluster_id: u64, say: &dyn Fn(String)) -> pinfold_base::Result<Live> {
         let (mut log, state) = open_both(root)?;
         say(format!("opened {}", log.incarnation().raft_id));
@@ -460,7 +460,6 @@ impl Live {
         Ok(Live { log, machine: StateMachine::open(shared)?, state })
     }
 
-    /// Our Raft id.
     pub fn raft_id(&self) -> u64 {
         self.log.incarnation().raft_id
     }
@@ -472,16 +471,16 @@ impl Live {
         }
         for entry in self.log.entries(from, upto + 1, u64::MAX)? {
             let at = Applied { index: entry.index, term: entry.term };
-            // A refused command is an answer; the outer error is ours.
+            // A rejected command is a normal result. Only the outer error is a failure of the store.
             let _ = self.machine.apply_entry(at, &entry.data)?;
         }
         Ok(())
     }
 
-    /// Does the plan, saying what begins and what is acknowledged.
+    /// Runs the plan, and reports through `say` when each write begins and is acknowledged.
     ///
     /// # Errors
-    /// The first error of the stores; nothing after it was done.
+    /// Stops at the stores' first error and returns it.
     pub fn work(
         slot: &mut Option<Live>,
         root: &Path,
@@ -552,10 +551,12 @@ impl Live {
         Ok(())
     }
 
-    /// Whether what reads show after an error is one state, whole; that the disk refuses is no wrong answer.
+    /// Checks that reads after an error show one consistent state. A read that fails because of the disk is
+    /// acceptable.
     ///
     /// # Errors
-    /// Rows that do not belong together; damage, where the disk has only refused to write.
+    /// Fails on inconsistent rows, or if a store reports corruption although the disk has only rejected
+    /// writes.
     pub fn reads_well(&self) -> Result<(), String> {
         let shared: Arc<dyn StateStore> = self.state.clone();
         match StateMachine::open(shared).and_then(|machine| machine.verify()) {
@@ -576,12 +577,12 @@ impl Live {
     }
 }
 
-/// What the child has said.
+/// What the child's marks have reported so far.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     opened: bool,
     founded: bool,
-    /// Acknowledged and begun.
+    /// The last version acknowledged, and the last one begun.
     log: (usize, usize),
     state: (usize, usize),
     marks: u64,
@@ -598,10 +599,10 @@ impl Stores {
         Stores { plan }
     }
 
-    /// The versions that lie in a folder, and the open stores.
+    /// Opens the stores in a folder, and identifies their log and state versions.
     ///
     /// # Errors
-    /// What does not fit.
+    /// Describes how the stores differ from the plan.
     fn find(
         &self,
         folder: &Path,
@@ -620,7 +621,7 @@ impl Stores {
             Err(error) => return Err(format!("refused: {error}")),
         };
         if !known.opened {
-            // Whatever it is, it is fresh.
+            // The stores had never been opened, so they must be empty.
             return match (log.last_index(), state.applied().index) {
                 (0, 0) => Ok(Some((0, 0, log, Arc::new(state)))),
                 found => Err(format!("not fresh before it was ever opened: {found:?}")),
@@ -711,7 +712,8 @@ impl Stores {
         Err(format!("the state is none of the versions {:?}{why}", known.state))
     }
 
-    /// Goes on as a start does: the log is brought up to the state, the state to the log, Raft starts.
+    /// Continues as a real start would: brings the log up to the state and the state up to the log, then
+    /// starts Raft.
     fn go_on(
         &self,
         known: &Known,
@@ -738,7 +740,7 @@ impl Stores {
             return Err(format!("after a replay to {committed} the pins are others"));
         }
         if random.one_in(6) {
-            // And it can be written.
+            // The stores must also accept writes.
             live.state.flush().map_err(|e| format!("a flush: {e}"))?;
             let mut entry = Entry { index: live.log.last_index() + 1, term: 1 << 40, ..Entry::default() };
             entry.data = vec![3; 5_000].into();
@@ -758,7 +760,7 @@ fn all_pins(state: &Arc<dyn StateStore>) -> Result<BTreeMap<Vec<u8>, Pin>, Strin
     pins.iter().map(|pin| pin.map(|p| (p.cid.to_bytes(), p)).map_err(|e| format!("a pin: {e}"))).collect()
 }
 
-/// The digest of the rows, computed apart from the product's code.
+/// The digest of the rows, computed independently of the production code.
 fn digest(state: &dyn StateStore) -> Result<u128, String> {
     let mut sum = 0u128;
     for (tag, table) in [(1u8, Table::Pins), (2, Table::Members), (3, Table::Meta)] {
@@ -789,7 +791,8 @@ impl Contract for Stores {
             Some(b'l') => known.log.0 = number(mark),
             Some(b'S') => known.state.1 = number(mark),
             Some(b's') => known.state.0 = number(mark),
-            // A start after a kill has seen these, and may have told others.
+            // A restart after a kill has seen these versions and may have reported them, so they count as
+            // acknowledged.
             Some(b'a') => {
                 let mut seen = mark.split(' ').skip(1).map(|n| n.parse().unwrap_or(0));
                 let (l, s) = (seen.next().unwrap_or(0), seen.next().unwrap_or(0));
@@ -817,8 +820,8 @@ impl Contract for Stores {
     }
 }
 
-/// The child's work; its task: the seed, the change at which it is killed (0: never), and for a start after a kill
-/// what was known: log and state, acknowledged and begun.
+/// The child process. Its task is the seed and the disk change at which it is killed (0 for never). For a
+/// restart after a kill, the Raft id and the acknowledged and begun versions of log and state follow.
 pub fn child() {
     let Some(child) = Child::here() else { return };
     let numbers: Vec<u64> = child.work.split(' ').map(|n| n.parse().expect("a number")).collect();
@@ -849,8 +852,8 @@ pub fn raft_id(events: &[Event]) -> Option<u64> {
     })
 }
 
-/// Records one workload and searches its images. In every third the process is killed, at any of its changes, and
-/// started again before the power goes.
+/// Records one workload and searches its images. For every third seed, the process is also killed at a random
+/// disk change and restarted before the power cut.
 ///
 /// # Errors
 /// The first image that breaks the contract.
@@ -860,7 +863,7 @@ pub fn search(seed: u64, images: u64, only: Option<(usize, usize)>) -> Result<Re
     let recording = Recording::new(folder.path());
     let before = Disk::with(&recording.root);
     let mut random = Random::new(seed ^ 0x6b31);
-    // Before anybody was told anything, or in the middle.
+    // Kill either during the founding, before anything is acknowledged, or in the middle of the workload.
     let kill = match seed % 6 {
         2 => 1 + random.below(FOUNDING),
         5 => 100 + random.below(400),
@@ -889,5 +892,5 @@ pub fn search(seed: u64, images: u64, only: Option<(usize, usize)>) -> Result<Re
     Search { name: "store", seed, before: &before, events: &events, contract: &contract, images, only }.run()
 }
 
-/// How long a workload of either kind may take before something hangs.
+/// A workload of either kind that takes longer than this is considered hung.
 pub const PATIENCE: Duration = Duration::from_secs(120);

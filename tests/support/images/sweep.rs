@@ -1,8 +1,9 @@
-//! The sweep: a workload is run again and again, and each time another one of its changes to the disk fails.
+//! The sweep runs a workload repeatedly, and makes a different one of its disk changes fail each time.
 //!
-//! Whatever fails, and however, the code says so in a sentence, and calls nothing damaged, because nothing is; what it had
-//! acknowledged is there after a restart, what it shows meanwhile is never wrong, and it never panics. Failures: an I/O error once (the disk recovers), an I/O
-//! error from there on, a full disk from there on, and a write that is done by half before the disk is full.
+//! On any failure, the code must return an error message and must not panic or report corruption, because
+//! nothing is corrupt. Acknowledged writes must survive a restart, and reads in the meantime must never be
+//! wrong. The failures are a single I/O error, permanent I/O errors, a permanently full disk, and a partial
+//! write followed by a full disk.
 
 use super::disk::Random;
 use super::search::Contract;
@@ -14,7 +15,7 @@ use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::Path;
 use std::sync::Mutex;
 
-/// What fails how: name, error number, mode (see `recorder.c`).
+/// The kinds of failure: name, errno and mode (see `recorder.c`).
 const WAYS: [(&str, u32, u32); 4] = [
     ("EIO once", 5, 0),
     ("EIO for good", 5, 1),
@@ -26,18 +27,18 @@ const STORE_STEPS: usize = 40;
 /// Steps of the workload of the node.
 const NODE_STEPS: usize = 24;
 
-/// What was swept.
+/// Statistics of a sweep.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Swept {
     /// Runs in which something failed.
     pub runs: u64,
-    /// Changes that failed in all.
+    /// Total number of disk changes that failed.
     pub failed: u64,
     /// Runs in which the workload got an error, and not just a warning in the log.
     pub errors: u64,
 }
 
-/// Runs `once` for every `stride`th failure from `first` on, in every way.
+/// Runs `once` with each kind of failure at every `stride`th disk change, starting at `first`.
 fn sweep(
     child: &Child,
     first: u64,
@@ -81,13 +82,13 @@ fn task(child: &Child) -> (u64, u64, u64) {
     (numbers[0], numbers[1], numbers[2])
 }
 
-/// Looks at what a run left once the disk works again.
+/// Lets the disk work again, and checks what a run left behind.
 fn after<C: Contract>(child: &Child, contract: &C, folder: &Path, known: &C::Known) -> Result<(), String> {
     child.order("!ok-keep");
     contract.check(folder, known, Random::new(1)).map(drop)
 }
 
-/// The child that sweeps log and state; its task: seed, first failure, stride.
+/// The child that sweeps log and state. Its task is the seed, the first failure and the stride.
 pub fn child_store() {
     let Some(child) = Child::here() else { return };
     let (seed, first, stride) = task(&child);
@@ -133,10 +134,10 @@ pub fn child_node() {
     println!("swept {} {} {}", swept.runs, swept.failed, swept.errors);
 }
 
-/// Sweeps with the child `name`, on two processes; each `stride`th failure.
+/// Sweeps every `stride`th disk change with the child `name`, split over two processes.
 ///
 /// # Errors
-/// What the child that found something said.
+/// Returns the output of the child that found a problem.
 pub fn run(name: &str, seed: u64, stride: u64) -> Result<Swept, String> {
     let half = |first: u64| {
         let folder = super::search::fast_folder();

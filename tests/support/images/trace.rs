@@ -1,4 +1,5 @@
-//! What the recorder wrote, read back: every change to the files below one folder, in order, with marks in between.
+//! Reads the recorder's trace: every change to the files below one folder, in order, interleaved with the
+//! workload's marks.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,34 +13,33 @@ pub type Inode = u64;
 pub enum Event {
     /// A new file under this name.
     Create { inode: Inode, path: String },
-    /// Bytes at an offset; `durable` when the file was opened so that a write flushes itself.
+    /// Bytes written at an offset. `durable` is set if the file was opened for synchronous writes.
     Write { inode: Inode, at: u64, data: Arc<[u8]>, durable: bool },
     /// A new length.
     Size { inode: Inode, len: u64 },
     /// A flush of a file or folder began.
     SyncStart { inode: Inode },
-    /// It returned; `ok` when it succeeded.
+    /// A flush returned, successfully if `ok` is set.
     Sync { inode: Inode, ok: bool },
-    /// A name moved over another, or (`exchange`) both changed places.
+    /// A rename, or with `exchange` a swap of the two names.
     Rename { from: String, to: String, exchange: bool },
     /// A second name for a file.
     Link { from: String, to: String },
-    /// A file's name went.
+    /// A file's name was removed.
     Unlink { path: String },
-    /// A folder went.
+    /// A folder was removed.
     RemoveDir { path: String },
     /// A new folder.
     MakeDir { inode: Inode, path: String },
-    /// What the workload said.
+    /// A progress message from the workload.
     Mark(String),
     /// Something that the images cannot show.
     Odd(String),
 }
 
-/// Bytes of a record before its texts.
+/// Size of a record's fixed header, in bytes.
 const HEADER: usize = 40;
 
-/// Reads a trace.
 pub fn read(file: &Path) -> Result<Vec<Event>, String> {
     let bytes = std::fs::read(file).map_err(|e| format!("{}: {e}", file.display()))?;
     let mut events = Vec::new();
@@ -74,11 +74,11 @@ pub fn read(file: &Path) -> Result<Vec<Event>, String> {
     Ok(events)
 }
 
-/// How a workload child is run: this test executable again, with one test of it that does the work.
+/// Runs a workload in a child process, which is this test executable restricted to one test.
 pub struct Recording {
-    /// Below this everything is recorded.
+    /// Changes below this folder are recorded.
     pub root: PathBuf,
-    /// Where the trace is.
+    /// The trace file.
     pub trace: PathBuf,
     marks: PathBuf,
 }
@@ -94,12 +94,12 @@ impl Recording {
         Recording { root, trace: folder.join("trace"), marks: folder.join("marks") }
     }
 
-    /// The same without a trace: for failures alone.
+    /// A recording that discards its trace, for injecting failures only.
     pub fn silent(folder: &Path) -> Recording {
         Recording { trace: PathBuf::from("/dev/null"), ..Recording::new(folder) }
     }
 
-    /// A program under the recorder.
+    /// Builds a command that runs `program` under the recorder.
     pub fn command(&self, program: &Path) -> Result<Command, String> {
         let mut command = Command::new(program);
         command
@@ -110,8 +110,8 @@ impl Recording {
         Ok(command)
     }
 
-    /// Runs the child test `name` with `work` as its task until it ends; what it printed. A second run goes on in the
-    /// same trace.
+    /// Runs the child test `name` with `work` as its task, and returns its output. A second run appends to
+    /// the same trace.
     pub fn run(&self, name: &str, work: &str) -> Result<String, String> {
         let output = self
             .command(&std::env::current_exe().expect("the test executable"))?
@@ -136,7 +136,8 @@ impl Recording {
     }
 }
 
-/// The recorder, compiled once per run by the C compiler that building needs anyway; why not, when it cannot be.
+/// The recorder library, or why it cannot be built. It is compiled once per run with the C compiler that the
+/// build needs anyway.
 pub fn library() -> &'static Result<PathBuf, String> {
     static LIBRARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     LIBRARY.get_or_init(|| {
@@ -151,14 +152,14 @@ pub fn library() -> &'static Result<PathBuf, String> {
         if !output.status.success() {
             return Err(format!("cc: {}", String::from_utf8_lossy(&output.stderr)));
         }
-        // One name for all runs; nobody sees half of it.
+        // All runs share one name, so rename atomically to keep them from loading a partial file.
         let library = folder.join("recorder.so");
         std::fs::rename(&built, &library).map_err(|e| format!("the recorder: {e}"))?;
         Ok(library)
     })
 }
 
-/// The child's side: what it does is set, and marks stand between what it writes.
+/// The child's side of a recording: its task, and the means to put marks between its writes.
 pub struct Child {
     /// The folder that is recorded.
     pub root: PathBuf,
@@ -177,12 +178,12 @@ impl Child {
         Some(Child { root, work, marks })
     }
 
-    /// A mark, after everything that has happened and before everything that has not.
+    /// Adds a mark to the trace, after all earlier changes and before all later ones.
     pub fn mark(&self, text: &str) {
         self.order(text);
     }
 
-    /// An order to the recorder, and its answer (see `recorder.c`).
+    /// Sends a command to the recorder and returns its answer (see `recorder.c`).
     pub fn order(&self, text: &str) -> usize {
         use std::io::Write as _;
         (&self.marks).write(text.as_bytes()).expect("the recorder answers")
