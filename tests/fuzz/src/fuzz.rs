@@ -1,12 +1,13 @@
 //! All fuzz targets in one executable behind libFuzzer. `tests/fuzz/run` builds and runs it.
 //!
-//! The environment variable `PINFOLD_FUZZ` names the target; what a target is and checks is written in
-//! `tests/fuzz/targets`. Around each input there is one more check, that of memory: what an input of n bytes may make the
-//! process hold is limited by the target's allowance, whatever lengths and counts the input claims.
+//! The environment variable `PINFOLD_FUZZ` selects the target. `tests/fuzz/targets` describes the targets and
+//! their checks. This harness adds a memory check: peak allocation for an input of n bytes must stay within
+//! the target's allowance, whatever lengths and counts the input claims.
 //!
-//! `PINFOLD_FUZZ=list` prints the names and the longest input of each target instead; `PINFOLD_FUZZ=seeds` writes what
-//! fuzzing begins with into the folder that `PINFOLD_FUZZ_SEEDS` names, a folder per target. With
-//! `PINFOLD_FUZZ_MUTANTS="COUNT SEED FOLDER"`, it writes the target's [`mutants`] and prints their paths instead of running.
+//! `PINFOLD_FUZZ=list` prints each target's name and maximum input length instead. `PINFOLD_FUZZ=seeds`
+//! writes the seed inputs to the folder `PINFOLD_FUZZ_SEEDS`, with one subfolder per target. With
+//! `PINFOLD_FUZZ_MUTANTS="COUNT SEED FOLDER"`, the program writes the target's [`mutants`] and prints their
+//! paths instead of fuzzing.
 
 #![cfg_attr(fuzzing, no_main)]
 
@@ -35,7 +36,7 @@ mod fuzzer {
 
     static CHOSEN: OnceLock<&'static Target> = OnceLock::new();
 
-    /// Swallows what is logged after it was formatted: formatting is part of what ships.
+    /// A logger that formats each record and discards it, so that the formatting code is fuzzed too.
     struct Formatted;
 
     impl log::Log for Formatted {
@@ -93,7 +94,7 @@ mod fuzzer {
         let _ = CHOSEN.set(target);
         let _ = log::set_logger(&Formatted);
         log::set_max_level(log::LevelFilter::Debug);
-        // What is made once and kept (threads, tables) is not the first input's fault.
+        // Warm up, so that one-time allocations (threads, tables) are not charged to the first input.
         (target.run)(&[]);
     }
 

@@ -1,17 +1,17 @@
-//! An allocator that counts, so that an input that makes pinfold allocate out of all proportion is a finding.
+//! A counting allocator, which turns an input that makes pinfold allocate far too much into a finding.
 //!
-//! It counts bytes that are allocated and not yet given back, in the whole process, and remembers the most there were
-//! since [`start`]. It never refuses: the verdict is passed after the input, with the numbers.
+//! It tracks the live bytes of the whole process and their peak since [`start`]. It never fails an
+//! allocation: the harness checks the peak after each input and reports the numbers.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The system's allocator with two counters in front.
+/// Wraps the system allocator and updates the two counters.
 pub struct Counting;
 
 /// Bytes in use.
 static LIVE: AtomicUsize = AtomicUsize::new(0);
-/// The most there were since the last [`start`].
+/// Peak of the bytes in use since the last [`start`].
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
 fn more(bytes: usize) {
@@ -23,7 +23,8 @@ fn less(bytes: usize) {
     LIVE.fetch_sub(bytes, Ordering::Relaxed);
 }
 
-// SAFETY: every call goes to the system's allocator with the caller's own arguments; the counters touch no memory.
+// SAFETY: every call goes to the system's allocator with the caller's own arguments; the counters touch no
+// memory.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let memory = System.alloc(layout);
@@ -56,14 +57,14 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Begins a measurement; its result goes to [`peak_since`].
+/// Starts a measurement. Pass the result to [`peak_since`].
 pub fn start() -> usize {
     let live = LIVE.load(Ordering::Relaxed);
     PEAK.store(live, Ordering::Relaxed);
     live
 }
 
-/// The most bytes in use beyond those of the beginning.
+/// How far the bytes in use have risen above `start`, at their peak.
 pub fn peak_since(start: usize) -> usize {
     PEAK.load(Ordering::Relaxed).saturating_sub(start)
 }

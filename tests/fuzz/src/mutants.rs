@@ -1,21 +1,22 @@
-//! Inputs that follow from a seed alone.
+//! Deterministic fuzz inputs, derived from a seed.
 //!
-//! libFuzzer chooses its next input by the coverage of the last ones, which varies with addresses, hash maps and threads, so
-//! two of its runs differ even with the same seed. The gate runs these inputs instead.
+//! libFuzzer chooses its next input by the coverage of the last ones, which varies with addresses, hash maps
+//! and threads, so two of its runs differ even with the same seed. The gate runs these inputs instead.
 
 use pinfold::fuzz::{seeds, Target};
 use std::io;
 use std::path::{Path, PathBuf};
 use testkit::dice::Dice;
 
-/// The most changes that make one mutant.
+/// Maximum number of changes per mutant.
 const CHANGES: usize = 4;
-/// The longest stretch that one change removes or inserts.
+/// Maximum number of bytes that one change removes or inserts.
 const STRETCH: usize = 32;
 /// Bytes that parsers trip over.
 const AWKWARD: &[u8] = b"\x00\x01\x7f\x80\xff09\n \"%,./:\\";
 
-/// Writes the target's corpus, its seeds and `count` mutants of them into `folder`; returns the files in that order.
+/// Writes the target's corpus, its seeds and `count` mutants of them into `folder`; returns the files in that
+/// order.
 pub fn write(target: &Target, count: usize, seed: u64, folder: &Path) -> io::Result<Vec<PathBuf>> {
     let originals = originals(target);
     let mut dice = Dice::of(seed);
@@ -36,7 +37,7 @@ pub fn write(target: &Target, count: usize, seed: u64, folder: &Path) -> io::Res
     originals.iter().cloned().chain(mutants).enumerate().map(write).collect()
 }
 
-/// What fuzzing begins with: the target's corpus and its seeds.
+/// The inputs that fuzzing starts from: the target's corpus and its seeds.
 pub fn originals(target: &Target) -> Vec<Vec<u8>> {
     let corpus = testkit::fuzz::corpus(target.name).into_iter().map(|(_, input)| input);
     corpus.chain(seeds(target.name)).collect()

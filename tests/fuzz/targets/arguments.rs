@@ -1,4 +1,4 @@
-//! Command lines, of all three programs.
+//! Fuzzes the command-line parser under all three program names.
 
 use super::failure::Failure;
 use super::help::help;
@@ -7,7 +7,8 @@ use super::program_name::ProgramName;
 use super::table::{self, Command};
 use testkit::fuzz::Input;
 
-/// All words that the table knows, so that an input says with a byte what would take it years to spell.
+/// All command and flag names, so that an input can pick one with a byte. The fuzzer would hardly ever spell
+/// them out.
 fn known_words() -> Vec<String> {
     fn walk(commands: &'static [Command], words: &mut Vec<String>) {
         for command in commands {
@@ -23,8 +24,8 @@ fn known_words() -> Vec<String> {
     words
 }
 
-/// A command line of known words and any words, with variables that stand in for flags: it is understood, or refused as
-/// something that was typed wrongly.
+/// Builds a command line from known and arbitrary words, with environment variables that stand in for flags.
+/// It must either parse or be rejected as a usage error.
 pub(crate) fn arguments(data: &[u8]) {
     let mut input = Input(data);
     let program_name = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl][input.below(3)];

@@ -1,4 +1,4 @@
-//! Bitswap messages of any IPFS node, and what we remember of what it wants.
+//! Fuzzes Bitswap messages from other IPFS nodes, and the ledger of their wants.
 
 use super::ledger::{Ledger, MAX_WANTS};
 use super::verify::{cid_of, inline, supported};
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use pinfold_base::runtime::block_on;
 use testkit::fuzz::Input;
 
-/// Messages one after the other, as a peer's stream has them: limits hold, each block is named by its own bytes, a message
-/// of what was read reads the same, and the ledger answers each want once.
+/// Decodes a sequence of messages as a peer would send them. Limits must hold, each block's CID must match
+/// its bytes, decoded messages must round-trip, and the ledger must answer each want once.
 pub fn messages(data: &[u8]) {
     let mut input = Input(data);
     let mut ledger = Ledger::default();

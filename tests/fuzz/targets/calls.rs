@@ -1,11 +1,12 @@
-//! Calls between peers, as bytes on the stream of a call, to the handlers that ship.
+//! Fuzzes the production handlers of peer-to-peer calls with raw stream bytes.
 
 use super::Cluster;
 use pinfold_base::runtime::block_on;
 use pinfold_net::rpc;
 use testkit::fuzz::Input;
 
-/// A call with any messages, or any bytes as a stream: it is answered with an end mark that can be read, or dropped.
+/// Sends a call with arbitrary messages, or an arbitrary byte stream. The peer must either answer with a
+/// valid end frame or drop the call.
 pub fn call(cluster: &Cluster, data: &[u8]) {
     let mut input = Input(data);
     let methods = rpc::fuzz::methods(&cluster.local().rpc);
@@ -19,7 +20,7 @@ pub fn call(cluster: &Cluster, data: &[u8]) {
         while !input.is_empty() {
             let (kind, body) = (input.byte(), input.bytes());
             bytes.extend((body.len() as u32).to_be_bytes());
-            // Mostly messages, and at the end one that says so.
+            // Most frames are data frames. An end frame follows the last one.
             bytes.push(if kind > 8 { 0 } else { kind });
             bytes.extend_from_slice(body);
         }

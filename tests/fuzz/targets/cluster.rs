@@ -1,4 +1,4 @@
-//! What the peers of a cluster call each other with, and how a founding set agrees.
+//! Fuzzes the messages of peer-to-peer calls, and the protocol by which a founding set agrees.
 
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
@@ -17,7 +17,7 @@ use serde::Serialize;
 use std::sync::OnceLock;
 use testkit::fuzz::Input;
 
-/// A message of a call: whatever can be read is the same when it is written and read again.
+/// Decodes a message and checks that it round-trips.
 fn message<T: Serialize + DeserializeOwned>(data: &[u8]) -> Option<T> {
     let value: T = postcard::from_bytes(data).ok()?;
     let bytes = postcard::to_stdvec(&value).expect("what was read can be written");
@@ -26,7 +26,7 @@ fn message<T: Serialize + DeserializeOwned>(data: &[u8]) -> Option<T> {
     Some(value)
 }
 
-/// Any bytes as each message of the calls between peers, and what is done with it first.
+/// Decodes the input as one of the peer-to-peer message types, and runs the first step of its handling.
 pub(super) fn messages(data: &[u8]) {
     let Some((&kind, data)) = data.split_first() else { return };
     match kind % 9 {
@@ -60,7 +60,7 @@ pub(super) fn messages(data: &[u8]) {
     }
 }
 
-/// Readings of a peer go into the monitor, and come out as metrics and alerts.
+/// Feeds a peer's readings to the monitor, and reads them back as metrics and alerts.
 fn measure(readings: Vec<MetricReading>) {
     let (peer, wall) = (identities()[0], Timestamp::from_secs(1_700_000_000));
     let mut monitor = Monitor::default();
@@ -88,7 +88,7 @@ fn identities() -> &'static [PeerId; 4] {
     })
 }
 
-/// The first three are the founding set; the fourth is a stranger.
+/// The founding set: the first three identities. The fourth is a stranger.
 fn list() -> Vec<String> {
     identities()[..3].iter().map(PeerId::to_string).collect()
 }
@@ -145,8 +145,9 @@ fn answer(input: &mut Input<'_>) -> FoundingReply {
     }
 }
 
-/// A record as the disk has it, then questions and answers of the other founders, as bytes and made: what was promised is
-/// kept, what was chosen stays, and what it ends in can be started with.
+/// Decodes a stored founding record, then feeds in raw and generated requests and replies from the other
+/// founders. Promises must be kept, a chosen plan must not change, and the outcome must be able to start a
+/// cluster.
 pub(super) fn founding(data: &[u8]) {
     if let Ok(record) = serde_json::from_slice::<FoundingRecord>(data) {
         let text = serde_json::to_vec(&record).expect("a record is JSON");
@@ -190,7 +191,7 @@ pub(super) fn founding(data: &[u8]) {
                 Vec::new()
             }
             2 if !asked.is_empty() => {
-                // The answer that an honest founder gives to what it was last asked.
+                // Reply to a pending request as an honest founder would.
                 let (to, kind) = asked.swap_remove(input.below(asked.len()));
                 let answer = match &kind {
                     AskKind::Hello => FoundingReply::Fresh,

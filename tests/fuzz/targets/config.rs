@@ -1,10 +1,10 @@
-//! What a folder holds: service.json of all ages, identity.json, swarm.key, peerstore.
+//! Fuzzes the files in a peer's folder: service.json of any version, identity.json, swarm.key and peerstore.
 
 use super::{Config, Env, Identity, PeerFolder, PlannedUpgrade, SwarmKey};
 use testkit::fuzz::folder;
 
-/// Any text as service.json: what is understood, written down, is understood the same and does not change any more; what is
-/// old can be upgraded, means the same afterwards, and needs it no more.
+/// Parses arbitrary text as service.json. A valid configuration must round-trip with the same meaning and
+/// stable text. Upgrading an old one must keep its meaning and leave nothing to upgrade.
 pub fn config(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let env = Env::empty();
@@ -30,13 +30,13 @@ pub fn config(data: &[u8]) {
                 );
             }
         }
-        // A file may carry an identity that is none: that is for its owner to mend.
+        // The file may contain an invalid identity, which is a user error and not an internal one.
         Err(error) => assert_ne!(error.kind(), pinfold_base::Kind::Internal, "{error}"),
     }
     let _ = std::fs::remove_dir_all(&base);
 }
 
-/// Any text as identity.json, as a private key, as swarm.key and as peerstore.
+/// Parses arbitrary text as identity.json, a private key, swarm.key and peerstore.
 pub fn identity(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Some(key) = SwarmKey::parse(text.as_bytes()) {

@@ -1,4 +1,4 @@
-//! Content: archives, files and folders as blocks, values inside of blocks, the block store's files, and what a Kubo answers.
+//! Fuzzes content handling: CAR archives, UnixFS, IPLD values, the block store's files, and Kubo's responses.
 
 use async_trait::async_trait;
 use bstr::BString;
@@ -25,14 +25,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use testkit::fuzz::{folder, pieces, Input};
 
-/// Content that is read from one file before it is left: small blocks can promise any length.
+/// Maximum bytes read from one file, because small blocks can claim any length.
 const ENOUGH: usize = 1 << 20;
-/// Entries that are read from one folder.
+/// Maximum entries read from one folder.
 const ENOUGH_ENTRIES: usize = 2_000;
-/// Blocks of one input.
+/// Maximum blocks per input.
 const MAX_BLOCKS: usize = 24;
 
-/// Roots, blocks, and how it ended.
+/// The roots, the blocks, and the reader's final result.
 type Archive = (Vec<Cid>, Vec<Block>, std::result::Result<(), Error>);
 
 fn archive(pieces: Vec<Result<Bytes>>) -> Archive {
@@ -52,8 +52,8 @@ fn archive(pieces: Vec<Result<Bytes>>) -> Archive {
     })
 }
 
-/// A CAR archive, in one piece and in many; a made one with damage in it. Every block has its hash; an archive of what was
-/// read reads the same.
+/// Reads a CAR archive (raw, or generated and then damaged) both whole and in pieces. Every block must match
+/// its hash, and what was read must round-trip.
 pub(super) fn car(data: &[u8]) {
     let mut input = Input(data);
     let (seed, made) = (input.byte(), input.flag());
@@ -74,7 +74,7 @@ pub(super) fn car(data: &[u8]) {
     }
 }
 
-/// An archive of real blocks; then some of its bytes are changed, and perhaps its end is gone.
+/// Builds an archive of valid blocks, then damages it.
 fn made_archive(input: &mut Input<'_>) -> Vec<u8> {
     let blocks: Vec<Bytes> = (0..input.below(5)).map(|_| Bytes::copy_from_slice(input.bytes())).collect();
     let cids: Vec<Cid> = blocks.iter().map(|data| hash::cid_of(1, RAW, data)).collect();
@@ -87,7 +87,7 @@ fn made_archive(input: &mut Input<'_>) -> Vec<u8> {
     bytes
 }
 
-/// A few bytes are changed; half the time the end is cut off.
+/// Changes a few bytes, and truncates half of the time.
 fn damage(input: &mut Input<'_>, bytes: &mut Vec<u8>) {
     for _ in 0..input.below(4) {
         let at = usize::from(u16::from_le_bytes(input.array())) % bytes.len().max(1);
@@ -157,7 +157,7 @@ fn node(input: &mut Input<'_>, below: &[Cid]) -> PbNode {
     if fields & 2 != 0 {
         unixfs.file_size = Some(input.number());
     } else {
-        // What the reader wants to see.
+        // Use the file size that the reader expects.
         let own = unixfs.data.as_ref().map_or(0, |d| d.len() as u64);
         unixfs.file_size = Some(unixfs.block_sizes.iter().fold(own, |sum, n| sum.wrapping_add(*n)));
     }
@@ -177,8 +177,8 @@ fn below(root: Cid, names: &[BString]) -> ContentPath {
     ContentPath { root: ContentRoot::Ipfs(root), names: names.to_vec() }
 }
 
-/// Blocks as files and folders: what is read is within what was asked for, whatever sizes and links the blocks claim, and
-/// every walk ends.
+/// Reads blocks as files and folders. Reads must stay within the requested range and every traversal must
+/// end, whatever sizes and links the blocks claim.
 pub(super) fn unixfs(data: &[u8]) {
     let block = Bytes::copy_from_slice(data);
     if let Ok(node) = PbNode::decode(&block) {
@@ -226,7 +226,7 @@ pub(super) fn unixfs(data: &[u8]) {
                 }
                 let found = unixfs::resolve(&*getter, &below(*root, &[entry.name])).await;
                 if let Ok(found) = found {
-                    // A folder may hold one name twice; it leads to the first.
+                    // A folder may contain a name twice, and a lookup finds the first entry.
                     assert!(found == entry.cid || cids.contains(&found));
                 }
             }
@@ -235,7 +235,8 @@ pub(super) fn unixfs(data: &[u8]) {
     });
 }
 
-/// A block of each codec as a value: it has one canonical form; what a pin follows are the links of the value.
+/// Decodes a block in one of the codecs. The value must have a single canonical encoding, and a pin must
+/// follow exactly the value's links.
 pub(super) fn ipld(data: &[u8]) {
     let Some((&which, data)) = data.split_first() else { return };
     let codec = [DAG_CBOR, DAG_JSON, DAG_PB, RAW][usize::from(which) % 4];
@@ -245,7 +246,8 @@ pub(super) fn ipld(data: &[u8]) {
     let bytes: Bytes = ipld::encode(codec, &value).expect("a value of a codec can be written in it").into();
     let again = match ipld::decode(codec, &bytes) {
         Ok(again) => again,
-        // As Kubo's: a float between 2^63 and 1e21 is written without a point, and read as an integer that is too large.
+        // As in Kubo, a float between 2^63 and 1e21 is written without a decimal point, and is read back as
+        // an integer that is too large.
         Err(error) if codec == DAG_JSON && error.message().contains("ParseInt") => return,
         Err(error) => panic!("read again: {error:?}"),
     };
@@ -265,7 +267,8 @@ pub(super) fn ipld(data: &[u8]) {
     walk(&value, 0);
 }
 
-/// As dag-json reads again what it has written: Kubo's, too, writes the float -0.0 as `-0`, which is the integer 0.
+/// The value after a dag-json round trip. Like Kubo, the encoder writes the float -0.0 as `-0`, which is read
+/// back as the integer 0.
 fn without_minus_zero(value: &Value) -> Value {
     match value {
         Value::Float(f) if *f == 0.0 => Value::Int(0),
@@ -299,8 +302,9 @@ fn walk(value: &Value, depth: usize) {
     }
 }
 
-/// A store with a few blocks, whose file is then damaged, or any bytes instead: it opens or says why not; no block is served
-/// wrong; what lies whole behind the damage is found; and it goes on storing.
+/// Fills a store with a few blocks, then damages or replaces its block file. The store may refuse to open. If
+/// it opens, it must never serve a wrong block, must have all blocks if the file is unchanged, and must keep
+/// any new block that it acknowledges.
 pub(super) fn segments(data: &[u8]) {
     let mut input = Input(data);
     let folder = folder("segments");
@@ -319,7 +323,7 @@ pub(super) fn segments(data: &[u8]) {
         block_on(store.put(kept.clone(), Durability::Flushed)).expect("stored");
         block_on(store.close());
     }
-    // Without the index everything is read from the file again, as after a power cut.
+    // Without the index, the store rescans the block file, as it does after a power cut.
     if input.flag() {
         for name in std::fs::read_dir(&folder).expect("listed").flatten() {
             if name.path() != file {
@@ -381,7 +385,8 @@ fn daemon() -> &'static Daemon {
     })
 }
 
-/// Whatever answers on the daemon's port: each call of the connector ends, with what the daemon may say or a sentence.
+/// Serves an arbitrary response on the daemon's port. Each connector call must end, with a valid result or an
+/// error message.
 pub(super) fn kubo(data: &[u8]) {
     let mut input = Input(data);
     let (call, head) = (input.below(10), input.below(4));

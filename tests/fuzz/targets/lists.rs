@@ -1,10 +1,10 @@
-//! Lists of pins in whatever form people have them.
+//! Fuzzes the reader of pin lists, in all the formats that it accepts.
 
 use bytes::Bytes;
 use pinfold_base::input::pins::{ListEntry, PinListReader};
 use testkit::fuzz::{pieces, Input};
 
-/// All entries of a list that comes in these pieces; `None` when it is no text.
+/// Parses a list that arrives in these pieces. Returns `None` if it is not text.
 fn entries(pieces: Vec<Bytes>) -> Option<Vec<ListEntry>> {
     let (mut list, mut all) = (PinListReader::default(), Vec::new());
     for piece in pieces {
@@ -16,7 +16,8 @@ fn entries(pieces: Vec<Bytes>) -> Option<Vec<ListEntry>> {
     Some(all)
 }
 
-/// Any bytes as a list: pieces mean what the whole means, entries come in order, and what was read is read again.
+/// Parses arbitrary bytes as a list. The result must not depend on how the input is split, entries must come
+/// in line order, and the pins must round-trip.
 pub(super) fn lists(data: &[u8]) {
     let mut input = Input(data);
     let (seed, text) = (input.byte(), input.rest());
@@ -24,7 +25,7 @@ pub(super) fn lists(data: &[u8]) {
     let torn = entries(pieces::<pinfold_base::Error>(text, seed).into_iter().flatten().collect());
     assert_eq!(torn, whole);
     let whole = whole.unwrap_or_default();
-    // That a list has no end is told at its end, of the line where it begins.
+    // An unterminated list is reported last, but with the number of the line where it begins.
     let in_order = |pair: &[ListEntry]| {
         pair[0].line() <= pair[1].line() || matches!(pair[1], ListEntry::Bad { fatal: true, .. })
     };
@@ -35,13 +36,14 @@ pub(super) fn lists(data: &[u8]) {
             ListEntry::Pin { pin, .. } => {
                 let is_direct = pin.direct == Some(true);
                 let (what, kind) = (pin.what.escaped(), if is_direct { "direct" } else { "recursive" });
-                // As `ipfs://…`, where a blank in a name is none in the line.
+                // Write it as an `ipfs://…` URL, in which a space in a name is escaped and cannot split the
+                // line.
                 plain.push_str(&format!("{} {kind}\n", what[1..].replacen('/', "://", 1)));
                 pins.push((pin.what.clone(), is_direct));
             }
             ListEntry::Note { text, .. } => assert!(text.len() < 1_000, "{text}"),
             ListEntry::Bad { why, .. } => assert!(!why.is_empty() && why.len() < 1_000, "{why}"),
-            // Whether its ends belong together is for who reads it.
+            // Whether the brackets match is left to the code that parses the object.
             ListEntry::Object { bytes, .. } => {
                 assert!(bytes.starts_with(b"{") && bytes.ends_with(b"}") || bytes.ends_with(b"]"))
             }

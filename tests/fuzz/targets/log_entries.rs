@@ -1,10 +1,10 @@
-//! Entries of the log as the disk gives them back.
+//! Fuzzes the decoding of Raft log entries read from disk.
 
 use super::{decode_entry, encode_entry};
 
-/// Any bytes as the entry that should lie there: read, it is the same when it is written and read again.
+/// Decodes arbitrary bytes as a log entry. An entry that decodes must round-trip.
 pub fn entries(data: &[u8]) {
-    // The index is the row's key, which the record must repeat: try the one it has.
+    // The record must repeat the index that is its row's key, so try the index that it claims.
     let claimed = data.get(2..).and_then(|rest| postcard::take_from_bytes::<u64>(rest).ok());
     let index =
         claimed.and_then(|(_, rest)| postcard::take_from_bytes::<u64>(rest).ok()).map_or(1, |(n, _)| n);

@@ -1,13 +1,13 @@
-//! What strangers, broken peers and damaged disks may hand to pinfold, as functions of bytes.
+//! Fuzz targets for the input that strangers, broken peers and damaged disks can give to pinfold.
 //!
-//! Each [`Target`] takes any bytes whatever, gives them to the code that ships exactly where untrusted bytes enter it, and
-//! checks more than that nothing panics: what was read is written and read again and must be the same; what arrives in
-//! pieces must mean what it means in one; limits must hold; nothing wrong may be served. A failed check is a panic.
+//! Each [`Target`] passes arbitrary bytes to the production code at the point where untrusted input enters
+//! it. Besides the absence of panics, it checks that decoded values round-trip, that results do not depend on
+//! how the input is split, that limits hold, and that no wrong data is served. A failed check panics.
 //!
-//! The same functions run in two ways: behind libFuzzer (`tests/fuzz/run`, which compiles this crate with
-//! `--cfg fuzzing`), and over the corpus in `tests/fuzz/corpus` with every `cargo test` ([`replay`]). This module is
-//! compiled for these two and is in no release. Targets that need what is private to a crate are modules of that crate
-//! (`mod fuzz` there), so that nothing is made public for their sake; their text stands here all the same.
+//! The targets run in two ways: under libFuzzer (`tests/fuzz/run`, which compiles this crate with
+//! `--cfg fuzzing`), and over the corpus in `tests/fuzz/corpus` in every `cargo test` ([`replay`]). Release
+//! builds leave this module out. A target that needs a crate's private items is compiled as that crate's
+//! `mod fuzz`, so that nothing has to be made public for it, but its source file is still in this folder.
 
 mod cluster;
 mod content;
@@ -24,15 +24,15 @@ pub use seeds::seeds;
 
 /// One place where untrusted bytes enter.
 pub struct Target {
-    /// Its name: of its corpus, too.
+    /// The name of the target and of its corpus.
     pub name: &'static str,
-    /// Gives it an input and checks what must hold.
+    /// Runs one input and checks the target's invariants.
     pub run: fn(&[u8]),
-    /// Longest input that is tried, bytes.
+    /// Maximum input length, in bytes.
     pub max_len: usize,
-    /// Bytes that any input may make the process hold.
+    /// Memory allowance for any input, in bytes.
     pub memory: usize,
-    /// … and so many more for each byte of it.
+    /// Additional memory allowance per input byte.
     pub per_byte: usize,
 }
 
@@ -49,7 +49,7 @@ impl Target {
         Target { memory, ..self }
     }
 
-    /// The bytes that an input of this length may make the process hold.
+    /// The memory allowance for an input of this length, in bytes.
     pub fn allowed(&self, length: usize) -> usize {
         self.memory + self.per_byte * length
     }
@@ -64,7 +64,7 @@ pub const TARGETS: &[Target] = &[
     Target::new("snapshot", state::snapshot).holding(4 << 20),
     Target::new("founding", cluster::founding).holding(4 << 20),
     Target::new("calls", crate::daemon::run::fuzz::calls).holding(32 << 20),
-    // What a disk or a log gives back.
+    // Data read from the disk or the log.
     Target::new("records", state::records).holding(4 << 20),
     Target::new("commands", state::commands).holding(8 << 20),
     Target::new("log_entries", pinfold_state::store::lmdb::log::fuzz::entries),

@@ -1,4 +1,4 @@
-//! Small languages: query strings, CIDs, addresses, times, sizes, forms.
+//! Fuzzes the small parsers: query strings, CIDs, addresses, times, sizes and multipart forms.
 
 use bstr::BString;
 use futures::{stream, StreamExt};
@@ -18,7 +18,7 @@ use pinfold_config::address::host_port;
 use pinfold_ipfs::unixfs;
 use testkit::fuzz::{pieces, Input};
 
-/// A query string and the options of a pin in it.
+/// Parses a query string and the pin options in it.
 pub(super) fn query(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(query) = Query::parse(&text) else { return };
@@ -45,7 +45,7 @@ pub(super) fn query(data: &[u8]) {
     }
 }
 
-/// One name of any kind: what is understood says itself again.
+/// Parses the input with one of the parsers. A value that parses must round-trip.
 pub(super) fn names(data: &[u8]) {
     let mut input = Input(data);
     let kind = input.below(11);
@@ -116,7 +116,8 @@ pub(super) fn names(data: &[u8]) {
         9 => {
             if let Ok(value) = json::parse(&text) {
                 let again = json::parse(&value.to_string()).expect("read again");
-                // The last bit of a fraction, or of a whole number that only fits one, may differ.
+                // The last bit of a float may differ. That includes integers so large that they are stored as
+                // floats.
                 let words =
                     |value: &serde_json::Value| value.to_string().replace(|c: char| c.is_ascii_digit(), "");
                 assert_eq!(words(&again), words(&value));
@@ -130,7 +131,7 @@ pub(super) fn names(data: &[u8]) {
     }
 }
 
-/// What a form holds: each part with its content, or what is wrong with it.
+/// The parts of a form with their content, or the parse error.
 type Form = Result<Vec<(BString, PartKind, Vec<u8>)>, (Kind, String)>;
 
 fn form(pieces: Vec<pinfold_base::Result<bytes::Bytes>>) -> Form {
@@ -152,7 +153,8 @@ fn form(pieces: Vec<pinfold_base::Result<bytes::Bytes>>) -> Form {
     })
 }
 
-/// A form, in one piece and in many: it means the same; no path leads elsewhere; nothing is longer than what was sent.
+/// Parses a form both whole and in pieces. The results must agree, no path may escape its folder, and the
+/// content must not be longer than the input.
 pub(super) fn multipart(data: &[u8]) {
     let mut input = Input(data);
     let seed = input.byte();

@@ -1,4 +1,4 @@
-//! Calls of Kubo's API as the embedded node takes them: path, query and form type.
+//! Fuzzes how the embedded node parses calls to Kubo's API: path, query and content type.
 
 use super::super::path::Path;
 use super::super::table::find;
@@ -6,7 +6,8 @@ use super::{base_of, check_value, pairs, NodeCall};
 use crate::query::decode;
 use testkit::fuzz::Input;
 
-/// Any path and query: what is taken apart has the arguments its command needs and options of the kinds it knows.
+/// Parses an arbitrary path and query. A call that parses must have the arguments that its command requires,
+/// and options of the expected types.
 pub fn calls(data: &[u8]) {
     let mut input = Input(data);
     let form = match input.below(3) {

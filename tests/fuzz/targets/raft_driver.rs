@@ -1,9 +1,10 @@
-//! Raft messages from a peer that is broken, into the very driver that ships: raft-rs panics on nonsense, and a panic is the
-//! end of the process. So nonsense must be refused before it gets there, or end this peer's consensus with a sentence.
+//! Feeds Raft messages from a broken peer to the production driver. raft-rs panics on invalid messages, and a
+//! panic ends the process. So the driver must reject them first, or stop this peer's consensus with an error.
 //!
-//! Three peers found a cluster on virtual time. The input decides, step by step: let time pass and the mail be carried, let
-//! a peer propose, or bring a peer a message that its sender never sent: one that was on its way with a field changed, one
-//! made of likely numbers, or bytes. A stranger who knows the cluster's secret says such things, too, and nothing may come of it.
+//! Three peers found a cluster on virtual time. At each step, the input chooses to advance time and deliver
+//! messages, to let a peer propose, or to inject a forged message: an in-flight one with a field changed, one
+//! built from plausible numbers, or raw bytes. A non-member that knows the cluster secret sends such messages
+//! too, and they must have no effect.
 
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
@@ -28,16 +29,16 @@ use testkit::fuzz::Input;
 const PEERS: usize = 3;
 const CLUSTER: u64 = 0xc1;
 const STRANGER: RaftId = 99;
-/// Steps of one input.
+/// Maximum steps per input.
 const MAX_STEPS: usize = 64;
-/// Frames that are carried in one step: more is talking in circles.
+/// Maximum frames delivered in one step. More than that means that the peers are in a message loop.
 const MAX_CARRIED: usize = 2_000;
 
 struct Peer {
     raft_id: RaftId,
     peer_id: PeerId,
     state: MemoryState,
-    /// Gone when its consensus ended.
+    /// `None` once the peer's consensus has stopped.
     driver: Option<Driver>,
 }
 
@@ -63,7 +64,7 @@ impl DriverOutput for Mail {
     fn emit(&mut self, _: Vec<pinfold_state::Event>) {}
 }
 
-/// Who they are, always the same.
+/// The peers' ids, which are the same in every run.
 fn identities() -> &'static [PeerId; PEERS] {
     static PEER_IDS: OnceLock<[PeerId; PEERS]> = OnceLock::new();
     PEER_IDS.get_or_init(|| {
@@ -90,9 +91,9 @@ fn members() -> Vec<Member> {
 
 struct Cluster {
     peers: Vec<Peer>,
-    /// From, to, bytes.
+    /// Frames in flight: sender, receiver and bytes.
     on_the_way: Vec<(usize, usize, Vec<u8>)>,
-    /// What the next snapshot says that it is, instead of what it is.
+    /// Forged metadata that replaces that of the next snapshot.
     lie: Option<(Applied, ConfState)>,
 }
 
@@ -133,7 +134,7 @@ impl Cluster {
         Cluster { peers: peers.collect(), on_the_way: Vec::new(), lie: None }
     }
 
-    /// Gives a peer an input; what leaves it is on its way.
+    /// Passes an event to a peer and queues the frames that it sends.
     fn drive(&mut self, n: usize, event: Event) {
         let Some(driver) = &mut self.peers[n].driver else { return };
         let mut mail = Mail::default();
@@ -158,7 +159,7 @@ impl Cluster {
         }
     }
 
-    /// The content of a snapshot: of the first other peer that has one which is new enough.
+    /// Fetches a snapshot from the first other peer that has a recent enough one.
     fn fetch(&mut self, to: usize, request: &SnapshotRequest) -> Event {
         let lie = self.lie.take();
         let snapshot_senders = (0..PEERS).filter(|n| *n != to).filter_map(|n| {
@@ -186,7 +187,7 @@ impl Cluster {
         }
     }
 
-    /// Everything that is on its way arrives, and what follows from it.
+    /// Delivers all frames in flight, and the frames that those trigger.
     fn carry(&mut self) {
         for _ in 0..MAX_CARRIED {
             if self.on_the_way.is_empty() {
@@ -205,7 +206,7 @@ impl Cluster {
         }
     }
 
-    /// Time passes for everybody.
+    /// Advances time on all peers.
     fn tick(&mut self, ticks: usize) {
         for _ in 0..ticks {
             for n in 0..PEERS {
@@ -215,7 +216,7 @@ impl Cluster {
         }
     }
 
-    /// All members get to know what nobody else does.
+    /// Commits a membership key, by which the members can tell each other from strangers.
     fn know_each_other(&mut self) {
         let data = Command::Trust(TrustChange::MembershipKey([5; 32])).encode();
         for n in 0..PEERS {
@@ -225,7 +226,7 @@ impl Cluster {
         self.tick(2);
     }
 
-    /// Nothing comes of what a stranger says, where members can prove who they are.
+    /// Checks that a stranger's frames have no effect on a peer that has the membership key.
     fn hear_stranger(&mut self, to: usize, body: &FrameBody) {
         let peer = &self.peers[to];
         let known = membership_key(&peer.state).expect("memory works").is_some();
@@ -247,7 +248,7 @@ impl Cluster {
 
     fn forge(&mut self, from: usize, to: usize, message: Message) {
         let (from_id, to_id) = (self.peers[from].raft_id, self.peers[to].raft_id);
-        // Through the codec, which is the first to refuse.
+        // Go through the codec, which is the first layer to reject bad messages.
         for bytes in message::encode_messages(CLUSTER, from_id, to_id, &[message]) {
             self.arrive(from, to, &bytes);
         }
@@ -358,7 +359,7 @@ fn likely(input: &mut Input<'_>, to: &Peer) -> Message {
     message
 }
 
-/// A message that is on its way, with one field changed.
+/// Changes one field of an in-flight message.
 fn changed(input: &mut Input<'_>, mut message: Message) -> Message {
     let amount = input.number();
     let field = match input.below(8) {
@@ -381,7 +382,7 @@ fn changed(input: &mut Input<'_>, mut message: Message) -> Message {
 pub(super) fn driver(data: &[u8]) {
     let mut input = Input(data);
     let mut cluster = Cluster::new();
-    // Whoever leads does so because of the settings' seed.
+    // The seed in the Raft settings determines which peer becomes the leader.
     cluster.tick(10 + input.below(16));
     cluster.know_each_other();
     for _ in 0..MAX_STEPS {
@@ -411,7 +412,7 @@ pub(super) fn driver(data: &[u8]) {
                     }
                 }
             }
-            // What is on its way stays there for the next steps.
+            // Tick without delivering, so that frames stay in flight for the next steps.
             4 if input.flag() => (0..PEERS).for_each(|n| cluster.drive(n, Event::Tick)),
             4 => {
                 let matters = [1, 2, cluster.peers[to].state.applied().index, 9];

@@ -1,4 +1,4 @@
-//! Raft frames as they come off the wire: read, written and read again; and the small codecs beside them.
+//! Round-trips Raft frames from the wire, and the values of the related small codecs.
 
 use pinfold_raft::membership::{decode_change, encode_change};
 use pinfold_raft::message::{
@@ -7,7 +7,7 @@ use pinfold_raft::message::{
 };
 use raft::eraftpb::Message;
 
-/// Any bytes as a frame, a configuration and a membership change.
+/// Decodes arbitrary bytes as a frame, a configuration and a membership change.
 pub(super) fn frames(data: &[u8]) {
     if let Ok(frame) = decode(data) {
         assert!(frame.from != 0 && frame.to != 0, "nobody has the Raft id 0");
@@ -30,7 +30,7 @@ pub(super) fn frames(data: &[u8]) {
             }
         }
         if let FrameBody::Messages(messages) = &frame.body {
-            // The lists of a configuration come out sorted; everything else as it went in.
+            // A round trip sorts the id lists of a configuration and preserves everything else.
             let sorted = |messages: &[Message]| {
                 let mut messages = messages.to_vec();
                 for conf in messages.iter_mut().filter(|m| m.has_snapshot()) {

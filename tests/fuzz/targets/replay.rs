@@ -1,15 +1,16 @@
-//! The corpus with every `cargo test`: each input that ever taught the fuzzers something, and each that ever failed.
+//! Replays the corpus in every `cargo test`: the inputs that gave the fuzzers new coverage, and those that
+//! caused failures.
 
 use super::TARGETS;
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use testkit::fuzz::{corpus, corpus_folder, folders};
 
-/// Bytes of all inputs together: they live in the repository.
+/// Limit on the total size of the corpus, in bytes, because it is checked into the repository.
 const MAX_CORPUS: u64 = 2 << 20;
-/// The fewest inputs of a target: with less nobody has fuzzed it.
+/// Minimum number of inputs per target. Fewer means that the target has not been fuzzed.
 const FEWEST: usize = 4;
 
-/// Takes the folders of the inputs away, however the test ends.
+/// Removes the inputs' scratch folders, even if the test panics.
 struct Tidy;
 
 impl Drop for Tidy {

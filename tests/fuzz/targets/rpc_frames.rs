@@ -1,4 +1,4 @@
-//! A stream of a call, as any peer that got through the secret may write it.
+//! Fuzzes the framing of an RPC stream, to which any peer that knows the cluster secret can write.
 
 use super::frame::{Frame, FrameChannel, FrameTransport, WireError, METHOD_MAX};
 use super::{pipe, serve, CallPermit, Rpc, MAX_FRAME};
@@ -9,7 +9,7 @@ use pinfold_base::error::Error;
 use std::task::{Context, Poll};
 use testkit::fuzz::pieces;
 
-/// What a stream says: the method, the frames, and how it ends.
+/// A decoded stream: the method, the frames, and how it ended.
 #[derive(Debug, PartialEq)]
 struct Message {
     method: Option<String>,
@@ -17,7 +17,7 @@ struct Message {
     end: String,
 }
 
-/// Reads a stream whose pieces arrive one by one; the watcher looks at it in between when `watched`.
+/// Reads a stream whose pieces arrive one by one. If `watched` is set, the watcher polls it between pieces.
 fn listen(pieces: &[Bytes], watched: bool) -> Message {
     let (mut far, near) = pipe::pipe();
     let mut channel = FrameChannel::new(FrameTransport::Local(near));
@@ -76,7 +76,8 @@ fn listen(pieces: &[Bytes], watched: bool) -> Message {
     }
 }
 
-/// Any bytes as a stream, in one piece and in many: the same is heard. What was heard, said again, is heard again.
+/// Decodes arbitrary bytes as a stream, both whole and in pieces. The results must agree, and must
+/// round-trip.
 pub fn frames(data: &[u8]) {
     let Some((&seed, data)) = data.split_first() else { return };
     let whole = listen(&[Bytes::copy_from_slice(data)], false);
@@ -115,13 +116,13 @@ pub fn frames(data: &[u8]) {
     }
 }
 
-/// Makes a call of ours out of raw bytes and gives the answer's messages; `None` when there was no end mark, which is how a
-/// stream of nonsense ends.
+/// Sends raw bytes as a call to this peer and returns the messages of the response. Returns `None` if the
+/// response has no end frame, as happens when the stream is malformed.
 pub async fn raw_call(rpc: &Rpc, bytes: &[u8]) -> Option<Vec<Bytes>> {
     let (mut near, far) = pipe::pipe();
     let permit = CallPermit::take(&rpc.inner, rpc.host().peer_id()).ok()?;
     let serving = pinfold_base::runtime::spawn(serve(permit, FrameTransport::Local(far)));
-    // A handler that does not want to read all of it ends the call.
+    // The write may fail, because a handler can end the call without reading all of it.
     let _ = near.write_all(bytes).await;
     let _ = near.close().await;
     let mut channel = FrameChannel::new(FrameTransport::Local(near));
@@ -138,7 +139,7 @@ pub async fn raw_call(rpc: &Rpc, bytes: &[u8]) -> Option<Vec<Bytes>> {
     Some(messages)
 }
 
-/// Every call that is answered, in the order of their names.
+/// The names of all registered methods, sorted.
 pub fn methods(rpc: &Rpc) -> Vec<&'static str> {
     let mut names: Vec<_> = rpc.inner.methods.read().keys().copied().collect();
     names.sort_unstable();

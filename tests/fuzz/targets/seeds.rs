@@ -1,4 +1,5 @@
-//! What fuzzing begins with: real encodings, and files that real programs wrote. `PINFOLD_FUZZ=seeds` writes them.
+//! Seed inputs for fuzzing: valid encodings, and files written by real programs. `PINFOLD_FUZZ=seeds` writes
+//! them out.
 
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
@@ -137,7 +138,7 @@ fn texts(all: &[&str]) -> Vec<Vec<u8>> {
     all.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// Files of the repository, or all files of its folders.
+/// Reads files from the repository. A folder's name stands for all the files in it.
 fn files(names: &[&str]) -> Vec<Vec<u8>> {
     let mut out = Vec::new();
     for name in names {
@@ -321,7 +322,7 @@ fn founding() -> Vec<Vec<u8>> {
         postcard::to_stdvec(&ask).expect("a message"),
         postcard::to_stdvec(&FoundingReply::Accepted(ballot)).expect("a message"),
     ];
-    // Time, greetings, promises, acceptances: the way of an ordinary founding.
+    // An ordinary founding: ticks, greetings, promises and acceptances.
     out.push(
         [0, 0, 255].iter().chain([1, 2, 0, 1, 1, 0, 0, 0, 255].iter().cycle().take(180)).copied().collect(),
     );
@@ -390,7 +391,7 @@ fn unixfs() -> Vec<Vec<u8>> {
         node.encode(),
         file.encode(),
         shard.encode(),
-        // Two leaves, a file of them, a folder with it.
+        // Two leaves, a file made of them, and a folder that contains the file.
         vec![
             0, b'a', 0, 0, 4, b'l', b'e', b'a', b'f', 3, 0, 2, 0, b'x', b'y', 4, 4, 0, b'z', b'z', 4, 4, 0,
             1, 3, 1, 1, 1, b'a', 0, 9, 9, 16, 0,

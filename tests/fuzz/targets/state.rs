@@ -18,11 +18,11 @@ use raft::eraftpb::ConfState;
 use std::sync::Arc;
 use testkit::fuzz::Input;
 
-/// Pins of one input's world: few, so that commands meet.
+/// Number of distinct pins per input. It is small so that commands often affect the same pin.
 const CIDS: u8 = 4;
-/// Commands of one input.
+/// Maximum commands per input.
 const MAX_COMMANDS: usize = 64;
-/// Chunks of one snapshot.
+/// Maximum chunks per snapshot.
 const MAX_CHUNKS: usize = 64;
 
 fn cid(input: &mut Input<'_>) -> Cid {
@@ -132,7 +132,8 @@ fn command(input: &mut Input<'_>) -> Command {
     }
 }
 
-/// Any bytes as each kind of record, and records of any values: what is read is written and read again.
+/// Decodes arbitrary bytes as each kind of record, and generates records with arbitrary values. Whatever
+/// decodes must round-trip.
 pub(super) fn records(data: &[u8]) {
     if let Ok(pin) = Pin::decode(data) {
         pin.check().expect("what is read is within the limits");
@@ -157,15 +158,16 @@ pub(super) fn records(data: &[u8]) {
         if bytes.len() <= Command::MAX_BYTES {
             match Command::decode(&bytes) {
                 Ok(read) => assert_eq!(read.encode(), bytes, "one value has one form"),
-                // A member's record cannot be checked before it is made: names are cut, an id of 0 is refused.
+                // A member record cannot be validated before it is built: names are truncated, and an id of 0
+                // is rejected.
                 Err(error) => assert!(matches!(made, Command::Member(_)), "{error}: {made:?}"),
             }
         }
     }
 }
 
-/// Commands, made and as bytes, one after the other into the machine that every peer runs: it never stops but for what is
-/// newer, two machines agree, and the digest is that of the rows.
+/// Applies generated and raw commands to the state machine. It may stop only on a command that it cannot
+/// decode, such as one from a newer version. Two machines must agree, and the digest must match the rows.
 pub(super) fn commands(data: &[u8]) {
     let mut input = Input(data);
     let open = || {
@@ -207,8 +209,8 @@ pub(super) fn commands(data: &[u8]) {
     assert_eq!(again.members(), one.members());
 }
 
-/// Chunks of a snapshot stream, as bytes and made: nothing is installed that is not whole, and what is installed can be read
-/// or is refused with a sentence.
+/// Feeds raw and generated chunks to the snapshot receiver. An incomplete snapshot must never be installed,
+/// and an installed one must either be readable or be rejected with an error message.
 pub(super) fn snapshot(data: &[u8]) {
     let mut input = Input(data);
     let store = MemoryState::new();
@@ -274,7 +276,8 @@ fn row(input: &mut Input<'_>) -> (u8, Vec<u8>, Vec<u8>) {
     }
 }
 
-/// A pinset of any age: each pin is within the limits, and a file of what was read holds the same pins.
+/// Imports a pinset in any version of the format. Each pin must be within the limits, and the pins must
+/// round-trip.
 pub(super) fn import(data: &[u8]) {
     let keep_going = ImportOptions { keep_going: true, ..ImportOptions::default() };
     let mut reader = read_pins(data, keep_going);

@@ -1,4 +1,5 @@
-//! What the public network answers: DNS, delegated routers, DHT servers, IPNS records, and blocks of rare codecs.
+//! Fuzzes responses from the public network: DNS, delegated routers, DHT servers, IPNS records, and blocks in
+//! rare codecs.
 
 use super::ipns::IpnsRecord;
 use crate::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
@@ -9,7 +10,7 @@ use pinfold_base::clock::Timestamp;
 use std::time::Duration;
 use testkit::fuzz::Input;
 
-/// Nothing panics, and no change to a record changes what it says.
+/// Checks that nothing panics, and that tampering with a signed record cannot change its verified value.
 pub fn answers(data: &[u8]) {
     let mut input = Input(data);
     let (kind, bytes) = (input.below(6), input.rest());

@@ -1,11 +1,11 @@
-//! A tar stream as `pinfold get` unpacks it: it comes from a peer that may lie.
+//! Fuzzes the tar unpacker of `pinfold get`, whose input comes from a peer that may be malicious.
 
 use super::unpack as unpack_into;
 use std::path::Path;
 use testkit::fuzz::{folder, Input};
 
-/// Any bytes, or a made archive of likely and unlikely names: nothing is written outside of its place, nothing longer than
-/// what came, and nothing through a link.
+/// Unpacks arbitrary bytes, or a generated archive with ordinary and hostile names. Nothing may be written
+/// outside the destination or through a link, and the output must not be larger than the input.
 pub(crate) fn unpack(data: &[u8]) {
     let mut input = Input(data);
     let bytes = if input.flag() { made(&mut input) } else { input.rest().to_vec() };

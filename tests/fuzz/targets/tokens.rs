@@ -1,4 +1,4 @@
-//! Tokens: the bearer's, which must prove its user, and the invitation's, which must be whole.
+//! Fuzzes bearer tokens, which must authenticate their user, and invitation tokens, which must be intact.
 
 use super::token::{check, issue, issuer, TokenPayload};
 use super::{credentials::pair, same};
@@ -9,8 +9,9 @@ use ring::hmac;
 use sha2::{Digest, Sha256};
 use testkit::fuzz::Input;
 
-/// A bearer token of any claims, signed rightly or not; an invitation of any body, with its checksum or not; and any text
-/// as either. Only the right key proves, and only its own user.
+/// Tries bearer tokens with arbitrary claims and valid or invalid signatures, invitations with arbitrary
+/// bodies and valid or invalid checksums, and arbitrary text as either. Only the right key may authenticate,
+/// and only as its own user.
 pub fn tokens(data: &[u8]) {
     let mut input = Input(data);
     let password = Password::Plain("a secret of ann's".to_owned());
@@ -45,7 +46,7 @@ pub fn tokens(data: &[u8]) {
                 token[at] = input.byte();
             }
             let text = String::from_utf8_lossy(&token).into_owned();
-            // The last character of base64 may have bits that mean nothing; the decoder refuses them.
+            // The last base64 character may have unused bits, but the decoder rejects a change to those too.
             assert_eq!(check(&text, &password, None).is_some(), token == before, "{text}");
         }
         3 => invitation(&input.text()),

@@ -1,7 +1,7 @@
-//! A whole peer in this process, founded in a folder in memory, with its ports on loopback: what arrives there passes
-//! through everything that ships.
+//! Runs a complete peer in this process, with its folder in memory and its ports on loopback, so that inputs
+//! pass through the whole production stack.
 //!
-//! It is started once. After each input the pins are as they were before, so that one input does not explain another.
+//! The peer is started once. The pins are reset after each input, so that inputs do not affect each other.
 
 use super::{start, DaemonOptions, RunMode, RunningPeer};
 use pinfold_base::input::path::TreePath;
@@ -20,9 +20,9 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use testkit::fuzz::{folder, Input};
 
-/// An answer that takes longer is not waited for: content that nobody has is looked for until its client goes.
+/// How long to wait for a response. The peer searches for unavailable content until the client disconnects.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// Bytes of an answer that are read.
+/// Maximum bytes read from a response.
 const ENOUGH: u64 = 1 << 20;
 
 struct Whole {
@@ -40,7 +40,7 @@ fn whole() -> &'static Whole {
         init(&here, &options, &Env::empty()).expect("a fresh folder");
         let (mut config, _) = Config::load(&here, &Env::empty()).expect("a configuration");
         config.cluster.mdns_interval = Duration::ZERO;
-        // An input may switch the board to public, which must not leave this machine.
+        // An input may make the board public, and its traffic must still stay on this machine.
         let node = pinfold_config::public::section(&mut config).expect("an embedded node");
         (node.bootstrap, node.routers, node.gateways) = Default::default();
         (node.dns_servers, node.disable_port_mapping) = (vec!["127.0.0.1:1".into()], true);
@@ -83,7 +83,7 @@ fn exchange(to: SocketAddr, bytes: &[u8], half: bool, patience: Duration) -> Opt
     stream.take(ENOUGH).read_to_end(&mut answer).ok().map(|_| answer)
 }
 
-/// Text as it may stand in the first line of a request.
+/// Percent-encodes the bytes that are not allowed in a request line.
 fn target(text: &[u8]) -> String {
     let mut out = String::new();
     for byte in text {
@@ -95,7 +95,8 @@ fn target(text: &[u8]) -> String {
     out
 }
 
-/// A request of the input: method, target, headers, body; or raw bytes. What is refused has changed nothing.
+/// Sends the input as raw bytes, or as a request built from it (method, target, headers and body). A rejected
+/// request must not change the pins.
 fn request(to: SocketAddr, paths: &[&str], data: &[u8]) {
     /// Whether a request ran out of time, so that its change may still be committed during a later one.
     static ABANDONED: AtomicBool = AtomicBool::new(false);
@@ -111,7 +112,8 @@ fn request(to: SocketAddr, paths: &[&str], data: &[u8]) {
         let status: Option<u16> = line.strip_prefix("HTTP/1.1 ").and_then(|status| status.parse().ok());
         let status = status.unwrap_or_else(|| panic!("this is no HTTP: {line:?}"));
         if status >= 400 {
-            // The change may be the abandoned request's. If it is this one's, it happens again.
+            // The change may come from the abandoned request. Retry: if this request caused it, it will
+            // happen again.
             if whole.pins() != before && ABANDONED.swap(false, Ordering::Relaxed) {
                 whole.clean();
                 return request(to, paths, data);
@@ -177,7 +179,7 @@ pub(crate) fn rest(data: &[u8]) {
     request(whole().rest, &PATHS, data);
 }
 
-/// Requests to the IPFS proxy: those that it takes for itself, and the node's own calls.
+/// Requests to the IPFS proxy: both the calls that it intercepts and those that the node handles.
 pub(crate) fn proxy(data: &[u8]) {
     const PATHS: [&str; 24] = [
         "/api/v0/add",
@@ -253,7 +255,7 @@ pub(crate) fn drive(data: &[u8]) {
     assert_eq!(whole.pins(), [], "content outlives its files");
 }
 
-/// Calls of another peer.
+/// Calls from another peer.
 pub(crate) fn calls(data: &[u8]) {
     let whole = whole();
     pinfold_cluster::fuzz::call(&whole.peer.cluster, data);
