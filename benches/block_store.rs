@@ -1,11 +1,11 @@
-//! How fast is the way of an upload: import, hash check, durable store; and back.
+//! Measures the throughput of the upload path (import, hash check, durable store) and of reading back.
 //!
-//! `cargo bench --profile dist --bench block_store -- [FOLDER] [MEGABYTES] [FILES] [BATCH_MIB]`
-//! (BATCH_MIB 0: one flush at the very end)
+//! `cargo bench --profile dist --bench block_store -- [FOLDER] [MEGABYTES] [FILES]
+//! [BATCH_MIB]` (a `BATCH_MIB` of 0 flushes once, at the very end)
 //!
-//! Imports MEGABYTES of incompressible content as one file, then FILES files of 4 KiB in one folder, through the same
-//! importer and the same store as `pinfold add` to the embedded node; every batch is durable before the next. Then
-//! reads everything back with each hash checked, and opens the store again.
+//! Imports `MEGABYTES` of incompressible content as one file, then `FILES` files of 4 KiB in one folder,
+//! through the same importer and store as `pinfold add` to the embedded node. Every batch is durable before
+//! the next. Then reads everything back, checking each hash, and reopens the store.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -20,9 +20,9 @@ use pinfold_ipfs::Block;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Bytes of one put when not told otherwise, MiB.
+/// Default size of one put, in MiB.
 const BATCH_MIB: usize = 8;
-/// Blocks of one durable put.
+/// Maximum number of blocks in one durable put.
 const BATCH_BLOCKS: usize = 1_000;
 
 /// Collects blocks, checks them as a remote put is checked, and stores a batch while the next one fills.
@@ -30,7 +30,7 @@ struct Sink {
     store: BlockStore,
     batch: Vec<(Cid, Bytes)>,
     bytes: usize,
-    /// Bytes of one durable put; `None`: puts of the usual size, one flush at the end.
+    /// Bytes per durable put. With `None`, puts have the default size and are flushed once, at the end.
     limit: Option<usize>,
     storing: Option<smol::Task<Result<()>>>,
 }
@@ -89,7 +89,7 @@ impl BlockGetter for Getter {
     }
 }
 
-/// Takes nothing: the importer alone.
+/// Discards all blocks, to measure the importer alone.
 struct Nowhere;
 
 #[async_trait]
@@ -99,7 +99,7 @@ impl BlockSink for Nowhere {
     }
 }
 
-/// Content that no two calls share and no disk compresses.
+/// Fills `out` with incompressible bytes that differ on every call.
 fn noise(seed: &mut u64, out: &mut [u8]) {
     for word in out.chunks_mut(8) {
         *seed ^= *seed << 13;

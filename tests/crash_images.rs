@@ -1,8 +1,10 @@
-//! Crash images: what a power cut may leave on the disk, at any moment of a workload, is opened again by the code that
-//! ships, and everything that was acknowledged must be there (`tests/support/images`).
+//! Crash images are the states that a power cut can leave on disk at any point of a workload. These tests
+//! open each one with the production code and check that every acknowledged write is there
+//! (`tests/support/images`).
 //!
-//! `PINFOLD_IMAGES=N` builds about so many images, and 0 leaves them out; the usual number takes some seconds.
-//! `PINFOLD_IMAGES_SEED` sets the first seed (printed), `PINFOLD_IMAGES_ONLY=point.variant` looks at one image only.
+//! `PINFOLD_IMAGES=N` builds about N images, and 0 skips the tests. The default takes a few seconds.
+//! `PINFOLD_IMAGES_SEED` sets the first seed, which is printed. `PINFOLD_IMAGES_ONLY=point.variant` checks a
+//! single image.
 
 #[path = "support/images/mod.rs"]
 mod images;
@@ -10,13 +12,14 @@ mod support;
 
 use images::search::{Failure, Report};
 
-/// Images when nobody asks for another number.
+/// Default number of images.
 const USUAL: u64 = 600;
-/// Above so many images, every change of the disk fails once.
+/// Above this many images, the sweep injects a failure into every disk operation instead of a sample.
 const THOROUGH: u64 = 5_000;
-/// Images of one workload; then comes the next seed.
+/// Images per workload, before the search moves on to the next seed.
 const PER_SEED: u64 = 6_000;
-/// Few moments of a workload have few images: then not more seeds than one for so many wanted.
+/// A workload with few crash points yields few images, so the search tries at most one seed per this many
+/// requested images.
 const LEAST: u64 = 150;
 
 fn number(name: &str) -> Option<u64> {
@@ -37,7 +40,7 @@ fn only() -> Option<(usize, usize)> {
     Some((point.parse().ok()?, variant.parse().ok()?))
 }
 
-/// Searches one seed after the other until `share` percent of the wanted images were seen.
+/// Searches successive seeds until `share` percent of the requested images have been checked.
 fn search(
     name: &str,
     share: u64,
@@ -122,7 +125,8 @@ fn sweep(name: &str, seed: u64) {
 
 #[test]
 fn an_error_of_the_disk_costs_log_and_state_nothing_acknowledged() {
-    // Of this workload one failure meets the very end of a commit of the state, after which LMDB refuses everything.
+    // In this workload, one failure hits the very end of a state commit, after which LMDB rejects every
+    // operation.
     sweep("child_sweep_store", seed() + 1);
 }
 

@@ -1,10 +1,10 @@
 //! Plants each bug in turn and lets the random tests run on it until one of them finds it.
 //!
-//! `cargo test --features planted --test planted -- --nocapture` prints a table: after how
-//! many seeds each bug was found, from several starting points, and what was said. It fails when a bug is not found
-//! within the limit from most of them, and when a seed that found one fails without it too (then the check cries wolf).
-//! `PINFOLD_PLANTED=Name,Other` looks at these alone; `PINFOLD_SEED=n` starts elsewhere; `PINFOLD_LIMIT=n` gives up
-//! earlier or later.
+//! `cargo test --features planted --test planted -- --nocapture` prints a table of how many seeds it took to
+//! find each bug from several starting points, with the failure message. The test fails if most starting
+//! points miss a bug within the limit, or if a seed that found a bug also fails without it (a false
+//! positive). `PINFOLD_PLANTED=Name,Other` selects bugs, `PINFOLD_SEED=n` sets the first seed, and
+//! `PINFOLD_LIMIT=n` sets the limit.
 
 #[path = "planted/stores.rs"]
 mod stores;
@@ -18,40 +18,42 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// From how many starting points each bug is looked for.
+/// Number of starting points from which each bug is searched for.
 const STARTS: u64 = 3;
-/// How far the starting points are apart: no two looks share a seed.
+/// Distance between starting points, large enough that no two searches share a seed.
 const APART: u64 = 1_000_000;
-/// Seeds of the simulator within which a bug must be found.
+/// The simulator must find a bug within this many seeds.
 const LIMIT: u64 = 2_500;
-/// Seeds of the founding's tests within which a bug must be found; they are much shorter.
+/// The founding tests must find a bug within this many seeds. Their runs are much shorter.
 const FOUNDING_LIMIT: u64 = 10_000;
 
-/// Seeds of the simulated content within which a bug must be found.
+/// The content simulation must find a bug within this many seeds.
 const CONTENT_LIMIT: u64 = 500;
 
-/// Runs of the stores beside maps within which a bug must be found.
+/// The model test of the stores must find a bug within this many runs.
 const STORES_LIMIT: u64 = 100;
 
-/// What looks for a bug.
+/// A randomised test that can find planted bugs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Detector {
-    /// Whole clusters under random misfortune.
+    /// Whole clusters under random faults.
     Simulator,
-    /// The founding's own: every second seed a storm, every other ballots in no order.
+    /// The founding protocol's tests, alternating by seed between storms and out-of-order ballots.
     Founding,
-    /// The stores on LMDB beside plain maps.
+    /// The LMDB stores, compared with plain maps.
     Stores,
-    /// Copies under damage, full disks and the commands that give them up.
+    /// Copies of content under damage, full disks and commands that drop copies.
     Content,
 }
 
 impl Detector {
-    /// What must find this bug. One that the simulator meets in its own stores must be found in those on LMDB too.
+    /// The detectors that must find this bug. A bug that the simulator finds in its in-memory stores must
+    /// also be found in the LMDB stores.
     fn of(bug: Bug) -> &'static [Detector] {
         match bug {
             Bug::PromiseNotSaved | Bug::AcceptedIgnored | Bug::HalfIsEnough => &[Detector::Founding],
-            // A snapshot comes to a peer that is behind it: a cluster hardly ever gets a log into its way that is longer.
+            // Snapshots go to peers that lag behind them, so a simulated cluster hardly ever installs one
+            // over a longer log.
             Bug::LogKeptBehindSnapshot => &[Detector::Stores],
             Bug::DeletionNotSeen | Bug::SnapshotOnTop | Bug::ConflictingTailStays => {
                 &[Detector::Simulator, Detector::Stores]
@@ -87,7 +89,8 @@ impl Detector {
         }
     }
 
-    /// Runs one seed; what was found, if anything. A panic of raft-rs or of an assertion is a finding too.
+    /// Runs one seed and returns the finding, if any. A panic in raft-rs or a failed assertion is a finding
+    /// too.
     fn run(self, bug: Option<Bug>, seed: u64) -> Option<String> {
         let work = || match self {
             Detector::Simulator => {
@@ -113,7 +116,7 @@ impl Detector {
 struct Row {
     bug: Bug,
     detector: Detector,
-    /// Seeds that it took from each starting point; `None` where the limit came first.
+    /// Seeds needed from each starting point, or `None` if the limit was reached first.
     seeds: Vec<Option<u64>>,
     message: String,
     took: Duration,
@@ -180,7 +183,7 @@ fn every_planted_bug_is_found() {
         .flat_map(|bug| Detector::of(bug).iter().map(move |detector| (bug, *detector)))
         .collect();
     assert!(!looks.is_empty(), "no bug has the name that PINFOLD_PLANTED gives");
-    // What panics here is caught and counted; its words are in the table.
+    // Panics are caught and their messages appear in the table, so do not print them.
     std::panic::set_hook(Box::new(|_| ()));
     let (next, rows, guilty) = (AtomicUsize::new(0), Mutex::new(Vec::new()), Mutex::default());
     let begun = Instant::now();

@@ -1,8 +1,10 @@
-//! The release executables for boards, emulated: 32-bit words, ARM and musl are in them, which nothing else here has.
+//! Runs the release executables for boards under emulation. They are the only builds that cover 32-bit words,
+//! ARM and musl.
 //!
-//! `tests/foreign` runs the other black-box tests against such an executable. Here is what needs two of them together, or
-//! looks at what only differs there: peers of three kinds in one cluster, data that moves from one kind to another, numbers
-//! beyond 32 bits, clocks, mutexes. The executables are made by `cross/build`; see `support/foreign.rs`.
+//! `tests/foreign` runs the other black-box tests against such an executable. This file has the tests that
+//! need several architectures at once or check what differs between them: mixed clusters, data that moves
+//! between architectures, numbers beyond 32 bits, clocks and mutexes. `cross/build` builds the executables;
+//! see `support/foreign.rs`.
 
 mod support;
 
@@ -22,7 +24,7 @@ fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// Peers that run these executables, the first one founding; as [`Cluster::with`].
+/// Like [`Cluster::with`], but each peer runs its own executable. The first peer founds the cluster.
 fn cluster_of(programs: &[&Path]) -> Cluster {
     let folder = tempfile::tempdir().expect("a folder");
     let mut peers: Vec<Peer> = Vec::new();
@@ -43,7 +45,7 @@ fn cluster_of(programs: &[&Path]) -> Cluster {
     Cluster { peers, folder }
 }
 
-/// Some files, with sizes around those at which something else begins.
+/// Writes files with sizes around the boundaries, such as the chunk size.
 fn files(at: &Path) -> PathBuf {
     let dir = at.join("files");
     std::fs::create_dir_all(dir.join("inner")).expect("folder");
@@ -54,7 +56,7 @@ fn files(at: &Path) -> PathBuf {
     dir
 }
 
-/// Whether two folders of such files are the same.
+/// Asserts that two folders made by [`files`] have the same content.
 fn assert_same(a: &Path, b: &Path) {
     for entry in std::fs::read_dir(a.join("inner")).expect("folder") {
         let name = entry.expect("entry").file_name();
@@ -63,7 +65,7 @@ fn assert_same(a: &Path, b: &Path) {
     }
 }
 
-/// All pins, in full, once all peers agree that there are `n`.
+/// Waits until all peers list the same `n` pins, and returns them.
 fn wait_agreement(peers: &[&Peer], n: usize) -> Vec<Value> {
     wait_for("one pin list", PATIENCE, || {
         let lists: Vec<Vec<Value>> = peers.iter().map(|p| p.lines("/allocations")).collect();
@@ -81,7 +83,8 @@ fn pin(peer: &Peer, cid: &str) {
     });
 }
 
-/// Pins something, and has this one of three lead: one that stops hands over to whoever has everything.
+/// Pins a CID and makes peer `next` of three the leader. A leader that stops hands over to a peer that is
+/// fully caught up.
 fn lead(cluster: &mut Cluster, next: usize, cid: &str) {
     let leader = cluster.leader();
     if leader == next {
@@ -99,7 +102,7 @@ fn lead(cluster: &mut Cluster, next: usize, cid: &str) {
     cluster.peers[leader].start(&["daemon"]);
 }
 
-/// Three boards of one kind live through what boards live through.
+/// Takes three boards of one architecture through an upload, crashes and a power cut.
 fn a_day_of_three(target: &str) {
     let Some(program) = foreign(target) else { return };
     let mut cluster = cluster_of(&[&program, &program, &program]);
@@ -108,7 +111,7 @@ fn a_day_of_three(target: &str) {
     cluster.peers[0].wait_status(&root, "pinned", 3);
     let mut expected = 1;
     for round in 0..2 {
-        // The leader first, then one that follows.
+        // Kill the leader in the first round and a follower in the second.
         let leader = cluster.leader();
         let victim = if round == 0 { leader } else { (leader + 1) % 3 };
         cluster.peers[victim].kill();
@@ -116,7 +119,7 @@ fn a_day_of_three(target: &str) {
             pin(&cluster.peers[(victim + 1) % 3], &cid_of(round * 10 + n));
             expected += 1;
         }
-        // Whoever is left has the content, whole.
+        // A surviving peer still has the complete content.
         let copy = cluster.path(&format!("copy{round}"));
         let other = &cluster.peers[(victim + 2) % 3];
         ok(other.ctl(&["get", &root, "-o", copy.to_str().expect("UTF-8")]));
@@ -125,7 +128,7 @@ fn a_day_of_three(target: &str) {
         wait_agreement(&cluster.peers.iter().collect::<Vec<_>>(), expected);
     }
     let before = wait_agreement(&cluster.peers.iter().collect::<Vec<_>>(), expected);
-    // The power of the house.
+    // Simulate a power cut that hits all boards.
     for peer in &mut cluster.peers {
         peer.kill();
     }
@@ -138,7 +141,7 @@ fn a_day_of_three(target: &str) {
         peer.wait_ready();
     }
     assert_eq!(wait_agreement(&cluster.peers.iter().collect::<Vec<_>>(), expected), before);
-    // Beside the daemon, which has the same files mapped.
+    // The check also works while the daemon has the same files mapped.
     let looked = cluster.peers[0].ctl(&["state", "check"]);
     assert!(looked.status.success(), "{}", output_text(&looked));
     for peer in &mut cluster.peers {
@@ -161,12 +164,12 @@ fn three_32_bit_boards_live_through_a_day() {
 fn boards_of_three_kinds_are_one_cluster() {
     let (Some(arm64), Some(arm32)) = (foreign(AARCH64), foreign(ARMV7)) else { return };
     let native = executable();
-    // A 32-bit board founds it: the first entries, and the first snapshot, are of its writing.
+    // The 32-bit board founds the cluster, so it writes the first log entries and the first snapshot.
     let mut cluster = cluster_of(&[&arm32, &arm64, &native]);
     let dir = files(cluster.folder.path());
     let roots: Vec<String> = (0..3)
         .map(|i| {
-            // Each adds something of its own, and all hold everything.
+            // Each peer adds different content, and all peers hold all of it.
             let own = dir.join("inner/own");
             std::fs::write(&own, format!("of peer {i}").repeat(100_000)).expect("file");
             let path = dir.to_str().expect("UTF-8");
@@ -176,7 +179,7 @@ fn boards_of_three_kinds_are_one_cluster() {
     for root in &roots {
         cluster.peers[0].wait_status(root, "pinned", 3);
     }
-    // Everything that a pin has, and numbers at the ends of their ranges.
+    // Set every pin option, with numbers at the limits of their ranges.
     let all = format!(
         "name=gr%C3%BC%C3%9Fe&mode=direct&replication-min=1&replication-max=2&shard-size={}&expire-at=2100-01-01T00:00:00Z\
          &meta-k=v&meta-empty=",
@@ -185,7 +188,7 @@ fn boards_of_three_kinds_are_one_cluster() {
     cluster.peers[0].json("POST", &format!("/pins/{}?{all}", cid_of(1)));
     cluster.peers[1].json("POST", &format!("/pins/{}?replication=-1", cid_of(2)));
     let mut expected = 5;
-    // Each kind leads once; then it is killed, the others go on, it comes back.
+    // Each architecture leads once, is killed while the others continue, and comes back.
     for next in 0..3 {
         lead(&mut cluster, next, &cid_of(100 + next as u64));
         pin(&cluster.peers[next], &cid_of(200 + next as u64));
@@ -200,12 +203,12 @@ fn boards_of_three_kinds_are_one_cluster() {
     assert_eq!(full["shard_size"], json!(u64::MAX), "{full}");
     assert_eq!(full["expire_at"], "2100-01-01T00:00:00Z", "{full}");
     assert_eq!((&full["name"], &full["metadata"]["k"]), (&json!("grüße"), &json!("v")), "{full}");
-    // Each gives back what another one added.
+    // Each peer serves the content that another one added.
     for (i, root) in roots.iter().enumerate() {
         let content = ok(cluster.peers[(i + 1) % 3].ctl(&["cat", &format!("{root}/inner/own")]));
         assert_eq!(content, format!("of peer {i}").repeat(100_000));
     }
-    // A new one of each word size takes its state from whoever leads.
+    // A new peer of each word size gets its state from the current leader.
     for (i, program) in [&arm32, &native].into_iter().enumerate() {
         let mut more = Peer::init_by(program, cluster.path(&format!("more{i}")), &format!("more{i}"), SECRET);
         more.start(&["daemon", "--bootstrap", &cluster.peers[i].address()]);
@@ -273,9 +276,9 @@ fn varint(mut n: u64, out: &mut Vec<u8>) {
     out.push(n as u8);
 }
 
-/// Puts the node of a file of these parts (CID, length); its own.
+/// Stores the node of a file made of these parts (CID and length). Returns the file's CID and length.
 fn put_file(peer: &Peer, parts: &[(&str, u64)]) -> (String, u64) {
-    // UnixFS: a file, its length, the lengths of its parts.
+    // The UnixFS fields: type (file), total length, and the length of each part.
     let length: u64 = parts.iter().map(|(_, n)| n).sum();
     let mut data = vec![0x08, 2, 0x18];
     varint(length, &mut data);
@@ -297,7 +300,7 @@ fn a_32_bit_board_counts_beyond_four_gibibytes() {
     let Some(arm32) = foreign(ARMV7) else { return };
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = Peer::init_by(&arm32, tmp.path().join("p"), "p", SECRET);
-    // Twice 2^32 and something: cut to 32 bits it would be next to nothing.
+    // Slightly more than 2^33, so that truncation to 32 bits would leave almost nothing.
     peer.edit(|config| config["ipfs_connector"]["embedded"]["storage_max"] = json!(2u64 << 32 | 5 << 20));
     peer.start(&["daemon"]);
     let stat: Value = serde_json::from_str(&rpc(&peer, "repo/stat", None).text()).expect("JSON");
@@ -306,7 +309,7 @@ fn a_32_bit_board_counts_beyond_four_gibibytes() {
     let space = peer.json("GET", "/monitor/metrics/freespace");
     let free: u64 = space[0]["value"].as_str().and_then(|v| v.parse().ok()).unwrap_or_default();
     assert!(free > 1 << 32 || free == 0, "{space}");
-    // A file of 5 GiB and three letters, made of three blocks: the same zeros over and over, and an end.
+    // Build a file of 5 GiB plus three bytes from one repeated block of zeros and a final block.
     let zeros = rpc(&peer, "block/put?cid-codec=raw", Some(&vec![0; MIB as usize])).text();
     let end = rpc(&peer, "block/put?cid-codec=raw", Some(b"end")).text();
     let key = |text: &str| {
@@ -334,7 +337,7 @@ fn a_32_bit_board_counts_beyond_four_gibibytes() {
             None,
         )
         .expect("an answer");
-        // What lies beyond the end may be nothing or an error, but never something.
+        // A read beyond the end may return nothing or an error, but never data.
         let beyond = offset > length;
         assert!(got.status == 200 || beyond, "{offset}: {} {}", got.status, got.text());
         assert!(got.body == expected || got.status != 200, "{offset}: {:?}", got.text());
@@ -342,7 +345,7 @@ fn a_32_bit_board_counts_beyond_four_gibibytes() {
     let listed: Value =
         serde_json::from_str(&rpc(&peer, &format!("ls?arg={gib}"), None).text()).expect("JSON");
     assert_eq!(listed["Objects"][0]["Hash"], gib.as_str(), "{listed}");
-    // Pinned, it is two nodes and two blocks.
+    // The pinned file consists of two nodes and two leaf blocks.
     peer.json("POST", &format!("/pins/{file}"));
     peer.wait_status(&file, "pinned", 1);
     let stat: Value =
@@ -354,13 +357,14 @@ fn a_32_bit_board_counts_beyond_four_gibibytes() {
 /// What musl has written into the first word of each mutex of LMDB's lock file.
 fn mutex_kinds(peer: &Peer, word: usize) -> [u32; 2] {
     let lock = std::fs::read(peer.folder.join("raft/log/lock.mdb")).expect("lock.mdb");
-    // Magic and format, a transaction, a count, the one for the readers; the one for writers begins a cache line.
+    // The reader mutex follows the magic number, format, transaction id and reader count. The writer mutex
+    // starts the next cache line.
     [8 + 2 * word, 64].map(|at| u32::from_le_bytes(lock[at..at + 4].try_into().expect("four bytes")))
 }
 
 #[test]
 fn mutexes_are_robust_where_the_kernel_keeps_them_so() {
-    /// Musl's bits: shared between processes, and robust.
+    /// musl's mutex flags for process-shared and robust.
     const SHARED: u32 = 0x80;
     const ROBUST: u32 = 4;
     let tmp = tempfile::tempdir().expect("folder");
@@ -373,11 +377,12 @@ fn mutexes_are_robust_where_the_kernel_keeps_them_so() {
     }
 }
 
-/// Writes a program that runs the same as `wrapper`, by another command of the emulator.
+/// Writes a copy of the script `wrapper` that uses a different emulator command.
 fn other_emulator(wrapper: &Path, command: &str, at: &Path) {
     let script = std::fs::read_to_string(wrapper).expect("the script");
     let (_, rest) = script.split_once(" -0 ").expect("a command of qemu");
-    // Not by our own hand: a test beside this one may start a program while the file is open here, and then holds it open.
+    // Let a shell write the file. If this process had it open, a concurrent test's fork could keep it open,
+    // and running it would fail.
     let make = format!("cat > '{0}' && chmod 755 '{0}'", at.display());
     let mut shell = Command::new("sh").args(["-c", &make]).stdin(Stdio::piped()).spawn().expect("sh");
     let text = format!("#!/bin/sh\nexec {command} -0 {rest}");
@@ -387,7 +392,8 @@ fn other_emulator(wrapper: &Path, command: &str, at: &Path) {
 
 #[test]
 fn an_idle_peer_needs_little_memory() {
-    /// Anonymous memory, KiB: some 2 MB on a PC. With huge pages, which an allocator may ask for, it is ten times that.
+    /// Limit on anonymous memory, in KiB. A peer uses about 2 MB on a PC, and ten times that if the allocator
+    /// asks for huge pages.
     const MOST: u64 = 8 << 10;
     let Some(program) = foreign(X86_64) else { return };
     let tmp = tempfile::tempdir().expect("folder");
@@ -405,14 +411,14 @@ fn a_32_bit_board_that_woke_up_after_2038_says_so() {
     let Some(wrapper) = foreign(ARMV7) else { return };
     let tmp = tempfile::tempdir().expect("folder");
     let Some(clock) = Clock::new(tmp.path()) else { return };
-    // The emulator that is linked to a C library, so that the clock can be put before that.
+    // Use the dynamically linked emulator, so that the fake clock can be preloaded into it.
     if Command::new("qemu-arm").arg("--version").output().is_err() {
         return skip("there is no qemu-arm: apt-get install qemu-user");
     }
     let late = tmp.path().join("late");
     other_emulator(&wrapper, "qemu-arm", &late);
     let mut peer = Peer::init_by(&late, tmp.path().join("p"), "p", SECRET);
-    // Today it starts, by the same means.
+    // With today's date, the peer starts under the same emulator and clock.
     clock.start(&mut peer);
     peer.stop();
     clock.set(20 * 365 * 24 * 3_600);
@@ -449,9 +455,9 @@ fn a_folder_of_other_words_is_refused_with_what_to_do() {
             "{}",
             output_text(&looked)
         );
-        // Nothing was touched: where it came from it still works.
+        // The data is untouched, and still works with the executable that wrote it.
         assert_eq!(ok(peer.ctl(&["state", "export"])), before);
-        // What the sentence says: a new folder, and the pins imported.
+        // Follow the error message's advice: import the pins into a new folder.
         let file = tmp.path().join(format!("{name}.pins"));
         std::fs::write(&file, &before).expect("file");
         let mut anew = Peer::init_by(reader, tmp.path().join(format!("{name}.new")), "p", SECRET);

@@ -1,21 +1,23 @@
 //! Runs simulated clusters (see `src/sim`), each from a seed, on all cores.
 //!
-//! Not a libtest harness: it has arguments of its own.
+//! This is not a libtest harness, because it takes its own arguments.
 //!
 //! ```text
 //! cargo test --test sim                              the seeds from 1 to 20
-//! cargo test --test sim -- --seeds 100000            so many, from --first S (default 1)
-//! cargo test --test sim -- --fresh --minutes 5       seeds that nobody has tried (printed) for so long
-//! cargo test --test sim -- --seed 17 --trace         one seed, with everything that happens
-//! cargo test --test sim -- --seed 17 --keep 3-5,90   one seed with a part of its schedule, as a failure prints it
+//! cargo test --test sim -- --seeds 100000            that many seeds, from --first S (default 1)
+//! cargo test --test sim -- --fresh --minutes 5       untried seeds (printed) for five minutes
+//! cargo test --test sim -- --seed 17 --trace         one seed, with a full trace
+//! cargo test --test sim -- --seed 17 --keep 3-5,90   part of a schedule, as printed by a failure
 //! ```
 //!
-//! `--threads N` runs on so many cores, `--no-shrink` shows a failure as it is. Filters, `--skip`, `--exact`, `--list` and
-//! `--ignored` work as in libtest, for one test named `sim::seeds`; libtest's other flags are accepted and have no effect.
+//! `--threads N` runs on N cores, and `--no-shrink` reports a failure without shrinking it. Filters,
+//! `--skip`, `--exact`, `--list` and `--ignored` work as in libtest, for one test named `sim::seeds`. Other
+//! libtest flags are accepted and ignored.
 //!
-//! A run in which too little happened fails, as a run that breaks a promise does. For many seeds, say
-//! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/optimise cargo test …`: it is several times as fast, and keeps the assertions.
-//! `PINFOLD_SEEDS=N` is the number for a run without arguments; 0 leaves the simulator out of `cargo test`.
+//! A run fails if it violates an invariant, and also if too little happened in it. For many seeds, use
+//! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/optimise cargo test …`, which is several times as fast and keeps the
+//! assertions. `PINFOLD_SEEDS=N` sets the number of seeds for a run without arguments, and 0 leaves the
+//! simulator out of `cargo test`.
 
 use pinfold_sim::{self as sim, schedule, shrink, Failure, Knobs, Report};
 use std::collections::BTreeMap;
@@ -24,16 +26,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// The seeds of a plain run.
+/// Default number of seeds.
 const PLAIN: u64 = 20;
 /// The name that filters are matched against.
 const NAME: &str = "sim::seeds";
-/// Every so many runs one is run twice, to see that equal seeds are equal runs.
+/// One seed in this many is run twice, to check that runs are deterministic.
 const TWICE: u64 = 50;
-/// Failures that are shortened and shown; the others are only counted.
+/// Number of failures that are shrunk and printed. The rest are only counted.
 const SHOWN: usize = 5;
 
-/// What the command line says.
 #[derive(Default)]
 struct Args {
     seeds: Option<u64>,
@@ -94,7 +95,6 @@ impl Args {
     }
 }
 
-/// What all threads share.
 struct SharedProgress {
     next: AtomicU64,
     stop: AtomicBool,
@@ -103,7 +103,7 @@ struct SharedProgress {
 }
 
 impl SharedProgress {
-    /// Runs seeds from `from` until `to` or the deadline, on so many threads.
+    /// Runs seeds from `from` until `to` or the deadline, on `threads` threads.
     fn run(&self, from: u64, to: u64, deadline: Option<Instant>, threads: usize) {
         self.next.store(from, Ordering::SeqCst);
         std::thread::scope(|scope| {
@@ -150,7 +150,7 @@ impl SharedProgress {
     }
 }
 
-/// `3-5,90` as numbers.
+/// Parses ranges such as `3-5,90`.
 fn ranges(text: &str) -> Result<Vec<usize>, String> {
     let mut numbers = Vec::new();
     for part in text.split(',').filter(|p| !p.is_empty()) {
@@ -163,7 +163,7 @@ fn ranges(text: &str) -> Result<Vec<usize>, String> {
     Ok(numbers)
 }
 
-/// Numbers as `3-5,90`.
+/// Formats numbers as ranges such as `3-5,90`.
 fn in_ranges(numbers: &[usize]) -> String {
     let mut parts: Vec<(usize, usize)> = Vec::new();
     for n in numbers {
@@ -194,7 +194,7 @@ fn show(failure: &Failure, shorten: bool) {
     println!("  again: cargo test --test sim -- --seed {seed} --keep {}", in_ranges(&short.kept));
 }
 
-/// Runs one seed, and says how it went; whether well.
+/// Runs one seed, prints the outcome, and returns whether it passed.
 fn replay(seed: u64, args: &Args) -> Result<bool, String> {
     let knobs = Knobs::draw(seed);
     println!("{knobs:?}");
@@ -228,12 +228,12 @@ fn summary(good: bool, passed: u64, failed: u64, seconds: f64) -> ExitCode {
     }
 }
 
-/// How many seeds a run without arguments has.
+/// The number of seeds for a run without arguments.
 fn plain() -> u64 {
     std::env::var("PINFOLD_SEEDS").map_or(PLAIN, |text| text.parse().expect("PINFOLD_SEEDS is a number"))
 }
 
-/// Where seeds begin that no earlier run has tried.
+/// A first seed that no earlier run has tried, derived from the clock.
 fn fresh() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     now.as_millis() as u64 / 10 * 1_000
@@ -256,7 +256,7 @@ fn main() -> ExitCode {
     if !args.selects_the_test() {
         return summary(true, 0, 0, 0.0);
     }
-    // raft-rs's panics are failures like others, and are told as such.
+    // Panics in raft-rs are reported like any other failure, so do not print them here.
     std::panic::set_hook(Box::new(|_| ()));
     let begin = Instant::now();
     if let Some(seed) = args.seed {
@@ -277,7 +277,7 @@ fn main() -> ExitCode {
     };
     let deadline = args.minutes.map(|m| begin + Duration::from_secs_f64(m * 60.0));
     let first = args.first.unwrap_or_else(|| if args.fresh { fresh() } else { 1 });
-    // With a time instead of a number, that alone is the end.
+    // With `--minutes` or `--first` but no `--seeds`, the number of seeds is unlimited.
     let unbounded = args.minutes.is_some() || args.first.is_some();
     let seeds = args.seeds.unwrap_or_else(|| if unbounded { u64::MAX } else { plain() });
     if seeds == 0 {

@@ -1,4 +1,5 @@
-//! Cards share `pinfold.local`: a survivor keeps it from a new card, and no order reaches the wrong board by it.
+//! Cards share `pinfold.local`: a surviving board does not lose the name to a new card, and a command sent to
+//! that name never reaches the wrong board.
 
 use crate::lan::Lan;
 use crate::machine::{Kind, Machine};

@@ -43,7 +43,7 @@ fn two_boards_and_a_cable_need_no_router() {
     second.await_ready();
     second.await_file("holiday.txt", "sun and sea");
 
-    // Both come back at the addresses that they had.
+    // Both boards come back at their previous addresses.
     for board in [&mut first, &mut second] {
         board.cut_power();
     }

@@ -1,4 +1,4 @@
-//! From a fresh card to a cluster, as docs/start/card.md tells it.
+//! From a fresh card to a cluster, following docs/start/card.md.
 
 use crate::lan::Lan;
 use crate::machine::{Kind, Machine};
@@ -24,7 +24,7 @@ fn await_first_page(machine: &Machine<'_>) -> String {
     state["name"].as_str().expect("a name").into()
 }
 
-/// Memory that is not available, and what is written in a minute without a request.
+/// Checks that an idle board goes a minute without a disk write and uses little memory.
 fn check_idle(machine: &Machine<'_>) {
     let written = "awk '$3 ~ /^(vda|mmcblk[0-9])$/ { print $10 }' /proc/diskstats";
     let quiet =
@@ -74,7 +74,7 @@ fn two_boards_are_set_up_in_a_browser_and_share_a_file() {
     let now = first.api_json("/machine").expect("an answer")["now"].to_string();
     let lag = browser.run(&format!("return Math.abs(Date.now() - Date.parse({now}))"));
     assert!(lag.as_u64().is_some_and(|lag| lag < 90_000), "the clock says {now}");
-    // Valid by this machine's clock, and for the board's name.
+    // The certificate must be valid for the board's name, and by the host's clock.
     let script = "curl -sSfk -o \"$1\" https://$2.local:9094/pinfold-ca.crt; curl -sSf --cacert \"$1\" https://$2.local:9094/health";
     sh(script, &[&lan.file("ca.crt"), &name]);
 
@@ -105,7 +105,7 @@ fn two_boards_are_set_up_in_a_browser_and_share_a_file() {
     drop(browser);
     check_idle(&second);
 
-    // Erased, it leaves: the other board must not be left without a majority.
+    // An erased board must leave the cluster, or the other board would lose its majority.
     second.act("reset", &serde_json::json!({ "erase": true }));
     let erased = second.await_new();
     assert!(erased["kept"] == false && erased["job"].is_null(), "{erased}");

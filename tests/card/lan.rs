@@ -32,7 +32,8 @@ impl Lan {
         lan
     }
 
-    /// Board number N gets the address 10.78.0.1N. The router knows no name server, so nothing has the time.
+    /// Board number N gets the address 10.78.0.1N. The router offers no name server, so the boards cannot
+    /// reach a time server.
     pub fn with_router() -> Lan {
         let mut lan = Lan::without_router();
         let mut dhcp = Command::new("dnsmasq");
@@ -63,7 +64,8 @@ impl Lan {
         format!("ssh-key = {}", std::fs::read_to_string(self.file("key.pub")).expect("a key"))
     }
 
-    /// Looks a name up by multicast DNS. This machine's resolver cannot, so the answer goes into /etc/hosts for the browser.
+    /// Looks a name up by multicast DNS. This machine's resolver cannot, so the answer goes into /etc/hosts
+    /// for the browser.
     pub fn find(&self, name: &str) -> Ipv4Addr {
         let address = eventually(name, || {
             let daemon = ServiceDaemon::new().expect("multicast DNS");
@@ -78,14 +80,14 @@ impl Lan {
             daemon.shutdown().expect("stopped");
             found.ok_or("no answer".into())
         });
-        // In place, because the file is a mount point.
+        // Rewrite the file in place, because it is a mount point.
         let replace = r#"others=$(grep -v " $2$" /etc/hosts); printf '%s\n' "$others" "$1 $2" > /etc/hosts"#;
         sh(replace, &[&Ipv4Addr::to_string(&address), &name]);
         address
     }
 }
 
-/// The emulated USB adapter always begins its address with 40.
+/// A board's MAC address. The emulated USB adapter forces the first byte to 0x40.
 pub fn mac(number: u8) -> String {
     format!("40:54:00:00:00:{number:02x}")
 }

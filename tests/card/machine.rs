@@ -10,15 +10,16 @@ use std::time::Instant;
 
 const FIRMWARE: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
 const FIRMWARE_VARIABLES: &str = "/usr/share/OVMF/OVMF_VARS_4M.fd";
-/// Kernel options that speed up emulation; with random addresses, for one, every program is translated anew.
+/// Kernel options that speed up emulation. With address randomisation, for example, the emulator translates a
+/// program again on every run.
 const FASTER: &str = "norandmaps mitigations=off cryptomgr.notests lsm=capability";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// With UEFI firmware and 512 MB.
     Pc,
-    /// A Pi 3 with its SD slot and a USB network adapter. The emulator has none of the Pi's firmware, so it is given the files
-    /// that config.txt names.
+    /// A Pi 3 with its SD slot and a USB network adapter. The emulator has none of the Pi's firmware, so it
+    /// is given the files that config.txt names.
     Pi,
 }
 
@@ -27,14 +28,14 @@ pub struct Machine<'l> {
     kind: Kind,
     number: u8,
     pub address: String,
-    /// What its hardware clock says at power-on.
+    /// The time of the hardware clock at power-on.
     pub clock: &'static str,
     pub powered: Instant,
     emulator: Option<Child>,
 }
 
 impl<'l> Machine<'l> {
-    /// With a freshly written card of 4 GiB, switched off.
+    /// Creates a board that is switched off and has a freshly written 4 GiB card.
     pub fn new(lan: &'l Lan, kind: Kind, number: u8) -> Machine<'l> {
         let address = format!("10.78.0.1{number}");
         let machine =
@@ -128,7 +129,7 @@ impl<'l> Machine<'l> {
         (self.emulator, self.powered) = (Some(emulator.spawn().expect("an emulator")), Instant::now());
     }
 
-    /// The power goes while others still use the board; [`Machine::cut_power`] must follow.
+    /// Cuts the power while other threads still borrow the board. [`Machine::cut_power`] must follow.
     pub fn kill(&self) {
         if let Some(emulator) = &self.emulator {
             crate::support::signal(emulator.id(), "KILL");
@@ -142,7 +143,7 @@ impl<'l> Machine<'l> {
         }
     }
 
-    /// A command for the emulator's monitor.
+    /// Sends a command to the emulator's monitor.
     fn order(&self, line: &str) {
         let mut monitor = UnixStream::connect(self.file("monitor")).expect("a monitor");
         writeln!(monitor, "{line}").and_then(|()| monitor.shutdown(std::net::Shutdown::Write)).expect("sent");

@@ -1,5 +1,5 @@
-//! Card images in emulators, used as their owners would. `packaging/image/test` builds the images and runs this, one test at
-//! a time, in a network namespace that leads nowhere.
+//! Runs card images in emulators and uses them as an owner would. `packaging/image/test` builds the images
+//! and runs these tests one at a time, in an isolated network namespace.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Emulation without a hypervisor is slow, and the machine may be compiling.
 const SLOW: Duration = Duration::from_secs(900);
 
-/// The file with the images whose name ends so.
+/// The build artifact whose name has this ending.
 fn built(ending: &str) -> PathBuf {
     let folder = std::env::var_os("PINFOLD_CARDS").expect("run these tests with packaging/image/test");
     let mut files = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
@@ -30,7 +30,7 @@ fn built(ending: &str) -> PathBuf {
         .unwrap_or_else(|| panic!("no *{ending} was built"))
 }
 
-/// What a program prints, or what it complains about.
+/// Runs a command. Returns its stdout, or all its output as the error if it fails.
 fn attempt(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -46,12 +46,12 @@ fn sh(script: &str, arguments: &[&dyn AsRef<std::ffi::OsStr>]) -> String {
         .unwrap_or_else(|message| panic!("{message}"))
 }
 
-/// Waits for something on an emulated board, without keeping its processor busy with questions.
+/// Waits for a condition on an emulated board, polling slowly so as not to load its CPU.
 fn eventually<T>(what: &str, mut condition: impl FnMut() -> Result<T, String>) -> T {
     support::wait_for(what, SLOW, || condition().inspect_err(|_| std::thread::sleep(Duration::from_secs(1))))
 }
 
-/// `Ok` if the text has the part; otherwise the text, for the report.
+/// `Ok` if `text` contains `part`. The error is the text, for the failure message.
 fn containing(text: String, part: &str) -> Result<String, String> {
     match text.contains(part) {
         true => Ok(text),

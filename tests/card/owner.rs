@@ -1,4 +1,4 @@
-//! What an owner does with a board: by its APIs, as the pages call them, and in a browser.
+//! An owner's actions on a board, through the APIs that the pages call and in a browser.
 
 use crate::machine::Machine;
 use crate::support::browser::Browser;
@@ -9,7 +9,7 @@ use std::process::Command;
 pub const USER: &str = "ann";
 pub const PASSWORD: &str = "sun and sea";
 
-/// An emulated Pi can take minutes to check a password.
+/// Runs curl with a long timeout, because an emulated Pi can take minutes to check a password.
 fn curl(url: &str, words: &[&str]) -> Result<String, String> {
     let options = [
         "--silent",
@@ -50,7 +50,7 @@ impl Machine<'_> {
         self.api(path, &[]).map(parsed)
     }
 
-    /// Waits until a part of the JSON at a path of the peer has this text in it.
+    /// Waits until the value at `pointer` in the peer's JSON response for `path` contains `text`.
     pub fn await_api(&self, path: &str, pointer: &str, text: &str) -> Value {
         eventually(&format!("{path}{pointer}: {text}"), || {
             let all = self.api_json(path)?;
@@ -60,7 +60,7 @@ impl Machine<'_> {
         })
     }
 
-    /// Waits until it shows its set-up page and does nothing.
+    /// Waits until the board shows its set-up page and runs no job.
     pub fn await_new(&self) -> Value {
         eventually("the set-up page", || {
             let state = self.state()?;
@@ -70,7 +70,7 @@ impl Machine<'_> {
         })
     }
 
-    /// Waits until its page is open, and it is free for a job.
+    /// Waits until the board's web page is open and no job is running.
     pub fn await_ready(&self) -> Value {
         eventually("the page", || {
             let state = self.state()?;
@@ -107,7 +107,7 @@ impl Machine<'_> {
         self.write_with(name, text, &[])
     }
 
-    /// The same with more options for curl.
+    /// Writes a file through the network drive, with extra options for curl.
     pub fn write_with(&self, name: &str, text: &str, options: &[&str]) -> Result<String, String> {
         self.api(&format!("/dav/{name}"), &[&["--request", "PUT", "--data-binary", text], options].concat())
     }
@@ -131,7 +131,7 @@ pub fn shows(browser: &Browser, text: &str) {
     eventually(text, || containing(browser.wait("document.body.innerText").to_string(), text));
 }
 
-/// Goes past the browser's warning, and signs in.
+/// Dismisses the browser's certificate warning and signs in.
 pub fn sign_in(browser: &Browser) {
     shows(browser, "ERR_CERT_AUTHORITY_INVALID");
     browser.run("document.getElementById('proceed-link').click()");
@@ -139,7 +139,7 @@ pub fn sign_in(browser: &Browser) {
     shows(browser, "Upload");
 }
 
-/// Answers the question that the page has open.
+/// Waits for a dialog, takes a screenshot and clicks `answer`.
 pub fn agree(browser: &Browser, picture: &str, answer: &str) {
     browser.wait("document.querySelector(':modal') !== null");
     browser.picture(picture);

@@ -6,7 +6,8 @@ use crate::{built, sh};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A package of the image with a higher Debian revision, after a shell command has changed its files.
+/// Rebuilds one of the image's packages with a higher Debian revision, after running the shell command
+/// `change` on its files.
 pub fn revised(lan: &Lan, package: &str, revision: usize, change: &str) -> PathBuf {
     let original = built(&format!("{package}_{}-1_amd64.deb", pinfold_base::VERSION));
     let new = lan.file(&format!("{package}_{revision}_amd64.deb"));

@@ -1,5 +1,6 @@
-//! The emulator is killed at random moments: in the first start, during set-up, writes and updates. That loses all that the
-//! board has not handed to its disk; it cannot show a card that tears or reorders what it was given.
+//! Kills the emulator at random moments of the first start, set-up, writes and updates. A kill loses
+//! everything that the board has not yet sent to its disk. It does not simulate a card that tears or reorders
+//! writes.
 
 use crate::lan::Lan;
 use crate::machine::{Kind, Machine};
@@ -12,7 +13,7 @@ use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// A board without power never answers the last write.
+/// A short timeout for curl, because the write in flight at a power cut is never answered.
 const IMPATIENT: [&str; 2] = ["--max-time", "15"];
 
 struct Cuts<'l> {
@@ -34,7 +35,7 @@ impl Cuts<'_> {
         self.board.power_on();
     }
 
-    /// The pause is the random moment.
+    /// Cuts the power after a random delay of at most `limit`.
     fn cut_within(&mut self, limit: Duration, when: &str) {
         std::thread::sleep(self.dice.millis(0, limit.as_millis() as u64));
         self.cut(when);
@@ -64,7 +65,7 @@ impl Cuts<'_> {
         written.iter().for_each(|name| self.board.await_file(name, &content(name)));
     }
 
-    /// The type of the data partition, as the card has it now; 0 for none.
+    /// The data partition's type in the card's partition table, or 0 if there is no such partition.
     fn data_partition(&self) -> u8 {
         let mut sector = [0; 512];
         let card = std::fs::File::open(self.board.file("card"));
@@ -116,7 +117,7 @@ fn twenty_power_cuts_lose_nothing() {
     cuts.board.await_ready();
     cuts.board.ssh("test $(df -m --output=size /data | tail -n 1) -gt 55000");
 
-    // One whole update tells how long its steps take on this machine.
+    // Time one complete update, to learn how long its steps take on this machine.
     let mut revision = 2;
     let begin = |board: &Machine<'_>, revision: usize, step: &str| {
         board.upload(&revised(&lan, "pinfold", revision, ":")).expect("accepted");
@@ -131,7 +132,7 @@ fn twenty_power_cuts_lose_nothing() {
     while cuts.count < 20 {
         revision += 1;
         let before = cuts.board.revision("pinfold").expect("a revision");
-        // Some cuts fall into the restart that follows.
+        // The limit exceeds the update's duration, so that some cuts hit the restart that follows.
         cuts.cut_while_writing(whole * 3 / 2, "during an update", |board| {
             begin(board, revision, "Copying the system")
         });

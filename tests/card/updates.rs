@@ -65,7 +65,7 @@ fn pinfold_is_updated_from_the_page_and_debian_by_itself() {
     assert_eq!(board.revision("pinfold"), Ok(2));
     assert_eq!(watchdog(&board), "2min");
 
-    // Without the Internet, the daily look is no failure.
+    // The daily update check does not report a failure when there is no Internet access.
     containing(board.ssh("systemctl list-timers"), "pinfold-card-update.timer").expect("a timer");
     board.ssh("systemctl start pinfold-card-update.service");
     let machine = board.await_ready();
@@ -140,7 +140,8 @@ fn a_bad_update_leaves_the_board_as_it_was() {
     board.act("repository", &json!({ "url": forged.url, "key": key }));
     fails("repository", "could not be fetched");
 
-    // It installs, but its peer never starts. The power cuts stand in for the restarts after 15 minutes.
+    // This package installs, but its peer never starts. The power cuts stand in for the restarts after 15
+    // minutes.
     let broken = "sed -i 's|^ExecStart=.*|ExecStart=/usr/bin/pinfold nonsense|' usr/lib/systemd/system/pinfold.service";
     board.upload(&revised(&lan, "pinfold", 6, broken)).expect("accepted");
     board.act("update", &json!({ "from": "uploads" }));

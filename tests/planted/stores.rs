@@ -1,9 +1,8 @@
-//! The real stores on LMDB beside plain maps: random writes, flushes, snapshots and new starts, each looked at from
-//! every side.
+//! Compares the real LMDB stores with plain maps under random writes, flushes, snapshots and restarts.
 //!
-//! For the planted bugs that the simulator meets in the memory stores: here their twins in `state/store/lmdb` are met. What
-//! a power cut does to LMDB's files is the crash images' business; here a peer is only killed, so that what was
-//! flushed must be there, and of the rest a beginning.
+//! This finds the `state/store/lmdb` counterparts of the planted bugs that the simulator finds in the
+//! in-memory stores. The crash images cover what a power cut does to LMDB's files. Here the peer is only
+//! killed, so all flushed writes must survive, along with some prefix of the rest.
 
 use pinfold_sim::Rng;
 use pinfold_state::store::{lmdb, LogBatch, LogStore, StateStore, Table, WriteBatch};
@@ -12,11 +11,11 @@ use raft::eraftpb::{Entry, HardState};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Things that happen in one run.
+/// Operations per run.
 const STEPS: u64 = 40;
-/// Different keys per table: few, so that they meet.
+/// Distinct keys per table. There are few, so that writes collide.
 const KEYS: u64 = 12;
-/// Small maps: a run must not cost address space.
+/// Small memory maps, so that a run uses little address space.
 const OPTIONS: lmdb::StoreOptions =
     lmdb::StoreOptions { map_size: 1 << 20, map_limit: 1 << 26, reserve: 0, compact_from: 0 };
 
@@ -25,7 +24,7 @@ type Rows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 /// Runs one seed on both stores.
 ///
 /// # Errors
-/// What a store said that the map does not.
+/// Describes how a store differs from its map.
 pub fn run(seed: u64) -> Result<(), String> {
     let dir = tempfile::tempdir().map_err(|e| e.to_string())?;
     let mut rng = Rng::new(seed);
@@ -37,7 +36,7 @@ pub fn run(seed: u64) -> Result<(), String> {
 fn state(rng: &mut Rng, dir: &Path) -> Result<(), String> {
     let open = |name: &str| lmdb::open_state(&dir.join(name), &OPTIONS).map_err(|e| e.to_string());
     let (mut store, mut rows, mut at, mut durable) = (open("state")?, Rows::new(), 0, 0);
-    // What the rows were at each mark: a killed peer comes back to one of them.
+    // The rows at each applied index. A killed peer must come back with one of these versions.
     let mut history = BTreeMap::from([(0, rows.clone())]);
     for step in 0..STEPS {
         match rng.below(10) {
@@ -73,7 +72,7 @@ fn state(rng: &mut Rng, dir: &Path) -> Result<(), String> {
                     .ok_or(format!("the state comes back at {found}, which never was"))?;
             }
             _ => {
-                // A snapshot of somebody who is further on.
+                // Install a snapshot from a peer that is further ahead.
                 at += 5;
                 let mut sink = store.begin_install().map_err(|e| e.to_string())?;
                 rows.retain(|_, _| rng.chance(50));
@@ -90,7 +89,7 @@ fn state(rng: &mut Rng, dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Looks at a state by single rows, by lists and by numbers.
+/// Compares a state store with the expected rows, through lookups, scans and counts.
 fn same(store: &dyn StateStore, rows: &Rows, at: u64) -> Result<(), String> {
     if store.applied().index != at {
         return Err(format!("the state says it is at {}, and is at {at}", store.applied().index));
@@ -140,13 +139,13 @@ fn log(rng: &mut Rng, dir: &Path) -> Result<(), String> {
                 let index = mark.index + 1 + rng.below(last - mark.index);
                 mark = Applied { index, term: entries.get(&index).copied().unwrap_or_default() };
                 store.truncate(index).map_err(|e| e.to_string())?;
-                // What an append carries to the disk; without one, a new start undoes the truncation.
+                // A truncation reaches the disk with the next append. Without one, a restart would undo it.
                 let batch = LogBatch { hard_state: Some(hard.clone()), ..LogBatch::default() };
                 store.append(batch).map_err(|e| e.to_string())?;
                 entries.retain(|i, _| *i > index);
             }
             7 => {
-                // A snapshot replaces the log, wherever that ends.
+                // A snapshot replaces the log, wherever the log ends.
                 mark = Applied { index: mark.index + 1 + rng.below(8), term: term + 1 };
                 term += 1;
                 let batch =
